@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test stress unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large gaps fuzz coverage lint bench micro image image-test install-test release
+.PHONY: help build demo test stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large gaps fuzz coverage lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -16,6 +16,10 @@ test: ## runs the unit tests, and the functional tests against real PostgreSQL a
 
 stress: ## runs the chaos, kill, memory, cutover and bulk tests with fixed seeds; T=name selects some, SEED=n or random another seed, PG=16 the version
 	@SEED="$(SEED)" PG="$(PG)" dev/stress $(T)
+
+sim: ## runs the loops against simulated faulty peers on a virtual clock; SEED=n prints one run's history, SEED=a..b runs a range
+	@dev/install build
+	@OUTBOXD_TEST_SIMULATION_SEEDS="$(SEED)" dev/unit simulation::tests::seeded_faults --nocapture
 
 unit: ## runs the unit tests whose names contain T=name; installs and starts nothing
 	@dev/unit $(T)

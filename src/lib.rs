@@ -36,6 +36,8 @@ pub mod ops;
 mod registry;
 pub mod relay;
 pub mod router;
+#[cfg(test)]
+mod simulation;
 pub mod sink;
 pub mod source;
 mod tls;

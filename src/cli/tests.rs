@@ -101,6 +101,7 @@ fn help_lists_every_environment_variable() {
         "OUTBOXD_TEST_LIMIT_DIVISOR",
         "OUTBOXD_TEST_REMOTE_CLIENTS",
         "OUTBOXD_TEST_UPDATE_SNAPSHOTS",
+        "OUTBOXD_TEST_SIMULATION_SEEDS",
         "AWS_MSK_IAM",
     ] {
         assert!(variables.remove(excluded), "{excluded}");

@@ -1,6 +1,7 @@
 //! The released functions of `relay` whose signatures name a released configuration or error type.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 
@@ -17,6 +18,7 @@ use crate::relay::{
     changes, cleanup, log,
 };
 use crate::source::changes::SourcePosition;
+use crate::source::postgres::NetworkServer;
 use crate::source::postgres::{Database, Facts, SlotHistory, SourceError, StreamFacts};
 use crate::source::sqlserver::LogPosition;
 
@@ -59,7 +61,8 @@ pub async fn skip(
     status: &ConnectorStatus,
     request: SkipRequest,
 ) -> Result<bool, RunError> {
-    Ok(log::skip(&config.into(), stop, status, request).await?)
+    let servers = Arc::new(NetworkServer);
+    Ok(log::skip(servers, &config.into(), stop, status, request).await?)
 }
 
 /// Passes the slot's pending events to a callback, without confirming them.

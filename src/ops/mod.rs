@@ -26,6 +26,8 @@ mod recent_errors;
 mod runbooks;
 mod slot_watch;
 mod status_summary;
+#[cfg(test)]
+mod testing;
 mod traces;
 mod trend;
 

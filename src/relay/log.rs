@@ -27,8 +27,6 @@ mod slot_guard;
 mod snapshot;
 mod standby_lag;
 mod stream_wait;
-#[cfg(test)]
-mod tests;
 mod upstream;
 
 pub use adopt::Adoption;

@@ -27,6 +27,18 @@ pub(crate) async fn run_wal(
     supervise(connector, process_mode).await.map(drop)
 }
 
+/// Runs the WAL loop without the audit and the cleanup, which read tables and so need a real server.
+#[cfg(test)]
+pub(crate) async fn run_wal_on(
+    servers: Arc<dyn crate::source::postgres::SlotServer>,
+    config: &PostgresSettings,
+    context: RunContext<'_>,
+) -> Result<(), RunFailure> {
+    let gaps = Gaps::new(config, servers, context.status);
+    let connector = WalConnector::new(config, context, gaps, &tokio::task::JoinSet::new, None);
+    supervise(connector, ProcessMode::Alone).await.map(drop)
+}
+
 pub(crate) async fn run_changes(
     config: &dyn ChangeConfig,
     context: RunContext<'_>,

@@ -13,7 +13,7 @@ pub(crate) mod kafka;
 pub(crate) mod null;
 mod probe;
 mod producer;
-mod queued;
+pub(crate) mod queued;
 mod records;
 mod reports;
 pub(crate) mod servicebus;

@@ -1,8 +1,11 @@
 //! An in-memory polled table for testing the loop without servers.
 //!
 //! It is compiled only into test builds and passes the same contract tests as the databases. Its
-//! rows have text IDs that are unrelated to their order. `changes` is a change log of that table.
+//! rows are numbered, and are read through the same cursor as a numbered SQL table. `changes` is a
+//! change log of that table, and `application` has the statements of other sessions.
 
+#[cfg(test)]
+mod application;
 #[cfg(test)]
 pub(crate) mod changes;
 mod reader;
@@ -21,7 +24,9 @@ use crate::model::{ErrorClass, Finding, TableSelection, advice};
 use crate::source::poll::{PollSession, PollSource};
 use crate::source::{DatabaseError, SourceOrigin};
 use session::MemorySession;
-use state::{MemoryRow, MemoryState};
+#[cfg(test)]
+pub(crate) use session::table;
+use state::MemoryState;
 
 /// The table `public.outbox`, with the columns `id`, `aggregatetype`, `aggregateid` and `payload`.
 /// Clones share it.
@@ -53,9 +58,7 @@ impl MemorySource {
 
     /// Appends a pending row.
     pub fn insert(&self, id: &str, route: &str, key: &str, payload: &str) {
-        self.state()
-            .rows
-            .push(MemoryRow::new(id, route, key, payload));
+        self.state().insert([id, route, key, payload], None);
     }
 
     pub fn update(&self, id: &str, payload: &str) {

@@ -1,10 +1,13 @@
 //! Skips a poison event or transaction in the WAL.
 
+use std::sync::Arc;
+
 use crate::config::{OnFatal, PostgresSettings};
 use crate::driver::{CommandError, SkipTarget};
 use crate::model::Lsn;
 use crate::ops::ConnectorStatus;
 use crate::relay::{self, SkipRequest, Stop};
+use crate::source::postgres::NetworkServer;
 
 pub(super) async fn skip(
     config: &PostgresSettings,
@@ -28,7 +31,9 @@ pub(super) async fn skip(
         event: events.pop(),
         reason: target.reason,
     };
-    match Box::pin(relay::log::skip(&config, stop, status, request.clone())).await? {
+    let servers = Arc::new(NetworkServer);
+    let skip = relay::log::skip(servers, &config, stop, status, request.clone());
+    match Box::pin(skip).await? {
         true => Ok(success_message(&request)),
         false => Err(CommandError::failed("stopped before anything was skipped")),
     }

@@ -34,6 +34,12 @@ outboxd.sink.type=null
 /// An event with this ID gets a route that is invalid in a topic name.
 const POISON: &str = "poison";
 
+/// Returns an event whose payload is its ID.
+fn event(id: &str) -> [String; 4] {
+    let route = if id == POISON { "a b!" } else { "claim" };
+    [id, route, "key", id].map(str::to_owned)
+}
+
 struct TestConnector {
     settings: Settings,
     log: MemoryLog,
@@ -64,10 +70,9 @@ impl TestConnector {
             tables: config.source.options.tables,
             state: Default::default(),
         };
-        let event = |&id: &&'static str| (if id == POISON { "a b!" } else { "claim" }, id);
         let transactions = transactions
             .iter()
-            .map(|ids| ids.iter().map(event).collect());
+            .map(|ids| ids.iter().copied().map(event).collect());
         log.state
             .send_modify(|it| it.transactions.extend(transactions));
         Self {
@@ -129,7 +134,7 @@ async fn stop_completes_the_open_transaction_and_restart_continues_after_it() {
     let connector = TestConnector::new(&[&["a", "b", "c"]]);
     connector.run_until_sent(1).await;
     assert_eq!(connector.stored(), Some(1));
-    connector.change(|log| log.transactions.push(vec![("claim", "d")]));
+    connector.change(|log| log.transactions.push(vec![event("d")]));
     connector.run_until_sent(4).await;
     assert_eq!(connector.sink.ids(), ["a", "b", "c", "d"]);
 }

@@ -117,4 +117,4 @@ pub(crate) fn check_slot(
 }
 
 #[cfg(test)]
-pub(super) mod samples;
+pub(crate) mod samples;

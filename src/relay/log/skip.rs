@@ -16,7 +16,7 @@ use crate::relay::error::{Failure, RunFailure, SkipError};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
 use crate::sink::RetryDelay;
-use crate::source::postgres::{Database, NetworkServer, SourceError};
+use crate::source::postgres::{Database, SlotServer, SourceError};
 use crate::translate::Position;
 
 /// The maximum number of attempts to acquire a slot that another process is reading.
@@ -31,12 +31,13 @@ const MAX_ATTEMPTS: u32 = 10;
 /// Fails like [`run`](crate::relay::run) with `outboxd.on.fatal=exit`, or if the event is not
 /// found.
 pub(crate) async fn skip(
+    servers: Arc<dyn SlotServer>,
     config: &PostgresSettings,
     stop: &Stop,
     status: &ops::ConnectorStatus,
     request: SkipRequest,
 ) -> Result<bool, RunFailure> {
-    ensure_pending(config, &request)
+    ensure_pending(&*servers, config, &request)
         .await
         .map_err(RunFailure::Preflight)?;
     let transaction = request.event.is_none().then_some(request.lsn);
@@ -48,7 +49,7 @@ pub(crate) async fn skip(
             stop,
             status,
         },
-        Gaps::new(config, Arc::new(NetworkServer), status),
+        Gaps::new(config, servers, status),
         &JoinSet::new,
         skip_state,
     );
@@ -119,8 +120,12 @@ impl Pipeline<'_> {
 }
 
 /// Checks that the slot has not yet passed the event.
-async fn ensure_pending(config: &PostgresSettings, request: &SkipRequest) -> Result<(), Failure> {
-    let database = Database::connect(&config.source).await?;
+async fn ensure_pending(
+    servers: &dyn SlotServer,
+    config: &PostgresSettings,
+    request: &SkipRequest,
+) -> Result<(), Failure> {
+    let database = servers.connect(&config.source, None).await?;
     let slot = database.slot_facts(&config.source.slot).await?;
     let Some(slot) = slot else {
         return Err(Failure::Skip(SkipError::NoSlot {

@@ -297,4 +297,6 @@ fn rank(code: RDKafkaErrorCode) -> FailureRank {
 }
 
 #[cfg(test)]
+pub(super) mod samples;
+#[cfg(test)]
 mod tests;

@@ -39,6 +39,8 @@ use auto_create::AutoCreator;
 use context::DeliveryContext;
 pub use creation::{TopicCreation, TopicGroup, TopicSettings};
 pub(crate) use driver::CAPABILITIES;
+#[cfg(test)]
+pub(crate) use errors::samples::SampleError;
 pub use inspect::{ClusterInfo, inspect};
 pub use murmur2::partition_of;
 pub use options::{FixedPartition, KafkaOptions};

@@ -43,8 +43,10 @@ fn offset(position: &SourcePosition) -> Result<usize> {
 /// The server's state, which a test reads, changes and waits for.
 #[derive(Default)]
 pub(crate) struct LogState {
-    /// The route and the ID of each transaction's events. The ID is also the payload.
-    pub(crate) transactions: Vec<Vec<(&'static str, &'static str)>>,
+    /// The ID, route, key and payload of each transaction's events.
+    pub(crate) transactions: Vec<Vec<[String; 4]>>,
+    /// The number of entries that a read returns after its first.
+    pub(crate) read_ahead: usize,
     /// The number of transactions that have been removed from the log.
     pub(crate) removed: usize,
     pub(crate) stored: Option<usize>,
@@ -54,6 +56,27 @@ pub(crate) struct LogState {
     pub(crate) events_read: usize,
     /// The value of `events_read` at which the reader's connection is lost, once.
     pub(crate) disconnect_at: Option<usize>,
+}
+
+impl LogState {
+    /// Adds the event or the end of a transaction at this place, if there is one, and moves on.
+    fn read_entry(&self, (number, index): &mut (usize, usize), changes: &mut Vec<Change>) {
+        let Some(events) = self.transactions.get(*number) else {
+            return;
+        };
+        // A removed transaction is passed, as on a server. Only the batch's finding shows that.
+        let Some(values) = events.get(*index).filter(|_| *number >= self.removed) else {
+            (*number, *index) = (*number + 1, 0);
+            return changes.push(Change::End(position(*number)));
+        };
+        changes.extend((*index == 0).then(|| Change::Begin {
+            position: position(*number + 1),
+            committed: Timestamp(0),
+        }));
+        let row = StoredRow::from_texts(values.clone().map(Some).into());
+        changes.push(Change::Insert(table().relation.id, row));
+        *index += 1;
+    }
 }
 
 /// The log of the table `public.outbox`. Clones share it.
@@ -191,9 +214,8 @@ impl ChangeSession for MemoryLogSession {
         let _ = state.wait_for(|it| it.transactions.len() > next).await;
     }
 
-    /// Returns one event at a time, so that batches end inside transactions.
+    /// Returns few entries at a time, so that batches end inside transactions.
     async fn read(&mut self, _: &mut dyn ChangeContext) -> Result<Batch> {
-        let (number, index) = self.next;
         if self.execute(|it| {
             it.disconnect_at
                 .take_if(|at| *at == it.events_read)
@@ -202,28 +224,21 @@ impl ChangeSession for MemoryLogSession {
             self.is_lost = true;
             self.release_claim();
         }
-        let Some(events) = self.execute(|it| it.transactions.get(number).cloned())? else {
-            return Ok(Batch::default());
-        };
-        let mut changes = Vec::new();
-        if let Some(&(route, id)) = events.get(index) {
-            changes.extend((index == 0).then(|| Change::Begin {
-                position: position(number + 1),
-                committed: Timestamp(0),
-            }));
-            let values = [id, route, "key", id].map(|it| Some(it.to_owned()));
-            let row = StoredRow::from_texts(values.into());
-            changes.push(Change::Insert(table().relation.id, row));
-            self.execute(|state| state.events_read += usize::from(self.has_claim))?;
-            self.next.1 += 1;
-        } else {
-            changes.push(Change::End(position(number + 1)));
-            self.next = (number + 1, 0);
-        }
+        let (findings, mut next) = (self.check_retention(self.next.0), self.next);
+        let changes = self.execute(|state| {
+            let mut changes = Vec::new();
+            for _ in 0..=state.read_ahead {
+                state.read_entry(&mut next, &mut changes);
+            }
+            let events = changes.iter().filter(|it| matches!(it, Change::Insert(..)));
+            state.events_read += events.count() * usize::from(self.has_claim);
+            changes
+        })?;
+        self.next = next;
         Ok(Batch {
+            has_more: !changes.is_empty(),
             changes,
-            has_more: true,
-            findings: self.check_retention(number),
+            findings,
         })
     }
 }

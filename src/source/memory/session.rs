@@ -8,9 +8,8 @@ use super::{InjectedFault, MemorySource};
 use crate::model::{Column, ErrorClass, Relation, RelationId, TableFacts, TableName, TypeOid};
 use crate::source::DatabaseError;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
-    PolledRow, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
-    Sharing, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession, Polling,
+    Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, Table, TableReader};
 
@@ -60,7 +59,7 @@ impl Drop for MemorySession {
     }
 }
 
-pub(super) fn table() -> Table {
+pub(crate) fn table() -> Table {
     let column = |name: &str| Column {
         name: name.to_owned(),
         type_oid: TypeOid::TEXT,
@@ -106,33 +105,12 @@ impl PollSession for MemorySession {
         &self,
         table: &TableMapping,
         share: &Share,
-        _: &mut Cursor,
+        cursor: &mut Cursor,
         request: ReadRequest<'_>,
     ) -> Result<Batch> {
-        let parts: Option<Vec<i32>> = share.key_parts().map(Iterator::collect);
-        let is_eligible = |row: &&mut MemoryRow| {
-            let handle = row.handle();
-            row.is_pending(table.max_attempts)
-                && row.locked_by.is_none_or(|owner| owner == self.id)
-                && parts
-                    .as_ref()
-                    .is_none_or(|parts| parts.contains(&row.part(Share::PARTS)))
-                && !request.in_flight.contains(handle.id())
-                && !request.blocked_rows.contains(&handle.id())
-                && !request.blocked_keys.contains(&row.key.as_str())
-        };
-        let state = &mut *self.source.state();
-        let mut rows = Vec::new();
-        let held = state.find_held(&request.held, table);
-        let candidates = state.rows.iter_mut().zip(held);
-        let candidates = candidates.filter_map(|(row, is_held)| (!is_held).then_some(row));
-        for row in candidates.filter(is_eligible).take(request.limit) {
-            row.locked_by = share.locks_rows().then_some(self.id);
-            state.payloads_read.push(row.payload.clone());
-            rows.push(PolledRow::new(row.handle(), row.values(&COLUMNS)));
-        }
-        let has_more = rows.len() == request.limit;
-        Ok(Batch::Rows { rows, has_more })
+        let query = cursor.plan(&request);
+        let result = (self.source.state()).select(self.id, (table, share), &query, &request);
+        Ok(cursor.advance(result, &request))
     }
 
     async fn mark_delivered(&self, _: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
@@ -168,6 +146,7 @@ impl PollSession for MemorySession {
     ) -> Result<Option<i32>> {
         Ok(self.source.state().find(row).map(|row| {
             row.attempts += 1;
+            row.version += 1;
             row.error = Some(reason.to_owned());
             row.attempts
         }))
@@ -242,7 +221,9 @@ impl PollSession for MemorySession {
     }
 
     async fn retry(&self, table: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>> {
-        Ok(self.update_selected(table, selection, |row| row.attempts = 0))
+        Ok(self.update_selected(table, selection, |row| {
+            (row.attempts, row.version) = (0, row.version + 1);
+        }))
     }
 
     async fn discard(

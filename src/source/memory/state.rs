@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::InjectedFault;
-use crate::source::poll::{DeadRow, DeadSelection, HeldRows, RowHandle, RowId, TableMapping};
+use crate::source::poll::numbered::{QueryResult, QueuedRow, RowQuery};
+use crate::source::poll::{
+    DeadRow, DeadSelection, HeldRows, ReadRequest, RowHandle, RowId, Share, TableMapping,
+};
 use crate::source::table::StoredRow;
 
 pub(super) const COLUMNS: [&str; 4] = ["id", "aggregatetype", "aggregateid", "payload"];
@@ -14,6 +17,9 @@ pub(super) type SessionId = u32;
 pub(super) struct MemoryState {
     /// The rows, in insertion order.
     pub(super) rows: Vec<MemoryRow>,
+    /// The transactions that have inserted rows and have not committed.
+    pub(super) open_transactions: BTreeSet<u64>,
+    pub(super) next_transaction: u64,
     pub(super) last_session: SessionId,
     /// The sessions that poll the table.
     pub(super) instances: BTreeSet<SessionId>,
@@ -25,6 +31,73 @@ pub(super) struct MemoryState {
 }
 
 impl MemoryState {
+    /// Appends a row, which is visible unless it belongs to an open transaction.
+    pub(super) fn insert(&mut self, values: [&str; 4], transaction: Option<u64>) {
+        let [id, route, key, payload] = values.map(str::to_owned);
+        self.rows.push(MemoryRow {
+            number: self.rows.len() as i64 + 1,
+            transaction,
+            id,
+            route,
+            key,
+            payload,
+            version: 1,
+            is_delivered: false,
+            attempts: 0,
+            error: None,
+            locked_by: None,
+        });
+    }
+
+    /// Returns the rows that a session's query selects, and locks them if its share requires that.
+    pub(super) fn select(
+        &mut self,
+        session: SessionId,
+        (table, share): (&TableMapping, &Share),
+        query: &RowQuery<'_>,
+        request: &ReadRequest<'_>,
+    ) -> QueryResult {
+        let parts: Option<Vec<i32>> = share.key_parts().map(Iterator::collect);
+        let is_locked = |row: &MemoryRow| row.locked_by.is_some_and(|owner| owner != session);
+        let is_known = |number| query.known.iter().any(|it| (it.0..=it.1).contains(&number));
+        let is_eligible = |row: &MemoryRow| {
+            row.number > query.after
+                && row.is_pending(table.max_attempts)
+                && !is_locked(row)
+                && (parts.as_ref()).is_none_or(|parts| parts.contains(&row.part(Share::PARTS)))
+                && !is_known(row.number)
+                && !query.without.contains(&row.number)
+                && !query.without_keys.contains(&row.key.as_str())
+        };
+        let oldest_open = self.open_transactions.first().copied();
+        let mut result = QueryResult {
+            rows: Vec::new(),
+            is_full: false,
+            // A session that holds row locks has an open transaction too.
+            ended_below: match self.rows.iter().any(is_locked) {
+                true => 0,
+                false => oldest_open.unwrap_or(self.next_transaction),
+            },
+            begun_below: self.next_transaction,
+        };
+        let (held, mut bytes) = (self.find_held(&request.held, table), 0);
+        let rows = self.rows.iter_mut().zip(held);
+        for (row, _) in rows.filter(|(row, is_held)| !is_held && is_eligible(row)) {
+            row.locked_by = share.locks_rows().then_some(session);
+            let values = row.values(&COLUMNS);
+            if !request.in_flight.contains(row.handle().id()) {
+                self.payloads_read.push(row.payload.clone());
+                bytes += values.size();
+            }
+            (result.rows).push(QueuedRow::new(row.number, row.version, values));
+            result.is_full = result.rows.len() >= query.rows || bytes >= request.max_bytes;
+            if result.is_full {
+                break;
+            }
+        }
+        result
+    }
+
     pub(super) fn update(&mut self, id: &str, payload: &str) {
         for row in self.rows.iter_mut().filter(|row| row.id == id) {
             payload.clone_into(&mut row.payload);
@@ -48,13 +121,16 @@ impl MemoryState {
             let route = row.value(&table.events.route).map_or("", String::as_str);
             Some(index) <= last || held.routes.contains(&route)
         };
+        if held.is_empty() {
+            return vec![false; self.rows.len()];
+        }
         let rows = self.rows.iter().enumerate();
-        let blockers = rows
-            .clone()
-            .filter(|(index, row)| match row.is_dead(table.max_attempts) {
-                true => held.has_dead_keys,
-                false => held.blocks_keys && !row.is_delivered && is_selected(*index, row),
-            });
+        let blockers = rows.clone().filter(|(index, row)| {
+            held.has_dead_keys && row.is_dead(table.max_attempts)
+                || held.blocks_keys
+                    && row.is_pending(table.max_attempts)
+                    && is_selected(*index, row)
+        });
         let keys: BTreeSet<&str> = blockers.map(|(_, row)| row.key.as_str()).collect();
         rows.map(|(index, row)| is_selected(index, row) || keys.contains(row.key.as_str()))
             .collect()
@@ -68,11 +144,15 @@ impl MemoryState {
 }
 
 pub(super) struct MemoryRow {
+    number: i64,
+    /// The open transaction that has inserted the row, which no other session sees.
+    pub(super) transaction: Option<u64>,
     pub(super) id: String,
     route: String,
     pub(super) key: String,
     pub(super) payload: String,
-    version: i64,
+    /// A number that changes with every write, like PostgreSQL's `xmin`.
+    pub(super) version: i64,
     pub(super) is_delivered: bool,
     pub(super) attempts: i32,
     pub(super) error: Option<String>,
@@ -80,22 +160,8 @@ pub(super) struct MemoryRow {
 }
 
 impl MemoryRow {
-    pub(super) fn new(id: &str, route: &str, key: &str, payload: &str) -> Self {
-        Self {
-            id: id.to_owned(),
-            route: route.to_owned(),
-            key: key.to_owned(),
-            payload: payload.to_owned(),
-            version: 0,
-            is_delivered: false,
-            attempts: 0,
-            error: None,
-            locked_by: None,
-        }
-    }
-
     pub(super) fn handle(&self) -> RowHandle {
-        RowHandle::new(RowId::from_bytes(self.id.as_bytes()), self.version)
+        RowHandle::new(RowId::from_number(self.number), self.version)
     }
 
     pub(super) fn value(&self, column: &str) -> Option<&String> {
@@ -121,7 +187,7 @@ impl MemoryRow {
     }
 
     pub(super) const fn is_pending(&self, max_attempts: i32) -> bool {
-        !self.is_delivered && self.attempts < max_attempts
+        self.transaction.is_none() && !self.is_delivered && self.attempts < max_attempts
     }
 
     pub(super) fn is_selected(&self, selection: &DeadSelection, max_attempts: i32) -> bool {

@@ -28,7 +28,7 @@ pub(in crate::relay::log) fn config() -> PostgresSettings {
 }
 
 /// Returns facts with a least-privileged role, an existing publication and an idle slot.
-pub(in crate::relay::log) fn facts() -> Facts {
+pub(crate) fn facts() -> Facts {
     let settings = [
         ("wal_level", "logical"),
         ("max_replication_slots", "10"),

@@ -1,0 +1,24 @@
+//! What the HTTP routes do for a connector, for tests without a listener.
+
+use super::ConnectorStatus;
+use super::health::ConnectorHealthState;
+use crate::clock;
+use crate::model::Problem;
+
+impl ConnectorStatus {
+    pub(crate) fn request_pause(&self, is_paused: bool) {
+        self.control().pause(is_paused);
+    }
+
+    pub(crate) fn request_restart(&self) {
+        self.control().restart();
+    }
+
+    pub(crate) fn readiness(&self) -> Result<(), Problem> {
+        self.health().check_ready(clock::now())
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.health().state(), ConnectorHealthState::Failed(_))
+    }
+}

@@ -1,0 +1,255 @@
+//! The simulated broker, and the network between it and its clients.
+//!
+//! - `kafka` is an idempotent client, and `transactions` adds transactions to it.
+//! - `queue` is a transport for the production queued producer.
+//! - `meter` shows the oracle what a producer holds.
+
+mod kafka;
+mod meter;
+mod queue;
+mod transactions;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::runtime::Handle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::fault::Fault;
+use super::options::{DEAD_LETTER_TOPIC, Sink};
+use super::oracle::{EventNumber, Record};
+use super::process::Process;
+use super::world::{World, delay, latency};
+use crate::model::OutgoingRecord;
+use crate::sink::queued::QueuedProducer;
+use crate::sink::{
+    Capabilities, Endpoint, NoTransactions, Reports, SinkDriver, SinkError, SinkProducer,
+    TransactionalSink,
+};
+use transactions::Coordinator;
+
+/// The size of the largest value that a topic accepts at first.
+pub(super) const SIZE_LIMIT: usize = 1000;
+/// The time for which a client waits for a response that does not come.
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(400);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Refusal {
+    TooLarge,
+    MissingTopic,
+    Transient,
+    Fenced,
+    /// The partition is not part of an open transaction.
+    NotInTransaction,
+}
+
+#[derive(Default)]
+pub(super) struct Broker {
+    pub(super) down_until: Option<Instant>,
+    pub(super) throttled_until: Option<Instant>,
+    /// The time at which each missing topic is created.
+    pub(super) missing_until: BTreeMap<String, Instant>,
+    pub(super) has_raised_limit: bool,
+    /// What consumers can read, in order.
+    pub(super) stored: Vec<(EventNumber, Record)>,
+    pub(super) coordinator: Coordinator,
+    /// The number of the next batch, for each producer and partition.
+    next_batches: BTreeMap<u64, u64>,
+    /// Requests that their clients have given up on.
+    delayed: BTreeMap<u64, Box<dyn Fn(&mut Self) + Send>>,
+    last_id: u64,
+}
+
+fn is_before(end: Option<Instant>) -> bool {
+    end.is_some_and(|end| Instant::now() < end)
+}
+
+impl Broker {
+    fn new_id(&mut self) -> u64 {
+        self.last_id += 1;
+        self.last_id
+    }
+
+    fn is_missing(&self, topic: &str) -> bool {
+        is_before(self.missing_until.get(topic).copied())
+    }
+
+    const fn size_limit(&self) -> usize {
+        SIZE_LIMIT * if self.has_raised_limit { 100 } else { 1 }
+    }
+
+    /// Decides whether a batch for one topic is accepted, which it is as a whole or not at all.
+    fn admit(&self, world: &World, batch: &[Record]) -> Result<(), Refusal> {
+        let is_too_large = |it: &Record| it.value.len() > self.size_limit();
+        let refusal = if self.is_missing(&batch[0].topic) {
+            world.on_effect("broker", Fault::MissingTopic);
+            Refusal::MissingTopic
+        } else if batch.iter().any(|it| !it.id.is_empty() && is_too_large(it)) {
+            world.on_effect("broker", Fault::OversizedEvent);
+            Refusal::TooLarge
+        } else if world.hits("broker", Fault::TransientRejection) {
+            return Err(Refusal::Transient);
+        } else {
+            return Ok(());
+        };
+        batch.iter().for_each(|it| world.oracle().on_refused(it));
+        Err(refusal)
+    }
+
+    /// Makes a record visible to consumers.
+    fn store(&mut self, world: &World, record: &Record) {
+        let number = world.oracle().find(&record.id).unwrap_or(usize::MAX);
+        world.record(
+            "broker",
+            format_args!("stores {number} in {}", record.topic),
+        );
+        let verdict = world.oracle().on_stored(record);
+        (self.stored).extend(world.judge(verdict).map(|number| (number, record.clone())));
+    }
+
+    fn receive_delayed(&mut self, id: u64) -> bool {
+        let request = self.delayed.remove(&id);
+        request.map(|request| request(self)).is_some()
+    }
+}
+
+/// Copies a record. A position has no ID.
+fn copy_record(record: &OutgoingRecord<'_>) -> Record {
+    let is_dead_letter = record.topic == DEAD_LETTER_TOPIC;
+    let name = match is_dead_letter {
+        true => "__outboxd.error.event.id",
+        false => "id",
+    };
+    let id = record.headers.iter().find(|it| it.name == name);
+    Record {
+        topic: record.topic.to_owned(),
+        id: String::from_utf8_lossy(id.and_then(|it| it.value).unwrap_or_default()).into(),
+        key: record.key.unwrap_or_default().to_vec(),
+        value: record.value.unwrap_or_default().to_vec(),
+        is_dead_letter,
+    }
+}
+
+/// The broker as one process reaches it.
+#[derive(Clone)]
+pub(super) struct BrokerAccess {
+    pub(super) broker: Arc<Mutex<Broker>>,
+    pub(super) process: Arc<Process>,
+}
+
+impl BrokerAccess {
+    fn broker(&self) -> MutexGuard<'_, Broker> {
+        self.broker.lock()
+    }
+
+    fn world(&self) -> &Arc<World> {
+        &self.process.world
+    }
+
+    fn is_down(&self) -> bool {
+        is_before(self.broker().down_until)
+    }
+
+    fn throttle(&self) -> Option<String> {
+        let is_throttled = is_before(self.broker().throttled_until);
+        is_throttled.then(|| "the broker is throttling this client".to_owned())
+    }
+
+    /// Sends a request once. Returns `None` if no response arrives, which leaves its effect unknown.
+    async fn exchange<T>(
+        &self,
+        request: impl Fn(&mut Broker, &World) -> T + Send + 'static,
+    ) -> Option<T> {
+        let (process, world) = (&self.process, self.world());
+        process.pass_message().await;
+        sleep(latency()).await;
+        let response = if self.is_down() {
+            world.on_effect(process, Fault::BrokerOutage);
+            sleep(REQUEST_TIMEOUT).await;
+            None
+        } else if world.hits(process, Fault::LostRequest) {
+            None
+        } else if world.hits(process, Fault::DelayedRequest) {
+            self.delay(request);
+            None
+        } else {
+            let response = self.handle(request);
+            (!world.hits(process, Fault::LostAcknowledgement)).then_some(response)
+        };
+        let throttled_until = self.broker().throttled_until;
+        match throttled_until {
+            _ if response.is_none() => sleep(REQUEST_TIMEOUT).await,
+            Some(end) if is_before(throttled_until) => {
+                world.on_effect(process, Fault::Throttling);
+                sleep_until(end).await;
+            }
+            _ if world.hits(process, Fault::DelayedAcknowledgement) => sleep(delay()).await,
+            _ => sleep(latency()).await,
+        }
+        process.pass_message().await;
+        response
+    }
+
+    fn handle<T>(&self, request: impl Fn(&mut Broker, &World) -> T) -> T {
+        let mut broker = self.broker();
+        let response = request(&mut broker, self.world());
+        // A delayed request does the most harm between two others, which a timer would rarely hit.
+        let oldest = broker.delayed.keys().next().copied();
+        if oldest.is_some_and(|id| fastrand::u8(..3) == 0 && broker.receive_delayed(id)) {
+            self.world().on_effect("broker", Fault::ReorderedRequest);
+        }
+        response
+    }
+
+    fn delay<T>(&self, request: impl Fn(&mut Broker, &World) -> T + Send + 'static) {
+        let (access, world) = (self.clone(), Arc::clone(self.world()));
+        let id = self.broker().new_id();
+        let request = move |broker: &mut Broker| drop(request(broker, &world));
+        self.broker().delayed.insert(id, Box::new(request));
+        tokio::spawn(async move {
+            sleep(REQUEST_TIMEOUT + delay()).await;
+            access.broker().receive_delayed(id);
+        });
+    }
+}
+
+impl fmt::Debug for BrokerAccess {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the broker of {}", self.process)
+    }
+}
+
+impl SinkDriver for BrokerAccess {
+    fn capabilities(&self) -> &'static Capabilities {
+        const CAPABILITIES: Capabilities = Capabilities::basic("the simulated broker");
+        &CAPABILITIES
+    }
+
+    fn endpoint(&self) -> Endpoint {
+        Endpoint {
+            description: self.capabilities().name.to_owned(),
+            ..Endpoint::default()
+        }
+    }
+
+    fn signature(&self) -> String {
+        "simulated".to_owned()
+    }
+
+    fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError> {
+        Ok(match self.world().options.sink {
+            Sink::Kafka | Sink::ExactlyOnce => Box::new(kafka::Producer::new(self, reports)),
+            Sink::Queued => {
+                let (transport, runtime) = (queue::Queue::new(self), Handle::current());
+                Box::new(QueuedProducer::on_runtime(transport, reports, runtime))
+            }
+        })
+    }
+
+    fn transactions(&self) -> Result<&dyn TransactionalSink, NoTransactions> {
+        Ok(self)
+    }
+}

@@ -1,0 +1,76 @@
+//! The simulated databases, as a scenario uses them.
+//!
+//! - `wal` is PostgreSQL with a replication slot.
+//! - `table` and `changes` put the in-memory table and change log behind a network.
+
+mod changes;
+mod table;
+mod wal;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures_util::FutureExt;
+
+use super::fault::Fault;
+use super::link::Network;
+use super::options::Source;
+use super::oracle::{EventNumber, Row};
+use super::process::Process;
+use super::world::World;
+use crate::config::PostgresSettings;
+use crate::relay::{RunContext, RunFailure};
+
+/// What a process needs to run a connector or a command.
+#[derive(Clone, Copy)]
+pub(super) struct Launch<'l> {
+    pub(super) process: &'l Arc<Process>,
+    pub(super) config: &'l PostgresSettings,
+    pub(super) context: RunContext<'l>,
+}
+
+/// A database with one outbox. It tells the oracle whenever it may forget an event.
+#[async_trait(?Send)]
+pub(super) trait Database {
+    fn network(&self) -> &Network;
+
+    /// Inserts rows in a transaction that stays open, and returns its ID.
+    fn begin(&self, rows: &[Row]) -> u64;
+
+    /// Returns `false` if a restart has rolled the transaction back.
+    fn commit(&self, transaction: u64) -> bool;
+
+    /// Returns the committed events that the database keeps for the connector, oldest first.
+    fn pending(&self) -> Vec<EventNumber>;
+
+    /// Runs the production loop for this kind of database.
+    async fn run(&self, launch: Launch<'_>) -> Result<(), RunFailure>;
+
+    /// Does what the manual says for giving up an event, and returns whether that worked.
+    async fn skip(&self, launch: Launch<'_>, event: EventNumber) -> bool;
+
+    /// Does what the manual says after the cause of a rejection has been fixed.
+    fn retry(&self, _event: EventNumber) {}
+
+    /// Does what the manual says after a connector has failed because events are gone.
+    fn accept_loss(&self) {}
+
+    /// Injects an incident, unless it can have no effect now.
+    fn inject(&self, fault: Fault);
+}
+
+pub(super) fn create(world: &Arc<World>, config: &PostgresSettings) -> Box<dyn Database> {
+    let tables = config.source.tables.clone();
+    match world.options.source {
+        Source::Wal => Box::new(wal::WalDatabase::new(world)),
+        Source::Changes => Box::new(changes::ChangeDatabase::new(world, tables)),
+        Source::Table(_) => Box::new(table::TableDatabase::new(world, tables)),
+    }
+}
+
+/// Runs a statement of an in-memory database, which may yield but never waits.
+fn execute<T>(statement: impl Future<Output = T>) -> T {
+    let mut statement = std::pin::pin!(statement);
+    let mut polls = std::iter::repeat_with(|| statement.as_mut().now_or_never());
+    polls.by_ref().take(2).flatten().next().unwrap()
+}

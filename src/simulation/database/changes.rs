@@ -1,0 +1,307 @@
+//! A change log with a stored position: the in-memory one, behind a network.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep_until};
+
+use super::{Database, Launch, execute};
+use crate::config::Settings;
+use crate::model::{Finding, TableSelection};
+use crate::relay::changes::ChangeConfig;
+use crate::relay::run::run_changes;
+use crate::relay::{ChangeSkipRequest, ProcessMode, RunFailure, skip_changes};
+use crate::simulation::fault::Fault;
+use crate::simulation::link::{Network, Session};
+use crate::simulation::oracle::{EventNumber, Row};
+use crate::simulation::process::Process;
+use crate::simulation::world::{World, delay};
+use crate::source::SourceOrigin;
+use crate::source::changes::{
+    Batch, ChangeContext, ChangeSession, ChangeSource, Inspection, PositionStore, Result,
+    SourcePosition,
+};
+use crate::source::memory::changes::{LogState, MemoryLog};
+
+/// The interval at which an idle log is read, which shows a lost connection.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+struct Server {
+    world: Arc<World>,
+    network: Network,
+    log: MemoryLog,
+    committed: Notify,
+}
+
+impl Server {
+    fn stored(&self) -> usize {
+        self.log.state.borrow().stored.unwrap_or(0)
+    }
+
+    /// Returns the events of these transactions.
+    fn events(&self, first: usize, end: usize) -> Vec<EventNumber> {
+        let (state, oracle) = (self.log.state.borrow(), self.world.oracle());
+        let rows = state.transactions.iter().take(end).skip(first).flatten();
+        rows.filter_map(|[id, ..]| oracle.find(id)).collect()
+    }
+}
+
+pub(super) struct ChangeDatabase {
+    server: Arc<Server>,
+    open_transactions: Mutex<BTreeMap<u64, Vec<[String; 4]>>>,
+}
+
+impl ChangeDatabase {
+    pub(super) fn new(world: &Arc<World>, tables: TableSelection) -> Self {
+        let state = watch::Sender::new(LogState {
+            read_ahead: world.options.batch_size - 1,
+            stored: Some(0),
+            ..LogState::default()
+        });
+        Self {
+            server: Arc::new(Server {
+                world: Arc::clone(world),
+                network: Network::default(),
+                log: MemoryLog { tables, state },
+                committed: Notify::new(),
+            }),
+            open_transactions: Mutex::default(),
+        }
+    }
+
+    fn config<'c>(&self, launch: Launch<'c>) -> Config<'c> {
+        let client = Client(Arc::clone(&self.server), Arc::clone(launch.process));
+        Config(launch.config, Arc::new(client))
+    }
+}
+
+#[async_trait(?Send)]
+impl Database for ChangeDatabase {
+    fn network(&self) -> &Network {
+        &self.server.network
+    }
+
+    fn begin(&self, rows: &[Row]) -> u64 {
+        let id = rows[0].number as u64;
+        let values = |it: &Row| [&it.id, &it.route, &it.key, &it.payload].map(String::clone);
+        (self.open_transactions.lock()).insert(id, rows.iter().map(values).collect());
+        id
+    }
+
+    fn commit(&self, transaction: u64) -> bool {
+        let rows = self.open_transactions.lock().remove(&transaction);
+        self.server.log.state.send_modify(|state| {
+            state.transactions.extend(rows);
+            // Another table's transaction.
+            (state.transactions).extend((fastrand::u8(..4) == 0).then(Vec::new));
+        });
+        self.server.committed.notify_waiters();
+        true
+    }
+
+    fn pending(&self) -> Vec<EventNumber> {
+        self.server.events(self.server.stored(), usize::MAX)
+    }
+
+    async fn run(&self, launch: Launch<'_>) -> std::result::Result<(), RunFailure> {
+        run_changes(&self.config(launch), launch.context, ProcessMode::Alone).await
+    }
+
+    async fn skip(&self, launch: Launch<'_>, event: EventNumber) -> bool {
+        let request = ChangeSkipRequest {
+            events: vec![self.server.world.oracle().row(event).id.clone()],
+            commit: None,
+            reason: "simulated".to_owned(),
+        };
+        let (config, context) = (self.config(launch), launch.context);
+        let skip = skip_changes(&config, context.stop, context.status, request);
+        skip.await.is_ok()
+    }
+
+    fn accept_loss(&self) {
+        let (server, stored) = (&self.server, self.server.stored());
+        let removed = server.log.state.borrow().removed;
+        if stored < removed {
+            let events = server.events(stored, removed);
+            (server.world).record("operator", format_args!("accepts the loss of {events:?}"));
+            (events.into_iter()).for_each(|event| server.world.oracle().excuse(event));
+            (server.log.state).send_modify(|state| state.stored = Some(removed));
+        }
+    }
+
+    fn inject(&self, fault: Fault) {
+        let server = &self.server;
+        let has_changed = server.log.state.send_if_modified(|state| {
+            let (stored, end) = (state.stored.unwrap_or(0), state.transactions.len());
+            match fault {
+                Fault::StalePosition if state.removed < stored => {
+                    state.stored = Some(fastrand::usize(state.removed..stored));
+                    server.network.shut_down(delay());
+                }
+                Fault::LostPosition if stored.max(state.removed) < end => {
+                    state.removed = fastrand::usize(stored.max(state.removed) + 1..=end);
+                }
+                _ => return false,
+            }
+            true
+        });
+        if has_changed {
+            server.world.on_effect("database", fault);
+        }
+    }
+}
+
+struct Config<'c>(&'c Settings, Arc<Client>);
+
+impl ChangeConfig for Config<'_> {
+    fn settings(&self) -> &Settings {
+        self.0
+    }
+
+    fn change_source(&self) -> Arc<dyn ChangeSource> {
+        self.1.clone()
+    }
+}
+
+struct Client(Arc<Server>, Arc<Process>);
+
+#[async_trait]
+impl ChangeSource for Client {
+    fn location(&self) -> String {
+        self.0.log.location()
+    }
+
+    fn origin(&self) -> SourceOrigin<'_> {
+        self.0.log.origin()
+    }
+
+    fn describe_retention(&self) -> &'static str {
+        self.0.log.describe_retention()
+    }
+
+    async fn connect(&self) -> Result<Box<dyn ChangeSession>> {
+        let link = self.0.network.connect(&self.1).await?;
+        Ok(Box::new(LogSession {
+            session: Session::new(link, execute(self.0.log.connect())?),
+            server: Arc::clone(&self.0),
+            last_read: Instant::now(),
+        }))
+    }
+}
+
+struct LogSession {
+    session: Session<dyn ChangeSession>,
+    server: Arc<Server>,
+    last_read: Instant,
+}
+
+#[async_trait]
+impl ChangeSession for LogSession {
+    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection> {
+        self.session
+            .request(|it| execute(it.inspect(context)))
+            .await
+    }
+
+    fn position_store(&mut self) -> &mut dyn PositionStore {
+        self
+    }
+
+    async fn check_position(
+        &self,
+        stored: Option<&SourcePosition>,
+        context: &mut dyn ChangeContext,
+    ) -> Result<Vec<Finding>> {
+        (self
+            .session
+            .request(|it| execute(it.check_position(stored, context))))
+        .await
+    }
+
+    async fn first_position(&self) -> Result<Option<SourcePosition>> {
+        self.session
+            .request(|it| execute(it.first_position()))
+            .await
+    }
+
+    fn describe(&self) -> String {
+        self.server.log.location()
+    }
+
+    async fn claim(&mut self) -> Result<bool> {
+        self.session.request(|it| execute(it.claim())).await
+    }
+
+    async fn is_claimed(&self) -> Result<bool> {
+        self.session.request(|it| execute(it.is_claimed())).await
+    }
+
+    async fn ping(&self) -> Result<()> {
+        self.session.request(|it| execute(it.ping())).await
+    }
+
+    async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()> {
+        (self
+            .session
+            .request(|it| execute(it.follow(after, max_bytes))))
+        .await
+    }
+
+    async fn scan(&mut self, after: Option<&SourcePosition>) -> Result<()> {
+        self.session.request(|it| execute(it.scan(after))).await
+    }
+
+    async fn readable(&mut self) {
+        let has_entries = |it: &mut (dyn ChangeSession + 'static)| {
+            let readable = tokio::task::unconstrained(it.readable());
+            readable.now_or_never().is_some()
+        };
+        if self.session.peek(has_entries) != Some(true) {
+            tokio::select! {
+                biased;
+                () = self.server.committed.notified() => {}
+                () = sleep_until(self.last_read + POLL_INTERVAL) => {}
+            }
+        }
+    }
+
+    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
+        self.last_read = Instant::now();
+        self.session.request(|it| execute(it.read(context))).await
+    }
+}
+
+#[async_trait]
+impl PositionStore for LogSession {
+    async fn load(&mut self, findings: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
+        (self
+            .session
+            .request(|it| execute(it.position_store().load(findings))))
+        .await
+    }
+
+    async fn initialise(&mut self, start: &SourcePosition) -> Result<()> {
+        (self
+            .session
+            .request(|it| execute(it.position_store().initialise(start))))
+        .await
+    }
+
+    async fn store(&mut self, previous: &SourcePosition, position: &SourcePosition) -> Result<()> {
+        let (server, process) = (&self.server, &self.session.link.process);
+        let store = self.session.request(|it| {
+            let before = server.stored();
+            execute(it.position_store().store(previous, position))?;
+            let events = server.events(before, server.stored());
+            (server.world).record(process, format_args!("stores {position}, after {events:?}"));
+            (events.into_iter()).for_each(|event| server.world.on_confirmed(event));
+            Ok(())
+        });
+        store.await
+    }
+}

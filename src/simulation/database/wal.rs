@@ -1,0 +1,147 @@
+//! PostgreSQL with one existing slot and publication.
+//!
+//! - `state` is the WAL and the slot.
+//! - `sender` streams them over a pipe, in the `pgoutput` format.
+//! - `session` answers the catalog queries.
+
+mod pgoutput;
+mod sender;
+mod session;
+mod state;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{Database, Launch};
+use crate::model::{ConnectorIdentity, Lsn};
+use crate::relay::run::run_wal_on;
+use crate::relay::{self, RunFailure, SkipRequest};
+use crate::simulation::fault::Fault;
+use crate::simulation::link::Network;
+use crate::simulation::oracle::{EventNumber, Row};
+use crate::simulation::process::Process;
+use crate::simulation::world::{World, delay};
+use crate::source::postgres::{
+    Inbound, ReplicationStream, Server, SlotServer, SlotSession, SourceError, SourceOptions,
+    SystemIdentity, TimelineSwitch,
+};
+use state::State;
+
+type Result<T, E = SourceError> = std::result::Result<T, E>;
+
+struct Postgres {
+    world: Arc<World>,
+    network: Network,
+    state: Mutex<State>,
+    /// Signals new WAL, a request for a reply, and the release of the slot.
+    changed: Notify,
+}
+
+pub(super) struct WalDatabase(Arc<Postgres>);
+
+impl WalDatabase {
+    pub(super) fn new(world: &Arc<World>) -> Self {
+        Self(Arc::new(Postgres {
+            world: Arc::clone(world),
+            network: Network::default(),
+            state: Mutex::new(State::new(world)),
+            changed: Notify::new(),
+        }))
+    }
+
+    fn client(&self, launch: Launch<'_>) -> Arc<dyn SlotServer> {
+        Arc::new(Client(Arc::clone(&self.0), Arc::clone(launch.process)))
+    }
+}
+
+#[async_trait(?Send)]
+impl Database for WalDatabase {
+    fn network(&self) -> &Network {
+        &self.0.network
+    }
+
+    fn begin(&self, rows: &[Row]) -> u64 {
+        self.0.changed.notify_waiters();
+        self.0.state.lock().begin(rows)
+    }
+
+    fn commit(&self, transaction: u64) -> bool {
+        self.0.changed.notify_waiters();
+        self.0.state.lock().commit(transaction)
+    }
+
+    fn pending(&self) -> Vec<EventNumber> {
+        let state = self.0.state.lock();
+        state.events(state.confirmed..u64::MAX).collect()
+    }
+
+    async fn run(&self, launch: Launch<'_>) -> Result<(), RunFailure> {
+        run_wal_on(self.client(launch), launch.config, launch.context).await
+    }
+
+    async fn skip(&self, launch: Launch<'_>, event: EventNumber) -> bool {
+        let Some(commit) = self.0.state.lock().commit_of(event) else {
+            return false;
+        };
+        let request = SkipRequest {
+            lsn: Lsn::new(commit),
+            event: Some(self.0.world.oracle().row(event).id.clone()),
+            reason: "simulated".to_owned(),
+        };
+        let (stop, status) = (launch.context.stop, launch.context.status);
+        let skip = relay::log::skip(self.client(launch), launch.config, stop, status, request);
+        matches!(skip.await, Ok(true))
+    }
+
+    fn inject(&self, fault: Fault) {
+        let mut state = self.0.state.lock();
+        match fault {
+            Fault::LostPosition if state.holder.is_none() => return state.advance_slot(),
+            Fault::StalePosition => state.restart(),
+            Fault::Failover => state.fail_over(),
+            _ => return,
+        }
+        self.0.network.shut_down(delay());
+    }
+}
+
+struct Client(Arc<Postgres>, Arc<Process>);
+
+#[async_trait]
+impl SlotServer for Client {
+    async fn connect(&self, _: &SourceOptions, _: Option<&Server>) -> Result<Box<dyn SlotSession>> {
+        let link = self.0.network.connect(&self.1).await?;
+        Ok(Box::new(session::CatalogSession::new(&self.0, link)))
+    }
+
+    async fn check_accepts_connections(&self, _: &SourceOptions, _: &Server) -> Result<()> {
+        self.0.network.connect(&self.1).await?.close();
+        Ok(())
+    }
+
+    async fn timeline_history(&self, _: &SourceOptions, _: &Server) -> Result<Vec<TimelineSwitch>> {
+        self.0.network.connect(&self.1).await?.close();
+        Ok(self.0.state.lock().timelines.clone())
+    }
+
+    async fn start_stream(
+        &self,
+        _: &ConnectorIdentity,
+        options: &SourceOptions,
+        _: &Server,
+        _: Option<Duration>,
+    ) -> Result<(ReplicationStream, Inbound, SystemIdentity)> {
+        let link = self.0.network.connect(&self.1).await?;
+        let started = link.request(|| sender::start(&self.0, &link)).await?;
+        let Some((io, pid, system)) = started else {
+            link.close();
+            return Err(SourceError::NotYet("the slot is active".to_owned()));
+        };
+        let stream = ReplicationStream::over(io, options, pid);
+        Ok((stream, Inbound::default(), system))
+    }
+}

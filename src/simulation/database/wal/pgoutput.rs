@@ -1,0 +1,59 @@
+//! The messages of a walsender (PostgreSQL documentation, "Logical Replication Message Formats").
+
+use super::state::{RECORD_BYTES, Transaction};
+use crate::model::Relation;
+use crate::simulation::oracle::Row;
+
+pub(super) const COPY_DONE: &[u8] = b"c\0\0\0\x04";
+
+fn copy_data(fields: &[&[u8]]) -> Vec<u8> {
+    let body = fields.concat();
+    [&b"d"[..], &(body.len() as u32 + 4).to_be_bytes(), &body].concat()
+}
+
+fn wal_data(start: u64, message: &[&[u8]]) -> Vec<u8> {
+    copy_data(&[b"w", &start.to_be_bytes(), &[0; 16], &message.concat()])
+}
+
+pub(super) fn keepalive(position: u64, requests_reply: bool) -> Vec<u8> {
+    let reply = [u8::from(requests_reply)];
+    copy_data(&[b"k", &position.to_be_bytes(), &[0; 8], &reply])
+}
+
+fn describe(relation: &Relation) -> Vec<u8> {
+    let mut columns = (relation.columns.len() as u16).to_be_bytes().to_vec();
+    for column in &relation.columns {
+        columns.extend(format!("\0{}\0", column.name).bytes());
+        columns.extend(column.type_oid.0.to_be_bytes());
+        columns.extend(column.type_modifier.to_be_bytes());
+    }
+    let name = format!("{}\0{}\0d", relation.table.schema, relation.table.name);
+    let id = relation.id.0.to_be_bytes();
+    wal_data(0, &[b"R", &id, name.as_bytes(), &columns])
+}
+
+fn insert(relation: &Relation, lsn: u64, row: &Row) -> Vec<u8> {
+    let mut tuple = 4_u16.to_be_bytes().to_vec();
+    for value in [&row.id, &row.route, &row.key, &row.payload] {
+        let length = (value.len() as u32).to_be_bytes();
+        tuple.extend_from_slice(&[b"t", &length[..], value.as_bytes()].concat());
+    }
+    wal_data(lsn, &[b"I", &relation.id.0.to_be_bytes(), b"N", &tuple])
+}
+
+/// Returns the messages of a transaction. The first of a stream also describes the table.
+pub(super) fn transaction(
+    relation: &Relation,
+    transaction: &Transaction,
+    is_first: bool,
+) -> Vec<Vec<u8>> {
+    let (commit, end) = (transaction.commit, transaction.commit + RECORD_BYTES);
+    let (lsn, time) = (commit.to_be_bytes(), transaction.time.to_be_bytes());
+    let begin: [&[u8]; 4] = [b"B", &lsn, &time, &transaction.xid.to_be_bytes()];
+    let mut messages = vec![wal_data(transaction.rows[0].0, &begin)];
+    messages.extend(is_first.then(|| describe(relation)));
+    let rows = transaction.rows.iter();
+    messages.extend(rows.map(|(lsn, row)| insert(relation, *lsn, row)));
+    messages.push(wal_data(end, &[b"C\0", &lsn, &end.to_be_bytes(), &time]));
+    messages
+}

@@ -1,0 +1,184 @@
+//! A walsender, which speaks the replication protocol over a pipe.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::Arc;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
+use tokio::time::timeout;
+
+use super::session::FACTS;
+use super::state::{Holder, RECORD_BYTES};
+use super::{Postgres, pgoutput};
+use crate::simulation::fault::Fault;
+use crate::simulation::link::Link;
+use crate::simulation::options::SESSION_TIMEOUT;
+use crate::simulation::oracle::Violation;
+use crate::simulation::world::{delay, latency};
+use crate::source::postgres::SystemIdentity;
+
+const PIPE_BYTES: usize = 8192;
+
+/// Acquires the slot, unless it is active. Returns the client's end, and the process ID.
+pub(super) fn start(
+    server: &Arc<Postgres>,
+    link: &Arc<Link>,
+) -> Option<(DuplexStream, i32, SystemIdentity)> {
+    let mut state = server.state.lock();
+    if state.holder.is_some() {
+        return None;
+    }
+    state.last_pid += 1;
+    let (pid, start) = (state.last_pid, state.confirmed);
+    state.holder = Some(Holder {
+        pid,
+        is_reply_requested: false,
+    });
+    (server.world).record(&link.process, format_args!("streams from {start:X}"));
+    let sender = Sender {
+        server: Arc::clone(server),
+        link: Arc::clone(link),
+        pid,
+        start,
+    };
+    let (client, io) = tokio::io::duplex(PIPE_BYTES);
+    tokio::spawn(sender.run(io));
+    Some((client, pid, state.identity()))
+}
+
+struct Sender {
+    server: Arc<Postgres>,
+    link: Arc<Link>,
+    pid: i32,
+    start: u64,
+}
+
+impl Sender {
+    async fn run(self, io: DuplexStream) {
+        let (mut reader, mut writer) = tokio::io::split(io);
+        let mut unsent = VecDeque::new();
+        let send = async {
+            // After an error, the client's last status update may still be on its way.
+            drop(self.send(&mut writer, &mut unsent).await);
+            std::future::pending().await
+        };
+        let is_done = tokio::select! {
+            biased;
+            () = self.link.broken.cancelled() => false,
+            result = self.receive(&mut reader) => result.is_ok(),
+            never = send => never,
+        };
+        if is_done {
+            let rest = [unsent.make_contiguous(), pgoutput::COPY_DONE].concat();
+            let finish = async {
+                writer.write_all(&rest).await?;
+                self.link.process.on_message();
+                reader.read_u8().await
+            };
+            drop(timeout(SESSION_TIMEOUT, finish).await);
+        }
+        self.link.close();
+        let client_end = async {
+            self.link.client_end.cancelled().await;
+            drop((reader, writer));
+        };
+        let server_end = async {
+            self.link.server_end.cancelled().await;
+            (self.server.state.lock().holder).take_if(|holder| holder.pid == self.pid);
+            self.server.changed.notify_waiters();
+        };
+        futures_util::future::join(client_end, server_end).await;
+    }
+
+    /// Sends the WAL in packets that can end anywhere.
+    async fn send(
+        &self,
+        writer: &mut WriteHalf<DuplexStream>,
+        unsent: &mut VecDeque<u8>,
+    ) -> io::Result<()> {
+        // Decoding starts before the slot's position, and reports its progress.
+        let progress = if fastrand::bool() {
+            RECORD_BYTES
+        } else {
+            self.start
+        };
+        unsent.extend(pgoutput::keepalive(progress, false));
+        let (mut position, mut is_first) = (self.start, true);
+        loop {
+            if unsent.len() < PIPE_BYTES {
+                self.decode(&mut position, &mut is_first, unsent);
+            }
+            if unsent.is_empty() {
+                self.server.changed.notified().await;
+                continue;
+            }
+            self.carry(Fault::LostResult).await;
+            let length = unsent.len().min(fastrand::usize(1..1500));
+            let written = writer.write(&unsent.make_contiguous()[..length]).await?;
+            unsent.drain(..written);
+            self.link.process.on_message();
+        }
+    }
+
+    /// Decodes the next transaction, or else reports the end of the WAL if that is due.
+    fn decode(&self, position: &mut u64, is_first: &mut bool, unsent: &mut VecDeque<u8>) {
+        let state = &mut *self.server.state.lock();
+        let Some(next) = state.committed.iter().find(|it| it.commit >= *position) else {
+            let holder = state.holder.as_mut();
+            let is_requested = holder.is_some_and(|it| std::mem::take(&mut it.is_reply_requested));
+            if is_requested || *position < state.wal_end {
+                *position = state.wal_end;
+                unsent.extend(pgoutput::keepalive(*position, false));
+            }
+            return;
+        };
+        let relation = FACTS.stream.tables[0].relation();
+        for message in pgoutput::transaction(&relation, next, std::mem::take(is_first)) {
+            // While the commit record is being decoded, the server is at its start.
+            if fastrand::u8(..8) == 0 {
+                unsent.extend(pgoutput::keepalive(next.commit, fastrand::bool()));
+            }
+            unsent.extend(message);
+        }
+        *position = next.commit + RECORD_BYTES;
+        state.reads += 1;
+    }
+
+    /// Applies status updates until the client ends the stream.
+    async fn receive(&self, reader: &mut ReadHalf<DuplexStream>) -> io::Result<()> {
+        let (world, process) = (&self.server.world, &self.link.process);
+        loop {
+            let Ok(kind) = timeout(SESSION_TIMEOUT, reader.read_u8()).await else {
+                world.record(process, "exceeds wal_sender_timeout");
+                self.link.break_after(delay(), latency());
+                return Err(io::ErrorKind::TimedOut.into());
+            };
+            let (kind, mut body) = (kind?, vec![0; reader.read_u32().await? as usize - 4]);
+            reader.read_exact(&mut body).await?;
+            if kind != b'd' {
+                return Ok(());
+            }
+            self.carry(Fault::LostQuery).await;
+            let flushed = u64::from_be_bytes(body[9..17].try_into().unwrap());
+            let mut state = self.server.state.lock();
+            // Some versions would move the slot back.
+            if flushed != 0 && flushed < state.confirmed {
+                world.fail(Violation::ConfirmedBackwards);
+            } else if flushed > state.confirmed {
+                world.record(process, format_args!("confirms {flushed:X}"));
+                state.confirm(flushed);
+            }
+            if let Some(holder) = state.holder.as_mut().filter(|_| body[33] == 1) {
+                holder.is_reply_requested = true;
+                self.server.changed.notify_waiters();
+            }
+        }
+    }
+
+    /// Waits for a message to arrive, which it never does on a broken connection.
+    async fn carry(&self, loss: Fault) {
+        if self.link.carry(loss).await.is_err() {
+            std::future::pending().await
+        }
+    }
+}

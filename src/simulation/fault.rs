@@ -1,0 +1,91 @@
+//! The kinds of fault.
+
+macro_rules! faults {
+    ($($(#[$doc:meta])* $name:ident: $kind:ident,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum Fault {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Fault {
+            pub(super) const ALL: &[Self] = &[$(Self::$name,)*];
+
+            pub(super) const fn kind(self) -> Kind {
+                match self {
+                    $(Self::$name => Kind::$kind,)*
+                }
+            }
+        }
+    };
+}
+
+/// The way in which a fault comes about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// It hits a share of the requests.
+    Request,
+    /// It is injected at a planned time.
+    Incident,
+    /// The application causes it.
+    Workload,
+    /// It follows from other faults.
+    Consequence,
+}
+
+faults! {
+    /// A request never reaches the broker.
+    LostRequest: Request,
+    /// A request reaches the broker after the client has given up on it.
+    DelayedRequest: Request,
+    LostAcknowledgement: Request,
+    DelayedAcknowledgement: Request,
+    /// The broker refuses records that it would accept later.
+    TransientRejection: Request,
+    /// A database connection breaks before a message reaches the server.
+    LostQuery: Request,
+    /// It breaks after the server has acted.
+    LostResult: Request,
+    DelayedQuery: Request,
+
+    Crash: Incident,
+    Freeze: Incident,
+    /// An operator stops an instance, and it starts again.
+    Restart: Incident,
+    Pause: Incident,
+    BrokerOutage: Incident,
+    Throttling: Incident,
+    MissingTopic: Incident,
+    /// Every database connection of an instance breaks.
+    Disconnect: Incident,
+    /// The database restarts, and the slot or the stored position moves back.
+    StalePosition: Incident,
+    /// Unread events are dropped: the slot is advanced, or changes expire.
+    LostPosition: Incident,
+    /// A standby is promoted that lacks the end of the WAL.
+    Failover: Incident,
+    LostKafkaPosition: Incident,
+    StaleKafkaPosition: Incident,
+    /// Another session rewrites a pending row, with or without changing its event.
+    RowUpdate: Incident,
+    /// An operator makes a delivered row pending again.
+    RowReset: Incident,
+
+    /// A transaction commits after one that started later.
+    LateCommit: Workload,
+    /// The broker rejects an event.
+    OversizedEvent: Workload,
+    /// The router rejects an event.
+    UnroutableEvent: Workload,
+
+    RepeatedRequest: Consequence,
+    ReorderedRequest: Consequence,
+    ReorderedAcknowledgement: Consequence,
+    /// A delayed commit request commits the producer's next transaction.
+    PrematureCommit: Consequence,
+    /// The broker refuses a producer that has been replaced, or whose transaction has expired.
+    FencedProducer: Consequence,
+    /// An operator skips or discards a poison event.
+    Skip: Consequence,
+    /// An operator raises the size limit for a rejected event.
+    RaisedLimit: Consequence,
+}

@@ -1,0 +1,121 @@
+//! The faults that are injected at a planned time.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use super::fault::Fault;
+use super::options::SESSION_TIMEOUT;
+use super::plan::ROUTES;
+use super::process::Life;
+use super::replica::Instance;
+use super::scenario::Scenario;
+use super::world::{delay, latency, millis};
+
+/// The number of steps within which a process crashes or freezes. An event takes about ten.
+const MAX_STEPS: u32 = 40;
+
+impl Scenario {
+    /// Injects an incident, and returns once it is over.
+    pub(super) async fn inject(&self, fault: Fault) {
+        let duration = if fastrand::bool() {
+            delay()
+        } else {
+            millis(1000..=15_000)
+        };
+        let end = Instant::now() + duration;
+        match fault {
+            Fault::BrokerOutage => self.broker.lock().down_until = Some(end),
+            Fault::Throttling => self.broker.lock().throttled_until = Some(end),
+            Fault::MissingTopic => {
+                let topic = ROUTES[fastrand::usize(..ROUTES.len())].to_owned();
+                self.broker.lock().missing_until.insert(topic, end);
+            }
+            Fault::LostKafkaPosition | Fault::StaleKafkaPosition => {
+                return self.lose_position(fault);
+            }
+            Fault::Crash | Fault::Freeze | Fault::Restart | Fault::Pause | Fault::Disconnect => {
+                let instance = self.replicas[fastrand::usize(..self.replicas.len())].instance();
+                if let Some(instance) = instance {
+                    self.disturb(&instance, fault, duration).await;
+                }
+                return;
+            }
+            Fault::LostPosition => return self.drop_unread_events().await,
+            _ => return self.database.inject(fault),
+        }
+        sleep(duration).await;
+    }
+
+    async fn disturb(&self, instance: &Instance, fault: Fault, duration: Duration) {
+        let (process, network) = (&instance.process, self.database.network());
+        let break_links = |server_delay: fn() -> Duration| {
+            let links = network.links_of(process);
+            links
+                .iter()
+                .for_each(|it| it.break_after(delay(), server_delay()));
+        };
+        if matches!(fault, Fault::Restart | Fault::Pause | Fault::Disconnect) {
+            self.world.on_effect(process, fault);
+        }
+        match fault {
+            Fault::Restart => instance.termination.cancel(),
+            Fault::Disconnect => break_links(delay),
+            Fault::Pause => {
+                instance.status.request_pause(true);
+                sleep(duration).await;
+                instance.status.request_pause(false);
+            }
+            Fault::Crash => {
+                // The host fails, so the server is not told that the connections are closed.
+                let is_silent = fastrand::u8(..4) == 0;
+                if is_silent {
+                    break_links(delay);
+                }
+                let steps = if is_silent {
+                    0
+                } else {
+                    fastrand::u32(..MAX_STEPS)
+                };
+                process.set_life(Life::Crashed, steps);
+                process.wait_for_fuse().await;
+            }
+            _ => {
+                process.set_life(Life::Frozen, fastrand::u32(..MAX_STEPS));
+                process.wait_for_fuse().await;
+                sleep(duration.min(SESSION_TIMEOUT)).await;
+                if duration > SESSION_TIMEOUT && process.life() == Life::Frozen {
+                    break_links(latency);
+                    sleep(duration - SESSION_TIMEOUT).await;
+                }
+                process.set_life(Life::Running, 0);
+            }
+        }
+    }
+
+    fn lose_position(&self, fault: Fault) {
+        let positions = &mut self.broker.lock().coordinator.positions;
+        if !positions.is_empty() {
+            positions.truncate(match fault {
+                Fault::LostKafkaPosition => 0,
+                _ => fastrand::usize(..positions.len()),
+            });
+            self.world.oracle().on_position_lost();
+            self.world.on_effect("broker", fault);
+        }
+    }
+
+    /// Drops events after the replicas have been killed or stopped, and before they are back.
+    async fn drop_unread_events(&self) {
+        for instance in self.replicas.iter().filter_map(|it| it.instance()) {
+            match fastrand::bool() {
+                true => instance.process.set_life(Life::Crashed, 0),
+                false => instance.termination.cancel(),
+            }
+        }
+        sleep(millis(10..=300)).await;
+        if self.replicas.iter().all(|it| it.instance().is_none()) {
+            self.database.inject(Fault::LostPosition);
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! The person who resolves what a connector cannot: poison events, and events that are gone.
+
+use tokio::time::{sleep, timeout};
+
+use super::fault::Fault;
+use super::options::{SESSION_TIMEOUT, Sink};
+use super::oracle::EventNumber;
+use super::replica::Instance;
+use super::scenario::{INVALID_ROUTE, Scenario};
+use super::world::millis;
+use crate::config::OnFatal;
+
+impl Scenario {
+    /// Watches the connector for as long as the run lasts.
+    pub(super) async fn operate(&self) {
+        let mut last_poison = None;
+        loop {
+            sleep(millis(500..=4000)).await;
+            // Only a connector that has failed has put the loss on record.
+            if self.replicas.iter().any(|replica| {
+                let has_failed = replica.instance().is_some_and(|it| it.status.has_failed());
+                has_failed || replica.has_exited_with_error.get()
+            }) {
+                self.database.accept_loss();
+            }
+            let mut pending = self.database.pending().into_iter();
+            let poison = pending.find(|event| self.world.oracle().is_poison(*event));
+            if let Some(event) = poison.filter(|_| last_poison == poison)
+                && !self.world.options.has_dead_letters
+            {
+                self.resolve(event).await;
+            }
+            last_poison = poison;
+            for instance in self.replicas.iter().filter_map(|it| it.instance()) {
+                if instance.status.has_failed() && fastrand::bool() {
+                    instance.status.request_restart();
+                }
+            }
+        }
+    }
+
+    async fn resolve(&self, event: EventNumber) {
+        // The queued producer reads the limit only when it attaches.
+        let is_fixable = self.world.oracle().row(event).route != INVALID_ROUTE
+            && self.world.options.sink != Sink::Queued;
+        if is_fixable && (self.broker.lock().has_raised_limit || fastrand::bool()) {
+            if !std::mem::replace(&mut self.broker.lock().has_raised_limit, true) {
+                self.world.on_effect("operator", Fault::RaisedLimit);
+            }
+            return self.database.retry(event);
+        }
+        self.skip(event).await;
+    }
+
+    /// Runs `outboxd skip` or its equivalent, and interrupts it if it keeps waiting.
+    pub(super) async fn skip(&self, event: EventNumber) {
+        self.world.record("operator", format_args!("skips {event}"));
+        self.world.oracle().excuse(event);
+        let mut instance = Instance::new(self, "skip");
+        instance.config.on_fatal = OnFatal::Exit;
+        let skip = instance.run(async |launch| self.database.skip(launch, event).await);
+        if let Ok(Some(true)) = timeout(2 * SESSION_TIMEOUT, skip).await {
+            self.world.on_effect("operator", Fault::Skip);
+        }
+        instance.process.set_life(super::process::Life::Exited, 0);
+    }
+}

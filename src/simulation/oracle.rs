@@ -1,0 +1,369 @@
+//! The judge of every run.
+//!
+//! It knows what the application has committed, and sees what the broker stores and what the
+//! database may forget. It uses no code of the relay's, and never asks the relay anything.
+
+use std::fmt;
+
+/// The index of an event, in the order of insertion.
+pub(super) type EventNumber = usize;
+
+/// An outbox row, as the application writes it.
+#[derive(Debug, Clone)]
+pub(super) struct Row {
+    pub(super) number: EventNumber,
+    pub(super) id: String,
+    pub(super) route: String,
+    pub(super) key: String,
+    pub(super) payload: String,
+}
+
+/// A record, as a consumer reads it.
+#[derive(Debug, Clone)]
+pub(super) struct Record {
+    pub(super) topic: String,
+    pub(super) id: String,
+    pub(super) key: Vec<u8>,
+    pub(super) value: Vec<u8>,
+    pub(super) is_dead_letter: bool,
+}
+
+/// What the manual promises for one connector under the faults of one run.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Promises {
+    pub(super) has_key_order: bool,
+    pub(super) has_dead_letters: bool,
+    /// Whether later events may pass one that was refused.
+    pub(super) passes_refused: bool,
+    pub(super) has_no_duplicates: bool,
+    pub(super) max_events: usize,
+    pub(super) max_bytes: usize,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Violation {
+    /// A record is not that of any committed event.
+    Altered(String),
+    /// An event that can be sent went to the dead-letter topic.
+    DeadLettered(EventNumber),
+    Overtaken {
+        event: EventNumber,
+        by: EventNumber,
+    },
+    Duplicated(EventNumber),
+    /// The database was told to forget an event that the broker does not have.
+    ConfirmedEarly(EventNumber),
+    ConfirmedBackwards,
+    OverBudget {
+        events: usize,
+        bytes: usize,
+    },
+    /// An event is neither delivered nor pending, and its loss is not on record.
+    Lost(EventNumber),
+    /// Something did not happen in time, without a fault that prevents it.
+    Stalled(String),
+    Panicked(String),
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Altered(id) => write!(f, "record {id} differs from every committed event"),
+            Self::DeadLettered(event) => write!(f, "valid event {event} became a dead letter"),
+            Self::Overtaken { event, by } => write!(f, "event {by} overtook event {event}"),
+            Self::Duplicated(event) => write!(f, "event {event} was duplicated"),
+            Self::ConfirmedEarly(event) => write!(f, "event {event} was confirmed undelivered"),
+            Self::ConfirmedBackwards => f.write_str("a connection confirmed an earlier position"),
+            Self::OverBudget { events, bytes } => {
+                write!(f, "{events} events with {bytes} bytes exceed the budget")
+            }
+            Self::Lost(event) => write!(f, "event {event} was lost without a record"),
+            Self::Stalled(what) => write!(f, "timed out waiting until {what}"),
+            Self::Panicked(message) => write!(f, "a task panicked: {message}"),
+        }
+    }
+}
+
+type Verdict = Result<(), Violation>;
+
+#[derive(Debug)]
+struct Event {
+    row: Row,
+    earlier_payloads: Vec<String>,
+    is_poison: bool,
+    is_committed: bool,
+    /// Whether the current version has yet to be delivered.
+    is_owed: bool,
+    /// Whether its loss is on record, or the database itself has lost it.
+    is_excused: bool,
+    may_be_passed: bool,
+    deliveries: usize,
+    /// The number of deliveries that documented causes explain.
+    max_deliveries: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Oracle {
+    promises: Promises,
+    events: Vec<Event>,
+}
+
+impl Oracle {
+    pub(super) const fn new(promises: Promises) -> Self {
+        Self {
+            promises,
+            events: Vec::new(),
+        }
+    }
+
+    // === The application and the operator ===
+
+    /// Records an uncommitted row. Transactions with the same key must commit in this order.
+    pub(super) fn on_inserted(&mut self, row: Row, is_poison: bool) {
+        let Promises {
+            has_dead_letters,
+            passes_refused,
+            ..
+        } = self.promises;
+        self.events.push(Event {
+            row,
+            earlier_payloads: Vec::new(),
+            is_poison,
+            is_committed: false,
+            is_owed: false,
+            is_excused: false,
+            may_be_passed: is_poison && (has_dead_letters || passes_refused),
+            deliveries: 0,
+            max_deliveries: 1,
+        });
+    }
+
+    pub(super) fn on_committed(&mut self, number: EventNumber) {
+        let event = &mut self.events[number];
+        (event.is_committed, event.is_owed) = (true, true);
+    }
+
+    /// Records that a pending row was written again.
+    pub(super) fn on_updated(&mut self, number: EventNumber, payload: &str) {
+        let event = &mut self.events[number];
+        event.max_deliveries += 1;
+        if event.row.payload != payload {
+            let earlier = std::mem::replace(&mut event.row.payload, payload.to_owned());
+            event.earlier_payloads.push(earlier);
+            event.is_owed = true;
+        }
+    }
+
+    /// Records that a delivered row is pending again.
+    pub(super) fn on_reset(&mut self, number: EventNumber) {
+        let event = &mut self.events[number];
+        (event.is_owed, event.max_deliveries) = (true, event.max_deliveries + 1);
+    }
+
+    /// Records that an event need not be delivered.
+    pub(super) fn excuse(&mut self, number: EventNumber) {
+        self.events[number].is_excused = true;
+    }
+
+    // === The broker ===
+
+    /// Records that a consumer can read this record, and returns its event.
+    pub(super) fn on_stored(&mut self, record: &Record) -> Result<EventNumber, Violation> {
+        let altered = || Violation::Altered(record.id.clone());
+        let number = self.find(&record.id).ok_or_else(altered)?;
+        let (earlier, [event, ..]) = self.events.split_at_mut(number) else {
+            return Err(altered());
+        };
+        let is_current = record.value == event.row.payload.as_bytes();
+        let mut payloads = event.earlier_payloads.iter();
+        let is_intact = (is_current || payloads.any(|it| it.as_bytes() == record.value))
+            && (record.topic == event.row.route && record.key == event.row.key.as_bytes());
+        if !event.is_committed || !is_intact && !record.is_dead_letter {
+            return Err(altered());
+        }
+        if record.is_dead_letter && !event.is_poison {
+            return Err(Violation::DeadLettered(number));
+        }
+        event.is_owed &= !is_current && !record.is_dead_letter;
+        event.deliveries += 1;
+        if self.promises.has_no_duplicates && event.deliveries > event.max_deliveries {
+            return Err(Violation::Duplicated(number));
+        }
+        let is_ahead = |other: &&Event| {
+            let is_awaited = other.is_committed && !other.is_excused && !other.may_be_passed;
+            is_awaited && other.deliveries == 0 && other.row.key == event.row.key
+        };
+        let is_ordered = self.promises.has_key_order && !record.is_dead_letter;
+        match earlier.iter().find(is_ahead) {
+            Some(other) if is_ordered && event.deliveries == 1 => Err(Violation::Overtaken {
+                event: other.row.number,
+                by: number,
+            }),
+            _ => Ok(number),
+        }
+    }
+
+    pub(super) fn on_refused(&mut self, record: &Record) {
+        if let Some(number) = self.find(&record.id) {
+            self.events[number].may_be_passed |= self.promises.passes_refused;
+        }
+    }
+
+    /// Records that a record is committed without its position.
+    pub(super) fn on_committed_early(&mut self, record: &Record) {
+        if let Some(number) = self.find(&record.id) {
+            self.events[number].max_deliveries += 1;
+        }
+    }
+
+    /// Records that the position in Kafka no longer covers what has been delivered.
+    pub(super) fn on_position_lost(&mut self) {
+        for event in self.events.iter_mut().filter(|it| it.deliveries > 0) {
+            event.max_deliveries += 1;
+        }
+    }
+
+    /// Judges the records that one producer holds. A single one may exceed the budget.
+    pub(super) fn on_in_flight(&self, events: usize, bytes: usize) -> Verdict {
+        let is_within = events <= self.promises.max_events && bytes <= self.promises.max_bytes;
+        match is_within || events == 1 {
+            true => Ok(()),
+            false => Err(Violation::OverBudget { events, bytes }),
+        }
+    }
+
+    // === The database ===
+
+    /// Judges that an event is confirmed or marked.
+    pub(super) fn on_confirmed(&self, number: EventNumber) -> Verdict {
+        match self.is_owed(number) {
+            true => Err(Violation::ConfirmedEarly(number)),
+            false => Ok(()),
+        }
+    }
+
+    /// Judges the end of a run, at which the database has nothing pending.
+    pub(super) fn on_drained(&self) -> Verdict {
+        let lost = (0..self.events.len()).find(|number| self.is_owed(*number));
+        lost.map_or(Ok(()), |number| Err(Violation::Lost(number)))
+    }
+
+    // === Accessors ===
+
+    fn is_owed(&self, number: EventNumber) -> bool {
+        let event = &self.events[number];
+        event.is_owed && !event.is_excused
+    }
+
+    /// Returns the event with this ID, which ends with its number.
+    pub(super) fn find(&self, id: &str) -> Option<EventNumber> {
+        let number: usize = id.rsplit('-').next()?.parse().ok()?;
+        (self.events.get(number)?.row.id == id).then_some(number)
+    }
+
+    pub(super) const fn event_count(&self) -> usize {
+        self.events.len()
+    }
+
+    pub(super) fn row(&self, number: EventNumber) -> &Row {
+        &self.events[number].row
+    }
+
+    pub(super) fn is_poison(&self, number: EventNumber) -> bool {
+        self.events[number].is_poison
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PROMISES: Promises = Promises {
+        has_key_order: true,
+        has_dead_letters: true,
+        passes_refused: false,
+        has_no_duplicates: true,
+        max_events: 2,
+        max_bytes: 100,
+    };
+
+    fn record(number: EventNumber) -> Record {
+        Record {
+            topic: "topic".to_owned(),
+            id: format!("event-{number}"),
+            key: "key".into(),
+            value: "payload".into(),
+            is_dead_letter: false,
+        }
+    }
+
+    /// Returns an oracle with two committed events of one key, and one that is not committed.
+    fn oracle() -> Oracle {
+        let mut oracle = Oracle::new(PROMISES);
+        for number in 0..3 {
+            let [route, key, payload] = ["topic", "key", "payload"].map(str::to_owned);
+            let row = Row {
+                number,
+                id: record(number).id,
+                route,
+                key,
+                payload,
+            };
+            oracle.on_inserted(row, false);
+        }
+        (0..2).for_each(|number| oracle.on_committed(number));
+        oracle
+    }
+
+    #[test]
+    fn record_must_match_a_committed_event() {
+        let changes: [fn(&mut Record); 5] = [
+            |it| it.topic.push('x'),
+            |it| it.key.clear(),
+            |it| it.value.clear(),
+            |it| it.id = "other-0".to_owned(),
+            |it| *it = record(2),
+        ];
+        for change in changes {
+            let mut record = record(0);
+            change(&mut record);
+            let verdict = oracle().on_stored(&record);
+            assert_eq!(verdict, Err(Violation::Altered(record.id)));
+        }
+    }
+
+    #[test]
+    fn valid_event_is_stored_once_in_order_and_in_its_topic() {
+        let overtaken = Violation::Overtaken { event: 0, by: 1 };
+        assert_eq!(oracle().on_stored(&record(1)), Err(overtaken));
+        let dead_letter = Record {
+            is_dead_letter: true,
+            ..record(0)
+        };
+        let verdict = oracle().on_stored(&dead_letter);
+        assert_eq!(verdict, Err(Violation::DeadLettered(0)));
+        let mut oracle = oracle();
+        assert_eq!(oracle.on_stored(&record(0)), Ok(0));
+        assert_eq!(oracle.on_stored(&record(0)), Err(Violation::Duplicated(0)));
+    }
+
+    #[test]
+    fn event_is_owed_until_its_current_version_is_stored_or_excused() {
+        let mut oracle = oracle();
+        oracle.on_updated(0, "corrected");
+        oracle.on_stored(&record(0)).unwrap();
+        assert_eq!(oracle.on_confirmed(0), Err(Violation::ConfirmedEarly(0)));
+        oracle.excuse(0);
+        oracle.on_stored(&record(1)).unwrap();
+        assert_eq!(oracle.on_drained(), Ok(()));
+        oracle.on_reset(1);
+        assert_eq!(oracle.on_drained(), Err(Violation::Lost(1)));
+    }
+
+    #[test]
+    fn only_a_single_record_may_exceed_the_budget() {
+        let verdicts = [(2, 100), (1, 500), (3, 3), (2, 101)]
+            .map(|(events, bytes)| oracle().on_in_flight(events, bytes).is_ok());
+        assert_eq!(verdicts, [true, true, false, false]);
+    }
+}

@@ -1,0 +1,207 @@
+//! What a seed decides in advance: the options, the workload and the faults.
+//!
+//! Each seed uses only some kinds of fault. With all of them at once, the frequent ones would keep a
+//! run from ever reaching the states in which the others do harm.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use fastrand::Rng;
+use tokio::task::spawn_local;
+use tokio::time::sleep;
+
+use super::broker::SIZE_LIMIT;
+use super::fault::{Fault, Kind};
+use super::options::{Options, Sink, Source};
+use super::scenario::{INVALID_ROUTE, NewEvent, harmless_faults, simulate};
+use super::world::Outcome;
+use crate::source::poll::{Instances, OnRefusal};
+
+pub(super) const ROUTES: [&str; 2] = ["claims", "policies"];
+
+#[derive(Debug, Clone)]
+enum Action {
+    /// A transaction, and the time for which it stays open.
+    Write(Vec<NewEvent>, Duration),
+    Inject(Fault),
+}
+
+pub(super) struct Plan {
+    seed: u64,
+    pub(super) options: Options,
+    pub(super) faults: BTreeSet<Fault>,
+    rates: BTreeMap<Fault, f32>,
+    /// The actions, each with its time in milliseconds.
+    actions: Vec<(u64, Action)>,
+}
+
+fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
+    values[rng.usize(..values.len())]
+}
+
+fn choose_options(rng: &mut Rng) -> Options {
+    use {Instances::*, Sink::*, Source::*};
+    let (source, sinks): (_, &[_]) = match rng.u8(..10) {
+        0..4 => (Wal, &[Kafka, Kafka, ExactlyOnce, ExactlyOnce, Queued]),
+        4..6 => (Changes, &[Kafka, Queued]),
+        6..8 => (
+            Table(Single),
+            &[Kafka, ExactlyOnce, ExactlyOnce, ExactlyOnce, Queued],
+        ),
+        _ => (Table(pick(rng, &[Keys, Keys, Any])), &[Kafka, Queued]),
+    };
+    Options {
+        source,
+        sink: pick(rng, sinks),
+        replicas: rng.usize(1..=2),
+        has_dead_letters: rng.u8(..3) == 0,
+        exits_on_fatal: rng.u8(..4) == 0,
+        on_refusal: pick(rng, &[OnRefusal::Hold, OnRefusal::Hold, OnRefusal::Skip]),
+        max_attempts: rng.i32(1..=3),
+        max_events: pick(rng, &[1, 3, 8, 64, 64]),
+        max_bytes: pick(rng, &[600, 2000, 1 << 20]),
+        has_uuids: rng.u8(..4) > 0,
+        partitions: rng.u8(1..=4),
+        batch_size: pick(rng, &[1, 3, 16]),
+        client_queue: pick(rng, &[2, 1000, 1000]),
+        reveals_size_limit: rng.bool(),
+    }
+}
+
+fn can_occur(fault: Fault, options: Options) -> bool {
+    match fault {
+        Fault::LostKafkaPosition | Fault::StaleKafkaPosition => options.sink == Sink::ExactlyOnce,
+        Fault::RowUpdate | Fault::RowReset => options.is_polled(),
+        Fault::StalePosition | Fault::LostPosition => !options.is_polled(),
+        Fault::Failover => options.source == Source::Wal,
+        _ => fault.kind() != Kind::Consequence,
+    }
+}
+
+fn choose_faults(rng: &mut Rng, options: Options) -> BTreeSet<Fault> {
+    let mut groups = harmless_faults(options);
+    let (candidates, share) = match rng.u8(..6) {
+        0 => (groups.swap_remove(rng.usize(..groups.len())), 0.7),
+        _ => (Fault::ALL.to_vec(), pick(rng, &[0.15, 0.3, 0.5])),
+    };
+    let is_chosen = |fault: &Fault| can_occur(*fault, options) && rng.f32() < share;
+    candidates.into_iter().filter(is_chosen).collect()
+}
+
+/// Returns the transactions. Like an application that locks its aggregates, it never has two open
+/// transactions with the same key.
+fn choose_workload(rng: &mut Rng, faults: &BTreeSet<Fault>) -> Vec<(u64, Action)> {
+    let (mut time, mut locked_until) = (0, vec![0; rng.usize(2..=8)]);
+    let mut actions = Vec::new();
+    for _ in 0..rng.usize(6..=20) {
+        let max_pause = pick(rng, &[5, 30, 300, 1500]);
+        time += rng.u64(1..=max_pause);
+        let keys = Vec::from_iter((0..locked_until.len()).filter(|key| locked_until[*key] < time));
+        let is_late = faults.contains(&Fault::LateCommit) && rng.u8(..4) == 0;
+        let duration = if is_late {
+            pick(rng, &[10, 300, 3000])
+        } else {
+            0
+        };
+        let count = pick(rng, &[1, 1, 1, 2, 3, 5, 10]).min(if is_late { 2 } else { usize::MAX });
+        let mut events = Vec::new();
+        for _ in (0..count).filter(|_| !keys.is_empty()) {
+            let key = pick(rng, &keys);
+            locked_until[key] = time + duration;
+            events.push(NewEvent {
+                route: ROUTES[key % 3 / 2],
+                key: format!("k{key}"),
+                size: pick(rng, &[0, 20, 20, 300]),
+            });
+        }
+        actions.extend((!events.is_empty()).then_some((time, events, duration)));
+    }
+    // `outboxd skip` takes one event, so a transaction has at most one that is poison.
+    let mut victims = Vec::from_iter(0..actions.len());
+    rng.shuffle(&mut victims);
+    let poisons = [
+        Fault::OversizedEvent,
+        Fault::UnroutableEvent,
+        Fault::OversizedEvent,
+    ];
+    for (fault, victim) in poisons[..rng.usize(2..=3)].iter().zip(victims) {
+        let events = &mut actions[victim].1;
+        let event = rng.choice(events.iter_mut()).unwrap();
+        match fault {
+            _ if !faults.contains(fault) => {}
+            Fault::OversizedEvent => event.size = SIZE_LIMIT + 200,
+            _ => event.route = INVALID_ROUTE,
+        }
+    }
+    let to_action =
+        |(time, events, duration)| (time, Action::Write(events, Duration::from_millis(duration)));
+    actions.into_iter().map(to_action).collect()
+}
+
+impl Plan {
+    pub(super) fn new(seed: u64) -> Self {
+        let rng = &mut Rng::with_seed(seed);
+        let options = choose_options(rng);
+        let faults = choose_faults(rng, options);
+        let (mut actions, mut rates) = (choose_workload(rng, &faults), BTreeMap::new());
+        let writes = Vec::from_iter(actions.iter().map(|(time, _)| *time));
+        for &fault in &faults {
+            match fault.kind() {
+                // One start takes dozens of messages to the database, and must be able to succeed.
+                Kind::Request
+                    if matches!(
+                        fault,
+                        Fault::LostQuery | Fault::LostResult | Fault::DelayedQuery
+                    ) =>
+                {
+                    rates.insert(fault, pick(rng, &[0.003, 0.01, 0.03]));
+                }
+                Kind::Request => drop(rates.insert(fault, pick(rng, &[0.02, 0.05, 0.2]))),
+                // Most incidents come just after a transaction, while its events are on their way.
+                Kind::Incident => {
+                    let max_count = if matches!(fault, Fault::RowUpdate | Fault::RowReset) {
+                        8
+                    } else {
+                        3
+                    };
+                    for _ in 0..rng.usize(1..=max_count) {
+                        let max_delay = pick(rng, &[10, 40, 40, 400, 3000]);
+                        let time = pick(rng, &writes) + rng.u64(..max_delay);
+                        actions.push((time, Action::Inject(fault)));
+                    }
+                }
+                Kind::Workload | Kind::Consequence => {}
+            }
+        }
+        actions.sort_by_key(|(time, _)| *time);
+        Self {
+            seed,
+            options,
+            faults,
+            rates,
+            actions,
+        }
+    }
+
+    pub(super) fn run(&self) -> Outcome {
+        simulate(self.seed, (self.options, &self.faults), async |scenario| {
+            scenario.world.set_rates(self.rates.clone());
+            (0..self.options.replicas).for_each(|index| scenario.start(index));
+            let operator = Rc::clone(&scenario);
+            spawn_local(async move { operator.operate().await });
+            let tasks = self.actions.iter().cloned().map(|(time, action)| {
+                let scenario = Rc::clone(&scenario);
+                spawn_local(async move {
+                    sleep(Duration::from_millis(time)).await;
+                    match action {
+                        Action::Write(events, duration) => scenario.write(&events, duration).await,
+                        Action::Inject(fault) => scenario.inject(fault).await,
+                    }
+                })
+            });
+            futures_util::future::join_all(tasks).await;
+            scenario.finish().await;
+        })
+    }
+}

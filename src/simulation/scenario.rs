@@ -1,0 +1,219 @@
+//! One run: a database, a broker and replicas, which a script writes to, disturbs and observes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::{Arc, Once};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::task::{LocalSet, spawn_local};
+use tokio::time::{Instant, sleep};
+
+use super::broker::Broker;
+use super::database::{self, Database};
+use super::fault::Fault;
+use super::options::{self, Options, Sink, Source};
+use super::oracle::{Promises, Row, Violation};
+use super::replica::Replica;
+use super::world::{CURRENT, Outcome, World};
+use crate::config::PostgresSettings;
+use crate::model::Cause;
+use crate::source::poll::{Instances, OnRefusal};
+
+/// The route that no topic can have.
+pub(super) const INVALID_ROUTE: &str = "not a topic!";
+/// The time in which an expected state must be reached. It allows for several retries of a failed
+/// connector, which are 30 s apart.
+const TIMEOUT: Duration = Duration::from_secs(180);
+
+/// An event that the application writes.
+#[derive(Debug, Clone)]
+pub(super) struct NewEvent {
+    pub(super) route: &'static str,
+    pub(super) key: String,
+    /// The size of the payload.
+    pub(super) size: usize,
+}
+
+pub(super) struct Scenario {
+    pub(super) world: Arc<World>,
+    pub(super) config: PostgresSettings,
+    pub(super) database: Box<dyn Database>,
+    pub(super) broker: Arc<Mutex<Broker>>,
+    pub(super) replicas: Vec<Replica>,
+}
+
+/// Runs a script, which injects no faults but these, until it ends or the oracle objects.
+pub(super) fn simulate(
+    seed: u64,
+    (options, faults): (Options, &BTreeSet<Fault>),
+    script: impl AsyncFnOnce(Rc<Scenario>),
+) -> Outcome {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        options::preload();
+        let report = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |info| {
+            // Tokio would hide the panic of a background task.
+            let world = CURRENT.try_with(|world| world.borrow().upgrade());
+            (world.ok().flatten()).inspect(|it| it.fail(Violation::Panicked(info.to_string())));
+            report(info);
+        }));
+    });
+    fastrand::seed(seed);
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = builder.enable_time().start_paused(true).build().unwrap();
+    LocalSet::new().block_on(&runtime, async {
+        let world = World::new(options, promises(options, faults));
+        let config = options.settings();
+        let scenario = Rc::new(Scenario {
+            database: database::create(&world, &config),
+            broker: Arc::default(),
+            replicas: (0..options.replicas).map(|_| Replica::default()).collect(),
+            world: Arc::clone(&world),
+            config,
+        });
+        (world.has_failed.run_until_cancelled(script(scenario))).await;
+        world.take_outcome()
+    })
+}
+
+/// Returns the groups of faults that cause no duplicates even without transactions (rule R4),
+/// unless they are combined with others.
+pub(super) fn harmless_faults(options: Options) -> Vec<Vec<Fault>> {
+    use Fault::*;
+    let mut groups = vec![vec![Restart, Pause]];
+    if options.sink == Sink::Kafka {
+        let (lost, delayed) = (LostAcknowledgement, DelayedAcknowledgement);
+        groups.push(vec![
+            LostRequest,
+            DelayedRequest,
+            lost,
+            delayed,
+            BrokerOutage,
+            Throttling,
+        ]);
+    }
+    if options.source == Source::Wal && options.replicas == 1 {
+        groups.push(vec![LostQuery, LostResult, DelayedQuery, Disconnect]);
+    }
+    groups.iter_mut().for_each(|group| group.push(LateCommit));
+    groups
+}
+
+fn promises(options: Options, faults: &BTreeSet<Fault>) -> Promises {
+    let is_exactly_once = options.sink == Sink::ExactlyOnce;
+    let has_all_faults = |group: &Vec<Fault>| faults.iter().all(|fault| group.contains(fault));
+    Promises {
+        has_key_order: options.source != Source::Table(Instances::Any),
+        has_dead_letters: options.has_dead_letters,
+        passes_refused: options.is_polled() && options.on_refusal == OnRefusal::Skip,
+        has_no_duplicates: is_exactly_once || harmless_faults(options).iter().any(has_all_faults),
+        // One transaction is read while another is committed.
+        max_events: options.max_events * if is_exactly_once { 2 } else { 1 },
+        max_bytes: options.max_bytes,
+    }
+}
+
+impl Scenario {
+    /// Starts a replica, which is restarted until it is [stopped](Self::stop).
+    pub(super) fn start(self: &Rc<Self>, index: usize) {
+        let scenario = Rc::clone(self);
+        self.replicas[index].is_retired.set(false);
+        spawn_local(async move {
+            scenario.replicas[index]
+                .run(&scenario, ["a", "b"][index])
+                .await
+        });
+    }
+
+    /// Stops every replica with SIGTERM, and waits for their exits.
+    pub(super) async fn stop(&self) {
+        for replica in &self.replicas {
+            replica.is_retired.set(true);
+            replica.instance().inspect(|it| it.termination.cancel());
+        }
+        let is_down = || self.replicas.iter().all(|it| it.instance().is_none());
+        self.wait_until("the replicas have stopped", is_down).await;
+    }
+
+    /// Writes events in a transaction that stays open for this time.
+    pub(super) async fn write(&self, events: &[NewEvent], duration: Duration) {
+        let (world, first) = (&self.world, self.world.oracle().event_count());
+        let rows = Vec::from_iter((first..).zip(events).map(|(number, event)| Row {
+            number,
+            id: match world.options.has_uuids {
+                true => format!("00000000-0000-4000-8000-{number:012}"),
+                false => format!("event-{number}"),
+            },
+            route: event.route.to_owned(),
+            key: event.key.clone(),
+            payload: format!("{number}{}", ".".repeat(event.size)),
+        }));
+        for row in &rows {
+            let is_poison =
+                row.route == INVALID_ROUTE || row.payload.len() > super::broker::SIZE_LIMIT;
+            world.oracle().on_inserted(row.clone(), is_poison);
+        }
+        let transaction = self.database.begin(&rows);
+        if !duration.is_zero() {
+            sleep(duration).await;
+        }
+        if !self.database.commit(transaction) {
+            return;
+        }
+        let keys = Vec::from_iter(rows.iter().map(|it| format!("{}:{}", it.number, it.key)));
+        world.record("application", format_args!("commits {}", keys.join(" ")));
+        rows.iter()
+            .for_each(|row| world.oracle().on_committed(row.number));
+        if world.oracle().event_count() > first + rows.len() {
+            world.on_effect("application", Fault::LateCommit);
+        }
+        if rows.iter().any(|row| row.route == INVALID_ROUTE) {
+            world.on_effect("application", Fault::UnroutableEvent);
+        }
+    }
+
+    /// Waits for a condition, and ends the run if that takes too long.
+    pub(super) async fn wait_until(&self, expected: &str, condition: impl Fn() -> bool) {
+        let started = Instant::now();
+        while !condition() {
+            if started.elapsed() > TIMEOUT {
+                let pending = self.database.pending();
+                let readiness = Vec::from_iter(self.replicas.iter().map(|it| {
+                    (it.readiness()).map(|result| result.map_err(|problem| problem.detail))
+                }));
+                (self.world).record("state", format_args!("{pending:?} pending; {readiness:?}"));
+                self.world.fail(Violation::Stalled(expected.to_owned()));
+            }
+            sleep((started.elapsed() / 4).clamp(Duration::from_millis(1), Duration::from_secs(1)))
+                .await;
+        }
+    }
+
+    /// Returns whether one replica is ready, and any other is ready or stands by.
+    fn is_healthy(&self) -> bool {
+        let states = Vec::from_iter(self.replicas.iter().map(Replica::readiness));
+        // The standby of a change log reports only that it is waiting.
+        let is_standby =
+            |cause| cause == Cause::Standby || self.world.options.source == Source::Changes;
+        states.iter().flatten().any(Result::is_ok)
+            && states.iter().all(|state| match state {
+                None => false,
+                Some(state) => state.as_ref().err().is_none_or(|it| is_standby(it.cause)),
+            })
+    }
+
+    /// Ends the faults of requests, and requires that everything is delivered, that the replicas
+    /// become healthy, and that they stop.
+    pub(super) async fn finish(&self) {
+        self.world.set_rates(BTreeMap::new());
+        self.world.record("world", "the faults end");
+        let is_settled = || self.is_healthy() && self.database.pending().is_empty();
+        self.wait_until("nothing is pending and health is green", is_settled)
+            .await;
+        self.stop().await;
+        let verdict = self.world.oracle().on_drained();
+        self.world.judge(verdict);
+    }
+}

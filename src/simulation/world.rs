@@ -1,0 +1,137 @@
+//! What all parts of one run share: the oracle, the rates of faults, and the history.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::fault::Fault;
+use super::options::Options;
+use super::oracle::{EventNumber, Oracle, Promises, Violation};
+
+thread_local! {
+    /// The world of the run on this thread.
+    pub(super) static CURRENT: RefCell<Weak<World>> = const { RefCell::new(Weak::new()) };
+}
+
+/// The longest time that a message takes without a fault.
+pub(super) const MAX_LATENCY: Duration = Duration::from_millis(3);
+
+/// Returns a duration from this range of milliseconds.
+pub(super) fn millis(range: RangeInclusive<u64>) -> Duration {
+    Duration::from_millis(fastrand::u64(range))
+}
+
+pub(super) fn latency() -> Duration {
+    millis(1..=MAX_LATENCY.as_millis() as u64)
+}
+
+/// Returns a delay of up to 8 s. Each order of magnitude is equally likely.
+pub(super) fn delay() -> Duration {
+    let max = 8 * 10_u64.pow(fastrand::u32(0..=3));
+    millis(max / 10..=max)
+}
+
+/// The result of a run.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Outcome {
+    /// The first violation, which has ended the run.
+    pub(super) violation: Option<Violation>,
+    pub(super) history: Vec<String>,
+    /// The number of times that each fault took effect.
+    pub(super) effects: BTreeMap<Fault, u64>,
+    pub(super) events: usize,
+    pub(super) duration: Duration,
+}
+
+pub(super) struct World {
+    pub(super) options: Options,
+    started: Instant,
+    oracle: Mutex<Oracle>,
+    /// The share of requests that each fault hits.
+    rates: Mutex<BTreeMap<Fault, f32>>,
+    outcome: Mutex<Outcome>,
+    pub(super) has_failed: CancellationToken,
+}
+
+impl World {
+    pub(super) fn new(options: Options, promises: Promises) -> Arc<Self> {
+        let world = Arc::new(Self {
+            options,
+            started: Instant::now(),
+            oracle: Mutex::new(Oracle::new(promises)),
+            rates: Mutex::default(),
+            outcome: Mutex::default(),
+            has_failed: CancellationToken::new(),
+        });
+        CURRENT.set(Arc::downgrade(&world));
+        world
+    }
+
+    pub(super) fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    pub(super) fn oracle(&self) -> MutexGuard<'_, Oracle> {
+        self.oracle.lock()
+    }
+
+    pub(super) fn set_rates(&self, rates: BTreeMap<Fault, f32>) {
+        *self.rates.lock() = rates;
+    }
+
+    /// Decides whether the fault hits a request of `actor`, and records it if so.
+    pub(super) fn hits(&self, actor: impl Display, fault: Fault) -> bool {
+        let rate = self.rates.lock().get(&fault).copied();
+        let is_hit = rate.is_some_and(|rate| fastrand::f32() < rate);
+        if is_hit {
+            self.on_effect(actor, fault);
+        }
+        is_hit
+    }
+
+    /// Records that a fault has taken effect.
+    pub(super) fn on_effect(&self, actor: impl Display, fault: Fault) {
+        self.record(actor, format_args!("{fault:?}"));
+        *self.outcome.lock().effects.entry(fault).or_default() += 1;
+    }
+
+    /// Adds a line to the history.
+    pub(super) fn record(&self, actor: impl Display, what: impl Display) {
+        let (time, mut outcome) = (self.elapsed().as_millis(), self.outcome.lock());
+        if outcome.violation.is_none() {
+            outcome.history.push(format!("{time:>6} {actor}: {what}"));
+        }
+    }
+
+    /// Judges that the database may forget an event.
+    pub(super) fn on_confirmed(&self, event: EventNumber) {
+        let verdict = self.oracle().on_confirmed(event);
+        self.judge(verdict);
+    }
+
+    /// Ends the run if the verdict is a violation.
+    pub(super) fn judge<T>(&self, verdict: Result<T, Violation>) -> Option<T> {
+        verdict.map_err(|violation| self.fail(violation)).ok()
+    }
+
+    pub(super) fn fail(&self, violation: Violation) {
+        self.record("oracle", &violation);
+        self.outcome.lock().violation.get_or_insert(violation);
+        self.has_failed.cancel();
+    }
+
+    pub(super) fn take_outcome(&self) -> Outcome {
+        Outcome {
+            events: self.oracle().event_count(),
+            duration: self.elapsed(),
+            ..std::mem::take(&mut self.outcome.lock())
+        }
+    }
+}
