@@ -53,8 +53,8 @@ pub(crate) struct Feedback {
     reported_lsn: ConfirmedLsn,
     reported_at: Instant,
     is_reply_requested: bool,
-    /// The highest COMMIT end or keepalive position received on this connection.
-    received: Lsn,
+    /// The first and the highest COMMIT end or keepalive position received on this connection.
+    received: Option<(Lsn, Lsn)>,
     /// The time of the last message from the server.
     last_activity: Instant,
 }
@@ -82,7 +82,7 @@ impl Feedback {
             reported_lsn: ConfirmedLsn::NONE,
             reported_at: now,
             is_reply_requested: false,
-            received: Lsn::ZERO,
+            received: None,
             last_activity: now,
         }
     }
@@ -94,7 +94,18 @@ impl Feedback {
 
     /// Records a position received in a COMMIT or keepalive message.
     pub(crate) fn received(&mut self, position: Lsn) {
-        self.received = self.received.max(position);
+        let (_, highest) = self.received.get_or_insert((position, position));
+        *highest = position.max(*highest);
+    }
+
+    /// Returns as much of the confirmed position as this connection has passed. A position from an
+    /// earlier connection can be behind the slot, if another process has read it since. Before
+    /// PostgreSQL 14.19, 15.14, 16.10 and 17.6, reporting that would move the slot back.
+    fn limit(&self, confirmed: ConfirmedLsn) -> ConfirmedLsn {
+        match self.received {
+            Some((first, highest)) if confirmed.lsn() >= first => confirmed.at_most(highest),
+            _ => ConfirmedLsn::NONE,
+        }
     }
 
     /// Resets the idle timer, after a server message or a period in which the socket was not read.
@@ -114,7 +125,7 @@ impl Feedback {
 
     /// Returns the time at which the next update is due, given the current confirmed position.
     pub(crate) fn due_at(&self, confirmed: ConfirmedLsn) -> Instant {
-        let interval = if confirmed.at_most(self.received) > self.reported_lsn {
+        let interval = if self.limit(confirmed) > self.reported_lsn {
             Self::MIN_UPDATE_INTERVAL
         } else if self.is_reply_requested {
             Self::MIN_REPLY_INTERVAL
@@ -126,7 +137,7 @@ impl Feedback {
 
     /// Returns the update to send now, and records it as sent.
     pub(crate) fn report(&mut self, confirmed: ConfirmedLsn, now: Instant) -> FeedbackReport {
-        self.reported_lsn = self.reported_lsn.max(confirmed.at_most(self.received));
+        self.reported_lsn = self.reported_lsn.max(self.limit(confirmed));
         self.reported_at = now;
         self.is_reply_requested = false;
         FeedbackReport {
@@ -154,9 +165,10 @@ mod tests {
         }
     }
 
-    /// Returns the state of a connection that has received WAL up to position 100.
+    /// Returns the state of a connection that has received WAL from position 1 to 100.
     fn feedback(interval: Duration, start: Instant) -> Feedback {
         let mut feedback = Feedback::new(timeouts(interval), start);
+        feedback.received(Lsn::new(1));
         feedback.received(Lsn::new(100));
         feedback
     }
@@ -194,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn reported_position_is_capped_at_received_position() {
+    fn reported_position_is_among_those_received() {
         let start = Instant::now();
         let mut feedback = Feedback::new(timeouts(10 * SECOND), start);
         assert_eq!(
@@ -203,6 +215,10 @@ mod tests {
         );
         assert_eq!(feedback.due_at(confirmed_at(50)), start + 10 * SECOND);
         feedback.received(Lsn::new(30));
+        assert_eq!(
+            feedback.report(confirmed_at(20), start).position,
+            ConfirmedLsn::NONE
+        );
         assert_eq!(
             feedback.report(confirmed_at(50), start).position,
             confirmed_at(30)
