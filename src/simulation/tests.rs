@@ -1,10 +1,51 @@
-//! The seeds that every change must pass.
+//! The seeds that every change must pass, and scripted cases.
+
+mod shutdown;
+mod wal;
+
+use std::rc::Rc;
+use std::time::Duration;
 
 use super::fault::Fault;
+use super::options::Options;
+use super::oracle::EventNumber;
 use super::plan::Plan;
+use super::scenario::{NewEvent, Scenario, simulate};
 use super::seeds;
 
 const CI_SEEDS: std::ops::Range<u64> = 0..1000;
+
+/// Runs a script with several timings. The oracle judges it like a seed with these faults.
+#[track_caller]
+fn check(options: Options, faults: &[Fault], script: impl AsyncFn(Rc<Scenario>)) {
+    for seed in 0..5 {
+        let faults = faults.iter().copied().collect();
+        let outcome = simulate(seed, (options, &faults), &script);
+        assert_eq!(outcome.violation, None, "{}", outcome.history.join("\n"));
+    }
+}
+
+/// Returns a small event with this key, for the topic `claims`.
+fn event(key: &str) -> NewEvent {
+    NewEvent {
+        route: "claims",
+        key: key.to_owned(),
+        size: 0,
+    }
+}
+
+impl Scenario {
+    async fn commit(&self, events: &[NewEvent]) {
+        self.write(events, Duration::ZERO).await;
+    }
+
+    /// Returns the events that consumers can read in this topic, in order.
+    fn stored(&self, topic: &str) -> Vec<EventNumber> {
+        let broker = self.broker.lock();
+        let records = broker.stored.iter().filter(|(_, it)| it.topic == topic);
+        records.map(|(number, _)| *number).collect()
+    }
+}
 
 /// `make sim` selects other seeds with `OUTBOXD_TEST_SIMULATION_SEEDS`.
 #[test]

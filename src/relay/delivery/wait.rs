@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use super::{Delivery, DeliveryHealth, WaitStrategy};
+use super::{Checkpoint, Delivery, DeliveryHealth, WaitStrategy};
 use crate::clock;
 use crate::ops;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 
-/// A wait strategy that collects delivery reports until a stop is requested.
+/// A wait strategy that collects delivery reports until a stop is requested. A transaction that is
+/// partly sent may be completed first, because a restart would send all of it again (rule R4).
 pub(crate) struct BrokerWait<'w, 'c> {
     pub(crate) health: &'w mut DeliveryHealth<'c>,
     pub(crate) stop: &'w Stop,
@@ -17,15 +18,25 @@ pub(crate) struct BrokerWait<'w, 'c> {
 
 impl WaitStrategy for BrokerWait<'_, '_> {
     async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
+        let can_stop = !delivery.is_inside_source_transaction();
         tokio::select! {
             biased;
-            () = self.stop.requested() => return Err(Failure::Overdue),
+            () = self.stop.requested(), if can_stop => return Err(Failure::Overdue),
+            () = self.stop.overdue(), if !can_stop => return Err(Failure::Overdue),
             () = delivery.wait_for_report_eagerly() => {}
         }
         self.status.record_alive();
         delivery.collect()?;
         self.health.report(delivery.stall_reason());
         Ok(())
+    }
+}
+
+impl Delivery {
+    /// Returns whether a transaction of a log is partly sent. Rows from a table belong to none.
+    fn is_inside_source_transaction(&self) -> bool {
+        let commit = self.row_position().map(|row| row.transaction.commit);
+        commit.is_some_and(|it| it != Checkpoint::None) && self.is_inside_sent_transaction()
     }
 }
 
