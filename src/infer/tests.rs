@@ -1,6 +1,7 @@
 //! Tests of the inference on tables that are described in one line.
 
 mod claims;
+mod shapes;
 mod workers;
 
 use super::dialect::Dialect;
@@ -15,6 +16,7 @@ const NOW: i64 = 1_767_268_800;
 /// Builds a survey of a table with an id, a payload and these columns.
 ///
 /// A column is `NAME TYPE[?] [DEFAULT]`, where `?` allows NULL and a type can be a list of labels.
+/// Another id and payload can precede the columns, followed by a colon.
 /// Rows are separated by `;` and values by spaces. `-` is NULL, and `@HH` is that hour of today.
 fn survey(columns: &str, rows: &str) -> TableSurvey {
     let column = |text: &str| {
@@ -28,6 +30,7 @@ fn survey(columns: &str, rows: &str) -> TableSurvey {
                 "tz" => ColumnKind::Instant,
                 "ts" => ColumnKind::LocalTime,
                 "json" => ColumnKind::Json,
+                "uuid" => ColumnKind::Uuid,
                 "bytea" => ColumnKind::Binary,
                 "numeric" => ColumnKind::Integer,
                 "varbit" | "point" => ColumnKind::Other,
@@ -66,17 +69,22 @@ fn survey(columns: &str, rows: &str) -> TableSurvey {
             .chain(values)
             .collect()
     };
+    let (first, others) = columns
+        .split_once(": ")
+        .unwrap_or(("id serial, payload json", columns));
+    let columns: Vec<SurveyColumn> = first
+        .split(", ")
+        .chain(others.split(", "))
+        .map(column)
+        .collect();
     TableSurvey {
         table: TableName {
             schema: "public".to_owned(),
             name: "outbox".to_owned(),
         },
         is_partitioned: false,
-        columns: format!("id serial, payload json, {columns}")
-            .split(", ")
-            .map(column)
-            .collect(),
-        unique_keys: vec![vec!["id".to_owned()]],
+        unique_keys: vec![vec![columns[0].name.clone()]],
+        columns,
         index_predicates: Vec::new(),
         clock: ServerClock {
             now: NOW,

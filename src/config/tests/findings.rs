@@ -225,6 +225,79 @@ fn invalid_values_are_rejected() {
     }
 }
 
+/// Asserts that the fixture has exactly one problem, which starts and continues as given.
+#[track_caller]
+fn assert_single_problem(fixture: &ConfigFixture, start: &str, fragment: &str) {
+    let problems = fixture.problems();
+    let is_expected = |problem: &String| problem.starts_with(start) && problem.contains(fragment);
+    assert!(
+        matches!(&problems[..], [only] if is_expected(only)),
+        "{problems:?}"
+    );
+    let message = fixture.load().unwrap_err().to_string();
+    assert!(
+        message.starts_with("1 problem in the configuration"),
+        "{message}"
+    );
+}
+
+#[test]
+fn misspelt_option_is_rejected_with_suggestion() {
+    for (misspelt, intended) in [
+        ("tabel.include.list", "table.include.list"),
+        ("publication.autocreate.mod", "publication.autocreate.mode"),
+        ("slotname", "slot.name"),
+        (
+            "transforms.outbox.table.field.event.id.",
+            "transforms.outbox.table.field.event.id",
+        ),
+        ("outboxd.htp.port", "outboxd.http.port"),
+        ("producer.override.acs", "producer.override.acks"),
+    ] {
+        let suggestion = format!("{misspelt}: unknown option; did you mean {intended}?");
+        assert_single_problem(
+            &ConfigFixture::minimal(&[(misspelt, "x")]),
+            "c.json:",
+            &suggestion,
+        );
+    }
+}
+
+#[test]
+fn malformed_json_is_rejected_with_location() {
+    for (text, start, fragment) in [
+        (
+            "{\n\"name\": \"x\",\n\"config\": {",
+            "c.json:3: ",
+            "unexpected end of JSON",
+        ),
+        (
+            "{\n\"name\": \"x\"\n\"config\": {}}",
+            "c.json:3: ",
+            "a comma is missing",
+        ),
+        ("[]", "c.json", ""),
+    ] {
+        assert_single_problem(&ConfigFixture::new_key("c.json", text), start, fragment);
+    }
+}
+
+#[test]
+fn unresolvable_placeholder_is_rejected() {
+    for (placeholder, fragment) in [
+        ("${env:NOTHING}", "NOTHING is not set"),
+        ("${file:/no/such/file:password}", "/no/such/file"),
+        ("${dir:/no/such:password}", "/no/such/password"),
+        (
+            "${vault:password}",
+            r#""vault" (HashiCorp Vault) is not supported"#,
+        ),
+    ] {
+        let fixture = ConfigFixture::minimal(&[("database.password", placeholder)]);
+        assert_single_problem(&fixture, "c.json:5: database.password: ", fragment);
+    }
+}
+
 #[test]
 fn transforms_must_include_exactly_one_event_router() {
     for (changes, expected) in [

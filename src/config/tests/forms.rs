@@ -1,4 +1,14 @@
 //! Tests for the sample files in `tests/config/forms`, one for each common input format.
+//!
+//! A sample `x` can have these companion files:
+//!
+//! - `x.worker.yaml`: the Kafka Connect worker configuration.
+//! - `x.env`: environment variables for the process.
+//! - `x.refused`: the expected errors, if the sample must be rejected.
+//! - `recorded/x.json`: Debezium's records, as described in `tests/golden/README.md`.
+//!   `src/relay/log/peek/tests/samples.rs` compares outboxd's with them.
+//!
+//! A sample named `x.only.env` consists of environment variables only and runs without a file.
 
 use super::*;
 use crate::config::report::ConfigReport;
@@ -74,26 +84,30 @@ fn every_format_yields_the_same_settings_as_plain_json() {
 
 #[test]
 fn unsupported_files_are_rejected_with_the_cause() {
-    for file in [
-        "avro-schema.json",
-        "comment.json",
-        "mysql.json",
-        "nothing.properties",
-        "single-quotes.json",
-        "sink.json",
-        "status.json",
-        "table.sql",
-        "trailing-comma.json",
-        "two-connectors.json",
-        "typographic-quotes.json",
-        "windows-1252.json",
-    ] {
+    let entries = std::fs::read_dir(samples_dir()).unwrap();
+    let names = Vec::from_iter(entries.map(|it| it.unwrap().file_name().into_string().unwrap()));
+    let files = Vec::from_iter(names.iter().filter_map(|it| it.strip_suffix(".refused")));
+    assert!(!files.is_empty());
+    for file in files {
         let path = samples_dir().join(file);
         let explanation = explain(&path, None, &[], &environment(file));
         let actual = explanation.problems.join("\n") + "\n";
         let actual = actual.replace(path.to_str().unwrap(), "FILE");
         let expected = samples_dir().join(format!("{file}.refused"));
         assert_eq!(actual, std::fs::read_to_string(expected).unwrap(), "{file}");
+    }
+}
+
+#[test]
+fn every_sample_has_a_recording_or_a_refusal() {
+    for entry in std::fs::read_dir(samples_dir()).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_name().unwrap().to_str().unwrap();
+        let mut prefixes = name.match_indices('.').map(|(end, _)| &name[..end]);
+        let is_companion = prefixes.any(|sample| samples_dir().join(sample).is_file());
+        let outcomes = [format!("recorded/{name}.json"), format!("{name}.refused")];
+        let has_outcome = outcomes.iter().any(|it| samples_dir().join(it).exists());
+        assert!(path.is_dir() || is_companion || has_outcome, "{name}");
     }
 }
 

@@ -77,6 +77,33 @@ fn transforms_for_other_tables_are_accepted() {
 }
 
 #[test]
+fn outbox_that_the_routers_predicate_excludes_is_not_routed() {
+    for (pattern, negate, expected) in [
+        ("outbox", "false", TableKind::Outbox),
+        ("outbox", "true", TableKind::SentAsItIs),
+        ("audit", "false", TableKind::SentAsItIs),
+    ] {
+        let fixture = ConfigFixture::minimal(&[
+            ("table.include.list", "public.outbox,public.audit"),
+            ("predicates", "isOutbox"),
+            ("predicates.isOutbox.type", MATCHES),
+            (
+                "predicates.isOutbox.pattern",
+                &format!("claims-db.public.{pattern}"),
+            ),
+            ("transforms.outbox.predicate", "isOutbox"),
+            ("transforms.outbox.negate", negate),
+        ]);
+        let config = fixture.config_ignoring_warnings();
+        assert_eq!(
+            table_kind(&config, "outbox"),
+            expected,
+            "{pattern} {negate}"
+        );
+    }
+}
+
+#[test]
 fn transforms_applied_to_events_must_be_supported() {
     let outbox_predicate = ("transforms.other.predicate", "isOutbox");
     let routed_predicate = ("transforms.other.predicate", "isRouted");

@@ -284,4 +284,26 @@ mod tests {
             &["public.t4 and 4 more", "to a pattern that matches them"],
         );
     }
+
+    #[test]
+    fn outbox_that_the_predicate_excludes_is_rejected() {
+        let mut stream = samples::facts().stream;
+        let columns = stream.tables[0].columns.iter();
+        stream.others = vec![OtherTable {
+            name: TableName {
+                schema: "public".to_owned(),
+                name: "audit".to_owned(),
+            },
+            kind: TableKind::SentAsItIs,
+            columns: columns.map(|it| it.column.name.clone()).collect(),
+        }];
+        assert_single_finding(
+            &findings(&stream, &samples::config()).into_findings(),
+            Severity::Error,
+            &[
+                "predicate does not match changes to table public.audit (topics claims-db.public.audit)",
+                "remove the table from table.include.list",
+            ],
+        );
+    }
 }

@@ -6,6 +6,7 @@ mod compare;
 #[path = "../../../../tests/support/topic/record.rs"]
 #[allow(dead_code, reason = "shared with the integration tests")]
 mod record;
+mod samples;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -120,6 +121,25 @@ async fn translate(
     Ok(())
 }
 
+/// Describes how the case's records differ from the recorded ones, if at all.
+async fn difference(case: &StoredCase, config: &Connector, recording: &Value) -> Option<String> {
+    let (started, mut records) = (compare::now_millis(), Vec::new());
+    let result = translate(case, config, &mut records).await;
+    records.sort_by(|a, b| a.topic.cmp(&b.topic));
+    let actual = Actual {
+        outcome: if result.is_ok() {
+            Outcome::Ok
+        } else {
+            Outcome::Failed
+        },
+        records,
+        time_range: started..=compare::now_millis(),
+        log: result.err().unwrap_or_default(),
+    };
+    let diff = compare::difference(&Expected::from_recording(recording), &actual);
+    diff.map(|diff| format!("=== {}\n{diff}", case.name))
+}
+
 #[tokio::test]
 async fn stored_streams_give_the_records_of_debezium() {
     let read = |file: &str| std::fs::read_to_string(golden_dir().join(file)).expect(file);
@@ -129,21 +149,7 @@ async fn stored_streams_give_the_records_of_debezium() {
         let case: StoredCase = serde_json::from_str(line).unwrap();
         let recording = read(&format!("recordings/{}.json", case.name));
         let recording: Value = serde_json::from_str(&recording).unwrap();
-        let (started, mut records) = (compare::now_millis(), Vec::new());
-        let result = translate(&case, &load_config(&recording), &mut records).await;
-        records.sort_by(|a, b| a.topic.cmp(&b.topic));
-        let actual = Actual {
-            outcome: if result.is_ok() {
-                Outcome::Ok
-            } else {
-                Outcome::Failed
-            },
-            records,
-            time_range: started..=compare::now_millis(),
-            log: result.err().unwrap_or_default(),
-        };
-        let diff = compare::difference(&Expected::from_recording(&recording), &actual);
-        diffs.extend(diff.map(|diff| format!("=== {}\n{diff}", case.name)));
+        diffs.extend(difference(&case, &load_config(&recording), &recording).await);
     }
     assert!(diffs.is_empty(), "{}", diffs.join("\n"));
 }
