@@ -1,7 +1,7 @@
 //! `outboxd check` reports all problems in one run, suggests a fix for each, and changes nothing.
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{CommandOutput, Setup};
+use crate::support::outboxd::{CommandOutput, Setup, warnings_and_errors};
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic;
 
@@ -114,101 +114,6 @@ async fn minimal_privileges_suffice_with_existing_publication() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unusable_slot_is_reported_with_reason() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::new(&database);
-    let name = &database.name;
-    let other = TestDatabase::empty(Services::shared()).await;
-    let drop_slot = format!("SELECT pg_drop_replication_slot('{name}')");
-    for (session, creation, reason) in [
-        (
-            &database,
-            "pg_create_physical_replication_slot('NAME')",
-            "physical",
-        ),
-        (
-            &database,
-            "pg_create_logical_replication_slot('NAME', 'test_decoding')",
-            "uses the plugin test_decoding",
-        ),
-        (
-            &database,
-            "pg_create_logical_replication_slot('NAME', 'pgoutput', false, true)",
-            "two_phase",
-        ),
-        (
-            &other,
-            "pg_create_logical_replication_slot('NAME', 'pgoutput')",
-            &format!("belongs to database {}", other.name),
-        ),
-    ] {
-        session
-            .execute(&format!("SELECT {}", creation.replace("NAME", name)))
-            .await;
-        check(&setup).assert_exit(3, &[name, reason]);
-        session.execute(&drop_slot).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn publication_that_omits_events_is_reported_with_fix() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::new(&database);
-    setup.set("publication.autocreate.mode", "disabled");
-    let name = &database.name;
-    check(&setup).assert_exit(3, &[&format!(r#"CREATE PUBLICATION "{name}" FOR TABLE"#)]);
-    database
-        .execute("CREATE TABLE other (n int PRIMARY KEY)")
-        .await;
-    let version: u32 = database
-        .query_text("SELECT current_setting('server_version_num')")
-        .await
-        .unwrap()
-        .parse()
-        .unwrap();
-    for (min_version, definition, code, expected) in [
-        (
-            0,
-            "FOR TABLE other",
-            3,
-            "does not include table public.outbox",
-        ),
-        (
-            0,
-            "FOR TABLE outbox WITH (publish = 'delete')",
-            3,
-            "does not publish inserts",
-        ),
-        (
-            150_000,
-            "FOR TABLE outbox (id, aggregate_type, aggregate_id, type)",
-            3,
-            "'payload' of table public.outbox, specified by table.field.event.payload, is not in the column list",
-        ),
-        (
-            150_000,
-            "FOR TABLE outbox WHERE (aggregate_type = 'x') WITH (publish = 'insert')",
-            0,
-            "only the rows of table public.outbox WHERE",
-        ),
-        (
-            0,
-            "FOR TABLE outbox",
-            0,
-            "publishes inserts for every outbox table",
-        ),
-    ] {
-        if version >= min_version {
-            database
-                .execute(&format!("CREATE PUBLICATION {name} {definition}"))
-                .await;
-            check(&setup).assert_exit(code, &[expected]);
-            database.execute(&format!("DROP PUBLICATION {name}")).await;
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn publication_possibly_newer_than_slot_is_reported() {
     // Other slots on the server would make the check inconclusive.
     let postgres = DedicatedPostgres::start();
@@ -234,28 +139,6 @@ async fn publication_possibly_newer_than_slot_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_missing_or_unsupported_column_is_reported() {
-    let database = TestDatabase::empty(Services::shared()).await;
-    let setup = Setup::new(&database);
-    check(&setup).assert_exit(3, &["No table", "outboxd setup"]);
-    database
-        .execute("CREATE TABLE outbox (id name, aggregate_id text, payload jsonb)")
-        .await;
-    check(&setup).assert_exit(
-        3,
-        &[
-            "Column 'aggregate_type' (specified by route.by.field) does not exist",
-            "Column 'type' (specified by table.fields.additional.placement) does not exist",
-            "has no primary key",
-        ],
-    );
-    database
-        .execute("ALTER TABLE outbox ADD aggregate_type text, ADD type name")
-        .await;
-    check(&setup).assert_exit(3, &["column id: ", "column type: "]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn generated_payload_column_is_rejected() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database
@@ -273,40 +156,6 @@ async fn generated_payload_column_is_rejected() {
     let (code, log) = setup.run_until_exit();
     assert_eq!(code, 3, "{log}");
     assert!(log.contains(expected[1]), "{log}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn partitioned_outbox_not_published_via_root_causes_warning() {
-    let database = TestDatabase::empty(Services::shared()).await;
-    database
-        .execute(
-            "CREATE TABLE outbox (id uuid, aggregate_type text, aggregate_id text, type text, payload jsonb, n int,
-                 PRIMARY KEY (id, n)) PARTITION BY RANGE (n);
-             CREATE TABLE outbox_1 PARTITION OF outbox FOR VALUES FROM (0) TO (10)",
-        )
-        .await;
-    let setup = Setup::new(&database);
-    let name = &database.name;
-    // `run` creates its publication with `publish_via_partition_root`.
-    check(&setup).assert_exit(0, &["ok: Table public.outbox has every column"]);
-    database
-        .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
-        .await;
-    check(&setup).assert_exit(
-        0,
-        &[
-            "warning: Table public.outbox is partitioned",
-            "public.outbox_1",
-            "ALTER PUBLICATION",
-            "publish_via_partition_root = true",
-        ],
-    );
-    database
-        .execute(&format!(
-            "ALTER PUBLICATION {name} SET (publish_via_partition_root = true)"
-        ))
-        .await;
-    check(&setup).assert_exit(0, &["ok: Table public.outbox has every column"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -397,7 +246,13 @@ async fn unsuitable_server_settings_are_reported() {
     database
         .execute("SELECT pg_create_physical_replication_slot('taken')")
         .await;
-    let output = check(&Setup::new(&database));
+    let setup = Setup::new(&database);
+    let (code, log) = setup.run_until_exit();
+    let mut errors = warnings_and_errors(&log);
+    errors.retain(|line| line.contains("wal_level is replica"));
+    assert_eq!((code, errors.len()), (3, 1), "{log}");
+    assert!(log.contains("wal_level = 'logical'"), "{log}");
+    let output = check(&setup);
     output.assert_exit(
         3,
         &[

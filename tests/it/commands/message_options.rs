@@ -243,8 +243,8 @@ async fn enum_names_the_topic_of_keyless_records() {
     }
 }
 
-/// Has `setup` create an outbox for a connector that selects a column for its headers.
-async fn set_up_with_selected_columns() -> (TestDatabase, Setup) {
+#[tokio::test(flavor = "multi_thread")]
+async fn setup_creates_the_selected_columns_and_check_requires_their_publication() {
     let database = TestDatabase::empty(Services::shared()).await;
     let options = [
         ("topic", "orders"),
@@ -252,26 +252,15 @@ async fn set_up_with_selected_columns() -> (TestDatabase, Setup) {
         ("headers", "meta"),
     ];
     let setup = connector(&database, "log", &options);
-    (database, setup)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn setup_creates_the_selected_columns() {
-    let (database, _setup) = set_up_with_selected_columns().await;
     let sql = "SELECT string_agg(column_name || ' ' || udt_name, ', ' ORDER BY ordinal_position)
                FROM information_schema.columns WHERE table_name = 'outbox'";
     assert_eq!(
         database.query_text(sql).await.unwrap(),
         "id uuid, type text, payload jsonb, created_at timestamptz, meta jsonb"
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn selected_column_missing_from_column_list_is_reported_with_a_fix() {
     if skip_before_postgres(15) {
         return;
     }
-    let (database, setup) = set_up_with_selected_columns().await;
     let name = &database.name;
     database
         .execute(&format!(

@@ -6,7 +6,7 @@
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup, warnings_and_errors};
 use crate::support::proxy::{Framing, Proxy};
-use crate::support::services::{DedicatedPostgres, Services};
+use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
 /// Asserts that `run` exits with code 3 and logs exactly one warning or error with the given text.
@@ -14,6 +14,7 @@ use crate::support::{eventually, topic};
 fn assert_fatal_error(setup: &Setup, fragments: &[&str]) {
     let (code, stderr) = setup.run_until_exit();
     assert_eq!(code, 3, "{stderr}");
+    assert!(!stderr.contains("S3cr3t"), "{stderr}");
     let errors = warnings_and_errors(&stderr);
     let [error] = errors.as_slice() else {
         panic!("expected exactly one warning or error: {stderr}");
@@ -61,16 +62,6 @@ async fn permanent_errors_exit_with_one_message() {
         ))
         .await;
     assert_fatal_error(&Setup::new(&database), &[name, "test_decoding"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn server_without_logical_decoding_is_rejected_with_one_message() {
-    let postgres = DedicatedPostgres::start_with(&["wal_level=replica"]);
-    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    assert_fatal_error(
-        &Setup::new(&database),
-        &["wal_level is replica", "wal_level = 'logical'"],
-    );
 }
 
 /// Starts outboxd and asserts that it is live but not ready, for the given reason, and

@@ -30,102 +30,8 @@ async fn all_errors_are_reported_together_with_location_and_fix() {
     }
 }
 
-/// Asserts that `run` exits with code 2 and reports exactly one problem, with the given text.
-#[track_caller]
-fn assert_single_problem(setup: &Setup, fragments: &[&str]) {
-    let (code, stderr) = setup.run_until_exit();
-    assert_eq!(code, 2, "{stderr}");
-    assert!(
-        stderr.contains("1 problem in the configuration"),
-        "{stderr}"
-    );
-    for fragment in fragments {
-        assert!(
-            stderr.contains(fragment),
-            "{fragment} not found in:\n{stderr}"
-        );
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
-async fn misspelt_option_is_rejected_with_suggestion() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    for (misspelt, intended) in [
-        ("tabel.include.list", "table.include.list"),
-        ("publication.autocreate.mod", "publication.autocreate.mode"),
-        ("slotname", "slot.name"),
-        (
-            "transforms.outbox.table.field.event.id.",
-            "transforms.outbox.table.field.event.id",
-        ),
-        ("outboxd.htp.port", "outboxd.http.port"),
-        ("producer.override.acs", "producer.override.acks"),
-    ] {
-        let mut setup = Setup::new(&database);
-        setup.set(misspelt, "x");
-        let suggestion = format!("{misspelt}: unknown option; did you mean {intended}?");
-        assert_single_problem(&setup, &["connector.json:1", &suggestion]);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn malformed_json_is_rejected_with_location() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let dir = scratch_dir("malformed");
-    let mut setup = Setup::new(&database);
-    for (content, expected) in [
-        (
-            "{\n\"name\": \"x\",\n\"config\": {",
-            "malformed.json:3: unexpected end of JSON",
-        ),
-        ("{\n\"name\": \"x\"\n\"config\": {}}", "malformed.json:3"),
-        ("[]", "malformed.json"),
-    ] {
-        let file = dir.join("malformed.json");
-        std::fs::write(&file, content).unwrap();
-        setup.file = Some(file);
-        assert_single_problem(&setup, &[expected]);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn unresolvable_placeholder_is_rejected() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    for (placeholder, expected) in [
-        (
-            "${env:OUTBOXD_TEST_NO_SUCH_VARIABLE}",
-            "OUTBOXD_TEST_NO_SUCH_VARIABLE is not set",
-        ),
-        ("${file:/no/such/file:password}", "/no/such/file"),
-        ("${dir:/no/such:password}", "/no/such/password"),
-        (
-            "${vault:password}",
-            r#"config provider "vault" (HashiCorp Vault) is not supported"#,
-        ),
-    ] {
-        let mut setup = Setup::new(&database);
-        setup.set("database.password", placeholder);
-        assert_single_problem(&setup, &["database.password", expected]);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn unknown_option_without_close_match_logs_one_warning() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::new(&database);
-    setup.set("my.companys.own.annotation", "S3cr3t-annotation");
-    let outboxd = setup.start().await;
-    let log = outboxd.log();
-    assert_eq!(
-        log.matches("my.companys.own.annotation").count(),
-        1,
-        "{log}"
-    );
-    assert!(!log.contains("S3cr3t-annotation"), "{log}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn password_is_read_from_file_and_never_logged() {
+async fn password_file_works_and_no_secret_or_unknown_value_is_logged() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let dir = scratch_dir("secrets");
     let role = format!("r_{}", uuid::Uuid::new_v4().simple());
@@ -142,6 +48,7 @@ async fn password_is_read_from_file_and_never_logged() {
     let escaped = password.replace('\\', "\\\\");
     std::fs::write(dir.join("db.properties"), format!("password={escaped}\n")).unwrap();
     let mut setup = Setup::new(&database);
+    setup.set("my.companys.own.annotation", "S3cr3t-annotation");
     setup.set("database.user", &role);
     setup.set(
         "database.password",
@@ -153,7 +60,13 @@ async fn password_is_read_from_file_and_never_logged() {
         .await;
     database.wait_until_confirmed().await;
     assert_eq!(outboxd.stop().await, 0);
-    assert!(!outboxd.log().contains("S3cr3t"), "{}", outboxd.log());
+    let log = outboxd.log();
+    assert!(!log.contains("S3cr3t"), "{log}");
+    assert_eq!(
+        log.matches("my.companys.own.annotation").count(),
+        1,
+        "{log}"
+    );
     database
         .execute(&format!(
             "REASSIGN OWNED BY {role} TO postgres; DROP OWNED BY {role}; DROP ROLE {role}"

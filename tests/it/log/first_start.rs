@@ -34,7 +34,10 @@ fn delivered_keys(database: &TestDatabase) -> Vec<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn minimal_publication_is_created_before_slot() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut outboxd = Setup::new(&database).start().await;
+    let mut setup = Setup::new(&database);
+    // The snapshot finds no rows.
+    setup.set("snapshot.mode", "initial");
+    let mut outboxd = setup.start().await;
     assert_eq!(
         publication_flags(&database).await.as_deref(),
         Some("t t f f f")
@@ -90,14 +93,6 @@ async fn snapshot_mode_no_data_counts_and_skips_existing_rows() {
     drop(outboxd);
     // Once the slot exists, streaming resumes from it regardless of the snapshot mode.
     setup.connector.remove("snapshot.mode");
-    setup.start().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn snapshot_mode_initial_accepts_empty_outbox() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::new(&database);
-    setup.set("snapshot.mode", "initial");
     setup.start().await;
 }
 

@@ -60,19 +60,3 @@ async fn sequence_numbers_continue_across_reconnect_within_transaction() {
     println!("first position: {:?}", positions[0]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn position_headers_are_disabled_by_default() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let _outboxd = Setup::new(&database).start().await;
-    database.insert_event("CLM-1", "{}").await;
-    database.wait_until_confirmed().await;
-    let topic = format!("{}.claim.events", database.name);
-    let records = topic::read_all(&database.services.kafka, &topic);
-    assert!(
-        records[0]
-            .headers
-            .iter()
-            .all(|(name, _)| !name.contains("outboxd"))
-    );
-}

@@ -79,9 +79,12 @@ async fn page_matches_metrics_and_shows_failure_reason() {
         .http_address()
         .expect("the HTTP server is listening");
     let event = database.insert_event("CLM-0", "{}").await;
-    for number in 1..1234 {
-        database.insert_event(&format!("CLM-{number}"), "{}").await;
-    }
+    database
+        .execute(
+            "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+             SELECT gen_random_uuid(), 'claim', n, 'T', '{}' FROM generate_series(1, 1233) n",
+        )
+        .await;
     database.wait_until_confirmed().await;
     // Wait for the first data points of the trend.
     eventually("the trend has two points", async || {
@@ -133,21 +136,6 @@ async fn page_matches_metrics_and_shows_failure_reason() {
     assert!(!dom.contains("<b>x"), "untrusted input is escaped: {dom}");
     assert_eq!(metric(&outboxd, "outboxd_ready").await, 0);
     save_screenshots(&address, "failed");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn polled_table_shows_row_counts_instead_of_slot() {
-    let polled = PolledOutbox::with_outbox(Services::shared()).await;
-    let outboxd = polled.instance_setup("single").spawn();
-    let address = outboxd.wait_for_http_address().await;
-    let dom = eventually("the table has been polled", async || {
-        let dom = browse(&address, &["--dump-dom"]);
-        dom.contains("data-fact=\"pending\">none").then_some(dom)
-    })
-    .await;
-    assert!(dom.contains("public.<wbr>outbox"), "{dom}");
-    assert_eq!(fact_text(&dom, "dead"), "none");
-    assert!(!dom.contains("data-fact=\"slot\""), "{dom}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -38,25 +38,6 @@ async fn replication_session_encryption_follows_sslmode() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn verify_full_accepts_only_the_issuing_ca() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let ca_path = database.services.pg_ca.clone();
-    let mut setup = Setup::new(&database);
-    setup.set("database.sslmode", "verify-full");
-    setup.set("database.sslrootcert", ca_path.to_str().unwrap());
-    let mut outboxd = setup.start().await;
-    assert_eq!(outboxd.stop().await, 0);
-
-    setup.set(
-        "database.sslrootcert",
-        ca_path.with_file_name("other-ca.pem").to_str().unwrap(),
-    );
-    let (code, output) = setup.run_until_exit();
-    assert_eq!(code, 3, "{output}");
-    assert!(output.contains("database.sslrootcert"), "{output}");
-}
-
 /// When pg_hba.conf allows only TLS or only plaintext, both sessions must use that transport.
 #[tokio::test(flavor = "multi_thread")]
 async fn allow_and_prefer_use_transport_required_by_server() {
@@ -97,14 +78,18 @@ async fn allow_and_prefer_use_transport_required_by_server() {
 
 /// The server's certificate is for localhost and 127.0.0.1.
 #[tokio::test(flavor = "multi_thread")]
-async fn verify_ca_and_require_check_ca_but_not_hostname() {
+async fn every_mode_checks_the_ca_and_only_verify_full_the_hostname() {
     let postgres = DedicatedPostgres::start_with(&["listen_addresses=*"]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let certificates = postgres.certificates_dir();
     let ca_path = |name: &str| certificates.join(name).to_str().unwrap().to_owned();
     let mut setup = Setup::new(&database);
-    setup.set("database.hostname", "127.0.0.2");
-    for mode in ["verify-ca", "require"] {
+    for (mode, host) in [
+        ("verify-full", "localhost"),
+        ("verify-ca", "127.0.0.2"),
+        ("require", "127.0.0.2"),
+    ] {
+        setup.set("database.hostname", host);
         setup.set("database.sslmode", mode);
         setup.set("database.sslrootcert", &ca_path("ca.pem"));
         let mut outboxd = setup.start().await;
@@ -113,7 +98,8 @@ async fn verify_ca_and_require_check_ca_but_not_hostname() {
         let (code, output) = setup.run_until_exit();
         assert_eq!(code, 3, "{output}");
         assert!(
-            output.contains("Add the certificate of 'CN=outboxd test authority'"),
+            output.contains("Add the certificate of 'CN=outboxd test authority'")
+                && output.contains("database.sslrootcert"),
             "{output}"
         );
     }
@@ -123,6 +109,31 @@ async fn verify_ca_and_require_check_ca_but_not_hostname() {
     assert_eq!(code, 3, "{output}");
     assert!(
         output.contains("for localhost, 127.0.0.1, ::1, so it does not match '127.0.0.2'"),
+        "{output}"
+    );
+
+    // As in the PostgreSQL documentation, this certificate is self-signed and marked as a CA.
+    let certificate = certificates.join("server.pem");
+    let openssl_output = Command::new("openssl")
+        .args(["req", "-x509", "-days", "30", "-subj", "/CN=localhost"])
+        .args(["-addext", "subjectAltName=DNS:localhost", "-key"])
+        .arg(certificate.with_file_name("server.key"))
+        .arg("-out")
+        .arg(&certificate)
+        .output()
+        .expect("openssl runs");
+    assert!(openssl_output.status.success(), "{openssl_output:?}");
+    // Reloading the configuration also reloads the certificate.
+    postgres.set_hba_rules(&[]).await;
+    setup.set("database.hostname", "localhost");
+    setup.set("database.sslrootcert", certificate.to_str().unwrap());
+    let mut outboxd = setup.start().await;
+    assert_eq!(outboxd.stop().await, 0);
+    setup.set("database.hostname", "127.0.0.2");
+    let (code, output) = setup.run_until_exit();
+    assert_eq!(code, 3, "{output}");
+    assert!(
+        output.contains("so it does not match '127.0.0.2'"),
         "{output}"
     );
 }
@@ -251,37 +262,6 @@ fn openssl(folder: &Path, arguments: &str) {
     assert!(output.status.success(), "{arguments}: {output:?}");
 }
 
-/// The certificate is created as in the PostgreSQL documentation: self-signed and marked as a CA.
-#[tokio::test(flavor = "multi_thread")]
-async fn self_signed_certificate_works_as_root_certificate() {
-    let postgres = DedicatedPostgres::start_with(&["listen_addresses=*"]);
-    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let certificate = postgres.certificates_dir().join("server.pem");
-    let openssl_output = Command::new("openssl")
-        .args(["req", "-x509", "-days", "30", "-subj", "/CN=localhost"])
-        .args(["-addext", "subjectAltName=DNS:localhost", "-key"])
-        .arg(certificate.with_file_name("server.key"))
-        .arg("-out")
-        .arg(&certificate)
-        .output()
-        .expect("openssl runs");
-    assert!(openssl_output.status.success(), "{openssl_output:?}");
-    // Reloading the configuration also reloads the certificate.
-    postgres.set_hba_rules(&[]).await;
-    let mut setup = Setup::new(&database);
-    setup.set("database.sslmode", "verify-full");
-    setup.set("database.sslrootcert", certificate.to_str().unwrap());
-    let mut outboxd = setup.start().await;
-    assert_eq!(outboxd.stop().await, 0);
-    setup.set("database.hostname", "127.0.0.2");
-    let (code, output) = setup.run_until_exit();
-    assert_eq!(code, 3, "{output}");
-    assert!(
-        output.contains("so it does not match '127.0.0.2'"),
-        "{output}"
-    );
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn sslrootcert_system_verifies_against_system_trust_store() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -302,15 +282,4 @@ async fn sslrootcert_system_verifies_against_system_trust_store() {
         .push(("SSL_CERT_FILE".to_owned(), ca_path));
     let _outboxd = setup.start().await;
     assert_eq!(query_ssl_status(&database).await.as_deref(), Some("true"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn wrong_password_is_rejected_and_not_logged() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::new(&database);
-    setup.set("database.password", "S3cr3t-wrong");
-    let (code, output) = setup.run_until_exit();
-    assert_eq!(code, 3, "{output}");
-    assert!(output.contains("database.password"), "{output}");
-    assert!(!output.contains("S3cr3t"), "{output}");
 }

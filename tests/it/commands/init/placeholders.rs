@@ -14,13 +14,14 @@ async fn wait_for_record(outboxd: &Outboxd, text: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn binary_and_numeric_keys_are_sent_as_their_content() {
+    let database = database_with("CREATE DOMAIN raw_key AS bytea").await;
     for (key_type, key) in [
         ("bytea", "order-1"),
         ("raw_key", "order-1"),
         ("numeric", "12"),
     ] {
-        let database = database_with(&format!(
-            "CREATE DOMAIN raw_key AS bytea;
+        database.execute(&format!(
+            "DROP TABLE IF EXISTS outbox;
              CREATE TABLE outbox (id numeric PRIMARY KEY, key {key_type}, payload bytea, sent_at timestamptz);
              INSERT INTO outbox VALUES (7, '{key}', 'body')"
         ))

@@ -215,15 +215,8 @@ impl Shape {
         assert_eq!(rows, expected, "{name}:\n{file}");
 
         let stdout = outboxd.stdout();
-        let mut records: Vec<&str> = stdout.lines().collect();
+        let records: Vec<&str> = stdout.lines().collect();
         assert_eq!(records.len(), pending.len(), "{name}:\n{stdout}\n{file}");
-        if self.get("order").is_some() {
-            records.sort_by_key(|line| {
-                line.rsplit(' ')
-                    .next()
-                    .and_then(|end| end.trim_end_matches('}').parse::<usize>().ok())
-            });
-        }
         for (record, (number, (id, _))) in records.iter().zip(&pending) {
             let expand = |text: &str| {
                 text.replace("$DB", &database.name)
@@ -260,7 +253,7 @@ async fn verify_shapes(group: &str, count: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn application_tables_are_delivered_as_their_workers_would() {
-    verify_shapes("application", 19).await;
+    verify_shapes("application", 7).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,25 +30,11 @@ impl Case {
         }
     }
 
-    /// Returns whether the case uses the worker's converters; see [`WORKER`].
-    pub fn uses_worker_converters(&self) -> bool {
-        let connector = &self.recording["connector"];
-        ["key.converter", "value.converter"]
-            .iter()
-            .all(|converter| connector[converter].is_null())
-    }
-
     /// Returns whether the server can run the case. Only a case that needs PostgreSQL 18 is
     /// recorded with it.
     pub fn is_supported_by_server(&self) -> bool {
         let version = self.recording["recorded_with"]["postgresql"].as_str();
         postgres_version() >= 18 || !version.is_some_and(|version| version.starts_with("18."))
-    }
-
-    /// Retains only the records whose topic matches the predicate.
-    pub fn retain_topics(&mut self, predicate: impl Fn(&str) -> bool) {
-        let records = self.recording["records"].as_array_mut().expect("records");
-        records.retain(|record| record["topic"].as_str().is_some_and(&predicate));
     }
 
     pub fn description(&self) -> &str {

@@ -13,11 +13,12 @@ use axum::response::{Html, IntoResponse as _, Response};
 use axum::routing::get;
 use serde_json::{Value, json};
 
-use super::{browse, save_screenshots};
+use super::{browse, fact_text, save_screenshots};
 use crate::operations::gaps::{lose_event, wait_for_gap, wait_until_no_gap};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::polled::PolledOutbox;
 use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
 
 const PAGE: &str = include_str!("../../../../src/ops/page/index.html");
@@ -322,7 +323,7 @@ async fn page_labels_every_state_correctly() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn page_shows_open_gap_as_text_with_its_runbook() {
+async fn page_shows_open_gap_as_text_and_row_counts_of_a_polled_table() {
     let (database, _setup, outboxd) = Setup::start_with_one_event().await;
     wait_until_no_gap(&outboxd).await;
     lose_event(&database, "CLM-2").await;
@@ -331,8 +332,26 @@ async fn page_shows_open_gap_as_text_with_its_runbook() {
     // A description can contain names from the database.
     let notes = response["connectors"][0]["notes"].as_array_mut();
     notes.expect("a list of notes").push(json!("<b>x"));
+    let polled = PolledOutbox::with_outbox(Services::shared()).await;
+    let polling = polled.instance_setup("single").spawn();
+    polling.wait_for_ready_status(200).await;
+    let mut polled_connector = eventually("the table has been polled", async || {
+        let connector = overview(&polling).await["connectors"][0].take();
+        let is_counted = connector["tables"][0]["seen_seconds_ago"].is_number();
+        is_counted.then_some(connector)
+    })
+    .await;
+    polled_connector["connector"] = json!("polled");
+    let connectors = response["connectors"].as_array_mut();
+    connectors.expect("a list").push(polled_connector);
     let address = serve(move |_| Some(response.clone())).await;
     let dom = browse(&address, &["--dump-dom"]);
+    let (_, section) = dom.split_once("data-connector=\"polled\"").expect(&dom);
+    let section = section.split("<section").next().expect("a section");
+    assert!(section.contains("public.<wbr>outbox"), "{section}");
+    assert_eq!(fact_text(section, "pending"), "none");
+    assert_eq!(fact_text(section, "dead"), "none");
+    assert!(!section.contains("data-fact=\"slot\""), "{section}");
     for fragment in [
         "class=\"state bad\">events missing<",
         "<title>✗ outboxd</title>",

@@ -61,18 +61,16 @@ async fn recommended_index_fits_the_predicate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn existing_index_is_recognised_only_if_it_is_selective_and_ordered() {
+    let mut table = MappedTable::create(Shape::Uuid, &[]).await;
+    table.set(&[("pending", "status = 'QUEUED'")]);
     for (index, fits) in [
         ("(status, created_at)", true),
         ("(created_at) WHERE status IN ('QUEUED', 'OTHER')", true),
         ("(created_at)", false),
         ("(status)", false),
     ] {
-        let mut table = MappedTable::create(Shape::Uuid, &[]).await;
-        table.set(&[("pending", "status = 'QUEUED'")]);
-        table
-            .database
-            .execute(&format!("CREATE INDEX ON outbox {index}"))
-            .await;
+        let sql = format!("DROP INDEX IF EXISTS tried; CREATE INDEX tried ON outbox {index}");
+        table.database.execute(&sql).await;
         let output = table.setup.run_command("check", &[]);
         assert_eq!(
             !output.stdout.contains("has no index"),
