@@ -2,17 +2,18 @@
 # A nested script adds its steps to the outermost script's table.
 # shellcheck shell=bash
 
-if [[ -z "${OUTBOXD_TIMINGS:-}" ]]; then
-  OUTBOXD_TIMINGS="$(mktemp -d)"
-  export OUTBOXD_TIMINGS
-  trap 'print_timings; rm -r "$OUTBOXD_TIMINGS"' EXIT
-fi
-
 # cpu_seconds: busy time of the whole machine. The shell's own accounting would miss the servers,
 # which run as daemons.
 cpu_seconds() {
   awk -v ticks="$(getconf CLK_TCK)" '$1 == "cpu" { printf "%d", ($2 + $3 + $4 + $7 + $8) / ticks }' /proc/stat
 }
+
+if [[ -z "${OUTBOXD_TIMINGS:-}" ]]; then
+  OUTBOXD_TIMINGS="$(mktemp -d)"
+  export OUTBOXD_TIMINGS
+  CPU_AT_START="$(cpu_seconds)"
+  trap 'print_timings; rm -r "$OUTBOXD_TIMINGS"' EXIT
+fi
 
 # timed NAME COMMAND...: runs the command as a step and returns its exit status.
 timed() {
@@ -49,9 +50,9 @@ print_timings() {
     print_costliest 5 99 "$file"
   done
   [[ -e "$OUTBOXD_TIMINGS/steps" ]] || return 0
-  printf '\n%-26s %-6s %7s %7s  (min:s; CPU: the whole machine)\n' step result wall CPU
-  awk -F '\t' '
+  printf '\n%-26s %-6s %7s %7s  (min:s; CPU: the whole machine, with concurrent steps)\n' step result wall CPU
+  awk -F '\t' -v wall="$SECONDS" -v cpu=$(($(cpu_seconds) - CPU_AT_START)) '
     function clock(seconds) { return sprintf("%d:%02d", seconds / 60, seconds % 60) }
-    { printf "%-26s %-6s %7s %7s\n", $1, $2, clock($3), clock($4); wall += $3; cpu += $4 }
+    { printf "%-26s %-6s %7s %7s\n", $1, $2, clock($3), clock($4) }
     END { printf "%-26s %-6s %7s %7s\n", "total", "", clock(wall), clock(cpu) }' "$OUTBOXD_TIMINGS/steps"
 }
