@@ -65,6 +65,12 @@ else
 fi
 REPACK="$POSTGRES_HOME/repack"
 
+# is_lean: whether to tune the servers for many short tests, as dev/it does. Benchmarks and demos do not.
+is_lean() { [[ -n "${OUTBOXD_TEST_LEAN_SERVERS:-}" ]]; }
+
+LEAN_JAVA=()
+if is_lean; then LEAN_JAVA=(-XX:+UseTransparentHugePages -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote); fi
+
 # postgres_release MAJOR: the full version for a major one, pinned so that runs repeat.
 postgres_release() {
   case "$1" in
