@@ -20,14 +20,18 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from server_cpu import ServerCpu
+from server_cpu import TICKS_PER_SECOND, ServerCpu
 
-# Tests also wait for servers and timers. This many keep a core busy; more only add contention.
-TESTS_PER_CORE = 3
+# A test polls and runs timers for as long as it lasts, so tests that compete for a core cost more CPU time.
+# More than this many start only while a core is idle.
+TESTS_PER_CORE = 2
 # Each test can bring a Kafka broker of up to 512 MB.
 MAX_TESTS = 12
 TIMEOUT_SECONDS = 900
 SAMPLE_SECONDS = 1
+IDLE_CHECK_SECONDS = 0.2
+# The share of one core that must be unused for a further test to start.
+MIN_IDLE_SHARE = 0.25
 
 
 class UsageError(Exception):
@@ -66,15 +70,39 @@ class Queue:
     pending: deque[str]
     capacity: int
     weights: dict[str, int]
+    # The capacity for one further test, each time a core is found idle.
+    capacity_when_idle: int = 0
     running: set[str] = field(default_factory=set)
 
-    def take_startable(self) -> Iterator[str]:
+    def take_startable(self, has_idle_core: bool = False) -> Iterator[str]:
         while self.pending:
             weight = sum(self.weights.get(name, 1) for name in [*self.running, self.pending[0]])
-            if self.running and weight > self.capacity:
+            if self.running and weight > max(self.capacity, self.capacity_when_idle if has_idle_core else 0):
                 return
+            has_idle_core = False
             self.running.add(self.pending[0])
             yield self.pending.popleft()
+
+
+class IdleCheck:
+    """Tells whether this process's cores had time to spare since the previous check."""
+
+    def __init__(self) -> None:
+        self.cores = {f"cpu{core}" for core in os.sched_getaffinity(0)}
+        self.checked_at, self.idle_seconds = time.monotonic(), self.read_idle_seconds()
+
+    def read_idle_seconds(self) -> float:
+        rows = map(str.split, Path("/proc/stat").read_text().splitlines())
+        # The columns are user, nice, system, idle and iowait.
+        return sum(int(row[4]) + int(row[5]) for row in rows if row[0] in self.cores) / TICKS_PER_SECOND
+
+    def has_idle_core(self) -> bool:
+        elapsed = time.monotonic() - self.checked_at
+        if elapsed < IDLE_CHECK_SECONDS:
+            return False
+        before = self.idle_seconds
+        self.checked_at, self.idle_seconds = time.monotonic(), self.read_idle_seconds()
+        return self.idle_seconds - before >= elapsed * MIN_IDLE_SHARE
 
 
 def list_tests(binary: str) -> list[str]:
@@ -122,15 +150,16 @@ def select(tests: list[str], plan: Plan, filters: list[str], group: str | None) 
     return [test for test in dict.fromkeys(plan.first + tests) if test in chosen and any(text in test for text in filters or [""])]
 
 
-def schedule(tests: list[str], plan: Plan, jobs: int) -> list[list[Queue]]:
+def schedule(tests: list[str], plan: Plan, fixed_jobs: int | None) -> list[list[Queue]]:
     """The phases of a run, each with its concurrent queues."""
 
-    def queue(names: Iterable[str], capacity: int) -> Queue:
-        return Queue(deque(sorted(set(names) & set(tests), key=tests.index)), capacity, plan.weights)
+    def queue(names: Iterable[str], capacity: int, capacity_when_idle: int = 0) -> Queue:
+        return Queue(deque(sorted(set(names) & set(tests), key=tests.index)), capacity, plan.weights, capacity_when_idle)
 
+    jobs = fixed_jobs or min(len(os.sched_getaffinity(0)) * TESTS_PER_CORE, MAX_TESTS)
     waiting = plan.waiting - plan.stress if jobs > 1 else frozenset()
     return [
-        [queue(set(tests) - waiting - plan.stress, jobs), queue(waiting, jobs // 2)],
+        [queue(set(tests) - waiting - plan.stress, jobs, fixed_jobs or MAX_TESTS), queue(waiting, jobs // 2 + 1)],
         [queue(plan.stress, jobs // TESTS_PER_CORE)],
     ]
 
@@ -165,24 +194,27 @@ def run_test(binary: str, name: str, plan: Plan, timeout: float) -> Result:
 
 def run_phase(queues: list[Queue], run: Callable[[str], Result], servers: ServerCpu) -> Iterator[Result]:
     running: dict[Future[Result], Queue] = {}
-    with ThreadPoolExecutor(sum(max(queue.capacity, 1) for queue in queues)) as pool:
+    idle_check, sampled_at = IdleCheck(), time.monotonic()
+    with ThreadPoolExecutor(sum(max(queue.capacity, queue.capacity_when_idle, 1) for queue in queues)) as pool:
         while running or any(queue.pending for queue in queues):
-            running |= {pool.submit(run, name): queue for queue in queues for name in queue.take_startable()}
-            finished = wait(running, SAMPLE_SECONDS, FIRST_COMPLETED).done
-            servers.sample([name for queue in queues for name in queue.running])
+            has_idle_core = idle_check.has_idle_core()
+            running |= {pool.submit(run, name): queue for queue in queues for name in queue.take_startable(has_idle_core)}
+            finished = wait(running, IDLE_CHECK_SECONDS, FIRST_COMPLETED).done
+            if finished or time.monotonic() - sampled_at >= SAMPLE_SECONDS:
+                servers.sample([name for queue in queues for name in queue.running])
+                sampled_at = time.monotonic()
             for future in finished:
                 running.pop(future).running.remove(future.result().name)
                 yield future.result()
 
 
 def parse_arguments() -> argparse.Namespace:
-    cores = len(os.sched_getaffinity(0))
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("filters", nargs="*", help="run the tests whose names contain one of these")
     parser.add_argument("--plan", type=Path, required=True)
     parser.add_argument("--group", choices=["functional", "stress", "every-postgres", "on-request"])
-    parser.add_argument("--jobs", type=int, default=min(cores * TESTS_PER_CORE, MAX_TESTS))
+    parser.add_argument("--jobs", type=int, help="a fixed number of concurrent tests")
     parser.add_argument("--timeout", type=float, default=TIMEOUT_SECONDS, help="seconds per test")
     parser.add_argument("--show-output", action="store_true", help="also print the output of tests that pass")
     parser.add_argument("--list", action="store_true", help="print the selected tests and run nothing")

@@ -121,6 +121,11 @@ class RunnerTest(unittest.TestCase):
             self.assertEqual(list(queue.take_startable()), expected)
             queue.running.clear()
 
+    def test_an_idle_core_starts_one_further_test_up_to_a_limit(self) -> None:
+        queue = Queue(deque("abcde"), 2, {}, capacity_when_idle=4)
+        for has_idle_core, expected in [(True, "ab"), (False, ""), (True, "c"), (True, "d"), (True, "")]:
+            self.assertEqual("".join(queue.take_startable(has_idle_core)), expected)
+
     def test_a_server_is_charged_to_its_owner_or_else_to_all_running_tests(self) -> None:
         owned, shared = ServerCpu(self.folder), ServerCpu(self.folder)
         (self.folder / "kafka").mkdir()
