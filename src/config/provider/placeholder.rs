@@ -66,6 +66,10 @@ pub(in crate::config) fn find(
     is_secret: bool,
     environment: &Environment,
 ) -> Option<Placeholder> {
+    // Every pattern needs one of these characters, and compiling the patterns slows the start.
+    if !text.contains(['$', '%', '{', '<']) {
+        return None;
+    }
     let is_match = |pattern: &Regex| pattern.is_match(text).unwrap_or_default();
     let [variable, template] = if is_secret {
         &*WHOLE_VALUE_PATTERNS

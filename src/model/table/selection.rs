@@ -347,6 +347,10 @@ fn target_tables(sql: &str) -> Vec<TableRef> {
     /// Captures the optional schema and the table name, each of which may be quoted.
     const TARGET: &str = r#"(?i)\b(?:insert\s+into|merge\s+into|delete\s+from|update)\s+(?:only\s+)?(?:("(?:[^"]|"")+"|[\w$]+)\s*\.\s*)?("(?:[^"]|"")+"|[\w$]+)"#;
     static TARGET_REGEX: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(TARGET).ok());
+    // Most connectors have no heartbeat statement, and compiling the pattern slows their start.
+    if sql.is_empty() {
+        return Vec::new();
+    }
     let unquote = |name: &str| match name
         .strip_prefix('"')
         .and_then(|rest| rest.strip_suffix('"'))
