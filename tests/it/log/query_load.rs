@@ -60,7 +60,14 @@ async fn outbox_table_is_not_queried_while_streaming() {
     );
     assert!(queries.len() < 60, "{queries:#?}");
     for statement in &queries {
-        let names = ["public.outbox", "\"outbox\"", " outbox "];
+        // A catalog query has a column named `outbox`.
+        let names = [
+            "public.outbox",
+            "\"outbox\"",
+            "FROM outbox",
+            "JOIN outbox",
+            "ONLY outbox",
+        ];
         let references_outbox = names.iter().any(|name| statement.contains(name));
         assert!(!references_outbox, "{statement}");
     }
