@@ -620,10 +620,11 @@ tests:
     interval: 1m
     input_series:
       - series: 'outboxd_last_cleanup_timestamp_seconds{connector="claims",table="public.outbox"}'
-        values: '0x1600'
+        # The test's clock starts at 0, so this is a day earlier.
+        values: '-86400+0x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdNoCleanup",alertstate="firing"}
-        eval_time: 1500m
+        eval_time: 15m
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdNoCleanup",alertstate="firing",severity="warn",connector="claims",table="public.outbox"}'
             value: 1
@@ -631,10 +632,10 @@ tests:
     interval: 1m
     input_series:
       - series: 'outboxd_last_cleanup_timestamp_seconds{connector="claims",table="public.outbox"}'
-        values: '_x1600'
+        values: '_x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdNoCleanup",alertstate="firing"}
-        eval_time: 1500m
+        eval_time: 15m
         exp_samples: []
   - name: "OutboxdCaptureStopped fires"
     interval: 1m

@@ -1,6 +1,7 @@
 //! Checks that the core never uses a released item that `src/compat/` implements.
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
 use fancy_regex::Regex;
 
@@ -8,7 +9,7 @@ use super::imports::{module_path, referenced_paths};
 use super::read_sources;
 
 /// Matches a re-export, which may name a released item without using it.
-const REEXPORT: &str = r"(?m)^pub use [^;]*;";
+static REEXPORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?m)^pub use [^;]*;").unwrap());
 
 /// Returns the paths at which a file re-exports items of `compat`, such as `config::AnyConfig`.
 fn released_paths(file: &str, text: &str) -> Vec<String> {
@@ -21,11 +22,12 @@ fn released_paths(file: &str, text: &str) -> Vec<String> {
 
 /// Returns the released items that a file imports, or names through their imported module.
 fn used_items<'r>(file: &str, text: &str, released: &'r BTreeSet<String>) -> Vec<&'r str> {
-    let text = Regex::new(REEXPORT).unwrap().replace_all(text, "");
+    let text = REEXPORT.replace_all(text, "");
     let imports = referenced_paths(file, &text);
     let code = text.lines().filter(|it| !it.trim_start().starts_with("//"));
     let is_path_char = |c: char| c.is_alphanumeric() || c == '_' || c == ':';
     let written: BTreeSet<&str> = code.flat_map(|it| it.split(|c| !is_path_char(c))).collect();
+    let words: BTreeSet<&str> = written.iter().flat_map(|it| it.split(':')).collect();
     // A module can have the name of a function, such as `relay::run`.
     let names = |path: &str, item: &str| match path.strip_prefix(item) {
         Some(rest) => {
@@ -35,6 +37,10 @@ fn used_items<'r>(file: &str, text: &str, released: &'r BTreeSet<String>) -> Vec
     };
     let is_used = |item: &&str| {
         let (module, name) = item.rsplit_once("::").unwrap();
+        // Comparing every item with every path of every file would take seconds.
+        if !words.contains(name) {
+            return false;
+        }
         let short = format!("{}::{name}", module.rsplit("::").next().unwrap());
         let has_module = imports.iter().any(|path| path == module);
         imports.iter().any(|path| names(path, item))
@@ -90,7 +96,7 @@ fn callers_do_not_name_a_sink() {
             ["sink" | "compat", ..] | ["config", "resolve", ..]
         );
         if !is_exempt && !module.contains(&"tests") {
-            let text = Regex::new(REEXPORT).unwrap().replace_all(&text, "");
+            let text = REEXPORT.replace_all(&text, "");
             let paths = referenced_paths(&file, &text)
                 .into_iter()
                 .filter(is_specific);

@@ -9,7 +9,6 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-import trustme
 from aiohttp import web
 
 from . import topology
@@ -80,6 +79,8 @@ def bound(port):
 
 def tls(ca, names):
     """A server context for a certificate of a new CA, which is written to the file `ca`."""
+    import trustme  # Slow to import, and most tests do without TLS.
+
     authority, context = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     authority.issue_cert(*names).configure_cert(context)
     authority.cert_pem.write_to_path(str(ca))
