@@ -65,6 +65,8 @@ pub(super) struct Replica {
     instance: RefCell<Option<Rc<Instance>>>,
     /// Whether it is to stay down once its process has ended.
     pub(super) is_retired: Cell<bool>,
+    /// Whether it has a process, or is about to start one.
+    pub(super) is_scheduled: Cell<bool>,
     /// Whether its last process has exited with an error.
     pub(super) has_exited_with_error: Cell<bool>,
 }
@@ -97,7 +99,10 @@ impl Replica {
                     sleep(millis(1000..=2000)).await;
                 }
             }
-            sleep(millis(1..=1000)).await;
+            if !self.is_retired.get() {
+                sleep(millis(1..=1000)).await;
+            }
         }
+        self.is_scheduled.set(false);
     }
 }

@@ -120,6 +120,7 @@ impl Scenario {
     pub(super) fn start(self: &Rc<Self>, index: usize) {
         let scenario = Rc::clone(self);
         self.replicas[index].is_retired.set(false);
+        self.replicas[index].is_scheduled.set(true);
         spawn_local(async move {
             scenario.replicas[index]
                 .run(&scenario, ["a", "b"][index])
@@ -133,7 +134,7 @@ impl Scenario {
             replica.is_retired.set(true);
             replica.instance().inspect(|it| it.termination.cancel());
         }
-        let is_down = || self.replicas.iter().all(|it| it.instance().is_none());
+        let is_down = || self.replicas.iter().all(|it| !it.is_scheduled.get());
         self.wait_until("the replicas have stopped", is_down).await;
     }
 

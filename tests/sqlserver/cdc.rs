@@ -45,7 +45,7 @@ pub struct CdcState {
     /// Committed transactions that have not been captured yet.
     log: Vec<Commit>,
     /// `cdc.lsn_time_mapping`
-    commit_times: BTreeMap<Lsn, i64>,
+    pub commit_times: BTreeMap<Lsn, i64>,
     /// The end of the transaction log.
     pub last_lsn: Lsn,
     /// The cleanup retention in minutes, or `None` if the user lacks the privilege to read it.

@@ -1,13 +1,18 @@
-//! Contract tests that every broker passes, with the relay reading the WAL.
+//! Contract tests that every broker passes with PostgreSQL's WAL, and every other log with Kafka.
 //!
-//! Each broker implements [`Fixture`] and invokes `contract_tests!`.
+//! Each broker implements [`Fixture`], each log [`logs::Log`], and both invoke `contract_tests!`.
+//! The simulated peers pass the same cases, in src/simulation/tests/contract.rs.
 
 mod cases;
 mod kafka;
+mod logs;
 mod service_bus;
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::eventually;
+use crate::support::outboxd::{Outboxd, Setup};
+use cases::{Needs, Received, Subject};
+use logs::Log;
 
 /// A broker without destinations, which is read with a client other than outboxd's.
 trait Fixture: Sized {
@@ -33,30 +38,118 @@ trait Fixture: Sized {
     fn read(&self, destination: &str) -> Vec<Received>;
 }
 
-/// A stored message.
-#[derive(Debug)]
-struct Received {
-    id: String,
-    key: String,
+/// The outboxd binary between a log and a broker.
+struct Deployment<L, F> {
+    log: L,
+    broker: F,
+    setup: Setup,
+    /// The prefix of the destinations.
+    name: String,
+    outboxd: Option<Outboxd>,
 }
 
-/// Declares each case as a test of this fixture.
+impl<L: Log, F: Fixture> Deployment<L, F> {
+    async fn new(needs: Needs) -> Self {
+        let (broker, database) = F::start(needs == Needs::Outage).await;
+        let name = database.name.clone();
+        let (log, mut setup) = L::create(database, &format!("{name}.claim.events"));
+        broker.configure(&mut setup);
+        let mut deployment = Self {
+            log,
+            broker,
+            setup,
+            name,
+            outboxd: None,
+        };
+        if needs != Needs::Nothing {
+            let destination = deployment.dead_letter_destination();
+            deployment.broker.create(&destination).await;
+            deployment.setup.set("outboxd.poison.policy", "dead-letter");
+            deployment.setup.set("outboxd.poison.topic", &destination);
+        }
+        deployment
+    }
+}
+
+impl<L: Log, F: Fixture> Subject for Deployment<L, F> {
+    const MISSING_HINT: &str = F::MISSING_HINT;
+
+    fn destination(&self) -> String {
+        format!("{}.claim.events", self.name)
+    }
+
+    fn dead_letter_destination(&self) -> String {
+        format!("{}.dead", self.name)
+    }
+
+    async fn create_destination(&self) {
+        self.broker.create(&self.destination()).await;
+    }
+
+    async fn create_limited_destination(&self) -> usize {
+        self.broker.create_limited(&self.destination()).await
+    }
+
+    async fn set_available(&self, is_available: bool) {
+        self.broker.set_available(is_available).await;
+    }
+
+    fn read(&self, destination: &str) -> Vec<Received> {
+        self.broker.read(destination)
+    }
+
+    async fn write(&self, events: &[(String, usize)]) -> Vec<String> {
+        self.log.write(events).await
+    }
+
+    async fn wait_until_confirmed(&self) {
+        self.log.wait_until_confirmed().await;
+    }
+
+    async fn is_confirmed(&self) -> bool {
+        self.log.is_confirmed().await
+    }
+
+    async fn start(&mut self) {
+        self.outboxd = Some(self.setup.spawn());
+    }
+
+    async fn stop(&mut self) {
+        let mut outboxd = self.outboxd.take().expect("a running connector");
+        assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    }
+
+    async fn readiness(&self) -> Result<(), String> {
+        let outboxd = self.outboxd.as_ref().expect("a running connector");
+        let (code, body) = outboxd.get("/health/live").await;
+        assert_eq!(code, 200, "{body}");
+        match outboxd.get("/health/ready").await {
+            (200, _) => Ok(()),
+            (_, body) => Err(body),
+        }
+    }
+
+    async fn eventually(&self, expected: &str, condition: impl AsyncFn() -> bool) {
+        eventually(expected, async || condition().await.then_some(())).await;
+    }
+}
+
+/// Declares each case as a test of this log and this broker.
 macro_rules! contract_tests {
-    ($fixture:ty) => {
-        super::contract_tests!(
-            $fixture:
-            events_arrive_once_and_in_key_order,
-            rejected_event_is_neither_confirmed_nor_overtaken,
-            only_event_over_size_limit_is_dead_lettered,
-            outage_is_reported_and_loses_nothing,
-            missing_destination_is_awaited_without_dead_letters
+    ($log:ty, $fixture:ty) => {
+        $crate::sinks::contract::cases::for_each_case!(
+            $crate::sinks::contract::contract_tests,
+            $log,
+            $fixture
         );
     };
-    ($fixture:ty: $($case:ident),*) => {$(
+    ($log:ty, $fixture:ty, $case:ident, $needs:ident) => {
         #[tokio::test(flavor = "multi_thread")]
         async fn $case() {
-            Box::pin(super::cases::$case::<$fixture>()).await;
+            use $crate::sinks::contract::{Deployment, Needs, cases};
+            let deployment = Deployment::<$log, $fixture>::new(Needs::$needs).await;
+            Box::pin(cases::$case(deployment)).await;
         }
-    )*};
+    };
 }
 use contract_tests;

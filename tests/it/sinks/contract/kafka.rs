@@ -1,4 +1,4 @@
-//! The sink contract on a real Kafka broker.
+//! The sink contract on a real Kafka broker, with and without transactions.
 
 use super::{Fixture, Received};
 use crate::support::database::TestDatabase;
@@ -6,14 +6,17 @@ use crate::support::outboxd::Setup;
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
+use crate::support::topic::isolation::read_committed;
 
-struct Kafka {
+pub(super) struct Kafka<const IS_EXACTLY_ONCE: bool> {
     address: String,
+    /// A name that no other test uses.
+    name: String,
     /// The broker for an outage, and the proxy through which only outboxd reaches it.
     dedicated: Option<(DedicatedKafka, Proxy)>,
 }
 
-impl Fixture for Kafka {
+impl<const IS_EXACTLY_ONCE: bool> Fixture for Kafka<IS_EXACTLY_ONCE> {
     const MISSING_HINT: &str = "create the topic";
 
     async fn start(will_fail: bool) -> (Self, TestDatabase) {
@@ -24,11 +27,25 @@ impl Fixture for Kafka {
         }
         let address = services.kafka.clone();
         let database = TestDatabase::with_outbox(services).await;
-        (Self { address, dedicated }, database)
+        let name = database.name.clone();
+        (
+            Self {
+                address,
+                name,
+                dedicated,
+            },
+            database,
+        )
     }
 
     fn configure(&self, setup: &mut Setup) {
         setup.set("producer.override.allow.auto.create.topics", "false");
+        if IS_EXACTLY_ONCE {
+            setup.set("exactly.once.support", "required");
+            setup.set("outboxd.exactly.once.fallback", "none");
+            setup.set("offsets.storage.topic", &format!("{}.offsets", self.name));
+            (setup.arguments).extend(["--set".to_owned(), format!("group.id={}", self.name)]);
+        }
         match &self.dedicated {
             Some((_, proxy)) => setup.use_kafka_proxy(proxy),
             None => setup.set("producer.override.topic.metadata.propagation.max.ms", "200"),
@@ -54,8 +71,8 @@ impl Fixture for Kafka {
     }
 
     fn read(&self, destination: &str) -> Vec<Received> {
-        let records = topic::read_all(&self.address, destination).into_iter();
-        let received = records.map(|record| Received {
+        let records = read_committed(&self.address, destination);
+        let received = records.into_iter().map(|record| Received {
             id: record.id(),
             key: record.key_text(),
         });
@@ -63,4 +80,8 @@ impl Fixture for Kafka {
     }
 }
 
-super::contract_tests!(Kafka);
+super::contract_tests!(TestDatabase, Kafka<false>);
+
+mod exactly_once {
+    super::super::contract_tests!(super::TestDatabase, super::Kafka<true>);
+}

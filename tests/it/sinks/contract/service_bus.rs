@@ -50,4 +50,4 @@ impl Fixture for MockServiceBus {
     }
 }
 
-super::contract_tests!(MockServiceBus);
+super::contract_tests!(TestDatabase, MockServiceBus);
