@@ -22,7 +22,7 @@ use super::fault::Fault;
 use super::options::{DEAD_LETTER_TOPIC, Sink};
 use super::oracle::{EventNumber, Record};
 use super::process::Process;
-use super::world::{World, delay, latency};
+use super::world::{World, delay, millis};
 use crate::model::OutgoingRecord;
 use crate::sink::queued::QueuedProducer;
 use crate::sink::{
@@ -164,6 +164,7 @@ impl BrokerAccess {
         request: impl Fn(&mut Broker, &World) -> T + Send + 'static,
     ) -> Option<T> {
         let (process, world) = (&self.process, self.world());
+        let latency = || millis(1..=world.options.broker_latency);
         process.pass_message().await;
         sleep(latency()).await;
         let response = if self.is_down() {

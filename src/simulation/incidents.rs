@@ -5,11 +5,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::fault::Fault;
-use super::options::SESSION_TIMEOUT;
+use super::options::{SESSION_TIMEOUT, Source};
 use super::plan::ROUTES;
 use super::process::Life;
 use super::replica::Instance;
-use super::scenario::Scenario;
+use super::scenario::{NewEvent, Scenario};
 use super::world::{delay, latency, millis};
 
 /// The number of steps within which a process crashes or freezes. An event takes about ten.
@@ -42,6 +42,7 @@ impl Scenario {
                 return;
             }
             Fault::LostPosition => return self.drop_unread_events().await,
+            Fault::Failover => return self.fail_over().await,
             _ => return self.database.inject(fault),
         }
         sleep(duration).await;
@@ -105,8 +106,26 @@ impl Scenario {
         }
     }
 
-    /// Drops events after the replicas have been killed or stopped, and before they are back.
+    /// Promotes a standby, to which the application writes before the replicas are back.
+    async fn fail_over(&self) {
+        self.database.inject(Fault::Failover);
+        for _ in 0..fastrand::usize(..8) {
+            let event = NewEvent {
+                route: ROUTES[0],
+                key: "promoted".to_owned(),
+                size: 0,
+            };
+            self.write(&vec![event; fastrand::usize(1..=3)], Duration::ZERO)
+                .await;
+        }
+    }
+
+    /// Drops events after the replicas have been killed or stopped, and before they are back. Changes
+    /// can also expire under a running one.
     async fn drop_unread_events(&self) {
+        if self.world.options.source == Source::Changes && fastrand::bool() {
+            return self.database.inject(Fault::LostPosition);
+        }
         for instance in self.replicas.iter().filter_map(|it| it.instance()) {
             match fastrand::bool() {
                 true => instance.process.set_life(Life::Crashed, 0),

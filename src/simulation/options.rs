@@ -85,6 +85,10 @@ pub(super) struct Options {
     pub(super) client_queue: usize,
     /// Whether the client can find out a topic's size limit.
     pub(super) reveals_size_limit: bool,
+    /// The number of times that the Kafka client looks for a missing topic before its records fail.
+    pub(super) topic_lookups: u32,
+    /// The longest time that a message to or from the broker takes without a fault, in milliseconds.
+    pub(super) broker_latency: u64,
 }
 
 impl Options {
@@ -104,6 +108,8 @@ impl Options {
             batch_size: 8,
             client_queue: 1000,
             reveals_size_limit: true,
+            topic_lookups: 12,
+            broker_latency: 3,
         }
     }
 

@@ -66,6 +66,8 @@ fn choose_options(rng: &mut Rng) -> Options {
         batch_size: pick(rng, &[1, 3, 16]),
         client_queue: pick(rng, &[2, 1000, 1000]),
         reveals_size_limit: rng.bool(),
+        topic_lookups: pick(rng, &[0, 2, 12]),
+        broker_latency: pick(rng, &[3, 10, 25]),
     }
 }
 
@@ -80,12 +82,22 @@ fn can_occur(fault: Fault, options: Options) -> bool {
 }
 
 fn choose_faults(rng: &mut Rng, options: Options) -> BTreeSet<Fault> {
-    let mut groups = harmless_faults(options);
-    let (candidates, share) = match rng.u8(..6) {
-        0 => (groups.swap_remove(rng.usize(..groups.len())), 0.7),
-        _ => (Fault::ALL.to_vec(), pick(rng, &[0.15, 0.3, 0.5])),
+    let (is_exactly_once, mut groups) =
+        (options.sink == Sink::ExactlyOnce, harmless_faults(options));
+    // Without transactions, duplicates can be judged only if no fault explains them.
+    let (candidates, share) = match !is_exactly_once && rng.u8(..4) == 0 {
+        true => (groups.swap_remove(rng.usize(..groups.len())), 0.7),
+        false => (Fault::ALL.to_vec(), pick(rng, &[0.15, 0.3, 0.5])),
     };
-    let is_chosen = |fault: &Fault| can_occur(*fault, options) && rng.f32() < share;
+    let is_chosen = |fault: &Fault| {
+        // Exactly-once delivery has code of its own for these.
+        let is_favoured = is_exactly_once
+            && matches!(
+                fault,
+                Fault::DelayedRequest | Fault::Failover | Fault::RowReset
+            );
+        can_occur(*fault, options) && rng.f32() < if is_favoured { 0.6 } else { share }
+    };
     candidates.into_iter().filter(is_chosen).collect()
 }
 
@@ -114,6 +126,14 @@ fn choose_workload(rng: &mut Rng, faults: &BTreeSet<Fault>) -> Vec<(u64, Action)
                 key: format!("k{key}"),
                 size: pick(rng, &[0, 20, 20, 300]),
             });
+        }
+        if is_late && !events.is_empty() {
+            // A row that is missed is overtaken by the next one with its key.
+            actions.push((time + duration + 1, events.clone(), 0));
+            locked_until
+                .iter_mut()
+                .filter(|it| **it == time + duration)
+                .for_each(|it| *it += 1);
         }
         actions.extend((!events.is_empty()).then_some((time, events, duration)));
     }

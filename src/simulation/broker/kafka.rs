@@ -24,9 +24,8 @@ use crate::sink::{
     DeliveryFailure, DeliveryReport, Reports, Silence, SinkError, SinkProbe, SinkProducer,
 };
 
-/// The interval at which a missing topic is looked up, and the lookups before its records fail.
+/// The interval at which a missing topic is looked up.
 const LOOKUP_INTERVAL: Duration = Duration::from_secs(1);
-const MAX_LOOKUPS: u32 = 12;
 
 /// A topic and a partition.
 type Partition = (String, u8);
@@ -77,7 +76,7 @@ impl Broker {
         }
         self.admit(world, &batch.records)?;
         match batch.ticket {
-            Some(ticket) => self.coordinator.add(ticket, batch.lane, &batch.records)?,
+            Some(_) => self.coordinator.add_records(batch.lane, &batch.records)?,
             None => batch.records.iter().for_each(|it| self.store(world, it)),
         }
         self.next_batches.insert(batch.lane, batch.number + 1);
@@ -140,15 +139,16 @@ impl Client {
 
     /// Returns the broker's response, or `None` if the client is closed first.
     async fn send_batch(&self, batch: &Batch) -> Option<Result<(), Refusal>> {
-        let (topic, mut lookups) = (&batch.records[0].topic, 0);
+        let topic = &batch.records[0].topic;
+        let mut lookups = self.access.world().options.topic_lookups;
         while !self.state.lock().is_closed {
             let batch = batch.clone();
             let request = move |broker: &mut Broker, world: &World| broker.produce(world, &batch);
             match self.access.exchange(request).await {
                 None => {}
-                Some(Err(Refusal::MissingTopic)) if lookups < MAX_LOOKUPS => {
+                Some(Err(Refusal::MissingTopic)) if lookups > 0 => {
                     self.state.lock().missing_topics.insert(topic.clone());
-                    lookups += 1;
+                    lookups -= 1;
                     sleep(LOOKUP_INTERVAL).await;
                     self.state
                         .lock()
@@ -196,11 +196,19 @@ impl SinkProducer for Producer {
         let hash = held.record.key.iter().fold(0, |hash, byte| hash ^ byte);
         let partition = (record.topic.to_owned(), hash % world.options.partitions);
         let mut state = client.state.lock();
+        let ticket = state.ticket;
         let lane = state.lanes.entry(partition.clone());
         let lane = lane.or_insert_with(|| Lane {
             id: client.access.broker().new_id(),
             ..Lane::default()
         });
+        if let Some(ticket) = ticket {
+            client
+                .access
+                .broker()
+                .coordinator
+                .add_partition(ticket, lane.id);
+        }
         lane.queue.push_back((sequence, held));
         if !std::mem::replace(&mut lane.is_sending, true) {
             tokio::spawn(Arc::clone(client).send_lane(partition));
@@ -252,7 +260,7 @@ impl SinkProbe for BrokerAccess {
     }
 
     async fn diagnose_delay(&self, topic: &str, _: Instant, _: Duration) -> Option<Problem> {
-        let detail = format!("topic {topic} does not exist");
+        let detail = format!("topic {topic} does not exist; create the topic");
         let is_missing = self.broker().is_missing(topic);
         is_missing.then(|| Problem::new(Cause::DestinationUnavailable, detail))
     }

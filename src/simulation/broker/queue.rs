@@ -101,7 +101,9 @@ impl Transport for Queue {
         let (kind, reason) = match response.ok_or_else(|| self.no_response())? {
             Ok(()) => return Ok(()),
             Err(Refusal::TooLarge) => (ErrorKind::MessageTooLarge, "needs smaller messages"),
-            Err(Refusal::MissingTopic) => (ErrorKind::Configuration, "does not exist"),
+            Err(Refusal::MissingTopic) => {
+                (ErrorKind::Configuration, "does not exist; create the queue")
+            }
             Err(_) => (ErrorKind::Service, "is busy"),
         };
         Err(TransportError::new(kind, format!("queue {topic} {reason}")))

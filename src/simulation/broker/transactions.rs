@@ -68,15 +68,10 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Adds records to the open transaction. A client adds a partition once in each of its
-    /// transactions, which opens one if necessary.
-    pub(super) fn add(
-        &mut self,
-        ticket: Ticket,
-        lane: u64,
-        records: &[Record],
-    ) -> Result<(), Refusal> {
-        if self.added.insert((ticket, lane)) {
+    /// Adds a partition to the open transaction, or opens one. A client does that once in each of
+    /// its transactions, before it sends any record. No fault hits this request.
+    pub(super) fn add_partition(&mut self, ticket: Ticket, lane: u64) {
+        if ticket.epoch == self.epoch && self.added.insert((ticket, lane)) {
             let open = self.open.get_or_insert_with(|| OpenTransaction {
                 ticket,
                 since: Instant::now(),
@@ -85,6 +80,9 @@ impl Coordinator {
             });
             open.lanes.insert(lane);
         }
+    }
+
+    pub(super) fn add_records(&mut self, lane: u64, records: &[Record]) -> Result<(), Refusal> {
         let open = self.open.as_mut().filter(|it| it.lanes.contains(&lane));
         let open = open.ok_or(Refusal::NotInTransaction)?;
         open.records.extend_from_slice(records);

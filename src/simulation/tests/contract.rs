@@ -22,7 +22,7 @@ fn never() -> Instant {
 }
 
 impl Subject for Rc<Scenario> {
-    const MISSING_HINT: &str = "does not exist";
+    const MISSING_HINT: &str = "; create the";
 
     fn destination(&self) -> String {
         event("").route.to_owned()
