@@ -43,6 +43,12 @@ pub(super) trait Database {
     /// Returns the committed events that the database keeps for the connector, oldest first.
     fn pending(&self) -> Vec<EventNumber>;
 
+    /// Returns whether the database keeps nothing for the connector, not even the log of other tables
+    /// (rule R2).
+    fn is_drained(&self) -> bool {
+        self.pending().is_empty()
+    }
+
     /// Runs the production loop for this kind of database.
     async fn run(&self, launch: Launch<'_>) -> Result<(), RunFailure>;
 

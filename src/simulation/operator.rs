@@ -5,6 +5,7 @@ use tokio::time::{sleep, timeout};
 use super::fault::Fault;
 use super::options::{SESSION_TIMEOUT, Sink};
 use super::oracle::EventNumber;
+use super::process::Life;
 use super::replica::Instance;
 use super::scenario::{INVALID_ROUTE, Scenario};
 use super::world::millis;
@@ -58,10 +59,12 @@ impl Scenario {
         self.world.oracle().excuse(event);
         let mut instance = Instance::new(self, "skip");
         instance.config.on_fatal = OnFatal::Exit;
+        self.is_skipping.set(true);
         let skip = instance.run(async |launch| self.database.skip(launch, event).await);
         if let Ok(Some(true)) = timeout(2 * SESSION_TIMEOUT, skip).await {
             self.world.on_effect("operator", Fault::Skip);
         }
-        instance.process.set_life(super::process::Life::Exited, 0);
+        instance.process.set_life(Life::Exited, 0);
+        self.is_skipping.set(false);
     }
 }

@@ -234,6 +234,15 @@ impl Oracle {
 
     // === The database ===
 
+    /// Judges the limits of a read. Even the smallest budget allows a batch of 64 KiB.
+    pub(super) fn on_read(&self, events: usize, bytes: usize) -> Verdict {
+        let max_bytes = self.promises.max_bytes.max(64 * 1024);
+        match events <= self.promises.max_events && bytes <= max_bytes {
+            true => Ok(()),
+            false => Err(Violation::OverBudget { events, bytes }),
+        }
+    }
+
     /// Judges that an event is confirmed or marked.
     pub(super) fn on_confirmed(&self, number: EventNumber) -> Verdict {
         match self.is_owed(number) {
@@ -361,9 +370,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_single_record_may_exceed_the_budget() {
+    fn only_a_single_record_or_the_smallest_read_may_exceed_the_budget() {
         let verdicts = [(2, 100), (1, 500), (3, 3), (2, 101)]
             .map(|(events, bytes)| oracle().on_in_flight(events, bytes).is_ok());
         assert_eq!(verdicts, [true, true, false, false]);
+        let verdicts = [(2, 65_536), (3, 1), (1, 65_537)]
+            .map(|(events, bytes)| oracle().on_read(events, bytes).is_ok());
+        assert_eq!(verdicts, [true, false, false]);
     }
 }

@@ -1,5 +1,6 @@
 //! One run: a database, a broker and replicas, which a script writes to, disturbs and observes.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::{Arc, Once};
@@ -41,6 +42,8 @@ pub(super) struct Scenario {
     pub(super) database: Box<dyn Database>,
     pub(super) broker: Arc<Mutex<Broker>>,
     pub(super) replicas: Vec<Replica>,
+    /// Whether `outboxd skip` is running.
+    pub(super) is_skipping: Cell<bool>,
 }
 
 /// Runs a script, which injects no faults but these, until it ends or the oracle objects.
@@ -69,6 +72,7 @@ pub(super) fn simulate(
         let scenario = Rc::new(Scenario {
             database: database::create(&world, &config),
             broker: Arc::default(),
+            is_skipping: Cell::new(false),
             replicas: (0..options.replicas).map(|_| Replica::default()).collect(),
             world: Arc::clone(&world),
             config,
@@ -210,7 +214,7 @@ impl Scenario {
     pub(super) async fn finish(&self) {
         self.world.set_rates(BTreeMap::new());
         self.world.record("world", "the faults end");
-        let is_settled = || self.is_healthy() && self.database.pending().is_empty();
+        let is_settled = || self.is_healthy() && self.database.is_drained();
         self.wait_until("nothing is pending and health is green", is_settled)
             .await;
         self.stop().await;

@@ -108,6 +108,10 @@ impl Database for ChangeDatabase {
         self.server.events(self.server.stored(), usize::MAX)
     }
 
+    fn is_drained(&self) -> bool {
+        self.server.stored() == self.server.log.state.borrow().transactions.len()
+    }
+
     async fn run(&self, launch: Launch<'_>) -> std::result::Result<(), RunFailure> {
         run_changes(&self.config(launch), launch.context, ProcessMode::Alone).await
     }
@@ -246,6 +250,8 @@ impl ChangeSession for LogSession {
     }
 
     async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()> {
+        let verdict = self.server.world.oracle().on_read(0, max_bytes);
+        self.server.world.judge(verdict);
         (self
             .session
             .request(|it| execute(it.follow(after, max_bytes))))

@@ -87,6 +87,9 @@ impl Database for TableDatabase {
 
     fn retry(&self, event: EventNumber) {
         self.table.set_marked(event, false);
+        let mut oracle = self.world.oracle();
+        let payload = oracle.row(event).payload.clone();
+        oracle.on_updated(event, &payload);
     }
 
     fn inject(&self, fault: Fault) {
@@ -159,6 +162,19 @@ macro_rules! poll_session {
                 self.session.request(|it| execute(it.$name($($argument),*))).await
             })*
 
+            async fn read(
+                &self,
+                table: &TableMapping,
+                share: &Share,
+                cursor: &mut Cursor,
+                request: ReadRequest<'_>,
+            ) -> Result<Batch> {
+                let world = &self.session.link.process.world;
+                let verdict = world.oracle().on_read(request.limit, request.max_bytes);
+                world.judge(verdict);
+                self.session.request(|it| execute(it.read(table, share, cursor, request))).await
+            }
+
             async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
                 self.session.request(|it| self.mark(it, table, rows)).await
             }
@@ -188,7 +204,6 @@ macro_rules! poll_session {
 
 poll_session! {
     fn inspect(polling: &Polling, planner: &mut dyn EventPlanner) -> Inspection;
-    fn read(table: &TableMapping, share: &Share, cursor: &mut Cursor, request: ReadRequest<'_>) -> Batch;
     fn record_rejection(table: &TableMapping, row: &RowHandle, rejection: Rejection<'_>) -> Option<i32>;
     fn dead_keys(table: &TableMapping, limit: usize) -> Vec<String>;
     fn purge(table: &TableMapping, after: Option<&RowId>, purge: Purge) -> PurgedPage;

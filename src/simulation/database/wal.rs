@@ -79,6 +79,11 @@ impl Database for WalDatabase {
         state.events(state.confirmed..u64::MAX).collect()
     }
 
+    fn is_drained(&self) -> bool {
+        let state = self.0.state.lock();
+        state.confirmed == state.wal_end
+    }
+
     async fn run(&self, launch: Launch<'_>) -> Result<(), RunFailure> {
         run_wal_on(self.client(launch), launch.config, launch.context).await
     }
