@@ -73,6 +73,24 @@ fn relay_reads_only_the_replaceable_clock() {
     }
 }
 
+/// Tokio would otherwise choose a branch with a generator that the simulation cannot seed.
+#[test]
+fn simulated_code_polls_branches_in_a_fixed_order() {
+    let directories = [
+        "relay/",
+        "sink/queued/",
+        "simulation/",
+        "ops/connector_status",
+    ];
+    for (file, text) in read_sources() {
+        if directories.iter().any(|it| file.starts_with(it)) {
+            let mut bodies = text.split("select! {").skip(1);
+            let is_biased = bodies.all(|body| body.trim_start().starts_with("biased;"));
+            assert!(is_biased, "{file} has a select! without `biased;`");
+        }
+    }
+}
+
 #[test]
 fn only_kafka_sink_uses_rdkafka() {
     for (file, text) in read_sources() {

@@ -5,7 +5,7 @@ use super::imports::{module_path, referenced_paths};
 use super::read_sources;
 
 /// The modules that each top-level module may import.
-const ALLOWED_IMPORTS: [(&str, &[&str]); 17] = [
+const ALLOWED_IMPORTS: [(&str, &[&str]); 18] = [
     ("clock", &[]),
     ("model", &[]),
     ("tls", &[]),
@@ -49,6 +49,10 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 17] = [
             "driver", "model", "tls", "source", "router", "convert", "sink", "infer", "config",
             "ops", "relay",
         ],
+    ),
+    (
+        "simulation",
+        &["model", "source", "sink", "config", "ops", "relay"],
     ),
     (
         "compat",
