@@ -50,11 +50,12 @@ impl Scenario {
 
     async fn disturb(&self, instance: &Instance, fault: Fault, duration: Duration) {
         let (process, network) = (&instance.process, self.database.network());
+        let client_delay = if fastrand::bool() { latency } else { delay };
         let break_links = |server_delay: fn() -> Duration| {
             let links = network.links_of(process);
             links
                 .iter()
-                .for_each(|it| it.break_after(delay(), server_delay()));
+                .for_each(|it| it.break_after(client_delay(), server_delay()));
         };
         if matches!(fault, Fault::Restart | Fault::Pause | Fault::Disconnect) {
             self.world.on_effect(process, fault);
@@ -129,7 +130,10 @@ impl Scenario {
         for instance in self.replicas.iter().filter_map(|it| it.instance()) {
             match fastrand::bool() {
                 true => instance.process.set_life(Life::Crashed, 0),
-                false => instance.termination.cancel(),
+                false => {
+                    self.disturb(&instance, Fault::Restart, Duration::ZERO)
+                        .await
+                }
             }
         }
         sleep(millis(10..=300)).await;

@@ -160,6 +160,11 @@ impl Oracle {
         (event.is_owed, event.max_deliveries) = (true, event.max_deliveries + 1);
     }
 
+    /// Records that a fault has taken effect after which any event may be duplicated.
+    pub(super) fn allow_duplicates(&mut self) {
+        self.promises.has_no_duplicates = false;
+    }
+
     /// Records that an event need not be delivered.
     pub(super) fn excuse(&mut self, number: EventNumber) {
         self.events[number].is_excused = true;

@@ -84,7 +84,7 @@ fn can_occur(fault: Fault, options: Options) -> bool {
 fn choose_faults(rng: &mut Rng, options: Options) -> BTreeSet<Fault> {
     let (is_exactly_once, mut groups) =
         (options.sink == Sink::ExactlyOnce, harmless_faults(options));
-    // Without transactions, duplicates can be judged only if no fault explains them.
+    // Without transactions, duplicates can be judged only until a fault explains them.
     let (candidates, share) = match !is_exactly_once && rng.u8(..4) == 0 {
         true => (groups.swap_remove(rng.usize(..groups.len())), 0.7),
         false => (Fault::ALL.to_vec(), pick(rng, &[0.15, 0.3, 0.5])),
@@ -205,23 +205,34 @@ impl Plan {
     }
 
     pub(super) fn run(&self) -> Outcome {
-        simulate(self.seed, (self.options, &self.faults), async |scenario| {
-            scenario.world.set_rates(self.rates.clone());
-            (0..self.options.replicas).for_each(|index| scenario.start(index));
-            let operator = Rc::clone(&scenario);
-            spawn_local(async move { operator.operate().await });
-            let tasks = self.actions.iter().cloned().map(|(time, action)| {
-                let scenario = Rc::clone(&scenario);
-                spawn_local(async move {
-                    sleep(Duration::from_millis(time)).await;
-                    match action {
-                        Action::Write(events, duration) => scenario.write(&events, duration).await,
-                        Action::Inject(fault) => scenario.inject(fault).await,
-                    }
-                })
-            });
-            futures_util::future::join_all(tasks).await;
-            scenario.finish().await;
-        })
+        simulate(
+            self.seed,
+            (self.options, &BTreeSet::new()),
+            async |scenario| {
+                if self.options.sink != Sink::ExactlyOnce {
+                    scenario
+                        .world
+                        .set_harmless_faults(harmless_faults(self.options));
+                }
+                scenario.world.set_rates(self.rates.clone());
+                (0..self.options.replicas).for_each(|index| scenario.start(index));
+                let operator = Rc::clone(&scenario);
+                spawn_local(async move { operator.operate().await });
+                let tasks = self.actions.iter().cloned().map(|(time, action)| {
+                    let scenario = Rc::clone(&scenario);
+                    spawn_local(async move {
+                        sleep(Duration::from_millis(time)).await;
+                        match action {
+                            Action::Write(events, duration) => {
+                                scenario.write(&events, duration).await
+                            }
+                            Action::Inject(fault) => scenario.inject(fault).await,
+                        }
+                    })
+                });
+                futures_util::future::join_all(tasks).await;
+                scenario.finish().await;
+            },
+        )
     }
 }

@@ -46,7 +46,7 @@ pub(super) struct Scenario {
     pub(super) is_skipping: Cell<bool>,
 }
 
-/// Runs a script, which injects no faults but these, until it ends or the oracle objects.
+/// Runs a script until it ends or the oracle objects. The faults decide whether duplicates may occur.
 pub(super) fn simulate(
     seed: u64,
     (options, faults): (Options, &BTreeSet<Fault>),

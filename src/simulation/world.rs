@@ -11,7 +11,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::fault::Fault;
+use super::fault::{Fault, Kind};
 use super::options::Options;
 use super::oracle::{EventNumber, Oracle, Promises, Violation};
 
@@ -56,6 +56,8 @@ pub(super) struct World {
     oracle: Mutex<Oracle>,
     /// The share of requests that each fault hits.
     rates: Mutex<BTreeMap<Fault, f32>>,
+    /// If set, duplicates are allowed once none of these groups has every fault that took effect.
+    harmless_faults: Mutex<Option<Vec<Vec<Fault>>>>,
     outcome: Mutex<Outcome>,
     pub(super) has_failed: CancellationToken,
 }
@@ -67,6 +69,7 @@ impl World {
             started: Instant::now(),
             oracle: Mutex::new(Oracle::new(promises)),
             rates: Mutex::default(),
+            harmless_faults: Mutex::default(),
             outcome: Mutex::default(),
             has_failed: CancellationToken::new(),
         });
@@ -86,6 +89,11 @@ impl World {
         *self.rates.lock() = rates;
     }
 
+    /// Forbids duplicates only for as long as all faults that take effect are in one of these groups.
+    pub(super) fn set_harmless_faults(&self, groups: Vec<Vec<Fault>>) {
+        *self.harmless_faults.lock() = Some(groups);
+    }
+
     /// Decides whether the fault hits a request of `actor`, and records it if so.
     pub(super) fn hits(&self, actor: impl Display, fault: Fault) -> bool {
         let rate = self.rates.lock().get(&fault).copied();
@@ -100,6 +108,14 @@ impl World {
     pub(super) fn on_effect(&self, actor: impl Display, fault: Fault) {
         self.record(actor, format_args!("{fault:?}"));
         *self.outcome.lock().effects.entry(fault).or_default() += 1;
+        if let Some(groups) = &mut *self.harmless_faults.lock()
+            && fault.kind() != Kind::Consequence
+        {
+            groups.retain(|group| group.contains(&fault));
+            if groups.is_empty() {
+                self.oracle().allow_duplicates();
+            }
+        }
     }
 
     /// Adds a line to the history.
