@@ -14,7 +14,7 @@ use crate::config::OnFatal;
 impl Scenario {
     /// Watches the connector for as long as the run lasts.
     pub(super) async fn operate(&self) {
-        let mut last_poison = None;
+        let mut last_poisons = Vec::new();
         loop {
             sleep(millis(500..=4000)).await;
             // Only a connector that has failed has put the loss on record.
@@ -24,14 +24,19 @@ impl Scenario {
             }) {
                 self.database.accept_loss();
             }
-            let mut pending = self.database.pending().into_iter();
-            let poison = pending.find(|event| self.world.oracle().is_poison(*event));
-            if let Some(event) = poison.filter(|_| last_poison == poison)
+            let mut poisons = self.database.pending();
+            poisons.retain(|event| self.world.oracle().is_poison(*event));
+            // A log stops at the first. In a table, a dead row also blocks earlier rows with its key.
+            if !self.world.options.is_polled() {
+                poisons.truncate(1);
+            }
+            last_poisons.retain(|event| poisons.contains(event));
+            if let Some(event) = fastrand::choice(last_poisons)
                 && !self.world.options.has_dead_letters
             {
                 self.resolve(event).await;
             }
-            last_poison = poison;
+            last_poisons = poisons;
             for instance in self.replicas.iter().filter_map(|it| it.instance()) {
                 if instance.status.has_failed() && fastrand::bool() {
                     instance.status.request_restart();

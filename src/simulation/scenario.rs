@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::task::{LocalSet, spawn_local};
 use tokio::time::{Instant, sleep};
 
-use super::broker::Broker;
+use super::broker::{Broker, SIZE_LIMIT};
 use super::database::{self, Database};
 use super::fault::Fault;
 use super::options::{self, Options, Sink, Source};
@@ -156,8 +156,7 @@ impl Scenario {
             payload: format!("{number}{}", ".".repeat(event.size)),
         }));
         for row in &rows {
-            let is_poison =
-                row.route == INVALID_ROUTE || row.payload.len() > super::broker::SIZE_LIMIT;
+            let is_poison = row.route == INVALID_ROUTE || row.payload.len() > SIZE_LIMIT;
             world.oracle().on_inserted(row.clone(), is_poison);
         }
         let transaction = self.database.begin(&rows);
@@ -173,6 +172,10 @@ impl Scenario {
             .for_each(|row| world.oracle().on_committed(row.number));
         if world.oracle().event_count() > first + rows.len() {
             world.on_effect("application", Fault::LateCommit);
+        }
+        // A client that knows the limit rejects the event without the broker.
+        if rows.iter().any(|row| row.payload.len() > SIZE_LIMIT) {
+            world.on_cause(Fault::OversizedEvent);
         }
         if rows.iter().any(|row| row.route == INVALID_ROUTE) {
             world.on_effect("application", Fault::UnroutableEvent);

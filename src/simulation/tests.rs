@@ -14,7 +14,7 @@ use super::plan::Plan;
 use super::scenario::{NewEvent, Scenario, simulate};
 use super::seeds;
 
-const CI_SEEDS: std::ops::Range<u64> = 0..1000;
+const CI_SEEDS: std::ops::Range<u64> = 0..2500;
 
 /// Runs a script with several timings. The oracle judges it like a seed with these faults.
 #[track_caller]

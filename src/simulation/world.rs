@@ -108,6 +108,11 @@ impl World {
     pub(super) fn on_effect(&self, actor: impl Display, fault: Fault) {
         self.record(actor, format_args!("{fault:?}"));
         *self.outcome.lock().effects.entry(fault).or_default() += 1;
+        self.on_cause(fault);
+    }
+
+    /// Records that a fault can explain duplicates from now on.
+    pub(super) fn on_cause(&self, fault: Fault) {
         if let Some(groups) = &mut *self.harmless_faults.lock()
             && fault.kind() != Kind::Consequence
         {

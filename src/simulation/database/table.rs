@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 
 use super::{Database, Launch, execute};
 use crate::config::PollConfig;
@@ -13,6 +14,7 @@ use crate::relay::run::run_polling;
 use crate::relay::{ProcessMode, RunFailure};
 use crate::simulation::fault::Fault;
 use crate::simulation::link::{Network, Session};
+use crate::simulation::options::Sink;
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
 use crate::simulation::world::World;
@@ -32,6 +34,9 @@ pub(super) struct TableDatabase {
     network: Network,
     /// The table, in which each row's index is its event's number.
     table: MemorySource,
+    /// The rows of marks that have missed another row. Exactly-once delivery may take such a row for
+    /// the missed one if it is reset (docs/exactly-once.md, "Stored position").
+    partly_marked: Arc<Mutex<Vec<EventNumber>>>,
 }
 
 impl TableDatabase {
@@ -40,6 +45,7 @@ impl TableDatabase {
             world: Arc::clone(world),
             network: Network::default(),
             table: MemorySource::new(tables),
+            partly_marked: Arc::default(),
         }
     }
 
@@ -95,6 +101,9 @@ impl Database for TableDatabase {
     fn inject(&self, fault: Fault) {
         let mut rows = self.rows(fault == Fault::RowReset);
         rows.retain(|row| !self.world.oracle().is_poison(*row));
+        if fault == Fault::RowReset && self.world.options.sink == Sink::ExactlyOnce {
+            rows.retain(|row| !self.partly_marked.lock().contains(row));
+        }
         // A row is most often changed just after it has been written or marked.
         let recent = &rows[rows.len().saturating_sub(fastrand::usize(1..=8))..];
         let Some(&event) = fastrand::choice(recent) else {
@@ -140,6 +149,7 @@ impl PollSource for Client<'_> {
         Ok(Box::new(TableSession {
             session: Session::new(link, execute(self.0.table.connect())?),
             table: self.0.table.clone(),
+            partly_marked: Arc::clone(&self.0.partly_marked),
         }))
     }
 
@@ -150,6 +160,7 @@ impl PollSource for Client<'_> {
 
 struct TableSession {
     session: Session<dyn PollSession>,
+    partly_marked: Arc<Mutex<Vec<EventNumber>>>,
     table: MemorySource,
 }
 
@@ -229,6 +240,9 @@ impl TableSession {
         let world = &process.world;
         let events = Vec::from_iter(ids.iter().filter_map(|id| world.oracle().find(id)));
         let missed = rows.len() - events.len();
+        if missed > 0 {
+            self.partly_marked.lock().extend(&events);
+        }
         world.record(process, format_args!("marks {events:?}, misses {missed}"));
         events.into_iter().for_each(|it| world.on_confirmed(it));
         Ok(count)

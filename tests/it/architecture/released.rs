@@ -78,7 +78,7 @@ fn core_never_uses_released_adapters() {
     assert_eq!(Vec::from_iter(uses), [""; 0]);
 }
 
-/// Only the table of sinks and the adapters may know which sink a connector has.
+/// Only the table of sinks, the adapters and the simulated peers may know which sink a connector has.
 #[test]
 fn callers_do_not_name_a_sink() {
     let is_specific = |path: &String| {
@@ -93,7 +93,7 @@ fn callers_do_not_name_a_sink() {
         let module = module_path(&file);
         let is_exempt = matches!(
             module[..],
-            ["sink" | "compat", ..] | ["config", "resolve", ..]
+            ["sink" | "compat" | "simulation", ..] | ["config", "resolve", ..]
         );
         if !is_exempt && !module.contains(&"tests") {
             let text = REEXPORT.replace_all(&text, "");

@@ -167,7 +167,8 @@ impl State {
             return;
         }
         let skipped = &pending[..fastrand::usize(1..=pending.len())];
-        let position = skipped[skipped.len() - 1].commit + RECORD_BYTES;
+        // No relay confirms this position. After a failover, one that did would look unmoved.
+        let position = skipped[skipped.len() - 1].commit + 1;
         let events = (skipped.iter())
             .flat_map(|it| it.rows.iter().map(|(_, row)| (row.number, it.xid)))
             .collect::<Vec<_>>();
