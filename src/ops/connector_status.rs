@@ -544,6 +544,12 @@ impl ConnectorStatus {
             .update_health(&health_sample, &debezium_sample);
     }
 
+    /// Renders the metrics as they were last set.
+    #[cfg(test)]
+    pub(crate) fn render_metrics(&self) -> String {
+        self.shared.registry.render()
+    }
+
     /// Adds a point to the trend.
     pub(super) fn sample(&self) {
         let counters = &self.shared.counters;

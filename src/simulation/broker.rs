@@ -21,7 +21,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::fault::Fault;
 use super::options::{DEAD_LETTER_TOPIC, Sink};
 use super::oracle::{EventNumber, Record};
-use super::process::Process;
+use super::process::{Peer, Process};
 use super::world::{World, delay, millis};
 use crate::model::OutgoingRecord;
 use crate::sink::queued::QueuedProducer;
@@ -150,7 +150,7 @@ impl BrokerAccess {
     }
 
     fn is_down(&self) -> bool {
-        is_before(self.broker().down_until)
+        is_before(self.broker().down_until) || !self.process.can_reach(Peer::Broker)
     }
 
     fn throttle(&self) -> Option<String> {

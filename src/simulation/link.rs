@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::fault::Fault;
-use super::process::Process;
+use super::process::{Peer, Process};
 use super::world::{delay, latency};
 use crate::model::ErrorClass;
 use crate::source::postgres::SourceError;
@@ -54,7 +54,8 @@ impl Network {
             server_end: CancellationToken::new(),
         });
         let accept = || {
-            let is_up = self.down_until.lock().is_none_or(|it| it <= Instant::now());
+            let is_up = self.down_until.lock().is_none_or(|it| it <= Instant::now())
+                && process.can_reach(Peer::Database);
             let mut links = self.links.lock();
             links.retain(|it| !it.server_end.is_cancelled());
             links.extend(is_up.then(|| Arc::clone(&link)));

@@ -31,8 +31,15 @@ pub(super) enum Life {
     Exited,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Peer {
+    Broker,
+    Database,
+}
+
 struct State {
     life: Life,
+    unreachable: &'static [Peer],
     /// The next life, and the number of steps before it.
     fuse: Option<(Life, u32)>,
     last_message: Instant,
@@ -60,6 +67,7 @@ impl Process {
             world: Arc::clone(world),
             state: Mutex::new(State {
                 life: Life::Running,
+                unreachable: &[],
                 fuse: None,
                 last_message: Instant::now(),
                 waker: None,
@@ -70,6 +78,15 @@ impl Process {
 
     pub(super) fn life(&self) -> Life {
         self.state.lock().life
+    }
+
+    /// Makes exactly these peers unreachable for this process. Open database connections remain.
+    pub(super) fn cut_off_from(&self, peers: &'static [Peer]) {
+        self.state.lock().unreachable = peers;
+    }
+
+    pub(super) fn can_reach(&self, peer: Peer) -> bool {
+        !self.state.lock().unreachable.contains(&peer)
     }
 
     /// Changes the life after this many steps, or at once for 0. A process that has ended stays so.

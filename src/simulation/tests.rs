@@ -1,7 +1,14 @@
 //! The seeds that every change must pass, and scripted cases.
 
+mod blocked_rows;
 mod contract;
+mod missing_topics;
+mod outages;
+mod poison;
+mod restarts;
+mod script;
 mod shutdown;
+mod takeovers;
 mod wal;
 
 use std::rc::Rc;
