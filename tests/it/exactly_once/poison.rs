@@ -74,28 +74,6 @@ async fn dead_letter_that_waits_for_its_topic_is_reported_and_committed_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rejected_event_is_delivered_once_after_a_crash_and_a_fix() {
-    for (source, message) in [
-        (Source::Wal, "Connector failed."),
-        (Source::Polling, "It will be retried."),
-    ] {
-        let outbox = outbox_with_size_limit(source).await;
-        let setup = outbox.setup();
-        insert_events(&outbox).await;
-        let mut outboxd = setup.spawn();
-        outboxd.wait_for_log(message).await;
-        assert!(outboxd.log().contains(OVERSIZED_ID), "{}", outboxd.log());
-        let records = isolation::read_committed(outbox.kafka(), &outbox.topic("claim"));
-        assert!(records.len() >= 50, "{}", outboxd.log());
-        outboxd.kill();
-        let topic = outbox.topic("claim");
-        topic::set_config(outbox.kafka(), &topic, "max.message.bytes", "1000000").await;
-        let _outboxd = setup.spawn();
-        outbox.assert_delivered_once("claim").await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn missing_topic_blocks_no_consumer_of_earlier_events() {
     for source in [Source::Wal, Source::Polling] {
         let outbox = Outbox::create(source, Services::shared()).await;

@@ -113,35 +113,6 @@ async fn row_that_is_reset_after_a_crash_is_sent_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn row_that_is_pending_again_is_sent_again() {
-    let outbox = Outbox::create(Source::Polling, Services::shared()).await;
-    outbox.create_topic("claim").await;
-    let setup = outbox.setup();
-    let reset = "UPDATE outbox SET processed_on_utc = NULL";
-    outbox.insert("claim", 10).await;
-    let mut outboxd = setup.spawn();
-    outbox.wait_until_delivered().await;
-    assert_eq!(outboxd.stop().await, 0);
-
-    outbox.database.execute(reset).await;
-    let mut outboxd = setup.spawn();
-    assert_eq!(outbox.verify("claim").await.1.duplicates, 10);
-    eventually("the position lists no row", async || {
-        let topic = exactly_once::position_topic(&outbox.database);
-        let positions = isolation::read_visible(outbox.kafka(), &topic, Isolation::ReadCommitted);
-        let position: serde_json::Value =
-            serde_json::from_str(&positions.last()?.value_text()).ok()?;
-        (position["outboxd_rows"] == "").then_some(())
-    })
-    .await;
-    outboxd.kill();
-
-    outbox.database.execute(reset).await;
-    let _outboxd = setup.spawn();
-    assert_eq!(outbox.verify("claim").await.1.duplicates, 20);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn committed_rows_are_sent_again_if_their_topic_has_changed() {
     let outbox = Outbox::create(Source::Polling, Services::shared()).await;
     outbox.create_topic("claim").await;

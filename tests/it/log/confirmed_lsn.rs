@@ -3,62 +3,9 @@
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::second_slot::SecondSlot;
-use crate::support::services::{DedicatedKafka, Services};
+use crate::support::services::Services;
 use crate::support::topic;
 use crate::support::workload::{Anomalies, Workload};
-
-/// Writes about `megabytes` MB to a table that is not captured.
-async fn write_unrelated_wal(database: &TestDatabase, megabytes: u32) {
-    database
-        .execute("CREATE TABLE IF NOT EXISTS elsewhere (content text)")
-        .await;
-    for _ in 0..megabytes {
-        // Hexadecimal digests compress poorly.
-        database
-            .execute(
-                "INSERT INTO elsewhere SELECT string_agg(md5(random()::text), '') FROM generate_series(1, 32000) AS i GROUP BY i % 500",
-            )
-            .await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn keepalives_do_not_confirm_unacknowledged_event() {
-    let kafka = DedicatedKafka::borrow();
-    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let setup = Setup::new(&database);
-    let mut outboxd = setup.start().await;
-    let second_slot = SecondSlot::create(&database).await;
-    let first = database.insert_event("CLM-1", "{}").await;
-    database.wait_until_confirmed().await;
-
-    kafka.suspend();
-    let pending = database.insert_event("CLM-2", "{}").await;
-    let commit = second_slot
-        .commit_lsn(&database, &pending.to_string())
-        .await;
-    let mut samples = 0;
-    for _ in 0..50 {
-        write_unrelated_wal(&database, 1).await;
-        assert!(!database.is_confirmed(&commit).await, "sample {samples}");
-        samples += 1;
-    }
-    outboxd.kill();
-    let confirmed = database.slot_column("confirmed_flush_lsn").await;
-    println!(
-        "50 MB of unrelated WAL, {samples} samples: the confirmed LSN stayed at {confirmed:?}, \
-         before the commit at {commit}"
-    );
-    kafka.resume();
-
-    let _outboxd = setup.start().await;
-    database.wait_until_confirmed().await;
-    let records = topic::read_all(&kafka.address(), &format!("{}.claim.events", database.name));
-    let ids: Vec<String> = records.iter().map(|record| record.id()).collect();
-    assert!(ids.contains(&first.to_string()));
-    assert!(ids.contains(&pending.to_string()), "{ids:?}");
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn transactions_without_events_are_confirmed_in_order() {

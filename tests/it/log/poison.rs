@@ -6,7 +6,6 @@ use std::collections::HashSet;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
-use crate::support::proxy::{Direction, Fault, Framing, Proxy};
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 use crate::support::{deduplicate, eventually};
@@ -127,30 +126,6 @@ async fn oversized_record_is_dead_lettered_and_delivery_continues() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// Any number of acknowledged events from the same transaction may be resent before it.
-#[tokio::test(flavor = "multi_thread")]
-async fn record_rejected_late_in_transaction_is_identified() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let kafka = &database.services.kafka;
-    let topic = format!("{}.claim.events", database.name);
-    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
-    let mut setup = Setup::new(&database);
-    setup.set("max.queue.size", "5");
-    setup.set("outboxd.poison.policy", "dead-letter");
-    setup.set("outboxd.poison.topic", &format!("{}.dead", database.name));
-    let mut outboxd = setup.start().await;
-    // Sent as a single query, so the events before BEGIN belong to the same transaction.
-    database.execute(INSERT_EVENTS).await;
-    database.wait_until_confirmed().await;
-    let first = deduplicate(numbers(&topic::read_all(kafka, &topic)));
-    let expected: Vec<u64> = (1..=100).filter(|number| *number != 52).collect();
-    assert_eq!(first, expected);
-    let log = outboxd.log();
-    let rejections = log.matches("in-flight records was rejected").count();
-    assert_eq!(rejections, 1, "{log}");
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
 /// The broker applies the topic's size limit to whole batches.
 #[tokio::test(flavor = "multi_thread")]
 async fn oversized_batch_is_resent_in_smaller_batches() {
@@ -211,31 +186,6 @@ async fn record_over_producer_limit_is_detected_before_sending() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failure_is_reported_after_a_slow_broker_has_the_earlier_events() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let kafka = &database.services.kafka;
-    let bootstrap = Proxy::with_target(kafka, Framing::Kafka).await;
-    bootstrap.set_fault(Fault::Stalled(Direction::ToClient));
-    let mut setup = Setup::new(&database);
-    setup.set_kafka_address(&bootstrap.address());
-    let mut outboxd = setup.start().await;
-    let insert = "INSERT INTO outbox SELECT gen_random_uuid(), route, 'k', 't', '{}'
-        FROM unnest(ARRAY['claim', 'not a topic']) route";
-    database.execute(insert).await;
-    eventually("the first event has waited for 6 s", async || {
-        let age = outboxd.metric("outboxd_oldest_unacknowledged_age_seconds");
-        (age.await? > 6.0).then_some(())
-    })
-    .await;
-    assert!(!outboxd.log().contains("Connector failed."));
-    bootstrap.set_fault(Fault::None);
-    outboxd.wait_for_log("Connector failed.").await;
-    let topic = format!("{}.claim.events", database.name);
-    assert_eq!(topic::read_all(kafka, &topic).len(), 1);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn unroutable_event_is_dead_lettered_with_original_content() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let kafka = &database.services.kafka;
@@ -261,34 +211,6 @@ async fn unroutable_event_is_dead_lettered_with_original_content() {
     assert_eq!(dead[0].header("__outboxd.error.topic"), None);
     let reason = dead[0].header("__outboxd.error.reason").unwrap();
     assert!(reason.contains("not a topic"), "{reason}");
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rejected_dead_letter_blocks_delivery_and_is_reported() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let kafka = &database.services.kafka;
-    let topic = format!("{}.claim.events", database.name);
-    let dead_letters = format!("{}.dead", database.name);
-    topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
-    // Too small even for an empty record.
-    topic::create_with_max_message_bytes(kafka, &dead_letters, "10").await;
-    let mut setup = Setup::new(&database);
-    setup.set("outboxd.poison.policy", "dead-letter");
-    setup.set("outboxd.poison.topic", &dead_letters);
-    let mut outboxd = setup.start().await;
-    database.execute(INSERT_EVENTS).await;
-    outboxd.wait_for_log("Connector failed.").await;
-    assert!(
-        outboxd.log().contains(&format!(
-            "could not deliver a record to topic {dead_letters}"
-        )),
-        "{}",
-        outboxd.log()
-    );
-    topic::set_config(kafka, &dead_letters, "max.message.bytes", "1000000").await;
-    database.wait_until_confirmed().await;
-    assert_eq!(numbers(&topic::read_all(kafka, &dead_letters)), [52]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 

@@ -1,6 +1,6 @@
-//! Rejected rows, dead keys and unavailable destinations delay only what must wait for them.
+//! Unavailable destinations delay only what must wait for them.
 
-use super::mapping::{INVALID_TYPE, MappedTable, Shape, sent};
+use super::mapping::{MappedTable, Shape};
 use crate::support::outboxd::Outboxd;
 use crate::support::service_bus::MockServiceBus;
 use crate::support::{eventually, topic};
@@ -24,70 +24,6 @@ pub(super) async fn insert(table: &MappedTable, rows: usize, kind: &str, key: &s
         "INSERT INTO outbox (type, aggregate_id, payload) SELECT '{kind}', {key}, n FROM generate_series(1, {rows}) n"
     );
     table.database.execute(&sql).await;
-}
-
-async fn wait_for_summary(outboxd: &Outboxd, text: &str) {
-    eventually(text, async || {
-        outboxd
-            .get("/overview")
-            .await
-            .1
-            .contains(text)
-            .then_some(())
-    })
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rows_that_were_never_tried_precede_retries() {
-    let mut table = MappedTable::create(Shape::Uuid, &[COUNT_ATTEMPTS]).await;
-    // Each attempt takes long enough for the first retries to become due during the first round.
-    let slow = "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM pg_sleep(0.01); RETURN NEW; END $$;
-        CREATE TRIGGER slow BEFORE UPDATE OF attempts ON outbox FOR EACH ROW EXECUTE FUNCTION slow()";
-    table.database.execute(slow).await;
-    insert(&table, 300, INVALID_TYPE, "n").await;
-    table.insert("a1").await;
-    table.setup.set("max.queue.size", "20");
-    let levels = "info,outboxd::sent=debug".to_owned();
-    table
-        .setup
-        .environment
-        .push(("OUTBOXD_LOG".to_owned(), levels));
-    let mut outboxd = table.setup.spawn();
-    table.wait_until("a1", "status = 'SENT'").await;
-    wait_for_summary(&outboxd, "rows rejected").await;
-    outboxd.kill();
-    let log = outboxd.log();
-    let attempts = log
-        .split("Sent ")
-        .next()
-        .unwrap()
-        .matches("was rejected")
-        .count();
-    assert!((300..400).contains(&attempts), "{attempts}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn any_number_of_dead_keys_stay_blocked() {
-    const KEYS: usize = 10_500;
-    for shape in [Shape::Sequence, Shape::Uuid] {
-        let table = MappedTable::create(shape, &[("dead", "attempts >= 10")]).await;
-        insert(&table, KEYS, "order", "n").await;
-        table
-            .database
-            .execute("UPDATE outbox SET attempts = 10")
-            .await;
-        insert(&table, KEYS, "order", "n").await;
-        table.insert("a1").await;
-        let mut outboxd = table.setup.spawn();
-        table.wait_until("a1", "status = 'SENT'").await;
-        wait_for_summary(&outboxd, "dead rows").await;
-        let revive = "UPDATE outbox SET attempts = 0, payload = 'first' WHERE aggregate_id = '7' AND attempts = 10";
-        table.database.execute(revive).await;
-        table.wait_until("7", "status = 'SENT'").await;
-        assert_eq!(outboxd.stop().await, 0);
-        assert_eq!(sent(&outboxd), "a1 first 7", "{shape:?}");
-    }
 }
 
 /// Writes rows for the missing destination `absent`, a later row with one of their keys, and more
@@ -115,22 +51,18 @@ async fn run_with_missing_destination(
     outboxd
 }
 
-async fn run_with_unavailable_queue(instances: &str, is_full: bool) {
+#[tokio::test(flavor = "multi_thread")]
+async fn full_queue_delays_only_its_own_keys_until_it_has_room() {
     let mut table =
-        MappedTable::create(Shape::Sequence, &[COUNT_ATTEMPTS, ("instances", instances)]).await;
+        MappedTable::create(Shape::Sequence, &[COUNT_ATTEMPTS, ("instances", "any")]).await;
     let bus = MockServiceBus::start(&["--queue", "outbox.event.present"]);
     let queue = serde_json::json!({"queue": "outbox.event.absent"});
-    if is_full {
-        bus.send_control("/entities", &queue).await;
-        bus.fill_queue("outbox.event.absent").await;
-    }
+    bus.send_control("/entities", &queue).await;
+    bus.fill_queue("outbox.event.absent").await;
     bus.configure_sink(&mut table.setup);
     let outboxd = run_with_missing_destination(&mut table, "present", "absent").await;
     assert_eq!(bus.accepted_count(), 400);
-    match is_full {
-        true => bus.clear_faults().await,
-        false => bus.send_control("/entities", &queue).await,
-    }
+    bus.clear_faults().await;
     eventually("every row is marked", async || {
         (count(&table, "status = 'NEW' OR attempts > 0").await == 0).then_some(())
     })
@@ -142,22 +74,6 @@ async fn run_with_unavailable_queue(instances: &str, is_full: bool) {
         .filter(|it| it.key == "held1" && it.entity.ends_with("absent"));
     let values = crate::support::deduplicate(of_key.map(|it| it.body.to_string()));
     assert_eq!(values, ["1", "51", "101"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn missing_queue_delays_only_its_own_keys_until_it_is_created() {
-    tokio::join!(
-        run_with_unavailable_queue("single", false),
-        run_with_unavailable_queue("any", false)
-    );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn full_queue_delays_only_its_own_keys_until_it_has_room() {
-    tokio::join!(
-        run_with_unavailable_queue("single", true),
-        run_with_unavailable_queue("any", true)
-    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

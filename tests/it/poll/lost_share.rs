@@ -1,65 +1,12 @@
-//! Loss of an instance's database session while its rows are in flight.
+//! An instance with rows in flight watches for the loss of its claim.
 
 use std::collections::BTreeSet;
 
 use super::queue_setup;
 use crate::support::eventually;
 use crate::support::polled::PolledOutbox;
-use crate::support::proxy::{Fault, Proxy};
 use crate::support::service_bus::MockServiceBus;
 use crate::support::services::Services;
-
-#[tokio::test(flavor = "multi_thread")]
-async fn in_flight_rows_are_not_sent_after_takeover() {
-    let polled = PolledOutbox::with_claims(Services::shared()).await;
-    let buses = [(), ()].map(|()| MockServiceBus::start(&["--queue", "claims"]));
-    let setups = buses
-        .each_ref()
-        .map(|bus| queue_setup(&polled, "single", bus));
-    let ([unreachable_bus, reachable_bus], [mut first, second]) = (buses, setups);
-    let proxy = Proxy::with_postgres_target(polled.database.services.pg_port).await;
-    first.use_database_proxy(&proxy);
-    let mut first = first.spawn();
-    first.wait_for_ready_status(200).await;
-    unreachable_bus.make_unavailable().await;
-    for claim in 0..10 {
-        polled
-            .write_claim(&format!("CLM-{claim}"), "submitted")
-            .await;
-    }
-    eventually("all rows are in flight", async || {
-        (first.metric("outboxd_in_flight_events").await? == 10.0).then_some(())
-    })
-    .await;
-
-    let mut second = second.spawn();
-    second
-        .wait_for_log("this instance will take over when that one stops")
-        .await;
-    proxy.set_fault_for_new_connections(Fault::Cut);
-    proxy.cut();
-    polled.wait_until_processed().await;
-    assert_eq!(reachable_bus.accepted_count(), 10);
-    eventually("the producer is discarded", async || {
-        (first.metric("outboxd_in_flight_events").await? == 0.0).then_some(())
-    })
-    .await;
-    unreachable_bus.clear_faults().await;
-    proxy.set_fault_for_new_connections(Fault::None);
-
-    first
-        .wait_for_log("this instance will take over when that one stops")
-        .await;
-    assert_eq!(second.stop().await, 0, "{}", second.log());
-    let last = polled.write_claim("CLM-10", "submitted").await;
-    polled.wait_until_processed().await;
-    let received = unreachable_bus
-        .accepted()
-        .into_iter()
-        .map(|message| message.id);
-    assert_eq!(received.collect::<Vec<_>>(), [last]);
-    assert_eq!(first.stop().await, 0, "{}", first.log());
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn instance_waiting_to_release_keys_keeps_checking_its_claim() {

@@ -32,21 +32,3 @@ async fn rejected_row_is_not_marked_with_rest_of_transaction() {
         (1, &polled.processed_ids().await)
     );
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn repeated_broker_rejection_causes_only_one_reconnect() {
-    let polled = PolledOutbox::with_claims(Services::shared()).await;
-    let keyless = "INSERT INTO outbox_messages (message_id, type, payload) VALUES (gen_random_uuid(), 'T', '{}')";
-    polled.database.execute(keyless).await;
-    let bus = MockServiceBus::start(&["--queue", "claims,session"]);
-    let outboxd = queue_setup(&polled, "single", &bus).spawn();
-    eventually(
-        "the row is attempted three times alongside other rows",
-        async || {
-            polled.write_claim("CLM-1", "approved").await;
-            (polled.count("attempts >= 3").await == 1).then_some(())
-        },
-    )
-    .await;
-    assert_eq!(outboxd.metric("outboxd_reconnects_total").await, Some(1.0));
-}

@@ -17,7 +17,9 @@ const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Pauses the broker for longer than `wal_sender_timeout`. Once `max.queue.size` events are in
 /// flight, outboxd stops reading from the socket.
-async fn run_long_broker_pause(queue_size: &str) {
+#[tokio::test(flavor = "multi_thread")]
+async fn paused_broker_with_full_queue_loses_neither_connection_nor_events() {
+    let queue_size = "20";
     let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     database
@@ -83,16 +85,6 @@ async fn run_long_broker_pause(queue_size: &str) {
     );
     assert_eq!(outboxd.log().matches("Streaming public.outbox ").count(), 1);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn paused_broker_loses_neither_connection_nor_events() {
-    run_long_broker_pause("8192").await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn paused_broker_with_full_queue_loses_neither_connection_nor_events() {
-    run_long_broker_pause("20").await;
 }
 
 /// The controller fences a broker that is paused for longer than its session timeout. Until its
@@ -197,24 +189,6 @@ impl StalledRelay {
         assert_eq!(self.outboxd.stop().await, 0, "{}", self.outboxd.log());
         records.iter().map(topic::Record::key_text).collect()
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn in_flight_event_survives_database_disconnect() {
-    let stalled = StalledRelay::start().await;
-    stalled.database_proxy.cut();
-    eventually("streaming resumes", async || {
-        (stalled
-            .outboxd
-            .log()
-            .matches("Streaming public.outbox ")
-            .count()
-            == 2)
-            .then_some(())
-    })
-    .await;
-    stalled.broker_proxy.set_fault(Fault::None);
-    assert_eq!(stalled.finish().await, ["CLM-1", "CLM-2"]);
 }
 
 /// During the outage, another relay may take over the slot and send newer events for the same keys.

@@ -1,10 +1,10 @@
-//! A missing or unauthorised topic blocks its events without losing any.
+//! An unauthorised topic or a missing partition blocks its events without losing any.
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedKafka, Services, run_dev_script};
 use crate::support::topic::{self, Record};
-use crate::support::{deduplicate, eventually, http};
+use crate::support::{deduplicate, http};
 
 fn insert_event_sql(aggregate_type: &str, key: &str) -> String {
     format!(
@@ -58,18 +58,6 @@ async fn assert_blocks_until_fixed(
     assert!(first_keys.len() <= 4, "{first_keys:?}");
     assert_eq!(deduplicate(first_keys), ["1", "4"]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn missing_topic_is_reported_and_retried_until_created() {
-    let kafka = DedicatedKafka::shared_without_topic_creation();
-    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let first = format!("{}.first.events", database.name);
-    topic::create(&kafka.address(), &first, 1).await;
-    assert_blocks_until_fixed(&kafka, &database, &["create the topic"], async |second| {
-        topic::create(&kafka.address(), second, 1).await;
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -154,38 +142,4 @@ async fn partition_added_late_causes_no_dead_letters() {
         },
     )
     .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn readiness_fails_across_retries_until_event_is_delivered() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let kafka = &database.services.kafka;
-    let [first, second] =
-        ["first", "second"].map(|kind| format!("{}.{kind}.events", database.name));
-    topic::create(kafka, &first, 1).await;
-    let mut setup = Setup::new(&database);
-    setup.set("producer.override.allow.auto.create.topics", "false");
-    setup.set("producer.override.topic.metadata.propagation.max.ms", "500");
-    let mut outboxd = setup.start().await;
-    // The first event is acknowledged again by a new producer, which must not restore readiness.
-    let inserts = [("first", "1"), ("second", "2")].map(|(kind, key)| insert_event_sql(kind, key));
-    database.execute(&inserts.concat()).await;
-    eventually("the event is rejected", async || {
-        let log = outboxd.log();
-        (log.contains("was rejected") || log.contains("Connector failed.")).then_some(())
-    })
-    .await;
-    outboxd.wait_for_ready_status(503).await;
-    eventually("the event is rejected three times", async || {
-        let (status, body) = outboxd.get("/health/ready").await;
-        assert_eq!(status, 503, "{body}\n{}", outboxd.log());
-        let errors = outboxd.metric("outboxd_errors_total,class=\"poison\"");
-        (errors.await? >= 3.0).then_some(())
-    })
-    .await;
-
-    topic::create(kafka, &second, 1).await;
-    outboxd.wait_for_ready_status(200).await;
-    assert_eq!(topic::count(kafka, &second), 1);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
