@@ -118,7 +118,8 @@ impl Oracle {
 
     // === The application and the operator ===
 
-    /// Records an uncommitted row. Transactions with the same key must commit in this order.
+    /// Records an uncommitted row. Rows with the same key must commit in this order, and have one topic
+    /// unless they are poison.
     pub(super) fn on_inserted(&mut self, row: Row, is_poison: bool) {
         let Promises {
             has_dead_letters,

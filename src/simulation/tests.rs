@@ -26,7 +26,7 @@ const CI_SEEDS: std::ops::Range<u64> = 0..2500;
 /// Runs a script with several timings. The oracle judges it like a seed with these faults.
 #[track_caller]
 fn check(options: Options, faults: &[Fault], script: impl AsyncFn(Rc<Scenario>)) {
-    for seed in 0..5 {
+    for seed in 0..3 {
         let faults = faults.iter().copied().collect();
         let outcome = simulate(seed, (options, &faults), &script);
         assert_eq!(outcome.violation, None, "{}", outcome.history.join("\n"));

@@ -76,7 +76,10 @@ impl Broker {
         }
         self.admit(world, &batch.records)?;
         match batch.ticket {
-            Some(_) => self.coordinator.add_records(batch.lane, &batch.records)?,
+            Some(ticket) => {
+                self.coordinator.add_partition(ticket, batch.lane);
+                self.coordinator.add_records(batch.lane, &batch.records)?;
+            }
             None => batch.records.iter().for_each(|it| self.store(world, it)),
         }
         self.next_batches.insert(batch.lane, batch.number + 1);
@@ -202,7 +205,8 @@ impl SinkProducer for Producer {
             id: client.access.broker().new_id(),
             ..Lane::default()
         });
-        if let Some(ticket) = ticket {
+        // A missing topic has no partition yet. It is added when its records are accepted.
+        if let Some(ticket) = ticket.filter(|_| !client.access.broker().is_missing(record.topic)) {
             client
                 .access
                 .broker()
