@@ -46,6 +46,8 @@ enum Refusal {
     NotInTransaction,
 }
 
+type DelayedRequest = Box<dyn Fn(&mut Broker) + Send>;
+
 #[derive(Default)]
 pub(super) struct Broker {
     pub(super) down_until: Option<Instant>,
@@ -59,7 +61,7 @@ pub(super) struct Broker {
     /// The number of the next batch, for each producer and partition.
     next_batches: BTreeMap<u64, u64>,
     /// Requests that their clients have given up on.
-    delayed: BTreeMap<u64, Box<dyn Fn(&mut Self) + Send>>,
+    delayed: BTreeMap<u64, DelayedRequest>,
     last_id: u64,
 }
 
