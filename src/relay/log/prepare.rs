@@ -3,7 +3,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::findings;
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
@@ -11,7 +11,7 @@ use super::first_start::{PendingSnapshot, run_first_start};
 use super::gaps::{Gaps, Occasion};
 use super::slot_guard::{SlotGuard, record_owner};
 use crate::config::PostgresSettings;
-use crate::model::{Cause, Finding, Lsn, Problem};
+use crate::model::{Cause, Finding, Lsn, Problem, SlotName};
 use crate::ops;
 use crate::relay::delivery::standby_check;
 use crate::relay::error::Failure;
@@ -24,6 +24,9 @@ pub(crate) const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time that a server process is given to release the slot after its client has exited.
 const SLOT_RELEASE_GRACE: Duration = Duration::from_millis(500);
+
+/// The interval between checks for a new holder of a slot that was not seen free.
+const HOLDER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The result of the preflight: the server state that the stream needs.
 pub(crate) struct PreparedStream {
@@ -158,7 +161,8 @@ async fn stand_by(
     if let Ok(outcome) = timeout(SLOT_RELEASE_GRACE, &mut slot_release).await {
         return outcome;
     }
-    let _broker_check = if last_backend_pid == Some(pid) {
+    let is_own = last_backend_pid == Some(pid);
+    let _broker_check = if is_own {
         // No other instance is delivering.
         let reason = format!(
             "replication slot {slot} is still held by this instance's previous connection (server process \
@@ -178,8 +182,27 @@ async fn stand_by(
         tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
         Some(broker_check)
     };
-    slot_release.await?;
+    tokio::select! {
+        biased;
+        outcome = slot_release => outcome?,
+        // Another instance can take the slot between two checks. This one is then its standby.
+        outcome = wait_for_other_holder(database, slot, pid), if is_own => return outcome,
+    }
     status.set_starting();
     tracing::info!("Replication slot {slot} is free.");
     Ok(())
+}
+
+async fn wait_for_other_holder(
+    database: &dyn SlotSession,
+    slot: &SlotName,
+    pid: i32,
+) -> Result<(), SourceError> {
+    loop {
+        sleep(HOLDER_CHECK_INTERVAL).await;
+        let holder = database.slot_facts(slot).await?.and_then(|it| it.holder);
+        if holder.is_some_and(|holder| holder.pid != pid) {
+            return Ok(());
+        }
+    }
 }
