@@ -191,6 +191,7 @@ impl PollLoop<'_, '_> {
             self.claim().await?;
         }
         if let Some(journal) = self.delivery.journal::<RowJournal>()
+            && self.held_topics.is_empty()
             && self.tables.iter().all(PolledTable::has_read_every_row)
         {
             journal.on_caught_up();

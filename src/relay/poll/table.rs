@@ -164,9 +164,10 @@ impl PolledTable {
         self.has_reached_end || self.share.is_empty()
     }
 
-    /// Returns whether a read has reached the end since rows were last changed in flight.
+    /// Returns whether a read has reached the end since rows were last changed in flight, and no
+    /// rejected row hides the others with its key.
     pub(super) fn has_read_every_row(&self) -> bool {
-        self.has_reached_end && !self.is_stale
+        self.has_reached_end && !self.is_stale && self.blocked.count() == 0
     }
 
     /// Returns why rows are delayed, if an operator must act.
