@@ -28,6 +28,12 @@ impl Scenario {
             poisons.retain(|event| self.world.oracle().is_poison(*event));
             // A log stops at the first. In a table, a dead row also blocks earlier rows with its key.
             if !self.world.options.is_polled() {
+                // One that is no longer rejected can stay pending behind a later one.
+                let is_fixed = |event| {
+                    self.broker.lock().has_raised_limit
+                        && self.world.oracle().row(event).route != INVALID_ROUTE
+                };
+                poisons.retain(|event| !is_fixed(*event));
                 poisons.truncate(1);
             }
             last_poisons.retain(|event| poisons.contains(event));
