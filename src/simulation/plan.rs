@@ -178,7 +178,7 @@ impl Plan {
                     rates.insert(fault, pick(rng, &[0.003, 0.01, 0.03]));
                 }
                 Kind::Request => drop(rates.insert(fault, pick(rng, &[0.02, 0.05, 0.2]))),
-                // Most incidents come just after a transaction, while its events are on their way.
+                // Most incidents come just after a transaction, while its events are in flight.
                 Kind::Incident => {
                     let max_count = if matches!(fault, Fault::RowUpdate | Fault::RowReset) {
                         8

@@ -8,18 +8,12 @@ mod cases;
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
 use super::{check, event};
 use crate::simulation::broker::SIZE_LIMIT;
 use crate::simulation::fault::Fault;
 use crate::simulation::options::{DEAD_LETTER_TOPIC, Options, Sink, Source};
 use crate::simulation::scenario::{NewEvent, Scenario};
 use cases::{Needs, Received, Subject};
-
-fn never() -> Instant {
-    Instant::now() + Duration::from_secs(1 << 20)
-}
 
 impl Subject for Rc<Scenario> {
     const MISSING_HINT: &str = "; create the";
@@ -33,7 +27,7 @@ impl Subject for Rc<Scenario> {
     }
 
     async fn create_destination(&self) {
-        self.broker.lock().missing_until.clear();
+        self.create_topic(&self.destination());
     }
 
     async fn create_limited_destination(&self) -> usize {
@@ -42,7 +36,7 @@ impl Subject for Rc<Scenario> {
     }
 
     async fn set_available(&self, is_available: bool) {
-        self.broker.lock().down_until = (!is_available).then(never);
+        self.set_broker_down(!is_available);
     }
 
     fn read(&self, destination: &str) -> Vec<Received> {
@@ -110,8 +104,7 @@ macro_rules! contract_test {
                     ..Options::new(source, sink)
                 };
                 check(options, Fault::ALL, async |run| {
-                    let destination = run.destination();
-                    run.broker.lock().missing_until.insert(destination, never());
+                    run.remove_topic(&run.destination());
                     cases::$case(run).await;
                 });
             }

@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::script::routed;
 use super::{check, event};
 use crate::simulation::fault::Fault;
 use crate::simulation::options::{Options, Sink, Source};
-use crate::simulation::scenario::{INVALID_ROUTE, NewEvent};
+use crate::simulation::scenario::INVALID_ROUTE;
 
 const OPTIONS: Options = Options::new(Source::Wal, Sink::Kafka);
 
@@ -32,15 +33,12 @@ fn event_in_flight_is_neither_confirmed_nor_resent_after_a_lost_connection() {
 #[test]
 fn failed_connector_does_not_move_the_slot_back_after_a_skip() {
     check(OPTIONS, &[Fault::UnroutableEvent], async |run| {
-        let poison = NewEvent {
-            route: INVALID_ROUTE,
-            ..event("k")
-        };
         run.commit(&[event("k")]).await;
-        run.commit(&[poison]).await;
+        run.commit(&[routed(INVALID_ROUTE, "k")]).await;
         run.start(0);
-        let has_failed = || (run.replicas[0].instance()).is_some_and(|it| it.status.has_failed());
-        run.wait_until("the connector fails", has_failed).await;
+
+        run.wait_until("the connector fails", || run.has_failed())
+            .await;
         run.skip(1).await;
         // The connector reports its position before this transaction is acknowledged.
         run.commit(&vec![event("k"); 30]).await;

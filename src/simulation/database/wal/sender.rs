@@ -58,7 +58,7 @@ impl Sender {
         let (mut reader, mut writer) = tokio::io::split(io);
         let mut unsent = VecDeque::new();
         let send = async {
-            // After an error, the client's last status update may still be on its way.
+            // After an error, the client's last status update may still be in flight.
             drop(self.send(&mut writer, &mut unsent).await);
             std::future::pending().await
         };
