@@ -79,8 +79,8 @@ pub use name::{
 pub(crate) use name_list::{MAX_LISTED_NAMES, list_names};
 pub use outbox::Outbox;
 pub use pattern_list::{NameFilter, PatternList, PatternListError};
-pub(crate) use problem::{Cause, Problem};
-pub(crate) use quantity::quantity;
+pub(crate) use problem::{Cause, Problem, ProblemSeverity};
+pub(crate) use quantity::{format_age, quantity};
 pub(crate) use rate_limit::{RateLimit, RepeatLimiter};
 pub(crate) use record::MESSAGE_ID_HEADER;
 pub use record::{Header, OutgoingRecord, Sequence};

@@ -8,10 +8,13 @@
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
+use serde::{Deserialize, Serialize};
+
 use crate::clock;
 
 /// How urgently a problem needs a person. The names are those of the alerts' `severity` label.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(crate) enum ProblemSeverity {
     /// An expected state.
     Info,
@@ -80,15 +83,21 @@ causes! {
     InvalidConfiguration: "invalid_configuration", Page, None;
     RequirementUnmet: "requirement_unmet", Page, None;
     Other: "other", Page, None;
+    PausedRetainingLog: "paused_retaining_log", Page, Some("slot-inactive");
+    Paused: "paused", Page, Some("polling-behind");
+    CaptureStopped: "capture_stopped", Page, Some("change-tables");
     GapOpen: "gap_open", Page, Some("gap");
     LogRetention: "log_retention", Page, Some("disk-filling");
+    ChangesExpiring: "changes_expiring", Page, Some("change-tables");
+    TokenExpiring: "token_expiring", Page, Some("credentials");
     RowsLate: "rows_late", Page, Some("polling-behind");
     RowsDead: "rows_dead", Warn, Some("dead-rows");
     RowsRejected: "rows_rejected", Warn, Some("dead-rows");
     RowsStranded: "rows_stranded", Warn, Some("dead-rows");
+    TableAtRisk: "table_at_risk", Warn, Some("table-unusable");
+    ExactlyOnceFallback: "exactly_once_fallback", Warn, Some("exactly-once");
+    CheckFailing: "check_failing", Warn, None;
     GapUnverified: "gap_unverified", Warn, Some("gap");
-    PausedRetainingLog: "paused_retaining_log", Warn, Some("slot-inactive");
-    Paused: "paused", Warn, Some("polling-behind");
     Standby: "standby", Info, Some("two-relays");
     Starting: "starting", Info, None;
 }
@@ -106,6 +115,10 @@ impl Cause {
     /// Returns the page in docs/runbooks, or `None` if the detail itself says what to do.
     pub(crate) const fn runbook(self) -> Option<&'static str> {
         self.row().2
+    }
+
+    pub(crate) fn find(name: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|cause| cause.name() == name)
     }
 
     /// Returns the first cause with this runbook. The released `Finding` can name only a runbook.

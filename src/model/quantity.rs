@@ -1,6 +1,7 @@
-//! Counts in messages.
+//! Counts and ages in messages.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 /// Formats a count followed by the words that agree with it, such as "1 row" or "2 rows are".
 pub(crate) fn quantity<N>(count: N, singular: &str, plural: &str) -> String
@@ -13,6 +14,15 @@ where
         plural
     };
     format!("{count} {words}")
+}
+
+/// Formats a duration in one unit, such as "12 min".
+pub(crate) fn format_age(age: Duration) -> String {
+    match age.as_secs() {
+        seconds @ ..60 => format!("{seconds} s"),
+        seconds @ 60..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
+    }
 }
 
 #[cfg(test)]

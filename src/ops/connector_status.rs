@@ -20,9 +20,9 @@ use super::metrics::{
 };
 use super::recent_errors::RecentErrors;
 use super::slot_watch::SlotWatch;
-use super::status_summary::{StatusInput, StatusSummary};
 use super::traces::Tracer;
 use super::trend::{Trend, TrendSample};
+use super::verdict::VerdictState;
 use crate::clock;
 use crate::model::{
     CaptureView, Cause, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView,
@@ -51,6 +51,7 @@ struct StatusInner {
     client: Mutex<Option<ClientStatistics>>,
     slot: Mutex<SlotWatch>,
     gaps: Mutex<GapWatch>,
+    verdict: Mutex<VerdictState>,
     trend: Mutex<Trend>,
     /// The backlog of each polled table.
     tables: Mutex<BTreeMap<String, Arc<Mutex<TableBacklog>>>>,
@@ -84,6 +85,7 @@ impl ConnectorStatus {
             client: Mutex::default(),
             slot: Mutex::default(),
             gaps: Mutex::default(),
+            verdict: Mutex::default(),
             trend: Mutex::default(),
             tables: Mutex::default(),
             finder: OnceLock::new(),
@@ -225,6 +227,11 @@ impl ConnectorStatus {
         self.set_state(ConnectorHealthState::Failed(problem));
     }
 
+    /// Returns whether the last attempt ended with such an error.
+    pub(crate) fn has_failed(&self) -> bool {
+        matches!(self.health().state(), ConnectorHealthState::Failed(_))
+    }
+
     /// Reports that the connector has been paused on request.
     pub fn set_paused(&self) {
         self.set_state(ConnectorHealthState::Paused);
@@ -344,6 +351,7 @@ impl ConnectorStatus {
     pub fn record_token_expiry(&self, purpose: &'static str, expiry: SystemTime) {
         let StatusInner { info, registry, .. } = &*self.shared;
         ConnectorMetrics::record_token_expiry(registry, &info.name, purpose, expiry);
+        self.verdict_state().token_expiries.insert(purpose, expiry);
     }
 
     /// Records events that are confirmed, marked or left out without being sent (rule R18).
@@ -494,38 +502,15 @@ impl ConnectorStatus {
         self.shared.interruptions.lock()
     }
 
-    /// Returns a one-line summary of the connector's state.
-    pub(super) fn status_summary(&self, now: Instant) -> StatusSummary {
-        let (health, tables) = (self.health(), self.tables());
-        let gaps = self.gap_watch().clone();
-        StatusSummary::new(&StatusInput {
-            gaps: &gaps,
-            state: &health.state(),
-            is_live: health.check_live(now).is_ok(),
-            is_ready: health.check_ready(now).is_ok(),
-            slot: (&self.info().slot, self.slot_watch().last(now)),
-            is_snapshot_running: self.counters().is_snapshot_running(),
-            table_problems: tables
-                .iter()
-                .filter_map(|(name, it)| it.problem(name))
-                .collect(),
-            is_standby: !tables.is_empty()
-                && tables
-                    .iter()
-                    .all(|(_, table)| table.seen.is_some() && !table.is_ours),
-        })
+    pub(super) fn verdict_state(&self) -> MutexGuard<'_, VerdictState> {
+        self.shared.verdict.lock()
     }
 
     /// Refreshes the metrics that depend on the current time and state.
     pub(super) fn refresh_metrics(&self, now: Instant) {
         let health = &self.shared.health;
         let state = health.state();
-        let streaming = matches!(
-            state,
-            ConnectorHealthState::Streaming
-                | ConnectorHealthState::Degraded(_)
-                | ConnectorHealthState::Finishing(_)
-        );
+        let streaming = state.is_reading();
         let health_sample = HealthSample {
             streaming,
             ready: health.check_ready(now).is_ok(),
@@ -534,6 +519,12 @@ impl ConnectorStatus {
             interruptions: InterruptionKind::ALL
                 .map(|kind| (kind, self.interruptions().total(kind))),
             oldest_age: health.oldest_age(now),
+            causes: self
+                .verdict(now)
+                .problems()
+                .iter()
+                .map(|it| it.cause)
+                .collect(),
         };
         let debezium_sample = self
             .shared
@@ -544,10 +535,9 @@ impl ConnectorStatus {
             .update_health(&health_sample, &debezium_sample);
     }
 
-    /// Renders the metrics as they were last set.
     #[cfg(test)]
-    pub(crate) fn render_metrics(&self) -> String {
-        self.shared.registry.render()
+    pub(super) fn registry(&self) -> &Metrics {
+        &self.shared.registry
     }
 
     /// Adds a point to the trend.

@@ -43,6 +43,14 @@ impl ConnectorHealthState {
         }
     }
 
+    /// Returns whether the source is being read, even if nothing can be delivered.
+    pub(super) const fn is_reading(&self) -> bool {
+        matches!(
+            self,
+            Self::Streaming | Self::Degraded(_) | Self::Finishing(_)
+        )
+    }
+
     /// Returns the problem that was reported with the state.
     pub(super) const fn problem(&self) -> Option<&Problem> {
         match self {

@@ -15,6 +15,8 @@ use tracing_subscriber::registry::LookupSpan;
 
 use super::log_levels;
 
+use crate::model::Cause;
+
 /// The log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum LogFormat {
@@ -114,7 +116,7 @@ pub fn set_default_connector(connector: &str) {
     let _ = DEFAULT_CONNECTOR.set(connector.to_owned());
 }
 
-/// A JSON formatter that adds a top-level connector field, taken from the event or from its span.
+/// A JSON formatter that adds the fields that a line implies.
 struct ConnectorFormatter<F> {
     format: F,
 }
@@ -138,13 +140,13 @@ where
         writeln!(
             writer,
             "{}",
-            add_connector_field(line.trim_end(), default_connector)
+            add_implied_fields(line.trim_end(), default_connector)
         )
     }
 }
 
-/// Adds the top-level connector field to a JSON line, unless it is already present.
-fn add_connector_field(line: &str, default_connector: Option<&str>) -> String {
+/// Adds the top-level connector field to a JSON line unless it has one, and the severity of its cause.
+fn add_implied_fields(line: &str, default_connector: Option<&str>) -> String {
     let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(line) else {
         return line.to_owned();
     };
@@ -156,6 +158,10 @@ fn add_connector_field(line: &str, default_connector: Option<&str>) -> String {
         .or_else(|| default_connector.map(Value::from));
     if let Some(connector) = connector {
         fields.entry(CONNECTOR_FIELD).or_insert(connector);
+    }
+    let cause = fields.get(CAUSE_FIELD).and_then(Value::as_str);
+    if let Some(cause) = cause.and_then(Cause::find) {
+        fields.insert("severity".to_owned(), cause.severity().name().into());
     }
     Value::Object(fields).to_string()
 }
@@ -177,6 +183,15 @@ mod tests {
     }
 
     #[test]
+    fn severity_follows_from_the_cause() {
+        for cause in Cause::ALL {
+            let line = add_implied_fields(&format!(r#"{{"cause":"{cause}"}}"#), None);
+            let line: Value = serde_json::from_str(&line).unwrap();
+            assert_eq!(line["severity"], cause.severity().name());
+        }
+    }
+
+    #[test]
     fn connector_is_a_top_level_field() {
         let line_with_span = r#"{"message":"m","span":{"connector":"claims","name":"relay"}}"#;
         for (line, default_connector, expected) in [
@@ -186,7 +201,7 @@ mod tests {
             (r#"{"message":"m"}"#, None, None),
         ] {
             let line: Value =
-                serde_json::from_str(&add_connector_field(line, default_connector)).unwrap();
+                serde_json::from_str(&add_implied_fields(line, default_connector)).unwrap();
             assert_eq!(line.get("connector").and_then(Value::as_str), expected);
         }
     }

@@ -30,6 +30,7 @@ mod status_summary;
 mod testing;
 mod traces;
 mod trend;
+mod verdict;
 
 pub(crate) use access::{AccessSettings, BearerToken};
 pub use connect::{EventFinder, EventQuery, FoundEvent};
@@ -46,6 +47,8 @@ pub use runbooks::{Runbook, RunbookVariables};
 pub(crate) use traces::{
     ExportSettings, Span, SpanError, SpanExporter, SpanMessage, SpanSource, Tracer,
 };
+
+pub(crate) use verdict::ProblemView;
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]

@@ -146,7 +146,8 @@ impl Monitor {
         now.saturating_duration_since(self.started_at).as_secs()
     }
 
-    /// Aggregates metrics between scrapes and samples the trends. Runs until dropped.
+    /// Aggregates metrics between scrapes, repeats lasting problems in the log, and samples the
+    /// trends. Runs until dropped.
     pub async fn upkeep(self) {
         let mut last_sampled_at = clock::now();
         loop {
@@ -154,6 +155,7 @@ impl Monitor {
             self.metrics.upkeep();
             for connector in self.connectors() {
                 connector.update_interruptions(clock::now());
+                connector.log_lasting_problems(clock::now());
             }
             if clock::elapsed(last_sampled_at) >= trend::SAMPLE_INTERVAL {
                 // Advance by a fixed step, so that a late tick does not cause drift.

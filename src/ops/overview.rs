@@ -12,6 +12,7 @@ use super::recent_errors::RecentError;
 use super::slot_watch::SlotObservation;
 use super::status_summary::StatusSummary;
 use super::trend::Point;
+use super::verdict::{ProblemView, Verdict};
 use super::{ConnectorStatus, Runbook};
 use crate::clock;
 use crate::model::{CaptureView, Cause, ClientStatistics, GapState, GapView, Problem};
@@ -28,22 +29,19 @@ pub(super) struct ConnectorState {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) reason: Option<String>,
     #[serde(flatten)]
-    verdict: Option<Verdict>,
-    /// The time at which the cause of `reason` was first observed.
-    #[serde(skip)]
-    since: Option<SystemTime>,
+    cause: Option<CauseView>,
 }
 
 /// A cause and what follows from it.
 #[derive(Debug, Clone, Copy, Serialize)]
-struct Verdict {
+struct CauseView {
     /// The name of the relevant page under `/runbooks`.
     runbook: &'static str,
     cause: &'static str,
     severity: &'static str,
 }
 
-impl From<Cause> for Verdict {
+impl From<Cause> for CauseView {
     fn from(cause: Cause) -> Self {
         Self {
             runbook: Runbook::name_for(cause),
@@ -60,6 +58,8 @@ pub(super) struct ConnectorHistory {
     connector: ConnectorState,
     #[serde(flatten)]
     headline: StatusSummary,
+    /// All problems, most urgent first.
+    problems: Vec<ProblemView>,
     /// Recent interruptions, newest first.
     interruptions: Vec<InterruptionSummary>,
     /// Recent errors, oldest first.
@@ -75,11 +75,13 @@ pub(super) struct Overview {
     connector: ConnectorState,
     #[serde(flatten)]
     headline: StatusSummary,
+    /// All problems, most urgent first.
+    problems: Vec<ProblemView>,
     /// The heading of each runbook that is named above.
     runbook_titles: BTreeMap<&'static str, &'static str>,
     /// The time at which the current state was entered, in Unix seconds.
     since: u64,
-    /// The time at which the cause of `reason` was first observed, in Unix seconds.
+    /// The time at which the cause was first observed, in Unix seconds.
     cause_since: Option<u64>,
     /// Human-readable description of the source.
     source: String,
@@ -155,7 +157,15 @@ impl ConnectorStatus {
 
     /// Checks that the connector is delivering.
     pub(super) fn ready(&self, now: Instant) -> ConnectorState {
-        self.state(self.health().check_ready(now))
+        self.readiness_of(&self.verdict(now))
+    }
+
+    /// Names the most urgent cause, even if it does not affect readiness.
+    fn readiness_of(&self, verdict: &Verdict) -> ConnectorState {
+        ConnectorState {
+            cause: verdict.most_urgent().map(|problem| problem.cause.into()),
+            ..self.state(verdict.stoppage.clone().map_or(Ok(()), Err))
+        }
     }
 
     /// Checks that the connector is delivering or is on standby.
@@ -185,17 +195,18 @@ impl ConnectorStatus {
             connector: self.info().name.clone(),
             state: self.health().state().name(),
             ok: problem.is_none(),
-            verdict: problem.as_ref().map(|problem| problem.cause.into()),
-            since: problem.as_ref().map(|problem| problem.since),
+            cause: problem.as_ref().map(|problem| problem.cause.into()),
             reason: problem.map(|problem| problem.detail),
         }
     }
 
     pub(super) fn history(&self, now: Instant) -> ConnectorHistory {
         self.update_interruptions(now);
+        let verdict = self.verdict(now);
         ConnectorHistory {
-            connector: self.ready(now),
-            headline: self.status_summary(now),
+            connector: self.readiness_of(&verdict),
+            headline: self.status_summary(&verdict, now),
+            problems: verdict.views(),
             interruptions: self.interruptions().all(),
             errors: self.recent_errors().all(),
             client: self.client_statistics(),
@@ -218,14 +229,18 @@ impl ConnectorStatus {
         self.update_interruptions(now);
         let oldest = self.health().oldest_age(now);
         let watch = self.gap_watch().clone();
-        let (mut connector, headline) = (self.ready(now), self.status_summary(now));
-        connector.verdict = connector.verdict.or(headline.cause.map(Verdict::from));
-        let runbook = connector.verdict.map(|verdict| verdict.runbook);
+        let verdict = self.verdict(now);
+        let (connector, headline) = (
+            self.readiness_of(&verdict),
+            self.status_summary(&verdict, now),
+        );
+        let runbook = connector.cause.map(|cause| cause.runbook);
         let runbook_titles = (runbook.iter().chain(&headline.runbooks))
             .filter_map(|name| Some((*name, Runbook::find(Some(name))?.title())))
             .collect();
         Overview {
-            cause_since: connector.since.map(unix_seconds),
+            cause_since: verdict.most_urgent().map(|it| unix_seconds(it.since)),
+            problems: verdict.views(),
             connector,
             headline,
             runbook_titles,

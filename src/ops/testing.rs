@@ -1,7 +1,6 @@
 //! What the HTTP routes do for a connector, for tests without a listener.
 
 use super::ConnectorStatus;
-use super::health::ConnectorHealthState;
 use crate::clock;
 use crate::model::Problem;
 
@@ -18,7 +17,8 @@ impl ConnectorStatus {
         self.health().check_ready(clock::now())
     }
 
-    pub(crate) fn has_failed(&self) -> bool {
-        matches!(self.health().state(), ConnectorHealthState::Failed(_))
+    /// Renders the metrics as they were last set.
+    pub(crate) fn render_metrics(&self) -> String {
+        self.registry().render()
     }
 }

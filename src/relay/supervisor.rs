@@ -8,9 +8,9 @@ use std::time::Duration;
 use super::backoff::Backoff;
 use super::error::{Failure, RunFailure};
 use super::stop::Stop;
-use crate::clock;
+
 use crate::config::{OnFatal, Settings};
-use crate::model::{ErrorClass, RepeatLimiter, scale_interval};
+use crate::model::{ErrorClass, scale_interval};
 use crate::ops::{self, DesiredState, Runbook};
 use crate::sink::RetryDelay;
 
@@ -125,8 +125,8 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
     let exits_if_never_started =
         process_mode == ProcessMode::Alone || config.on_fatal == OnFatal::Exit;
     let mut backoff = Backoff::new();
-    let mut last_failure = None;
-    let mut warning_limiter = RepeatLimiter::default();
+    // The monitor repeats a problem that lasts.
+    let mut last_logged = None;
     loop {
         let desired_state = status.desired_state();
         if desired_state.paused && !stop.is_requested() {
@@ -136,14 +136,13 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
         let outcome = run_attempt(&mut relay, desired_state).await;
         if relay.has_progressed() {
             backoff.reset();
-            last_failure = None;
-            warning_limiter.reset();
+            last_logged = None;
         }
         let error = match outcome {
             // The desired state changed, possibly only briefly.
             Ok(()) | Err(Failure::Overdue) if !stop.is_requested() && !relay.is_done() => {
                 relay.reset().await;
-                last_failure = None;
+                last_logged = None;
                 continue;
             }
             Ok(()) | Err(Failure::Overdue) => {
@@ -159,17 +158,20 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
         if error.class() == ErrorClass::Poison {
             status.record_poison_event();
         }
+        let is_new = last_logged.replace(problem.clone()).as_ref() != Some(&problem);
         let delay = match error.class() {
             // Authentication succeeded earlier, so a password or certificate is being rotated.
             ErrorClass::Fatal if relay.has_started() && error.is_auth_failure() => {
                 status.report_waiting(problem.clone());
-                tracing::warn!(error = message, %cause, "Authentication failed; retrying.");
+                if is_new {
+                    tracing::warn!(error = message, %cause, "Authentication failed; retrying.");
+                }
                 backoff.next(RetryDelay::Long)
             }
             ErrorClass::Retry | ErrorClass::Rewind => {
                 let delay = backoff.next(error.retry_delay());
                 status.report_waiting(problem.clone());
-                if warning_limiter.is_due(message, clock::now()) {
+                if is_new {
                     tracing::warn!(
                         error = message,
                         %cause,
@@ -190,14 +192,13 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
             }
             ErrorClass::Fatal | ErrorClass::Poison => {
                 status.report_failed(problem.clone());
-                if last_failure.as_ref() != Some(&problem) {
+                if is_new {
                     tracing::error!(
                         error = message,
                         %cause,
                         "Connector failed. Retrying every {} s; delivery will resume automatically once the cause is fixed.",
                         FAILED_RETRY_INTERVAL.as_secs()
                     );
-                    last_failure = Some(problem);
                 }
                 scale_interval(FAILED_RETRY_INTERVAL)
             }

@@ -13,7 +13,7 @@ mod table;
 use std::collections::HashMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use metrics::{Counter, counter, gauge, with_local_recorder};
+use metrics::{Counter, Gauge, counter, gauge, with_local_recorder};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 use metrics_process::Collector;
 use parking_lot::{Mutex, MutexGuard};
@@ -24,17 +24,18 @@ pub use capture::CaptureMetrics;
 use client::ClientMetrics;
 use debezium::DebeziumMetrics;
 use names::{
-    BUILD_INFO, ERRORS, EVENTS_DELIVERED, INTERRUPTED_SECONDS, INTERRUPTIONS, TOKEN_EXPIRY,
-    UNSENT_EVENTS,
+    BUILD_INFO, ERRORS, EVENTS_DELIVERED, INTERRUPTED_SECONDS, INTERRUPTIONS, PROBLEM,
+    TOKEN_EXPIRY, UNSENT_EVENTS,
 };
 pub use queue::QueueMetrics;
-pub(super) use queue::{TableBacklog, TableProblem};
+pub(super) use queue::TableBacklog;
 use slot::SlotMetrics;
 pub use table::TableMetrics;
 
 pub use names::Handles;
 
-use crate::model::{ClientStatistics, DatabaseKind, ErrorClass, SlotView, UnsentReason};
+use super::Runbook;
+use crate::model::{Cause, ClientStatistics, DatabaseKind, ErrorClass, SlotView, UnsentReason};
 
 /// Bucket upper bounds in seconds, from the latency of a nearby broker up to alert thresholds.
 const LATENCY_BUCKETS: [f64; 15] = [
@@ -121,6 +122,7 @@ pub(super) struct ConnectorMetrics {
     unsent: [(UnsentReason, Counter); UnsentReason::LABELS.len()],
     /// The count and total seconds of each kind of interruption.
     interruptions: [(InterruptionKind, [Counter; 2]); 3],
+    problems: Vec<(Cause, Gauge)>,
     slot: SlotMetrics,
     client: Mutex<ClientMetrics>,
     debezium: DebeziumMetrics,
@@ -172,7 +174,8 @@ impl ConnectorMetrics {
                 let kind_counter = |metric: &'static str| counter!(metric, "connector" => name.to_owned(), "kind" => kind.name());
                 (kind, [kind_counter(INTERRUPTIONS), kind_counter(INTERRUPTED_SECONDS)])
             }),
-            slot: SlotMetrics::register(name),
+            problems: Vec::from_iter(Cause::ALL.iter().map(|cause| (*cause, register_problem(name, *cause)))),
+slot: SlotMetrics::register(name),
             client: Mutex::new(ClientMetrics::register(name)),
             debezium: DebeziumMetrics::register(
                 database,
@@ -267,6 +270,12 @@ impl ConnectorMetrics {
         handles
             .oldest_unacknowledged
             .set(health.oldest_age.unwrap_or_default().as_secs_f64());
+        let mut causes = health.causes.clone();
+        causes.dedup();
+        for (cause, gauge) in &self.problems {
+            let rank = causes.iter().position(|it| it == cause);
+            gauge.set(rank.map_or(0.0, |index| u64_to_f64(index as u64 + 1)));
+        }
         self.debezium.set(sample);
     }
 
@@ -333,6 +342,8 @@ pub(super) struct HealthSample {
     pub(super) standby: bool,
     pub(super) interruptions: [(InterruptionKind, InterruptionTotals); 3],
     pub(super) oldest_age: Option<Duration>,
+    /// The causes of the verdict, most urgent first.
+    pub(super) causes: Vec<Cause>,
 }
 
 impl TopicCounter {
@@ -340,6 +351,16 @@ impl TopicCounter {
         self.events += events;
         self.counter.increment(events);
     }
+}
+
+fn register_problem(connector: &str, cause: Cause) -> Gauge {
+    gauge!(
+        PROBLEM,
+        "connector" => connector.to_owned(),
+        "cause" => cause.name(),
+        "severity" => cause.severity().name(),
+        "runbook" => Runbook::name_for(cause)
+    )
 }
 
 pub(super) const fn bool_to_f64(on: bool) -> f64 {

@@ -100,6 +100,7 @@ metrics! {
     UNSENT_EVENTS = counter("outboxd_unsent_events_total", Unit::Count, "Events and other changes that were confirmed, marked or left out without being sent, by reason");
     ERRORS = counter("outboxd_errors_total", Unit::Count, "Errors that interrupted delivery, by class: retry, rewind, poison, fatal");
 
+    PROBLEM = gauge("outboxd_problem", Unit::Count, "The rank of each cause among the connector's problems: 1 for the most urgent, 0 if absent");
     INTERRUPTIONS = counter("outboxd_interruptions_total", Unit::Count, "Delivery interruptions of at least one second, by kind: waiting, failed, paused");
     INTERRUPTED_SECONDS = counter("outboxd_interrupted_seconds_total", Unit::Seconds, "Total duration of delivery interruptions, including an ongoing one");
 

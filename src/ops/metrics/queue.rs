@@ -16,7 +16,7 @@ use super::names::{
 use super::stranded::StrandedMetrics;
 use super::{Metrics, u64_to_f64, unix_seconds};
 use crate::clock;
-use crate::model::Cause;
+use crate::model::{Cause, Problem};
 
 /// The backlog of a polled table.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
@@ -37,46 +37,46 @@ pub(in crate::ops) struct TableBacklog {
     pub(in crate::ops) seen: Option<Instant>,
 }
 
-/// A reason why the rows of a polled table need attention.
-pub(in crate::ops) struct TableProblem {
-    pub(in crate::ops) label: &'static str,
-    pub(in crate::ops) note: String,
-    pub(in crate::ops) cause: Cause,
-}
-
 impl TableBacklog {
-    /// Returns the table's most serious problem, if it has one.
-    pub(in crate::ops) fn problem(&self, table: &str) -> Option<TableProblem> {
-        let age = self.oldest_pending_seconds;
-        let (label, cause, note) = if self.dead_rows > 0 {
-            let note = format!(
-                "Dead rows in {table}: {}. They are not retried, and may block their keys; run outboxd dead list FILE.",
-                self.dead_rows
+    /// Returns the reasons why the table's rows need attention.
+    pub(in crate::ops) fn problems(&self, table: &str) -> Vec<Problem> {
+        let (dead, rejected, age) = (
+            self.dead_rows,
+            self.rejected_rows,
+            self.oldest_pending_seconds,
+        );
+        let mut problems = Vec::new();
+        let mut add = |cause, detail| problems.push(Problem::new(cause, detail));
+        if age >= QueueMetrics::LATE_AFTER {
+            add(
+                Cause::RowsLate,
+                format!("The oldest pending row in {table} is {age:.0} s old."),
             );
-            ("dead rows", Cause::RowsDead, note)
-        } else if self.rejected_rows > 0 {
-            let note = format!(
-                "Rejected rows in {table}: {}. They are retried, and may block their keys meanwhile.",
-                self.rejected_rows
+        }
+        if dead > 0 {
+            let detail = format!(
+                "Dead rows in {table}: {dead}. They are not retried, and may block their keys; run outboxd dead list FILE."
             );
-            ("rows rejected", Cause::RowsRejected, note)
-        } else if age >= QueueMetrics::LATE_AFTER {
-            let note = format!("The oldest pending row in {table} is {age:.0} s old.");
-            ("late", Cause::RowsLate, note)
-        } else if let Some(rows @ 1..) = self.stranded_rows {
+            add(Cause::RowsDead, detail);
+        }
+        if rejected > 0 {
+            let detail = format!(
+                "Rejected rows in {table}: {rejected}. They are retried, and may block their keys meanwhile."
+            );
+            add(Cause::RowsRejected, detail);
+        }
+        if let Some(rows @ 1..) = self.stranded_rows {
             let bound = if self.stranded_rows_partial {
                 " or more"
             } else {
                 ""
             };
-            let note = format!(
+            let detail = format!(
                 "Stranded rows in {table}: {rows}{bound}. They are neither pending, delivered nor dead; run outboxd status FILE."
             );
-            ("stranded rows", Cause::RowsStranded, note)
-        } else {
-            return None;
-        };
-        Some(TableProblem { label, note, cause })
+            add(Cause::RowsStranded, detail);
+        }
+        problems
     }
 }
 

@@ -1,8 +1,10 @@
 //! Tests of the labels, notes and runbooks of each state.
 
-use super::*;
-use crate::model::{GapView, Lsn, Problem};
-use crate::ops::{ConnectorInfo, Monitor, Runbook};
+use serde_json::{Value, json};
+
+use crate::clock;
+use crate::model::{Cause, GapState, GapView, Lsn, Problem, SlotView, WalStatus};
+use crate::ops::{ConnectorInfo, ConnectorStatus, Monitor};
 
 const MIB: u64 = 1 << 20;
 
@@ -10,38 +12,38 @@ fn problem(detail: &str) -> Problem {
     Problem::new(Cause::Other, detail)
 }
 
-fn fresh_observation(view: Option<&SlotView>) -> Option<SlotObservation<'_>> {
-    Some(SlotObservation {
-        view,
-        age: Duration::from_secs(720),
-        is_stale: false,
-    })
+/// Returns the overview of a streaming connector after `prepare` has changed its status.
+fn overview(prepare: impl FnOnce(&ConnectorStatus)) -> Value {
+    let monitor = Monitor::new("2");
+    let connector = monitor.connector(ConnectorInfo::named("claims"));
+    connector.report_streaming(None);
+    prepare(&connector);
+    serde_json::to_value(monitor.overview()).unwrap()["connectors"][0].take()
 }
 
-/// Returns the label, the severity and the joined notes.
-fn summarize(
-    state: &ConnectorHealthState,
-    observation: Option<SlotObservation<'_>>,
-) -> (&'static str, StatusSeverity, String) {
-    summarize_with_gaps(state, observation, &GapWatch::default())
+/// Asserts the label and the tone, and that the notes contain the fragments, or are empty.
+#[track_caller]
+fn assert_shown(prepare: impl FnOnce(&ConnectorStatus), label: [&str; 2], fragments: &[&str]) {
+    let overview = overview(prepare);
+    assert_eq!(
+        [&overview["headline"], &overview["tone"]],
+        label,
+        "{overview}"
+    );
+    let notes = overview["notes"].to_string();
+    assert_eq!(notes == "[]", fragments.is_empty(), "{notes}");
+    assert!(fragments.iter().all(|it| notes.contains(it)), "{notes}");
 }
 
-fn summarize_with_gaps(
-    state: &ConnectorHealthState,
-    observation: Option<SlotObservation<'_>>,
-    gaps: &GapWatch,
-) -> (&'static str, StatusSeverity, String) {
-    let summary = StatusSummary::new(&StatusInput {
-        state,
-        is_live: true,
-        is_ready: *state == ConnectorHealthState::Streaming,
-        slot: ("claims", observation),
-        is_standby: false,
-        is_snapshot_running: false,
-        table_problems: Vec::new(),
-        gaps,
-    });
-    (summary.headline, summary.tone, summary.notes.join("\n"))
+fn streaming(view: &SlotView) -> impl FnOnce(&ConnectorStatus) {
+    move |connector| connector.record_slot(Some(view))
+}
+
+fn paused(view: Option<&SlotView>) -> impl FnOnce(&ConnectorStatus) {
+    move |connector| {
+        connector.set_paused();
+        connector.record_slot(view);
+    }
 }
 
 #[test]
@@ -51,38 +53,25 @@ fn lost_slot_takes_precedence_over_pause() {
         confirmed_flush: Some(Lsn::new(0x18)),
         ..SlotView::default()
     };
-    let (label, severity, notes) = summarize(
-        &ConnectorHealthState::Paused,
-        fresh_observation(Some(&view)),
+    assert_shown(
+        paused(Some(&view)),
+        ["slot lost", "bad"],
+        &["after 0/18 may be missing"],
     );
-    assert_eq!((label, severity), ("slot lost", StatusSeverity::Bad));
-    assert!(notes.contains("after 0/18 may be missing"), "{notes}");
     view.wal_status = Some(WalStatus::Reserved);
-    assert_eq!(
-        summarize(
-            &ConnectorHealthState::Paused,
-            fresh_observation(Some(&view))
-        )
-        .0,
-        "paused"
-    );
-    assert_eq!(
-        summarize(&ConnectorHealthState::Paused, fresh_observation(None)).0,
-        "slot missing"
-    );
+    assert_shown(paused(Some(&view)), ["paused", "bad"], &[]);
+    assert_shown(paused(None), ["slot missing", "bad"], &["does not exist"]);
     // The slot is created on the first start.
-    assert_eq!(
-        summarize(
-            &ConnectorHealthState::Starting(None),
-            fresh_observation(None)
-        )
-        .0,
-        "starting"
-    );
+    let first_start = |connector: &ConnectorStatus| {
+        connector.set_starting();
+        connector.record_slot(None);
+    };
+    assert_shown(first_start, ["starting", "wait"], &[]);
 }
 
 #[test]
 fn retained_wal_is_reported_only_when_significant() {
+    let (good, dangerous) = (["delivering", "good"], ["retaining WAL", "bad"]);
     let mut view = SlotView {
         wal_status: Some(WalStatus::Reserved),
         retained_wal: Some(30 * MIB),
@@ -91,165 +80,129 @@ fn retained_wal_is_reported_only_when_significant() {
         wal_limit: Some(100 * MIB),
         ..SlotView::default()
     };
-    let summary = |view: &SlotView, state: &ConnectorHealthState| {
-        summarize(state, fresh_observation(Some(view)))
-    };
-    assert_eq!(
-        summary(&view, &ConnectorHealthState::Streaming),
-        ("delivering", StatusSeverity::Good, String::new())
-    );
-    let paused_notes = summary(&view, &ConnectorHealthState::Paused).2;
-    assert!(
-        paused_notes.contains("retains 30.0 MiB") && paused_notes.contains("another 70.0 MiB"),
-        "{paused_notes}"
+    assert_shown(streaming(&view), good, &[]);
+    assert_shown(
+        paused(Some(&view)),
+        ["paused", "bad"],
+        &["retains 30.0 MiB", "another 70.0 MiB"],
     );
     view.safe_wal_size = Some(20 * MIB as i64);
-    assert_eq!(
-        summary(&view, &ConnectorHealthState::Streaming).1,
-        StatusSeverity::Wait
-    );
+    assert_shown(streaming(&view), dangerous, &["another 20.0 MiB"]);
     view.safe_wal_size = Some(-5 * MIB as i64);
-    let over_limit_notes = summary(&view, &ConnectorHealthState::Streaming).2;
-    assert!(
-        over_limit_notes.contains("upcoming checkpoint") && !over_limit_notes.contains('-'),
-        "{over_limit_notes}"
-    );
+    assert_shown(streaming(&view), dangerous, &["upcoming checkpoint"]);
 
     (view.safe_wal_size, view.wal_limit) = (None, None);
-    assert_eq!(summary(&view, &ConnectorHealthState::Streaming).2, "");
-    view.wal_status = Some(WalStatus::Extended);
-    view.confirmed_lag = Some(0);
-    let disk_full_warning = summary(&view, &ConnectorHealthState::Streaming).2;
-    assert!(
-        disk_full_warning.contains("disk may fill")
-            && disk_full_warning.contains("pg_stat_activity"),
-        "{disk_full_warning}"
+    assert_shown(streaming(&view), good, &[]);
+    view.catalog_xmin_age = Some(600_000_000);
+    assert_shown(streaming(&view), dangerous, &["holds back vacuum"]);
+    // A bulk load exceeds max_wal_size for a while.
+    (view.wal_status, view.confirmed_lag, view.catalog_xmin_age) =
+        (Some(WalStatus::Extended), Some(0), None);
+    assert_shown(
+        streaming(&view),
+        good,
+        &["disk may fill", "pg_stat_activity"],
     );
+    view.retained_wal = Some(6000 * MIB);
+    assert_shown(streaming(&view), dangerous, &["disk may fill"]);
 }
 
-fn watch_with(states: &[GapState]) -> GapWatch {
+fn set_gaps(connector: &ConnectorStatus, states: &[GapState]) {
     let gaps = states.iter().zip(1..).map(|(state, id)| GapView {
         id,
         state: *state,
         missing: 0,
-        description: format!("Gap {id}. See `outboxd runbook gap`."),
+        description: format!("Gap {id}."),
     });
-    GapWatch {
-        gaps: gaps.collect(),
-        is_stored: Some(true),
-        check_failure: None,
-    }
+    connector.set_gaps(gaps.collect(), true);
 }
 
 #[test]
 fn worst_gap_replaces_healthy_headlines() {
     use GapState::{Checking, Missing, Unknown};
-    let standby = ConnectorHealthState::Standby(problem("in use"));
-    for state in [ConnectorHealthState::Streaming, standby] {
-        for (gaps, expected) in [
-            (&[Checking][..], ("checking a gap", StatusSeverity::Wait)),
-            (
-                &[Checking, Unknown],
-                ("events may be missing", StatusSeverity::Bad),
-            ),
-            (&[Unknown, Missing], ("events missing", StatusSeverity::Bad)),
+    for is_standby in [false, true] {
+        for (gaps, headline) in [
+            (&[Checking][..], "checking a gap"),
+            (&[Checking, Unknown], "events may be missing"),
+            (&[Unknown, Missing], "events missing"),
         ] {
-            let (label, severity, notes) = summarize_with_gaps(&state, None, &watch_with(gaps));
-            assert_eq!((label, severity), expected);
-            assert_eq!(notes.matches("outboxd runbook gap").count(), gaps.len());
+            let overview = overview(|connector| {
+                if is_standby {
+                    connector.report_standby(Problem::new(Cause::Standby, "in use"));
+                }
+                set_gaps(connector, gaps);
+            });
+            assert_eq!(overview["headline"], headline);
+            assert_eq!(overview["notes"].as_array().unwrap().len(), gaps.len());
         }
     }
 }
 
 #[test]
-fn gap_is_only_a_note_in_other_states() {
-    let watch = watch_with(&[GapState::Missing]);
-    for (state, expected) in [
-        (ConnectorHealthState::Paused, "paused"),
-        (ConnectorHealthState::Failed(problem("x")), "failed"),
-        (
-            ConnectorHealthState::Waiting(problem("x")),
-            "not delivering",
-        ),
-    ] {
-        let (label, _, notes) = summarize_with_gaps(&state, None, &watch);
-        assert_eq!(label, expected);
-        assert!(notes.starts_with("Gap 1."), "{notes}");
+fn gap_is_only_a_note_while_delivery_has_stopped() {
+    let states: [(fn(&ConnectorStatus), _); 3] = [
+        (|it| it.set_paused(), "paused"),
+        (|it| it.report_failed(problem("x")), "failed"),
+        (|it| it.report_waiting(problem("x")), "not delivering"),
+    ];
+    for (enter, label) in states {
+        let prepare = |connector: &ConnectorStatus| {
+            enter(connector);
+            set_gaps(connector, &[GapState::Missing]);
+        };
+        assert_shown(prepare, [label, "bad"], &["Gap 1."]);
     }
 }
 
 #[test]
 fn unstored_gaps_add_a_note_and_keep_the_headline() {
-    let mut watch = watch_with(&[]);
-    watch.is_stored = Some(false);
-    let (label, severity, notes) =
-        summarize_with_gaps(&ConnectorHealthState::Streaming, None, &watch);
-    assert_eq!((label, severity), ("delivering", StatusSeverity::Good));
-    assert!(notes.contains("Gaps are not stored"), "{notes}");
-}
-
-#[test]
-fn failing_check_is_shown_only_while_streaming() {
-    let mut watch = watch_with(&[]);
-    watch.check_failure = Some("timed out".to_owned());
-    let (label, severity, notes) =
-        summarize_with_gaps(&ConnectorHealthState::Streaming, None, &watch);
-    assert_eq!((label, severity), ("unchecked", StatusSeverity::Wait));
-    assert!(notes.contains("timed out"), "{notes}");
-    assert_eq!(
-        summarize_with_gaps(&ConnectorHealthState::Paused, None, &watch),
-        ("paused", StatusSeverity::Wait, String::new())
+    assert_shown(
+        |it| it.set_gaps(Vec::new(), false),
+        ["delivering", "good"],
+        &["Gaps are not stored"],
     );
 }
 
 #[test]
-fn stale_values_are_flagged() {
-    let view = SlotView::default();
-    let stale_observation = fresh_observation(Some(&view)).map(|observation| SlotObservation {
-        is_stale: true,
-        ..observation
-    });
-    let unavailable = ConnectorHealthState::Waiting(problem("connection refused"));
-    let (label, severity, notes) = summarize(&unavailable, stale_observation);
-    assert_eq!((label, severity), ("not delivering", StatusSeverity::Bad));
-    assert!(notes.contains("for 12 min"), "{notes}");
-}
-
-/// Returns the overview of a streaming connector after `prepare` has changed its status.
-fn overview(prepare: impl FnOnce(&crate::ops::ConnectorStatus)) -> serde_json::Value {
-    let monitor = Monitor::new("2");
-    let connector = monitor.connector(ConnectorInfo::named("claims"));
-    connector.report_streaming(None);
-    prepare(&connector);
-    serde_json::to_value(monitor.overview()).unwrap()["connectors"][0].take()
+fn failing_check_is_shown_only_while_streaming() {
+    let fail = |connector: &ConnectorStatus| connector.set_check_failure(Some("timed out"));
+    assert_shown(fail, ["unchecked", "wait"], &["timed out"]);
+    let pause = |connector: &ConnectorStatus| {
+        fail(connector);
+        connector.set_paused();
+    };
+    assert_shown(pause, ["paused", "bad"], &[]);
 }
 
 #[test]
-fn rows_that_need_attention_are_amber_and_have_a_runbook() {
-    for (dead, rejected, oldest, headline, runbook) in [
-        (1, 0, 5.0, "dead rows", "dead-rows"),
-        (0, 1, 5.0, "rows rejected", "dead-rows"),
-        (0, 0, 90.0, "late", "polling-behind"),
-    ] {
-        let overview = overview(|connector| {
-            let table = connector.queue_metrics("public.outbox");
-            table.set_backlog(1, dead, oldest, true);
-            table.set_rejected_rows(rejected);
-        });
-        assert_eq!(overview["headline"], headline);
-        assert_eq!(overview["state_label"], "delivering");
-        assert_eq!(overview["tone"], "wait");
-        assert_eq!(overview["runbook"], runbook);
-        assert!(Runbook::find(Some(runbook)).is_some());
-        assert!(overview["notes"].to_string().contains("public.outbox"));
-    }
+fn stale_values_are_flagged() {
+    let prepare = |connector: &ConnectorStatus| {
+        connector.record_slot(Some(&SlotView::default()));
+        connector.record_slot_query_failure(clock::now() + std::time::Duration::from_secs(1));
+        connector.report_waiting(problem("connection refused"));
+    };
+    assert_shown(prepare, ["not delivering", "bad"], &["values are stale"]);
+}
+
+#[test]
+fn dead_rows_do_not_hide_late_ones() {
+    let overview = overview(|it| {
+        it.queue_metrics("public.outbox")
+            .set_backlog(1, 1, 90.0, true)
+    });
+    assert_eq!(
+        [&overview["headline"], &overview["state_label"]],
+        ["late", "delivering"]
+    );
+    assert_eq!(overview["runbooks"], json!(["polling-behind", "dead-rows"]));
+    assert!(overview["notes"].to_string().contains("public.outbox"));
 }
 
 #[test]
 fn slot_problems_have_a_runbook_besides_that_of_the_state() {
     for (status, runbook) in [
         (WalStatus::Lost, "slot-lost"),
-        (WalStatus::Extended, "disk-filling"),
+        (WalStatus::Unreserved, "disk-filling"),
     ] {
         let overview = overview(|connector| {
             connector.report_waiting(problem("no route to host"));
@@ -260,8 +213,7 @@ fn slot_problems_have_a_runbook_besides_that_of_the_state() {
             }));
         });
         assert_eq!(overview["runbook"], "README");
-        assert_eq!(overview["runbooks"], serde_json::json!([runbook]));
-        assert!(Runbook::find(Some(runbook)).is_some());
+        assert_eq!(overview["runbooks"], json!([runbook]));
     }
 }
 
@@ -285,7 +237,6 @@ fn every_linked_runbook_has_a_title() {
         let table = connector.queue_metrics("public.outbox");
         table.set_backlog(0, 1, 0.0, true);
     });
-    let expected =
-        serde_json::json!({"broker-away": "The brokers are unavailable", "dead-rows": "Dead rows"});
+    let expected = json!({"broker-away": "The brokers are unavailable", "dead-rows": "Dead rows"});
     assert_eq!(overview["runbook_titles"], expected);
 }

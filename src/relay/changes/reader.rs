@@ -1,20 +1,26 @@
 //! The lifecycle of a connector that reads a change log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::preflight::{Preflight, ensure_readable};
 use super::progress::Progress;
 use super::read_loop::ChangeReadLoop;
 use super::skip::ChangeSkip;
 use super::watch::CaptureMonitor;
-use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
+use crate::model::{Cause, Problem};
+use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer, standby_check};
 use crate::relay::error::Failure;
 use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
 use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
+
+/// The interval at which a standby tries to take over. It exceeds the time for which an instance
+/// that has lost its claim waits for records in flight.
+const CLAIM_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A connector that reads a change log, with the state that outlives an attempt.
 pub(in crate::relay) struct ChangeReader<'c> {
@@ -55,12 +61,7 @@ impl<'c> ChangeReader<'c> {
     ) -> Result<(Box<dyn ChangeSession>, Preflight<'c>, SourcePosition), Failure> {
         let settings = self.context.config;
         let mut session = self.source.connect().await?;
-        if !session.claim().await? {
-            return Err(Failure::NotYet(format!(
-                "connector {} is running on another instance; this instance will take over when that one stops",
-                settings.name
-            )));
-        }
+        self.claim(&mut *session).await?;
         let origin = self.source.origin();
         let mut preflight = Preflight::run(settings, origin, &mut *session, &self.run_id).await?;
         let store = session.position_store();
@@ -83,6 +84,28 @@ impl<'c> ChangeReader<'c> {
             self.progress = None;
         }
         Ok((session, preflight, start))
+    }
+
+    /// Stands by until the session has the connector's claim.
+    async fn claim(&self, session: &mut dyn ChangeSession) -> Result<(), Failure> {
+        if session.claim().await? {
+            return Ok(());
+        }
+        let RunContext { config, status, .. } = self.context;
+        let reason = format!(
+            "connector {} is running on another instance; this instance will take over when that one stops",
+            config.name
+        );
+        let _broker_check = standby_check::start(&config.sink, status);
+        status.report_standby(Problem::new(Cause::Standby, &reason));
+        tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
+        loop {
+            sleep(CLAIM_INTERVAL).await;
+            if session.claim().await? {
+                status.set_starting();
+                return Ok(());
+            }
+        }
     }
 
     /// Rewinds so that undelivered events are read again.
@@ -121,22 +144,24 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
         }
         let follow = session.follow(progress.read(), config.delivery.max_read_bytes());
         status.alive_during(follow).await?;
-        tracing::info!(
-            connector = %config.name,
-            "Reading {} and sending to {}, starting after {}.",
-            session.describe(),
-            config.sink,
-            progress.read(),
-        );
-        let placeholders = preflight.planner.check_placeholders(&preflight.tables);
-        for finding in placeholders.iter().chain(&session.warnings()) {
-            tracing::warn!("{finding}.");
-        }
         let delivery = self.producer.open(&config.delivery, status).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
         let health = DeliveryHealth::start_stream(status, None, delivery.stall_reason());
+        if health.is_start_notable() {
+            tracing::info!(
+                connector = %config.name,
+                "Reading {} and sending to {}, starting after {}.",
+                session.describe(),
+                config.sink,
+                progress.read(),
+            );
+            let placeholders = preflight.planner.check_placeholders(&preflight.tables);
+            for finding in placeholders.iter().chain(&session.warnings()) {
+                tracing::warn!("{finding}.");
+            }
+        }
         let read_loop = ChangeReadLoop {
             session,
             planner: preflight.planner,

@@ -20,6 +20,8 @@ pub(crate) struct DeliveryHealth<'c> {
     status: &'c ConnectorStatus,
     schema: Option<&'c dyn SchemaWatch>,
     current: Option<Problem>,
+    /// Whether the stream only retries a failure, whose problem still holds.
+    is_retry: bool,
     /// Whether the current reason has yet to be logged.
     needs_logging: bool,
     log_limits: BTreeMap<Cause, RateLimit>,
@@ -32,6 +34,7 @@ impl<'c> DeliveryHealth<'c> {
             status,
             schema,
             current: None,
+            is_retry: false,
             needs_logging: false,
             log_limits: BTreeMap::new(),
         }
@@ -49,14 +52,22 @@ impl<'c> DeliveryHealth<'c> {
             schema.and_then(SchemaWatch::problem),
         );
         let current = previous_reason.or(problem);
+        let is_retry = current.is_some() && status.has_failed();
         match &current {
             Some(reason) if !is_stalled => status.report_finishing(reason.clone()),
             current => status.report_streaming(current.clone()),
         }
         Self {
             current,
+            is_retry,
             ..Self::new(status, schema)
         }
+    }
+
+    /// Returns whether the stream's start should be announced. After a failure whose problem still
+    /// holds, that would read as a recovery.
+    pub(crate) fn is_start_notable(&self) -> bool {
+        !self.is_retry
     }
 
     /// Awaits a query on a polled database. If it takes longer than `timeout`, a stall is reported

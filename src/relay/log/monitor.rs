@@ -373,6 +373,9 @@ impl MonitorTask {
         {
             self.status.record_problem(ErrorClass::Fatal, problem);
         }
+        let details = problems.iter().map(ToString::to_string).collect();
+        self.status
+            .set_standing_problems(Cause::TableAtRisk, details);
         self.table_problems = problems;
         self.warning_log.log_warnings(&all_findings);
         let error = self

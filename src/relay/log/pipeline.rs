@@ -389,10 +389,12 @@ impl Pipeline<'_> {
             return Ok(());
         };
         if self.on_update == OnUpdate::Fatal {
-            return Err(Failure::Updated {
+            let error = Failure::Updated {
                 table: table.clone(),
                 lsn: self.position()?.commit_lsn(),
-            });
+            };
+            self.delivery.on_rejected(error.to_problem());
+            return Err(error);
         }
         self.status.record_unsent(UnsentReason::Update, 1);
         if let Some(count) = self.update_log_limit.check(clock::now()) {

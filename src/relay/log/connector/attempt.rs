@@ -122,6 +122,7 @@ impl WalConnector<'_> {
             Some(&self.schema_guard),
             delivery.stall_reason(),
         );
+        let is_start_notable = health.is_start_notable();
         let pipeline = Pipeline {
             server: &prepared.server,
             on_update: self.config.router.on_update,
@@ -163,7 +164,9 @@ impl WalConnector<'_> {
         });
         let _heartbeats = heartbeats.transpose()?;
         let _tasks = (self.start_tasks)();
-        log_stream_start(self.config, &prepared);
+        if is_start_notable {
+            log_stream_start(self.config, &prepared);
+        }
         match pipeline.run(inbound).await.map_err(Failure::into_postgres) {
             Err(Ok(error)) => {
                 let (server, slot) = (&prepared.server, prepared.confirmed);

@@ -99,7 +99,7 @@ pub(super) fn isolate(
                 finding
                     .what
                     .push_str(" Delivery continues until the stream contains a row of that table.");
-                problems.push(Problem::new(Cause::TableUnusable, finding.to_string()));
+                problems.push(Problem::new(Cause::TableAtRisk, finding.to_string()));
             }
         }
     }

@@ -1,0 +1,141 @@
+//! A connector's verdict: all of its problems, most urgent first.
+//!
+//! The log, the probes, the page, the metrics and, through `/overview`, the commands all show this
+//! one list, so they cannot disagree on a cause or its severity.
+
+mod history;
+mod risks;
+mod slot;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+
+use super::{ConnectorStatus, Runbook};
+use crate::clock;
+use crate::model::{Cause, MAX_LISTED_NAMES, Problem, ProblemSeverity};
+use history::ProblemHistory;
+pub(super) use slot::describe_retention;
+
+/// The time after which a start without a snapshot is no longer expected to complete by itself.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// The problems of a connector at one time.
+#[derive(Debug)]
+pub(super) struct Verdict {
+    /// The reason why the connector is not ready.
+    pub(super) stoppage: Option<Problem>,
+    /// The problems that do not affect readiness, in order of precedence.
+    pub(super) others: Vec<Problem>,
+}
+
+/// What a verdict needs beyond the connector's health and measurements.
+#[derive(Debug, Default)]
+pub(super) struct VerdictState {
+    /// The details of the problems that last until their reporter withdraws them.
+    standing: BTreeMap<Cause, Vec<String>>,
+    /// The expiry time of each token, by purpose.
+    pub(super) token_expiries: BTreeMap<&'static str, SystemTime>,
+    history: ProblemHistory,
+}
+
+/// A problem as the HTTP API shows it. The names are text, because a command may read them from a
+/// later release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ProblemView {
+    pub(crate) cause: String,
+    pub(crate) severity: ProblemSeverity,
+    /// The name of the relevant page under `/runbooks`.
+    pub(crate) runbook: String,
+    /// The time at which the cause was first observed, in Unix seconds.
+    pub(crate) since: u64,
+    pub(crate) detail: String,
+}
+
+impl From<&Problem> for ProblemView {
+    fn from(problem: &Problem) -> Self {
+        let since = problem.since.duration_since(UNIX_EPOCH);
+        Self {
+            cause: problem.cause.name().to_owned(),
+            severity: problem.cause.severity(),
+            runbook: Runbook::name_for(problem.cause).to_owned(),
+            since: since.unwrap_or_default().as_secs(),
+            detail: problem.detail.clone(),
+        }
+    }
+}
+
+impl Verdict {
+    /// Returns the problems by falling severity. Stopped delivery leads those of its severity.
+    pub(super) fn problems(&self) -> Vec<&Problem> {
+        let mut problems = Vec::from_iter(self.stoppage.iter().chain(&self.others));
+        problems.sort_by_key(|problem| std::cmp::Reverse(problem.cause.severity()));
+        problems
+    }
+
+    pub(super) fn most_urgent(&self) -> Option<&Problem> {
+        self.problems().first().copied()
+    }
+
+    pub(super) fn views(&self) -> Vec<ProblemView> {
+        self.problems().into_iter().map(Into::into).collect()
+    }
+}
+
+impl ConnectorStatus {
+    /// Replaces the problems with this cause that do not affect readiness.
+    pub(crate) fn set_standing_problems(&self, cause: Cause, details: Vec<String>) {
+        self.verdict_state().standing.insert(cause, details);
+    }
+
+    pub(super) fn verdict(&self, now: Instant) -> Verdict {
+        let mut others = self.measured_problems(now);
+        let mut stoppage = self.stoppage(now);
+        let mut state = self.verdict_state();
+        others.extend(risks::expiring_tokens(&state.token_expiries));
+        for (cause, details) in &state.standing {
+            let details = details.iter().take(MAX_LISTED_NAMES);
+            others.extend(details.map(|detail| Problem::new(*cause, detail)));
+        }
+        others.sort_by_key(|problem| problem.cause);
+        state.history.date(stoppage.iter_mut().chain(&mut others));
+        Verdict { stoppage, others }
+    }
+
+    /// Logs the problems that have lasted, at a low rate. Each was first logged where it arose.
+    pub(super) fn log_lasting_problems(&self, now: Instant) {
+        let verdict = self.verdict(now);
+        // Use the error level so that no log filter disables the span.
+        let _span = tracing::error_span!("relay", connector = %self.name()).entered();
+        self.verdict_state().history.remind(&verdict, now);
+    }
+
+    fn stoppage(&self, now: Instant) -> Option<Problem> {
+        let mut problem = self.health().check_ready(now).err()?;
+        let age = clock::wall_time().duration_since(problem.since);
+        if problem.cause == Cause::Starting
+            && !self.counters().is_snapshot_running()
+            && age.is_ok_and(|age| age > START_TIMEOUT)
+        {
+            problem.cause = Cause::StartBlocked;
+            problem.detail =
+                "the start has not completed; the log says what it is waiting for, and \
+                              `outboxd check FILE` tests the database and the broker"
+                    .to_owned();
+        }
+        Some(problem)
+    }
+
+    /// Returns the problems that follow from what the connector has measured in its source.
+    fn measured_problems(&self, now: Instant) -> Vec<Problem> {
+        let state = self.health().state();
+        let mut problems = self.gap_watch().problems(&state);
+        if let Some(observation) = self.slot_watch().last(now) {
+            problems.extend(slot::problem(&self.info().slot, observation.view, &state));
+        }
+        problems.extend(self.capture_view().into_iter().flat_map(risks::of_capture));
+        problems.extend(risks::of_tables(&self.tables()));
+        problems
+    }
+}

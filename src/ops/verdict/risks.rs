@@ -1,0 +1,60 @@
+//! The problems of polled tables, change tables and tokens. The limits are the defaults of
+//! `outboxd alerts`.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use crate::clock;
+use crate::model::{CaptureView, Cause, MAX_LISTED_NAMES, Problem, format_age};
+use crate::ops::metrics::TableBacklog;
+
+const MAX_CAPTURE_AGE_SECONDS: u64 = 900;
+const MAX_CHANGES_LAG_SECONDS: u64 = 86_400;
+const MIN_TOKEN_LIFETIME: Duration = Duration::from_secs(120);
+
+/// Returns the most urgent problems of the tables.
+pub(super) fn of_tables(tables: &[(String, TableBacklog)]) -> Vec<Problem> {
+    let mut problems = Vec::from_iter(tables.iter().flat_map(|(name, it)| it.problems(name)));
+    problems.sort_by_key(|problem| problem.cause);
+    problems.truncate(MAX_LISTED_NAMES);
+    let is_elsewhere = |(_, table): &(_, TableBacklog)| table.seen.is_some() && !table.is_ours;
+    if !tables.is_empty() && tables.iter().all(is_elsewhere) {
+        let detail = "Another instance is polling; this one takes over if it stops.";
+        problems.push(Problem::new(Cause::Standby, detail));
+    }
+    problems
+}
+
+pub(super) fn of_capture(capture: CaptureView) -> impl Iterator<Item = Problem> {
+    let age = |seconds| format_age(Duration::from_secs(seconds));
+    let stopped = (capture.age > MAX_CAPTURE_AGE_SECONDS).then(|| {
+        let detail = format!(
+            "The capture job has seen no commit for {}, so new events are not delivered; run outboxd check FILE.",
+            age(capture.age)
+        );
+        Problem::new(Cause::CaptureStopped, detail)
+    });
+    let limit = capture.retention.map_or(u64::MAX, |seconds| seconds / 2);
+    let expiring = (capture.lag > limit.min(MAX_CHANGES_LAG_SECONDS)).then(|| {
+        let detail = format!(
+            "Changes have been pending for {}. The cleanup job deletes them after its retention period, \
+             even if they have not been delivered.",
+            age(capture.lag)
+        );
+        Problem::new(Cause::ChangesExpiring, detail)
+    });
+    stopped.into_iter().chain(expiring)
+}
+
+pub(super) fn expiring_tokens(
+    expiries: &BTreeMap<&'static str, SystemTime>,
+) -> impl Iterator<Item = Problem> {
+    let deadline = clock::wall_time() + MIN_TOKEN_LIFETIME;
+    let expiring = expiries.iter().filter(move |(_, at)| **at < deadline);
+    expiring.map(|(purpose, _)| {
+        let detail = format!(
+            "The {purpose} token is about to expire, or has expired, and has not been renewed; look for token errors in the log."
+        );
+        Problem::new(Cause::TokenExpiring, detail)
+    })
+}
