@@ -54,6 +54,28 @@ tests:
       - expr: ALERTS{alertname="OutboxdNotReady",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+  - name: "OutboxdNotReady does not fire: snapshot"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_ready{connector="claims"}'
+        values: '0x20'
+      - series: 'outboxd_problem{connector="claims",cause="starting",severity="info",runbook="README"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdNotReady",alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []
+  - name: "OutboxdSlotInactive does not fire: snapshot"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_slot_active{connector="claims"}'
+        values: '0x20'
+      - series: 'outboxd_snapshot_running{connector="claims"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdSlotInactive",alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []
   - name: "OutboxdSlotInactive fires"
     interval: 1m
     input_series:
@@ -127,6 +149,17 @@ tests:
       - expr: ALERTS{alertname="OutboxdSafeWalLow",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+  - name: "OutboxdSlotLost does not fire: snapshot"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_slot_missing{connector="claims"}'
+        values: '1x20'
+      - series: 'outboxd_snapshot_running{connector="claims"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdSlotLost",alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []
   - name: "OutboxdSlotLost fires"
     interval: 1m
     input_series:
@@ -147,6 +180,28 @@ tests:
         values: '1 0x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdSlotLost",alertstate="firing"}
+        eval_time: 15m
+        exp_samples: []
+  - name: "OutboxdNeedsAttention fires"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_problem{connector="claims",cause="exactly_once_fallback",severity="warn",runbook="exactly-once"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing"}
+        eval_time: 15m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing",severity="warn",connector="claims",cause="exactly_once_fallback",runbook="exactly-once"}'
+            value: 1
+  - name: "OutboxdNeedsAttention does not fire: the cause has its own alert"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_problem{connector="claims",cause="exactly_once_fallback",severity="warn",runbook="exactly-once"}'
+        values: '0x20'
+      - series: 'outboxd_problem{connector="claims",cause="rows_dead",severity="warn",runbook="dead-rows"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdNeedsAttention",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
   - name: "OutboxdLagHigh fires"
@@ -220,6 +275,8 @@ tests:
     input_series:
       - series: 'outboxd_poison_events_total{connector="claims"}'
         values: '0x5 1x20'
+      - series: 'outboxd_problem{connector="claims",cause="event_rejected",severity="page",runbook="poison-event"}'
+        values: '0x5 1x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdPoisonEvent",alertstate="firing"}
         eval_time: 10m
@@ -231,6 +288,17 @@ tests:
     input_series:
       - series: 'outboxd_poison_events_total{connector="claims"}'
         values: '3x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdPoisonEvent",alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
+  - name: "OutboxdPoisonEvent does not fire: the event was skipped, or is a dead row"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_poison_events_total{connector="claims"}'
+        values: '0x5 1x20'
+      - series: 'outboxd_problem{connector="claims",cause="event_rejected",severity="page",runbook="poison-event"}'
+        values: '0x5 1 0x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdPoisonEvent",alertstate="firing"}
         eval_time: 10m
@@ -555,6 +623,15 @@ tests:
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdCrashLoop",alertstate="firing"}
         eval_time: 25m
+        exp_samples: []
+  - name: "OutboxdCrashLoop does not fire: a deployment and its rollbacks"
+    interval: 1m
+    input_series:
+      - series: 'process_start_time_seconds{job="outboxd"}'
+        values: '0x2 60+60x4 300x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdCrashLoop",alertstate="firing"}
+        eval_time: 14m
         exp_samples: []
   - name: "OutboxdRowsWait fires"
     interval: 1m

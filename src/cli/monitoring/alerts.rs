@@ -85,6 +85,10 @@ const LIMITS: [Limit; 15] = [
 ];
 /// Default runbook location, relative to the repository root.
 const DEFAULT_RUNBOOKS_URL: &str = "docs/runbooks";
+/// A Prometheus template for the runbook of the connector's most urgent cause, up to its default. A
+/// label would restart an alert's `for` period whenever the cause changed.
+const RUNBOOK_OF_CAUSE: &str = r#"{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}"#;
+
 /// Maximum number of process starts in 15 minutes.
 const MAX_RESTARTS: &str = "3";
 
@@ -158,6 +162,7 @@ impl AlertsArgs {
         let mut rules = RULES_TEMPLATE
             .replace("<<job>>", &self.job)
             .replace("<<runbooks>>", self.runbooks.trim_end_matches('/'))
+            .replace("<<cause-or>>", RUNBOOK_OF_CAUSE)
             .replace("<<labels>>", &labels)
             .replace("<<restarts>>", MAX_RESTARTS);
         let mut overrides = Vec::new();
@@ -178,6 +183,17 @@ impl AlertsArgs {
         }
         Ok(rules)
     }
+}
+
+#[cfg(test)]
+pub(in crate::cli) fn default_rules() -> String {
+    let arguments = AlertsArgs {
+        job: "outboxd".to_owned(),
+        runbooks: DEFAULT_RUNBOOKS_URL.to_owned(),
+        labels: Vec::new(),
+        limits: Vec::new(),
+    };
+    arguments.render_rules().unwrap()
 }
 
 fn parse_pair(text: &str) -> Result<(&str, &str), String> {

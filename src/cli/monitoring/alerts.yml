@@ -21,23 +21,26 @@ groups:
             configuration error and code 3 a database problem; run "outboxd check FILE".
 
       - alert: OutboxdNotReady
-        expr: outboxd_ready == 0 unless outboxd_standby == 1
+        # A snapshot is an expected state, like a standby.
+        expr: >-
+          outboxd_ready == 0 unless outboxd_standby == 1
+          unless ignoring (cause, severity, runbook) outboxd_problem{severity="info"} == 1
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/README.md
+          runbook_url: <<runbooks>>/<<cause-or>>README{{ end }}.md
           summary: Connector {{ $labels.connector }} is not delivering.
           meaning: >-
             The process is running, but it is waiting for the database or the broker, or has hit an
             error that requires manual intervention. The stored position is not affected.
-          action: "Run curl http://HOST:8080/health/ready for the reason, then run outboxd check FILE."
+          action: "Run outboxd status FILE, or curl http://HOST:8080/health/ready, for the reason."
 
       - alert: OutboxdSlotInactive
-        expr: outboxd_slot_active == 0
+        expr: outboxd_slot_active == 0 unless outboxd_snapshot_running == 1
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/slot-inactive.md
+          runbook_url: <<runbooks>>/<<cause-or>>slot-inactive{{ end }}.md
           summary: The slot of connector {{ $labels.connector }} is inactive.
           meaning: >-
             The server retains all WAL from the slot's position until its disk is full, or until
@@ -87,9 +90,10 @@ groups:
             curl http://HOST:8080/health/ready
 
       - alert: OutboxdSlotLost
+        # The first start creates the slot after the snapshot.
         expr: >-
           outboxd_slot_wal_status{status="lost"} == 1
-          or outboxd_slot_missing == 1
+          or (outboxd_slot_missing == 1 unless outboxd_snapshot_running == 1)
           or outboxd_slot_invalidated == 1
         for: 1m
         labels: {severity: page<<labels>>}
@@ -144,6 +148,20 @@ groups:
             detected until a check succeeds.
           action: Read the reason on the status page, then run outboxd check FILE.
 
+      - alert: OutboxdNeedsAttention
+        # The warnings that have no alert of their own.
+        expr: outboxd_problem{cause=~"exactly_once_fallback|rows_rejected|table_at_risk"} > 0
+        for: 10m
+        labels: {severity: warn<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/{{ $labels.runbook }}.md
+          summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
+          meaning: >-
+            Delivery continues. With exactly_once_fallback, a crash can cause duplicates. With
+            rows_rejected, polled rows are being retried and may block their keys. With
+            table_at_risk, the next row of one outbox table will stop delivery.
+          action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
+
       - alert: OutboxdLagHigh
         expr: >-
           outboxd_slot_confirmed_lag_bytes > <<lag>>
@@ -168,7 +186,7 @@ groups:
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/behind.md
+          runbook_url: <<runbooks>>/<<cause-or>>behind{{ end }}.md
           summary: Connector {{ $labels.connector }} has a backlog but is not making progress.
           meaning: >-
             There is unread WAL after the slot's position, but no event has been acknowledged and
@@ -194,16 +212,20 @@ groups:
             Search the log for "Interrupted" to find the cause, and run outboxd check FILE.
 
       - alert: OutboxdPoisonEvent
-        expr: increase(outboxd_poison_events_total[10m]) > 0
+        # The counter includes dead rows of polled tables, which do not stop delivery.
+        expr: >-
+          increase(outboxd_poison_events_total[10m]) > 0
+          and ignoring (cause, severity, runbook)
+          outboxd_problem{cause=~"event_rejected|schema_rejected"} > 0
         labels: {severity: page<<labels>>}
         annotations:
-          runbook_url: <<runbooks>>/poison-event.md
+          runbook_url: <<runbooks>>/<<cause-or>>poison-event{{ end }}.md
           summary: Connector {{ $labels.connector }} encountered an event that cannot be sent.
           meaning: >-
             Delivery stopped at the event to preserve ordering; all later events are blocked.
           action: >-
-            Find the event's id, table and error in the log, then inspect the row:
-            SELECT * FROM outbox WHERE id = 'ID'.
+            Run outboxd status FILE for the event's id, table and error, and the command that skips
+            it.
 
       - alert: OutboxdDeadLetters
         expr: increase(outboxd_dead_letters_total[10m]) > 0
@@ -356,7 +378,11 @@ groups:
             token endpoint.
 
       - alert: OutboxdCrashLoop
-        expr: changes(process_start_time_seconds{job="<<job>>"}[15m]) > <<restarts>>
+        # A deployment and its rollback end by themselves, so the restarts must continue.
+        expr: >-
+          changes(process_start_time_seconds{job="<<job>>"}[15m]) > <<restarts>>
+          and changes(process_start_time_seconds{job="<<job>>"}[5m]) > 0
+        for: 5m
         labels: {severity: page<<labels>>}
         annotations:
           runbook_url: <<runbooks>>/restart.md

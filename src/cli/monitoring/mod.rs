@@ -4,4 +4,6 @@ mod alerts;
 mod dashboard;
 
 pub(super) use alerts::AlertsArgs;
+#[cfg(test)]
+pub(super) use alerts::default_rules;
 pub(super) use dashboard::DashboardArgs;

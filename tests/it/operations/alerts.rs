@@ -343,6 +343,19 @@ async fn dead_row_in_polled_table_fires_alerts() {
     wait_for_alerts(&prometheus, &alerts).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_row_fires_alert() {
+    let polled = PolledOutbox::with_outbox(Services::shared()).await;
+    let mut setup = polled.instance_setup("single");
+    setup.set("outboxd.poll.max.attempts", "1000");
+    let outboxd = setup.spawn();
+    let rules = shortened_rules(&[]);
+    let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
+    let row = "INSERT INTO outbox VALUES (gen_random_uuid(), '*', 'CLM-1', 't', '{}')";
+    polled.database.execute(row).await;
+    wait_for_alerts(&prometheus, &["OutboxdNeedsAttention"]).await;
+}
+
 /// Also covers an event that the broker always rejects.
 #[tokio::test(flavor = "multi_thread")]
 async fn throttled_cosmos_container_fires_alerts() {

@@ -150,7 +150,16 @@ fn every_alert_has_annotations_and_passing_rule_tests() {
     }
     for line in rules.lines() {
         if let Some(page) = line.trim().strip_prefix("runbook_url: ") {
-            assert!(project_path(page).is_file(), "{page}");
+            // A template ends with its default page, if it has one.
+            let page = page
+                .rsplit_once("{{ else }}")
+                .map_or(page.to_owned(), |(_, default)| {
+                    format!("docs/runbooks/{}", default.replace("{{ end }}", ""))
+                });
+            assert!(
+                project_path(&page).is_file() || page.contains("$labels.runbook"),
+                "{page}"
+            );
         }
     }
     for alert in alerts {
