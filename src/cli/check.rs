@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::config_args::ConfigArgs;
+use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, block_on, print_error, print_line, traces};
 use crate::driver::check_connector;
+use crate::model::ProblemSeverity;
 use crate::relay::findings::{self, Finding, Fix, Severity};
 
 /// `outboxd check`
@@ -17,6 +19,8 @@ pub(super) struct CheckArgs {
     connectors: Vec<PathBuf>,
     #[command(flatten)]
     sources: ConfigArgs,
+    #[command(flatten)]
+    instance: InstanceArgs,
 }
 
 impl CheckArgs {
@@ -65,7 +69,12 @@ impl CheckArgs {
             findings
                 .iter()
                 .for_each(|finding| print_line(&format_finding(finding)));
-            print_line(&format_summary(&findings));
+            let verdict = self.instance.ask(&loaded.config, &self.sources);
+            print_line(&format_verdict(&verdict));
+            print_line(&format_summary(&findings, &verdict));
+            if verdict.exit() == Exit::Failed {
+                max_severity = max_severity.max(Severity::Wait);
+            }
             max_severity = findings
                 .iter()
                 .map(|finding| finding.severity)
@@ -83,6 +92,7 @@ impl CheckArgs {
 /// Formats a finding, with its fix indented on separate lines so that SQL can be copied.
 pub(super) fn format_finding(finding: &Finding) -> String {
     let label = match finding.severity {
+        Severity::Ok if finding.is_unknown() => "unknown",
         Severity::Ok => "ok",
         Severity::Warning => "warning",
         Severity::Wait => "waiting",
@@ -99,18 +109,38 @@ pub(super) fn format_finding(finding: &Finding) -> String {
     text
 }
 
-fn format_summary(findings: &[Finding]) -> String {
+/// Formats what the running instance reports, in the same form as a finding.
+fn format_verdict(verdict: &CommandVerdict) -> String {
+    let details = verdict
+        .reported()
+        .map(|it| format!("    -> {}\n", describe(it)));
+    format!("{}\n{}", verdict.headline(), String::from_iter(details))
+}
+
+/// Counts the findings and the instance's problems. Only findings decide whether `run` can start.
+fn format_summary(findings: &[Finding], verdict: &CommandVerdict) -> String {
     let count = |severity| findings.iter().filter(|f| f.severity == severity).count();
+    let reported = |severity| {
+        verdict
+            .reported()
+            .filter(|it| it.severity == severity)
+            .count()
+    };
+    let pages = reported(ProblemSeverity::Page);
     let (errors, waits, warnings) = (
         count(Severity::Error),
         count(Severity::Wait),
         count(Severity::Warning),
     );
     let conclusion = match (errors, waits) {
+        (0, 0) if pages > 0 => {
+            "`outboxd run` can start, but the running instance needs attention now."
+        }
         (0, 0) => "`outboxd run` can start.",
         (0, _) => "`outboxd run` would start, but would not deliver events immediately.",
         _ => "`outboxd run` cannot start until the errors are fixed.",
     };
+    let (errors, warnings) = (errors + pages, warnings + reported(ProblemSeverity::Warn));
     format!("errors: {errors}, waiting: {waits}, warnings: {warnings}; {conclusion}")
 }
 
@@ -131,6 +161,18 @@ mod tests {
             format_finding(&finding),
             "error: Something is missing.\n    CREATE THIS;\n    AND THAT;\n"
         );
-        assert!(format_summary(&[finding]).starts_with("errors: 1, waiting: 0, warnings: 0"));
+        let verdict = CommandVerdict::unknown(String::new());
+        assert!(
+            format_summary(&[finding], &verdict).starts_with("errors: 1, waiting: 0, warnings: 0")
+        );
+    }
+
+    #[test]
+    fn doubt_is_not_labelled_ok() {
+        let finding = Finding::unknown("Cannot tell.", Fix::Do("look".to_owned()));
+        assert_eq!(
+            format_finding(&finding),
+            "unknown: Cannot tell.\n    -> look\n"
+        );
     }
 }

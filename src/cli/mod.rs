@@ -20,6 +20,7 @@ mod runbook_variables;
 mod setup;
 mod status;
 mod traces;
+mod verdict;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -114,10 +115,10 @@ enum Command {
     Run(run::RunArgs),
     /// Check the database and the broker, and report problems with suggested fixes.
     ///
-    /// This command is read-only.
+    /// Also prints the problems of the running instance, if it responds. This command is read-only.
     ///
     /// Exit codes: 0 `run` can start, possibly with warnings; 1 `run` would start, but would not
-    /// deliver immediately; 2 invalid configuration; 3 `run` would fail to start.
+    /// deliver immediately, or the running instance has a problem that pages; 2 invalid configuration; 3 `run` would fail to start.
     Check(check::CheckArgs),
     /// Show how each configuration property is interpreted, and any differences from Debezium.
     ///
@@ -145,8 +146,9 @@ enum Command {
     ///
     /// This command is read-only.
     ///
-    /// Exit codes: 0 every event is delivered or pending; 1 no event matches, or an event is
-    /// neither delivered nor pending; 2 invalid configuration.
+    /// Exit codes: 0 every event is delivered or pending; 1 no event matches, an event is neither
+    /// delivered nor pending, or one is pending while the running instance has a problem that
+    /// pages; 2 invalid configuration.
     Find(find::FindArgs),
     /// Resend events that are still in the outbox (dry run unless --apply is given).
     ///
@@ -188,9 +190,12 @@ enum Command {
     Setup(setup::SetupArgs),
     /// Show delivery status: pending events, lag and the active reader.
     ///
-    /// Exit codes: 0 healthy; 1 the source is missing or unusable, there are open gaps, polled rows
-    /// are dead, rejected, late or stranded in a waiting state, or (with --for-upgrade) some events
-    /// have not been delivered yet.
+    /// The first line is the verdict: ok, info, warn, page or unknown. Only a running instance can
+    /// tell that events are being delivered, so the command asks it over HTTP.
+    ///
+    /// Exit codes: 0 no problem found, or only a warning; 1 the instance has a problem that pages,
+    /// the source is missing or unusable, there are open gaps, polled rows are dead, rejected, late
+    /// or stranded in a waiting state, or (with --for-upgrade) some events have not been delivered.
     Status(status::StatusArgs),
     /// Permanently skip an undeliverable event in PostgreSQL's WAL or a SQL Server change table.
     ///

@@ -6,10 +6,10 @@ use clap::Args;
 
 use super::config_args::ConfigArgs;
 use super::http_client::http_get;
+use super::verdict::InstanceArgs;
 use super::{Exit, Terminal, block_on, check, explain, print_error, print_line, version};
-use crate::config::{Connector, Http};
+use crate::config::Connector;
 use crate::driver;
-use crate::model::HostPort;
 
 /// `outboxd report`
 #[derive(Debug, Args)]
@@ -19,9 +19,8 @@ pub(super) struct ReportArgs {
     connectors: Vec<PathBuf>,
     #[command(flatten)]
     sources: ConfigArgs,
-    /// HTTP address of the running process. Defaults to the address in the configuration.
-    #[arg(long, value_name = "HOST:PORT")]
-    http: Option<String>,
+    #[command(flatten)]
+    instance: InstanceArgs,
 }
 
 impl ReportArgs {
@@ -73,11 +72,7 @@ impl ReportArgs {
             Err(error) => print_line(&format_args!("unknown: {}\n", error.message())),
         }
         print_line(&"# Running process\n");
-        let http_address = self
-            .http
-            .clone()
-            .or_else(|| local_address(config.http.as_ref()));
-        match http_address {
+        match self.instance.address(config) {
             None => print_line(&"skipped: no HTTP address is configured; specify one with --http"),
             Some(http_address) => match fetch_report(&http_address, &self.sources) {
                 Ok(report) => print_line(&report),
@@ -85,13 +80,6 @@ impl ReportArgs {
             },
         }
     }
-}
-
-/// Returns the address at which the process can be reached from this host.
-pub(super) fn local_address(http: Option<&Http>) -> Option<String> {
-    let http = http.filter(|http| http.port != 0)?;
-    let address = HostPort::new(&http.host, http.port).into_local();
-    Some(address.to_string())
 }
 
 /// Fetches `/report` from the process at `http_address` and returns it as pretty-printed JSON.

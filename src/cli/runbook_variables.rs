@@ -4,7 +4,7 @@ use std::path::Path;
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use super::report;
+use super::verdict;
 use crate::config::Connector;
 use crate::driver;
 use crate::ops::RunbookVariables;
@@ -29,7 +29,7 @@ pub(super) fn runbook_variables(config: &Connector) -> RunbookVariables {
         add("OUTBOXD_WORKER", to_absolute(worker));
     }
     add("NAME", encode_path_segment(&config.name));
-    if let Some(address) = report::local_address(config.http.as_ref()) {
+    if let Some(address) = verdict::local_address(config) {
         add("OUTBOXD", format!("http://{address}"));
     }
     if let Some(brokers) = config.sink.endpoint().brokers {

@@ -5,9 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 
 use super::config_args::ConfigArgs;
+use super::verdict::{InstanceArgs, describe};
 use super::{Exit, Terminal, print_error, print_line, run_command};
 use crate::config::Connector;
-use crate::driver::{self, CommandError};
+use crate::driver::{self, CommandError, Output as _};
+use crate::model::Cause;
 
 /// `outboxd status`
 #[derive(Debug, Args)]
@@ -17,6 +19,8 @@ pub(super) struct StatusArgs {
     connector: Option<PathBuf>,
     #[command(flatten)]
     sources: ConfigArgs,
+    #[command(flatten)]
+    instance: InstanceArgs,
     /// Print a single JSON object with stable keys.
     #[arg(long)]
     json: bool,
@@ -36,16 +40,41 @@ impl StatusArgs {
     }
 
     async fn print_status(&self, config: &Connector) -> Result<Exit, CommandError> {
+        let mut verdict = self.instance.ask(config, &self.sources);
         let driver = driver::select(config);
-        let summary = driver.status(self.for_upgrade, &Terminal).await?;
+        let mut summary = match driver.status(self.for_upgrade, &Terminal).await {
+            Ok(summary) => summary,
+            Err(error) => {
+                // The instance may know why the database does not answer.
+                verdict
+                    .reported()
+                    .for_each(|it| Terminal.notice(&describe(it)));
+                return Err(error);
+            }
+        };
+        if verdict.is_unknown() && driver::would_fall_back(config).await {
+            summary.causes.push(Cause::ExactlyOnceFallback);
+            summary.text.push_str(
+                "\n\nExactly-once delivery is unavailable, so events are delivered at least once; run outboxd check FILE for the reason.",
+            );
+        }
+        verdict.add_found(summary.causes);
         let upgrade = summary.upgrade.filter(|_| self.for_upgrade);
         if self.json {
-            print_line(&summary.json);
+            if let Some(fields) = summary.json.as_object_mut() {
+                fields.insert("verdict".to_owned(), verdict.to_json());
+            }
+            print_line(&format_args!("{:#}", summary.json));
         } else {
+            print_line(&format_args!("verdict         {}", verdict.headline()));
             print_line(&summary.text);
+            for problem in verdict.reported() {
+                print_line(&format_args!("\n{}", describe(problem)));
+            }
             upgrade.iter().for_each(|upgrade| print_line(&upgrade.text));
         }
-        match upgrade.map_or(summary.is_healthy, |upgrade| upgrade.is_safe) {
+        let is_healthy = summary.is_healthy && verdict.exit() == Exit::Clean;
+        match upgrade.map_or(is_healthy, |upgrade| upgrade.is_safe) {
             true => Ok(Exit::Clean),
             false => Ok(Exit::Failed),
         }

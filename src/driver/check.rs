@@ -2,7 +2,7 @@
 
 use super::{Output, SourceDriver, select};
 use crate::config::{Connector, Settings};
-use crate::relay::findings::{self, Finding, GuaranteeReport, check_with_sink};
+use crate::relay::findings::{self, Finding, GuaranteeReport, Outlook, check_with_sink};
 
 /// Checks the database and the broker independently, so that one failure does not hide another.
 pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> Vec<Finding> {
@@ -13,6 +13,11 @@ pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> 
     );
     findings.extend(guarantee.findings);
     findings
+}
+
+/// Returns whether `run` would fall back from exactly-once delivery.
+pub(crate) async fn would_fall_back(config: &Connector) -> bool {
+    check_guarantee(config, &*select(config)).await.outlook == Outlook::AtLeastOnce
 }
 
 /// Tests what exactly-once delivery needs, if it is requested.

@@ -21,7 +21,7 @@ mod status;
 mod takeover;
 mod wal;
 
-pub(crate) use check::check_connector;
+pub(crate) use check::{check_connector, would_fall_back};
 pub(crate) use interface::{CommandError, Output, SkipTarget, SourceDriver};
 pub(crate) use polled::DeadRows;
 pub(crate) use run::{run, run_all};

@@ -3,11 +3,15 @@
 use serde::Serialize;
 
 use super::CommandError;
+use crate::model::{Cause, Finding};
+use crate::relay::findings::PreflightError;
 
 /// A connector's status, ready to print.
 pub(crate) struct Summary {
     pub(crate) text: String,
-    pub(crate) json: String,
+    pub(crate) json: serde_json::Value,
+    /// The causes of the problems that `text` describes.
+    pub(crate) causes: Vec<Cause>,
     pub(crate) is_healthy: bool,
     /// `None` if `--for-upgrade` does not apply to the source.
     pub(crate) upgrade: Option<UpgradeCheck>,
@@ -23,15 +27,23 @@ impl Summary {
     pub(super) fn new(
         status: &impl Serialize,
         text: String,
-        is_healthy: bool,
+        (is_healthy, causes): (bool, Vec<Cause>),
         upgrade: Option<UpgradeCheck>,
     ) -> Result<Self, CommandError> {
-        let json = serde_json::to_string_pretty(status).map_err(CommandError::failed)?;
+        let json = serde_json::to_value(status).map_err(CommandError::failed)?;
         Ok(Self {
             text,
             json,
+            causes,
             is_healthy,
             upgrade,
         })
     }
+}
+
+/// Returns the causes under which `run` would report the findings that prevent delivery.
+pub(super) fn causes_of<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> Vec<Cause> {
+    let errors = findings.into_iter().map(std::slice::from_ref);
+    let errors = errors.filter_map(PreflightError::from_findings);
+    errors.map(|error| error.cause()).collect()
 }

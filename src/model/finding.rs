@@ -23,7 +23,7 @@ pub struct Finding {
 /// The severity of a finding, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    /// The check passed.
+    /// The check passed or, if the finding has a fix, could not tell.
     Ok,
     /// The connector works, but may behave unexpectedly.
     Warning,
@@ -51,6 +51,17 @@ impl Finding {
             at_its_place: false,
             runbook: None,
         }
+    }
+
+    /// Creates a finding for a question that a check cannot answer, and that does not affect
+    /// delivery. `fix` says how to find the answer.
+    pub(crate) fn unknown(message: impl Into<String>, fix: Fix) -> Self {
+        Self::with_fix(Severity::Ok, message, fix)
+    }
+
+    /// Returns whether this is a doubt. The released [`Severity`] has no value for one.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.severity == Severity::Ok && self.mend.is_some()
     }
 
     pub(crate) fn warning(message: impl Into<String>, fix: Fix) -> Self {

@@ -7,6 +7,7 @@ use clap::Args;
 use super::records::escape_line;
 use super::timestamp::{self, timestamp_parser};
 use crate::cli::config_args::ConfigArgs;
+use crate::cli::verdict::{InstanceArgs, describe};
 use crate::cli::{Exit, print_error, print_line, try_block_on};
 use crate::config::Connector;
 use crate::driver;
@@ -24,6 +25,8 @@ pub(in crate::cli) struct FindArgs {
     ids: Vec<String>,
     #[command(flatten)]
     sources: ConfigArgs,
+    #[command(flatten)]
+    instance: InstanceArgs,
     /// Find events by aggregate (record key) instead of by id. Can be repeated.
     #[arg(long = "aggregate", value_name = "KEY", conflicts_with = "ids")]
     aggregates: Vec<String>,
@@ -87,10 +90,23 @@ impl FindArgs {
                 .absence
                 .is_some_and(|absence| absence != Absence::Waiting)
         };
+        let is_pending = |event: &Whereabouts| event.absence == Some(Absence::Waiting);
+        let exit = match events.iter().any(is_pending) {
+            true => self.print_verdict(config),
+            false => Exit::Clean,
+        };
         match events.iter().any(is_undelivered) {
             true => Ok(Exit::Failed),
-            false => Ok(Exit::Clean),
+            false => Ok(exit),
         }
+    }
+
+    /// Says whether anything holds up pending events.
+    fn print_verdict(&self, config: &Connector) -> Exit {
+        let verdict = self.instance.ask(config, &self.sources);
+        print_line(&verdict.headline());
+        verdict.reported().for_each(|it| print_line(&describe(it)));
+        verdict.exit()
     }
 }
 

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::driver::CommandError;
-use crate::driver::status::Summary;
+use crate::driver::status::{Summary, causes_of};
 use crate::model::{Finding, Severity, quantity};
 use crate::relay::changes::{ChangeConfig, ChangeStatus};
 
@@ -49,7 +49,12 @@ fn to_summary(state: &ChangeStatus) -> Result<Summary, CommandError> {
     ];
     lines.extend(status.problems.iter().map(|problem| format!("\n{problem}")));
     let is_healthy = state.problems.iter().all(|it| it.severity < Severity::Wait);
-    Summary::new(&status, lines.join("\n"), is_healthy, None)
+    Summary::new(
+        &status,
+        lines.join("\n"),
+        (is_healthy, causes_of(&state.problems)),
+        None,
+    )
 }
 
 #[cfg(test)]
@@ -71,6 +76,9 @@ mod tests {
         let summary = summary.unwrap();
         assert!(!summary.is_healthy);
         assert!(summary.text.contains("pending         unknown"));
-        assert!(summary.json.contains(r#""pending_events": null"#));
+        assert_eq!(
+            summary.json.get("pending_events"),
+            Some(&serde_json::Value::Null)
+        );
     }
 }

@@ -6,7 +6,8 @@ use serde::Serialize;
 
 use crate::config::{Instances, PollConfig, Polling};
 use crate::driver::CommandError;
-use crate::driver::status::{Summary, UpgradeCheck};
+use crate::driver::status::{Summary, UpgradeCheck, causes_of};
+use crate::model::Cause;
 use crate::model::quantity;
 use crate::relay::findings::{Finding, Severity};
 use crate::relay::{BacklogReport, Failure, PolledOutboxes, TableGuard, diagnose_polled_tables};
@@ -23,6 +24,8 @@ struct PolledStatus {
     /// The transactions that slow polling. They do not affect the exit code. Null if the
     /// role cannot look for them.
     open_transactions: Option<Vec<OpenTransaction>>,
+    #[serde(skip)]
+    causes: Vec<Cause>,
 }
 
 #[derive(Debug, Serialize)]
@@ -70,7 +73,7 @@ pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, Command
     Summary::new(
         &status,
         status.to_text(),
-        status.problems.is_empty(),
+        (status.problems.is_empty(), status.causes.clone()),
         Some(upgrade),
     )
 }
@@ -86,6 +89,7 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
         .chain(peers.iter().flatten())
         .filter(is_blocking);
     let mut status = PolledStatus {
+        causes: causes_of(problems.clone()),
         problems: problems.map(Finding::to_string).collect(),
         warnings: Vec::from_iter(peers.as_ref().err().map(Finding::to_string)),
         tables: Vec::with_capacity(outboxes.tables.len()),
@@ -99,6 +103,7 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
         let session = &*outboxes.session;
         let report = BacklogReport::fetch(session, table).await?;
         let problems = report.problems(table, config.polling);
+        status.causes.extend(report.causes());
         let doubt = table.age_doubt().filter(|_| report.has_unknown_age(table));
         let problems = problems.iter().chain(doubt);
         status.problems.extend(problems.map(Finding::to_string));
@@ -108,9 +113,11 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
         };
         list.extend(report.stranded_findings.iter().map(Finding::to_string));
         let table_status = TableStatus::fetch(session, table, &report, config.polling).await?;
+        let frozen = session.find_frozen_instance(table).await?;
         status
-            .problems
-            .extend(session.find_frozen_instance(table).await?);
+            .causes
+            .extend(frozen.as_ref().map(|_| Cause::InstanceFrozen));
+        status.problems.extend(frozen);
         status.tables.push(table_status);
     }
     Ok(status)

@@ -4,9 +4,10 @@ use serde::Serialize;
 
 use crate::config::SqlServerSettings;
 use crate::driver::CommandError;
-use crate::driver::status::Summary;
+use crate::driver::status::{Summary, causes_of};
+use crate::model::Cause;
 use crate::model::quantity;
-use crate::relay::findings::{Finding, Severity};
+use crate::relay::findings::Finding;
 use crate::relay::{ChangeTableStatus, Failure};
 use crate::source::sqlserver::ChangeLog;
 
@@ -32,9 +33,9 @@ struct ChangesStatus {
     retention_seconds: Option<u64>,
     /// Problems found while inspecting the change tables.
     problems: Vec<String>,
-    /// `false` if any problem prevents delivery.
+    /// The causes of the problems that prevent delivery.
     #[serde(skip)]
-    is_well: bool,
+    causes: Vec<Cause>,
 }
 
 #[derive(Debug, Serialize)]
@@ -47,7 +48,8 @@ struct ChangeTable {
 
 pub(super) async fn summarize(config: &SqlServerSettings) -> Result<Summary, CommandError> {
     let status = fetch_status(config).await.map_err(CommandError::failed)?;
-    Summary::new(&status, status.to_text(), status.is_well, None)
+    let verdict = (status.causes.is_empty(), status.causes.clone());
+    Summary::new(&status, status.to_text(), verdict, None)
 }
 
 async fn fetch_status(config: &SqlServerSettings) -> Result<ChangesStatus, Failure> {
@@ -67,10 +69,7 @@ async fn fetch_status(config: &SqlServerSettings) -> Result<ChangesStatus, Failu
         pending_events_more: state.pending >= ChangeLog::MAX_COUNT,
         lag_seconds: state.lag,
         retention_seconds: state.retention,
-        is_well: state
-            .problems
-            .iter()
-            .all(|item| item.severity < Severity::Wait),
+        causes: causes_of(&state.problems),
         problems: state.problems.iter().map(Finding::to_string).collect(),
     })
 }

@@ -1,7 +1,10 @@
 //! `outboxd check` for the database of a connector that reads the WAL.
 
+use std::fmt::Display;
+
 use crate::config::PostgresSettings;
 use crate::driver::Output;
+use crate::model::advice;
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::{self, Finding, Severity, SlotUse};
 use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server, log};
@@ -33,20 +36,14 @@ pub(super) async fn check_database(
         config,
         SlotUse::Unknown,
     ));
-    if let Ok(history) = database.slot_history(source, &facts.stream).await {
-        findings.extend(log::findings::check_slot_history(
-            history,
-            &facts.stream,
-            config,
-        ));
-    }
+    let history = database.slot_history(source, &facts.stream).await;
+    let history = history.map(|it| log::findings::check_slot_history(it, &facts.stream, config));
+    findings.extend(or_unknown(history, "the slot was recreated"));
     findings.extend(GapList::from_facts(config, &facts.stream).findings(config));
-    if let Ok(cleanup_findings) = check_cleanup(&database, config, &facts.stream).await {
-        findings.extend(cleanup_findings);
-    }
-    if let Ok(standby_findings) = check_standby_lag(&database, &source.slot).await {
-        findings.extend(standby_findings);
-    }
+    let cleanup = check_cleanup(&database, config, &facts.stream).await;
+    findings.extend(or_unknown(cleanup, "delivered rows can be deleted"));
+    let standbys = check_standby_lag(&database, &source.slot).await;
+    findings.extend(or_unknown(standbys, "a standby holds back events"));
     let can_replicate = facts
         .role
         .as_ref()
@@ -60,6 +57,20 @@ pub(super) async fn check_database(
         findings,
         sample_route_values(&database, &facts, config).await,
     )
+}
+
+/// Returns the findings of a query or, if it has failed, the question that remains.
+fn or_unknown(
+    result: Result<impl IntoIterator<Item = Finding>, impl Display>,
+    question: &str,
+) -> Vec<Finding> {
+    match result {
+        Ok(findings) => Vec::from_iter(findings),
+        Err(error) => vec![Finding::unknown(
+            format!("Cannot tell whether {question}: {error}."),
+            advice("fix the cause, and run outboxd check again"),
+        )],
+    }
 }
 
 async fn check_preexisting_rows(

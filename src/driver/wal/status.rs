@@ -3,9 +3,9 @@
 use serde::Serialize;
 
 use crate::config::PostgresSettings;
-use crate::driver::status::{Summary, UpgradeCheck};
+use crate::driver::status::{Summary, UpgradeCheck, causes_of};
 use crate::driver::{CommandError, Output};
-use crate::model::{GapView, format_size, quantity};
+use crate::model::{Cause, GapView, format_size, quantity};
 use crate::relay::findings::{self, Finding, Severity, SlotUse};
 use crate::relay::log::findings::check_slot;
 use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server};
@@ -25,7 +25,12 @@ pub(super) async fn summarize(
         text: status.format_upgrade(),
         is_safe: status.ready_for_upgrade,
     };
-    Summary::new(&status, status.to_text(), is_healthy, Some(upgrade))
+    Summary::new(
+        &status,
+        status.to_text(),
+        (is_healthy, status.causes.clone()),
+        Some(upgrade),
+    )
 }
 
 async fn fetch_status(
@@ -48,6 +53,7 @@ async fn fetch_status(
     let owner = database.slot_owner(source).await?;
     let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
     let problems = refusal.iter().chain(&standby_finding);
+    status.causes.extend(causes_of(problems.clone()));
     status.problems.extend(problems.map(Finding::to_string));
     Ok(status)
 }
@@ -98,6 +104,8 @@ struct SlotStatus {
     unverified: Option<GapView>,
     /// Whether the role can store gaps.
     gaps_stored: bool,
+    #[serde(skip)]
+    causes: Vec<Cause>,
 }
 
 impl SlotStatus {
@@ -116,6 +124,12 @@ impl SlotStatus {
         let problems = collect_problems(facts, config);
         let gap_list = GapList::from_facts(config, &facts.stream);
         let gaps = gap_list.views(config);
+        let unverified = gap_list.unverified_view(config);
+        let mut causes = causes_of(&problems);
+        causes.extend(gaps.iter().chain(&unverified).map(|gap| gap.state.cause()));
+        causes.extend(
+            (slot.wal_status.as_deref() == Some("unreserved")).then_some(Cause::LogRetention),
+        );
         let ServerFacts { version, .. } = facts.server;
         Self {
             slot: config.source.slot.to_string(),
@@ -148,9 +162,10 @@ impl SlotStatus {
                 && !slot.active
                 && nothing_pending,
             server_version: version,
-            problems,
+            problems: problems.iter().map(Finding::to_string).collect(),
             gaps,
-            unverified: gap_list.unverified_view(config),
+            unverified,
+            causes,
             gaps_stored: gap_list.is_stored,
         }
     }
@@ -266,12 +281,10 @@ impl SlotStatus {
 }
 
 /// Returns the slot's warnings and errors.
-fn collect_problems(facts: &Facts, config: &PostgresSettings) -> Vec<String> {
-    check_slot(&facts.stream, config, SlotUse::Unknown)
-        .iter()
-        .filter(|finding| finding.severity > Severity::Ok)
-        .map(Finding::to_string)
-        .collect()
+fn collect_problems(facts: &Facts, config: &PostgresSettings) -> Vec<Finding> {
+    let mut findings = check_slot(&facts.stream, config, SlotUse::Unknown);
+    findings.retain(|finding| finding.severity > Severity::Ok);
+    findings
 }
 
 /// Returns the amount of WAL after the last LSN sent to the consumer or, if the slot is inactive,

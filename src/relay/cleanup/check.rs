@@ -84,10 +84,9 @@ pub(crate) async fn check_cleanup(
             ));
         }
         if facts.jobs.is_none() {
-            findings.push(Finding::ok(format!(
-                "Role {role} cannot view pg_cron jobs. Make sure that no job deletes rows from {table}; an \
-                 administrator can list the jobs with SELECT * FROM cron.job."
-            )));
+            findings.push(Finding::unknown(
+ format!("Role {role} cannot view pg_cron jobs. Make sure that no job deletes rows from {table}."),
+ advice("an administrator can list the jobs with SELECT * FROM cron.job")));
         }
         for job in facts.jobs.into_iter().flatten() {
             findings.push(Finding::warning(

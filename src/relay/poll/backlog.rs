@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::clock;
 use crate::config::{OnRefusal, Polling};
-use crate::model::{Finding, advice, quantity};
+use crate::model::{Cause, Finding, advice, quantity};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
 use crate::source::DatabaseError;
@@ -57,6 +57,21 @@ impl BacklogReport {
         self.backlog.pending > 0 && (!table.has_creation_time() || table.age_doubt().is_some())
     }
 
+    fn is_late(&self) -> bool {
+        self.backlog.pending > 0 && self.backlog.oldest >= QueueMetrics::LATE_AFTER
+    }
+
+    /// Returns the causes under which `run` reports these rows.
+    pub(crate) fn causes(&self) -> impl Iterator<Item = Cause> {
+        let causes = [
+            self.is_late().then_some(Cause::RowsLate),
+            (self.backlog.dead > 0).then_some(Cause::RowsDead),
+            (self.rejected > 0).then_some(Cause::RowsRejected),
+            (self.stranded.count > 0).then_some(Cause::RowsStranded),
+        ];
+        causes.into_iter().flatten()
+    }
+
     /// Returns a warning for each reason why the rows need attention. None of them keeps `run` from
     /// starting.
     pub(crate) fn problems(&self, table: &TableMapping, polling: &Polling) -> Vec<Finding> {
@@ -72,7 +87,7 @@ impl BacklogReport {
                 advice("see the table's error column or outboxd's log for the reason"),
             ));
         }
-        if backlog.pending > 0 && backlog.oldest >= QueueMetrics::LATE_AFTER {
+        if self.is_late() {
             findings.push(Finding::warning(
                 format!("Table {name} is late: {backlog}."),
                 advice("start outboxd if it is not running; otherwise see outboxd runbook polling-behind"),

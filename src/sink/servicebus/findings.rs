@@ -45,9 +45,8 @@ pub fn check_service_bus(
                         ));
                         findings.extend(check_receivers(entity, settings));
                     }
-                    Err(reason) => findings.push(Finding::ok(format!(
-                        "Could not check the session and duplicate detection settings of {entity}: {reason}."
-                    ))),
+                    Err(reason) => findings.push(Finding::unknown(format!("Could not check the session and duplicate detection settings of {entity}: {reason}."),
+ advice("look them up in the Azure portal, or check with credentials that have the Manage permission"))),
                 }
             }
             EntityState::Refused(reason) => findings.push(Finding::wait(

@@ -1,0 +1,211 @@
+//! The verdict that `status`, `check` and `find` print.
+//!
+//! The database does not show whether events are being delivered, so these commands ask the running
+//! instance. If none answers for the connector, they say that they cannot tell.
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use clap::Args;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::config_args::ConfigArgs;
+use super::http_client::http_get;
+use super::{Exit, connector_info};
+use crate::clock;
+use crate::config::{Connector, Environment};
+use crate::model::{Cause, HostPort, Problem, ProblemSeverity, format_age};
+use crate::ops::{ConnectorInfo, ProblemView, Runbook};
+
+/// The location of the running instance.
+#[derive(Debug, Args)]
+pub(super) struct InstanceArgs {
+    /// HTTP address of the running process. Defaults to the address in the configuration.
+    #[arg(long, value_name = "HOST:PORT")]
+    http: Option<String>,
+}
+
+impl InstanceArgs {
+    /// Returns the address at which the process can be reached from this host.
+    pub(super) fn address(&self, config: &Connector) -> Option<String> {
+        let given = self.http.as_deref();
+        let given = given.map(|it| it.trim_start_matches("http://").trim_end_matches('/'));
+        given.map(str::to_owned).or_else(|| local_address(config))
+    }
+
+    /// Asks the instance for the connector's problems.
+    pub(super) fn ask(&self, config: &Connector, sources: &ConfigArgs) -> CommandVerdict {
+        let Some(address) = self.address(config) else {
+            return CommandVerdict::unknown("the configuration has no fixed HTTP port".to_owned());
+        };
+        // Another program may be listening at the default address, and must not get the token.
+        let is_given = self.http.is_some();
+        let environment = is_given.then(|| sources.environment().ok()).flatten();
+        let environment: Environment = environment.unwrap_or_default();
+        match http_get(&format!("http://{address}/overview"), &environment) {
+            Ok((_, body)) => {
+                CommandVerdict::from_overview(&body, &address, &connector_info(config), is_given)
+            }
+            Err(_) => CommandVerdict::unknown(format!("no instance responds at {address}")),
+        }
+    }
+}
+
+/// Returns the configured HTTP address as this host reaches it.
+pub(super) fn local_address(config: &Connector) -> Option<String> {
+    let http = config.http.as_ref().filter(|http| http.port != 0)?;
+    Some(
+        HostPort::new(&http.host, http.port)
+            .into_local()
+            .to_string(),
+    )
+}
+
+/// The part of `/overview` that a command reads.
+#[derive(Deserialize)]
+struct Overview {
+    connectors: Vec<ConnectorOverview>,
+}
+
+#[derive(Deserialize)]
+struct ConnectorOverview {
+    connector: String,
+    source: String,
+    slot_name: String,
+    /// Missing in the response of an earlier release.
+    problems: Option<Vec<ProblemView>>,
+}
+
+/// What a command knows about a connector's delivery.
+#[derive(Debug)]
+pub(super) struct CommandVerdict {
+    /// The problems that the instance reports, most urgent first.
+    reported: Vec<ProblemView>,
+    /// The problems that the command has found, and prints in its own words.
+    found: Vec<ProblemView>,
+    /// The reason why it is unknown whether events are being delivered.
+    doubt: Option<String>,
+}
+
+impl CommandVerdict {
+    pub(super) const fn unknown(reason: String) -> Self {
+        Self {
+            reported: Vec::new(),
+            found: Vec::new(),
+            doubt: Some(reason),
+        }
+    }
+
+    /// Reads the response of the instance at `address`. Unless the user has named that address, it
+    /// may be a connector of another environment with the same name, so the source must match too.
+    fn from_overview(body: &str, address: &str, own: &ConnectorInfo, is_given: bool) -> Self {
+        let unknown = |reason| Self::unknown(format!("the process at {address} {reason}"));
+        let Ok(overview) = serde_json::from_str::<Overview>(body) else {
+            return unknown("does not return outboxd's status");
+        };
+        let connector = overview.connectors.into_iter().find(|it| {
+            it.connector == own.name
+                && (is_given || (&it.source, &it.slot_name) == (&own.source, &own.slot))
+        });
+        let Some(connector) = connector else {
+            return unknown("does not run this connector");
+        };
+        let Some(reported) = connector.problems else {
+            return unknown("is an earlier release, whose /health/ready gives its state");
+        };
+        let is_standby = reported.iter().any(|it| it.cause == Cause::Standby.name());
+        Self {
+            reported,
+            found: Vec::new(),
+            doubt: is_standby.then(|| format!("the instance at {address} is on standby")),
+        }
+    }
+
+    /// Adds the causes that the command has found in the database or the broker.
+    pub(super) fn add_found(&mut self, causes: impl IntoIterator<Item = Cause>) {
+        let mut causes = Vec::from_iter(causes);
+        causes.sort();
+        let problems = causes.into_iter().map(|cause| Problem::new(cause, ""));
+        self.found.extend(problems.map(|it| ProblemView::from(&it)));
+    }
+
+    pub(super) const fn is_unknown(&self) -> bool {
+        self.doubt.is_some()
+    }
+
+    fn most_urgent(&self) -> Option<&ProblemView> {
+        let problems = self.reported.iter().chain(&self.found);
+        problems.min_by_key(|problem| Reverse(problem.severity))
+    }
+
+    /// Returns the problems that only the instance has reported, except expected states.
+    pub(super) fn reported(&self) -> impl Iterator<Item = &ProblemView> {
+        self.reported.iter().filter(|problem| {
+            problem.severity > ProblemSeverity::Info
+                && self.found.iter().all(|it| it.cause != problem.cause)
+        })
+    }
+
+    /// Returns the exit code. Neither a warning nor a doubt is a failure.
+    pub(super) fn exit(&self) -> Exit {
+        match self.most_urgent().map(|problem| problem.severity) {
+            Some(ProblemSeverity::Page) => Exit::Failed,
+            _ => Exit::Clean,
+        }
+    }
+
+    /// Returns the severity, which is `ok` or `unknown` if no problem is known.
+    fn severity(&self) -> &'static str {
+        match self.most_urgent().map(|problem| problem.severity) {
+            None | Some(ProblemSeverity::Info) if self.is_unknown() => "unknown",
+            Some(severity) => severity.name(),
+            None => "ok",
+        }
+    }
+
+    /// Returns the verdict in one line, which starts with the severity.
+    pub(super) fn headline(&self) -> String {
+        let problem = self.most_urgent().map(|problem| match problem.severity {
+            ProblemSeverity::Info => problem.cause.clone(),
+            _ if problem.runbook == "README" => {
+                format!("{} (see `outboxd runbook`)", problem.cause)
+            }
+            _ => Runbook::append_reference(&problem.cause, &problem.runbook),
+        });
+        let doubt = self.doubt.as_ref().map(|reason| {
+            format!(
+                "cannot tell whether events are being delivered, because {reason}; give the active \
+                 instance's address with --http"
+            )
+        });
+        let parts = Vec::from_iter(problem.into_iter().chain(doubt));
+        match parts.is_empty() {
+            true => "ok: the running instance is delivering".to_owned(),
+            false => format!("{}: {}", self.severity(), parts.join("; ")),
+        }
+    }
+
+    /// Returns the form that `status --json` prints. Keys may be added but never renamed.
+    pub(super) fn to_json(&self) -> Value {
+        let problem = self.most_urgent();
+        json!({
+            "severity": self.severity(),
+            "cause": problem.map(|it| &it.cause),
+            "runbook": problem.map(|it| &it.runbook),
+            "unknown": self.doubt,
+            "instance_problems": self.reported,
+        })
+    }
+}
+
+/// Describes a problem that the instance has reported.
+pub(super) fn describe(problem: &ProblemView) -> String {
+    let since = Duration::from_secs(problem.since);
+    let age = format_age(clock::unix_time().saturating_sub(since));
+    let ProblemView { cause, detail, .. } = problem;
+    format!("The running instance has reported {cause} for {age}: {detail}")
+}
