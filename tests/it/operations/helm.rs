@@ -72,6 +72,12 @@ impl Release {
         &self.resource("Deployment")["spec"]["template"]
     }
 
+    /// Returns the ConfigMap that the pod mounts.
+    fn config_map(&self) -> &Value {
+        let name = text(&self.pod()["spec"]["volumes"][0]["configMap"]["name"]);
+        self.find("ConfigMap", name).expect(name)
+    }
+
     fn container(&self) -> &Value {
         &self.pod()["spec"]["containers"][0]
     }

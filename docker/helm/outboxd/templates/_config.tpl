@@ -50,6 +50,11 @@
 {{- toYaml $files -}}
 {{- end -}}
 
+{{/* The ConfigMap's name. outboxd reads its configuration only at startup, so a change must replace the pods. */}}
+{{- define "outboxd.configName" -}}
+{{ include "outboxd.fullname" . }}-{{ include "outboxd.configFiles" . | sha256sum | trunc 10 }}
+{{- end -}}
+
 {{/* The value of OUTBOXD_CONFIG. */}}
 {{- define "outboxd.connectorPaths" -}}
 /etc/outboxd/{{ include "outboxd.connectorFiles" . | fromYaml | keys | sortAlpha | join ":/etc/outboxd/" }}

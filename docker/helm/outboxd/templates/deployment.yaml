@@ -21,12 +21,9 @@ spec:
   template:
     metadata:
       labels: {{- include "outboxd.labels" (list . .Values.podLabels) | nindent 8 }}
-      annotations:
-        {{- /* outboxd reads its configuration only at startup, so a change must replace the pods. */}}
-        checksum/config: {{ include "outboxd.configFiles" . | sha256sum | quote }}
-        {{- with .Values.podAnnotations }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
       serviceAccountName: {{ include "outboxd.serviceAccountName" . | quote }}
       automountServiceAccountToken: {{ .Values.automountServiceAccountToken }}
@@ -109,7 +106,7 @@ spec:
       volumes:
         - name: config
           configMap:
-            name: {{ include "outboxd.fullname" . | quote }}
+            name: {{ include "outboxd.configName" . | quote }}
         {{- range $name, $secret := .Values.secrets }}
         {{- if $secret }}
         - name: secret-{{ $name }}

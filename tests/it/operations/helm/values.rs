@@ -108,6 +108,23 @@ fn memory_limit_grows_with_connectors_and_budget_unless_set() {
 }
 
 #[test]
+fn request_never_exceeds_its_limit() {
+    for (resources, expected) in [
+        (
+            json!({"requests": {"memory": "0.25G"}, "limits": {"cpu": 0.05}}),
+            json!({"requests": {"memory": "0.25G", "cpu": 0.05}, "limits": {"memory": "0.25G", "cpu": 0.05}}),
+        ),
+        (
+            json!({"limits": {"memory": null}}),
+            json!({"requests": {"memory": "64Mi", "cpu": "100m"}}),
+        ),
+    ] {
+        let release = Release::render(&["claims"], &json!({"resources": resources}));
+        assert_eq!(release.container()["resources"], expected);
+    }
+}
+
+#[test]
 fn special_characters_survive_and_literal_password_is_reported() {
     let awkward = "a\\b \"c\" <d> & {{e}}\nf: #g";
     let values = json!({
@@ -115,11 +132,18 @@ fn special_characters_survive_and_literal_password_is_reported() {
         "worker": {"in.worker": awkward},
     });
     let release = Release::render(&["claims"], &values);
-    let files = &release.resource("ConfigMap")["data"];
+    let files = &release.config_map()["data"];
     let connector: Value = serde_json::from_str(text(&files["claims.json"])).expect("JSON");
     assert_eq!(connector["config"]["in.connector"], awkward);
     let worker = java_properties::read(text(&files["worker.properties"]).as_bytes());
     assert_eq!(worker.expect("valid properties")["in.worker"], awkward);
+    let unchanged = Release::render(&["claims"], &json!({}));
+    let name = |release: &Release| release.config_map()["metadata"]["name"].clone();
+    assert_ne!(
+        name(&release),
+        name(&unchanged),
+        "old pods keep their files"
+    );
     let notes = release.notes;
     assert!(
         notes.contains("WARNING: claims.json") && !notes.contains("hunter2"),
