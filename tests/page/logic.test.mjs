@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import test from "node:test";
 
 import { LATENCY, RATE, SIZE, axisPeriod, axisTicks, dotPath, linePath } from "../../src/ops/page/chart.mjs";
-import { bytes, duration } from "../../src/ops/page/format.mjs";
+import { bytes, duration, messageParts } from "../../src/ops/page/format.mjs";
 import { sortByUrgency, summaryLine, symbol } from "../../src/ops/page/summary.mjs";
 
 test("axis labels are round and have units", () => {
@@ -58,4 +58,31 @@ test("the summary counts every connector that needs attention", () => {
     assert.equal(`${symbol(connectors)} ${summaryLine(connectors)}`, expected);
   }
   assert.deepEqual(sortByUrgency([standby, deadRows, delivering, failed]), [failed, deadRows, standby, delivering]);
+});
+
+test("failed connectors come first, and the others by severity", () => {
+  const expected = [
+    { ok: false, state: "failed", tone: "bad", severity: "page" },
+    { ok: false, state: "waiting", tone: "wait", severity: "page" },
+    { ok: true, state: "streaming", tone: "bad", severity: "page" },
+    { ok: false, state: "paused", tone: "wait", severity: "warn" },
+    { ok: true, state: "streaming", tone: "good" },
+  ];
+  assert.deepEqual(sortByUrgency([...expected].reverse()), expected);
+});
+
+test("commands and SQL are code, and quoted data is not", () => {
+  const marks = { text: ["", ""], code: ["<", ">"], command: ["[", "]"] };
+  const markUp = (message) => messageParts(message).map(([kind, text]) => marks[kind].join(text)).join("");
+  for (const [message, expected] of [
+    ["it's `run` (see `outboxd runbook lag`)", "it's <run> (see [outboxd runbook lag])"],
+    ["event a`b: `outboxd skip --id 'a`b'`.", "event a`b: [outboxd skip --id 'a`b']."],
+    ["Run outboxd check /etc/a.json --set 'b=c d' for more.", "Run [outboxd check /etc/a.json --set 'b=c d'] for more."],
+    ["run outboxd audit /a.json --gap 1f --send. Then", "run [outboxd audit /a.json --gap 1f --send]. Then"],
+    ["no; to fix it: GRANT a; GRANT b; (see `outboxd runbook x`)", "no; to fix it: [GRANT a; GRANT b;] (see [outboxd runbook x])"],
+    ["topic 'a `outboxd skip` <b>' is invalid", "topic 'a `outboxd skip` <b>' is invalid"],
+    ["outboxd checks, and outboxd is up", "outboxd checks, and outboxd is up"],
+  ]) {
+    assert.equal(markUp(message), expected);
+  }
 });

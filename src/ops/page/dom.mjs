@@ -1,6 +1,8 @@
 // Creates and updates elements. Strings come from the database and the broker, so they are always
 // inserted as text, never as HTML.
 
+import { messageParts } from "./format.mjs";
+
 /** @type {(tag: string, className: string, ...children: Child[]) => HTMLElement} */
 export const make = (tag, className, ...children) => {
   const element = document.createElement(tag);
@@ -19,11 +21,32 @@ export const row = (...cells) => make("tr", "", ...cells.map((cell) => make("td"
 export const name = (text) =>
   make("span", "", ...text.split(/(?<=[._/,])(?=\w)/).flatMap((part, index) => index ? [make("wbr", ""), part] : [part]));
 
+/** @type {(text: string) => HTMLElement} */
+const command = (text) => {
+  const button = make("button", "copy");
+  button.setAttribute("aria-label", "Copy");
+  return make("span", "command", make("code", "", text), button);
+};
+
 /**
- * Returns a message in which long names wrap like those of `name`.
+ * Returns a message with its code marked up. Long names wrap like those of `name`.
  * @type {(message: string) => Child[]}
  */
-export const prose = (message) => message.split(/([\w./]{28,})/).map((part, index) => index % 2 ? name(part) : part);
+export const prose = (message) => messageParts(message).flatMap(([kind, text]) => {
+  if (kind === "text") return text.split(/([\w./]{28,})/).map((part, index) => index % 2 ? name(part) : part);
+  return [kind === "command" ? command(text) : make("code", "", text)];
+});
+
+/**
+ * Copies the command that a clicked button belongs to.
+ * @type {(event: Event) => void}
+ */
+export const copyCommand = ({ target }) => {
+  if (!(target instanceof HTMLElement) || !target.matches("button.copy") || !target.previousSibling) return;
+  getSelection()?.selectAllChildren(target.previousSibling);
+  // The Clipboard API needs HTTPS or localhost. If this fails too, the command is at least selected.
+  if (document.execCommand("copy")) target.classList.add("done");
+};
 
 /** @type {<T extends HTMLElement>(id: string, type: new () => T) => T} */
 export const byId = (id, type) => {

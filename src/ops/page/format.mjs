@@ -1,4 +1,4 @@
-// Formats values with their units.
+// Formats values with their units, and finds the code in messages.
 
 export const UNKNOWN = "–";
 
@@ -41,4 +41,33 @@ export const duration = orUnknown((value) => {
 export const time = (seconds) => {
   const date = new Date(seconds * 1000);
   return date.toDateString() === new Date().toDateString() ? date.toLocaleTimeString() : date.toLocaleString();
+};
+
+const QUOTED = /(?<!\w)(?:'[^'\n]*'|"(?:[^"\\\n]|\\.)*")/;
+const BACKTICKED = /(?<![^\s(])`(?<code>(?:[^`'\n]|'[^'\n]*')+)`(?!\w)/;
+/** The SQL of a finding, which ends with the finding. */
+const FIX = /(?<=to fix it: )(?<fix>[^\n]+?)(?= \(see `|\. Also: |\n|$)/;
+const STATEMENT = /\b(?<statement>SELECT pg_\w+\([^()\n]*\);?)/;
+const WORD = /(?:'[^'\n]*'|"[^"\n]*"|[^\s'"`,;().:]|[.,:](?=[^\s)]))+/.source;
+const VALUE_FLAG = "--(?:set|worker|env-file|id|lsn|gap|reason|since|since-xid|until|as)";
+const SUBCOMMAND = "(?:adopt|audit|check|dead (?:list|retry|discard)|explain|gaps(?: list| close)?|replay|setup|skip|status)";
+const COMMAND = `\\b(?<command>outboxd ${SUBCOMMAND}\\b(?: ${VALUE_FLAG} ${WORD}| (?=--\\w|['/]|FILE\\b)${WORD})*)`;
+const MARKUP = new RegExp([QUOTED.source, BACKTICKED.source, FIX.source, STATEMENT.source, COMMAND].join("|"), "g");
+
+/**
+ * Splits a message into text and code. A quotation is the user's data, and so is always text.
+ * @type {(message: string) => MessagePart[]}
+ */
+export const messageParts = (message) => {
+  /** @type {MessagePart[]} */
+  const parts = [];
+  let end = 0;
+  for (const { 0: whole = "", index = 0, groups = {} } of message.matchAll(MARKUP)) {
+    const code = groups.code ?? groups.fix ?? groups.statement ?? groups.command;
+    if (code == null) continue;
+    parts.push(["text", message.slice(end, index)], [/[ =]/.test(code) ? "command" : "code", code]);
+    end = index + whole.length;
+  }
+  parts.push(["text", message.slice(end)]);
+  return parts.filter(([, text]) => text);
 };

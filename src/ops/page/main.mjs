@@ -1,7 +1,7 @@
 // Polls /overview and renders the page.
 
 import { card } from "./card.mjs";
-import { byId, make, patch } from "./dom.mjs";
+import { byId, copyCommand, make, patch } from "./dom.mjs";
 import { duration, time } from "./format.mjs";
 import { offerSearch } from "./search.mjs";
 import { needsAttention, sortByUrgency, summaryLine, symbol } from "./summary.mjs";
@@ -52,6 +52,8 @@ container.addEventListener("click", (event) => {
   choices.set(name, details.open);
   render();
 });
+
+document.addEventListener("click", copyCommand);
 
 const refresh = async () => {
   const request = new AbortController();

@@ -1,6 +1,6 @@
 // The event search, and the prompt for the token that it may require.
 
-import { byId, make, patch, row } from "./dom.mjs";
+import { byId, make, patch, prose, row } from "./dom.mjs";
 import { time } from "./format.mjs";
 
 const section = byId("search", HTMLElement);
@@ -16,7 +16,7 @@ const results = byId("found", HTMLElement);
 let token = "";
 
 /** @type {(message: string) => void} */
-const showMessage = (message) => results.replaceChildren(make("p", "text", message));
+const showMessage = (message) => results.replaceChildren(make("p", "text", ...prose(message)));
 
 /** @type {(event: FoundEvent) => string} */
 const describe = (event) => {

@@ -4,6 +4,9 @@ type Optional = number | null | undefined;
 type Tone = "good" | "idle" | "wait" | "bad";
 type Child = Node | string;
 
+/** A part of a message. A command is code that is worth copying. */
+type MessagePart = [kind: "text" | "code" | "command", text: string];
+
 interface Overview {
   version: string;
   now: number;
@@ -17,6 +20,7 @@ interface Connector {
   ok: boolean;
   reason?: string;
   runbook?: string;
+  severity?: "page" | "warn" | "info";
   headline: string;
   state_label: string;
   tone: Tone;
