@@ -150,7 +150,7 @@ groups:
 
       - alert: OutboxdNeedsAttention
         # The warnings that have no alert of their own.
-        expr: outboxd_problem{cause=~"exactly_once_fallback|rows_rejected|table_at_risk"} > 0
+        expr: outboxd_problem{cause=~"exactly_once_fallback|log_growing|rows_rejected|table_at_risk"} > 0
         for: 10m
         labels: {severity: warn}
         annotations:
@@ -158,6 +158,7 @@ groups:
           summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
           meaning: >-
             Delivery continues. With exactly_once_fallback, a crash can cause duplicates. With
+            log_growing, the slot retains more WAL than max_wal_size, without a limit. With
             rows_rejected, polled rows are being retried and may block their keys. With
             table_at_risk, the next row of one outbox table will stop delivery.
           action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.

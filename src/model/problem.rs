@@ -91,6 +91,7 @@ causes! {
     ChangesExpiring: "changes_expiring", Page, Some("change-tables");
     TokenExpiring: "token_expiring", Page, Some("credentials");
     RowsLate: "rows_late", Page, Some("polling-behind");
+    LogGrowing: "log_growing", Warn, Some("disk-filling");
     RowsDead: "rows_dead", Warn, Some("dead-rows");
     RowsRejected: "rows_rejected", Warn, Some("dead-rows");
     RowsStranded: "rows_stranded", Warn, Some("dead-rows");

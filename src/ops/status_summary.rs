@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::health::ConnectorHealthState;
 use super::verdict::{Verdict, describe_retention};
 use super::{ConnectorStatus, Runbook};
-use crate::model::{Cause, GapState, ProblemSeverity, format_age};
+use crate::model::{Cause, GapState, Problem, ProblemSeverity, format_age};
 
 /// A short status label with its colour and notes.
 #[derive(Debug, Serialize)]
@@ -95,7 +95,7 @@ impl ConnectorStatus {
                 GapState::Checking => "checking a gap",
                 GapState::Unverified => "unverified period",
             },
-            Cause::LogRetention => "retaining WAL",
+            Cause::LogRetention | Cause::LogGrowing => "retaining WAL",
             Cause::CaptureStopped => "capture stopped",
             Cause::ChangesExpiring | Cause::RowsLate => "late",
             Cause::TokenExpiring => "token expiring",
@@ -133,13 +133,10 @@ impl ConnectorStatus {
             return remarks;
         };
         if let Some(view) = observation.view.filter(|view| !view.is_lost()) {
-            if verdict
-                .others
-                .iter()
-                .all(|it| it.cause != Cause::LogRetention)
-            {
-                let is_paused = *state == ConnectorHealthState::Paused;
-                remarks.extend(describe_retention(&self.info().slot, view, is_paused));
+            let is_noted =
+                |it: &Problem| matches!(it.cause, Cause::LogRetention | Cause::LogGrowing);
+            if *state == ConnectorHealthState::Paused && !verdict.others.iter().any(is_noted) {
+                remarks.extend(describe_retention(&self.info().slot, view));
             }
             if *state == ConnectorHealthState::Streaming && !view.standbys.is_empty() {
                 remarks.push(format!(

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::*;
 use crate::cli::monitoring::default_rules;
 use crate::clock;
-use crate::model::{CaptureView, GapState, GapView, SlotView};
+use crate::model::{CaptureView, GapState, GapView, SlotView, WalStatus};
 use crate::ops::{ConnectorStatus, Monitor};
 
 const ADDRESS: &str = "127.0.0.1:1";
@@ -60,6 +60,12 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
             retained_wal: Some(76),
             safe_wal_size: Some(24),
             wal_limit: Some(100),
+            ..SlotView::default()
+        })),
+        Cause::LogGrowing => status.record_slot(Some(&SlotView {
+            active: true,
+            retained_wal: Some(1 << 30),
+            wal_status: Some(WalStatus::Extended),
             ..SlotView::default()
         })),
         Cause::TokenExpiring => status.record_token_expiry("kafka", clock::wall_time()),

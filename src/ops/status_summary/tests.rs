@@ -100,7 +100,7 @@ fn retained_wal_is_reported_only_when_significant() {
         (Some(WalStatus::Extended), Some(0), None);
     assert_shown(
         streaming(&view),
-        good,
+        ["retaining WAL", "wait"],
         &["disk may fill", "pg_stat_activity"],
     );
     view.retained_wal = Some(6000 * MIB);

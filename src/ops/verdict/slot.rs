@@ -25,15 +25,29 @@ pub(super) fn problem(
     if view.is_lost() {
         return Some(Problem::new(Cause::PositionLost, describe_loss(name, view)));
     }
-    let retention = describe_retention(name, view, true).filter(|_| is_retention_dangerous(view));
-    let detail = retention.or_else(|| {
-        let age = view.catalog_xmin_age.filter(|age| *age > MAX_CATALOG_XMIN_AGE)?;
-        Some(format!(
+    if let Some(age) = view
+        .catalog_xmin_age
+        .filter(|age| *age > MAX_CATALOG_XMIN_AGE)
+    {
+        let detail = format!(
             "Replication slot {name} holds back vacuum by {age} transactions. At about two billion, the \
              server stops accepting writes."
-        ))
-    });
-    Some(Problem::new(Cause::LogRetention, detail?))
+        );
+        return Some(Problem::new(Cause::LogRetention, detail));
+    }
+    let cause = match is_retention_dangerous(view) {
+        true => Cause::LogRetention,
+        false if view.wal_limit.is_none() && is_beyond_max_wal_size(view) => Cause::LogGrowing,
+        false => return None,
+    };
+    Some(Problem::new(cause, describe_retention(name, view)?))
+}
+
+fn is_beyond_max_wal_size(view: &SlotView) -> bool {
+    matches!(
+        view.wal_status,
+        Some(WalStatus::Extended | WalStatus::Unreserved)
+    )
 }
 
 fn is_retention_dangerous(view: &SlotView) -> bool {
@@ -57,22 +71,17 @@ fn describe_loss(name: &str, view: &SlotView) -> String {
     )
 }
 
-/// Describes the WAL that the slot retains. Unless `is_expected_to_grow`, an amount within
-/// `max_wal_size` or the server's limit is not worth a description.
-pub(in crate::ops) fn describe_retention(
-    name: &str,
-    view: &SlotView,
-    is_expected_to_grow: bool,
-) -> Option<String> {
+/// Describes the WAL that the slot retains, and what happens if it grows.
+pub(in crate::ops) fn describe_retention(name: &str, view: &SlotView) -> Option<String> {
     let retained = format_size(view.retained_wal?);
     let remaining = view.safe_wal_size.and_then(|it| u64::try_from(it).ok());
     let is_unreserved = view.wal_status == Some(WalStatus::Unreserved);
     let outlook = match (view.wal_limit, remaining) {
-        (None, _) if is_unreserved || view.wal_status == Some(WalStatus::Extended) => {
+        (None, _) if is_beyond_max_wal_size(view) => {
             ", which exceeds max_wal_size. No limit is set, so the server's disk may fill up."
                 .to_owned()
         }
-        _ if !is_expected_to_grow => return None,
+
         (None, _) => ". No limit is set.".to_owned(),
         (Some(_), Some(remaining @ 1..)) if !is_unreserved => format!(
             ". If another {} accumulates, the server will invalidate the slot (max_slot_wal_keep_size), \

@@ -193,7 +193,7 @@ async fn page_labels_every_state_correctly() {
     }
     database.wait_until_confirmed().await;
     let fragments = [
-        ">delivering<",
+        ">retaining WAL<",
         "disk may fill up",
         "xact_start",
         ">no limit<",
