@@ -42,7 +42,7 @@ pub(crate) enum GapState {
     Missing,
     /// No event is known to be missing, but delivery cannot be proven.
     Unknown,
-    /// No bypass was observed, but the period was not audited in full. This is only a warning.
+    /// No bypass was observed, but delivery is not proven. This is only a warning.
     Unverified,
 }
 
@@ -56,8 +56,9 @@ impl GapState {
 
     pub(crate) const fn cause(self) -> Cause {
         match self {
-            Self::Checking | Self::Missing | Self::Unknown => Cause::GapOpen,
-            Self::Unverified => Cause::GapUnverified,
+            Self::Missing | Self::Unknown => Cause::GapOpen,
+            // The audit may be about to close the gap.
+            Self::Checking | Self::Unverified => Cause::GapUnverified,
         }
     }
 

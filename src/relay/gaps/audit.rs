@@ -13,11 +13,11 @@ use crate::relay::audit::{Assumptions, Audit, Limits, MissingEvent, Omission, id
 use crate::relay::delivery::exactly_once::is_own_position;
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
-use crate::relay::log::gaps::{AuditResult, BackfillState, Gap, Gaps, Scope};
+use crate::relay::log::gaps::{AuditResult, BackfillState, Gap, Gaps, Scope, Skipped, Stored};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
-    Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, written_before,
+    Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, not_written_by, written_before,
 };
 
 /// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
@@ -78,8 +78,17 @@ impl GapAudit {
             (gap.since.xid, gap.scope) = (None, None);
         }
         let events = StoredEvents::Wal(config);
-        let mut rows = open_rows(config, &gap, stream.is_none()).await?;
-        let (may_be_older, doubt, range) = match &gap.scope {
+        let comment = now
+            .publication
+            .as_ref()
+            .and_then(|it| it.comment.as_deref());
+        let mut skipped = Stored::parse(comment, &source.slot).gaps.skipped;
+        skipped.push(Skipped {
+            event: gap.skipped.clone(),
+            transaction: None,
+        });
+        let mut rows = open_rows(config, &skipped, stream.is_none()).await?;
+        let (mut may_be_older, doubt, range) = match &gap.scope {
             Some(scope) => {
                 let range = (scope.first_xid, Some(scope.last_xid.wrapping_add(1)));
                 (scope.may_be_older, scope.doubt.clone(), Some(range))
@@ -104,6 +113,7 @@ impl GapAudit {
             // The broker has acknowledged every row that still existed.
             rows.tables.clear();
         }
+        may_be_older |= !omit_restored(&database, &mut rows, &gap).await?;
         let omitted_rows = match stream.zip(limits) {
             Some((stream, limits)) => {
                 let end = stream.estimate_end(&gap);
@@ -137,7 +147,9 @@ impl GapAudit {
                 result.doubt.get_or_insert_with(|| reason.to_owned());
             }
             (None, Some(range)) if stream.is_some() && !result.missing.is_empty() => {
-                result.scope = result.narrow(config, &gap, range, may_be_older).await?;
+                result.scope = result
+                    .narrow(config, (&gap, &skipped), range, may_be_older)
+                    .await?;
             }
             _ => {}
         }
@@ -155,12 +167,15 @@ impl GapAudit {
     async fn narrow(
         &self,
         config: &PostgresSettings,
-        gap: &Gap,
+        (gap, skipped): (&Gap, &[Skipped]),
         range: (u32, Option<u32>),
         may_be_older: bool,
     ) -> Result<Option<Scope>, Failure> {
-        let mut rows = open_rows(config, gap, false).await?;
+        let mut rows = open_rows(config, skipped, false).await?;
         restrict(&mut rows, Some(range), gap);
+        if !gap.recreated.is_empty() {
+            omit_restored(&Database::connect(&config.source).await?, &mut rows, gap).await?;
+        }
         let (unresolved, start) = (self.audit.unresolved_ids(), range.0);
         // Transaction ids wrap around, so they are compared by their distance from the start.
         let mut bounds: Option<(u32, u32)> = None;
@@ -237,15 +252,21 @@ impl GapAudit {
         parts.join("; ")
     }
 
+    pub(super) fn to_result(&self) -> AuditResult {
+        let missing = self.audit.counts.missing;
+        AuditResult {
+            missing,
+            summary: self.summary(),
+            has_nothing_to_send: missing == 0 && self.omission().is_none(),
+        }
+    }
+
     /// Returns the gap with this result.
     pub(super) fn apply_to(&self, gap: &Gap) -> Gap {
         Gap {
             is_tentative: false,
             scope: self.scope.clone(),
-            result: Some(AuditResult {
-                missing: self.audit.counts.missing,
-                summary: self.summary(),
-            }),
+            result: Some(self.to_result()),
             ..gap.clone()
         }
     }
@@ -310,11 +331,11 @@ async fn has_slot_passed(
 
 async fn open_rows(
     config: &PostgresSettings,
-    gap: &Gap,
+    skipped: &[Skipped],
     is_ordered: bool,
 ) -> Result<Replay, Failure> {
     let selection = Selection {
-        except: Vec::from_iter(gap.skipped.clone()),
+        except: skipped.iter().filter_map(|it| it.event.clone()).collect(),
         ..Selection::default()
     };
     let mut config = config.clone();
@@ -323,10 +344,32 @@ async fn open_rows(
         config.source.snapshot_order = vec![OrderFacts::TRANSACTION.to_owned()];
     }
     let mut rows = Replay::open(&StoredEvents::Wal(&config), &selection).await?;
-    for table in rows.tables.iter_mut().filter(|_| !is_ordered) {
-        table.selection.order_by.clear();
+    for table in &mut rows.tables {
+        let transactions = skipped.iter().filter_map(|it| it.transaction);
+        table
+            .selection
+            .conditions
+            .extend(transactions.map(not_written_by));
+        table.selection.order_by.retain(|_| is_ordered);
     }
     Ok(rows)
+}
+
+/// Leaves out the restored rows of the gap's recreated tables. Returns `false` if such a table has
+/// none, because its earlier rows may then have been copied in another way.
+async fn omit_restored(database: &Database, rows: &mut Replay, gap: &Gap) -> Result<bool, Failure> {
+    let mut is_separated = true;
+    for table in &mut rows.tables {
+        if gap.recreated.contains(&table.table.name().to_string()) {
+            let restored = database.restored_rows(&table.table).await?;
+            is_separated &= restored.is_some();
+            table
+                .selection
+                .conditions
+                .extend(restored.map(|it| it.others));
+        }
+    }
+    Ok(is_separated)
 }
 
 /// Restricts the rows to the gap's tables and to a half-open range of transactions.

@@ -7,10 +7,11 @@ use crate::relay::log::gaps::{AuditResult, Gap};
 pub(super) enum Outcome {
     /// No event is missing.
     Proven,
-    /// No bypass was observed, and no audit can verify the period, for this reason.
-    Unverifiable(String),
-    /// No bypass was observed, and the period is left to a manual audit, for this reason.
-    Unverified(String),
+    /// The tables were published by the transactions that created them. No audit can verify the
+    /// rows of those transactions, for this reason.
+    PublishedAtCreation(String),
+    /// No bypass was observed, but delivery is not proven.
+    Unverified(AuditResult),
     Open(Box<Gap>),
 }
 
@@ -22,29 +23,38 @@ impl Outcome {
         let had_loss = gap.result.as_ref().is_some_and(|it| it.missing > 0);
         match result.omission() {
             _ if result.is_complete() => Self::Proven,
-            _ if gap.is_precaution() && has_loss && is_rerouted => {
-                Self::Unverified(format!("there are no records for {}", result.summary()))
-            }
+            _ if gap.is_precaution() && has_loss && is_rerouted => Self::without_result(
+                gap,
+                format!("there are no records for {}", result.summary()),
+            ),
             Some(omission) if !has_loss && (gap.is_precaution() || had_loss) => {
                 Self::without_result(gap, omission.to_string())
             }
-            None if gap.is_precaution() && !has_loss => Self::Unverifiable(result.summary()),
+            None if gap.is_precaution() && !has_loss => match gap.has_only_new_tables {
+                true => Self::PublishedAtCreation(result.summary()),
+                false => Self::Unverified(AuditResult {
+                    missing: 0,
+                    has_nothing_to_send: true,
+                    ..result.to_result()
+                }),
+            },
             _ => Self::Open(Box::new(result.apply_to(gap))),
         }
     }
 
     /// Returns the outcome of an audit that was not run, or not to its end.
     pub(super) fn without_result(gap: &Gap, reason: String) -> Self {
+        let result = AuditResult {
+            summary: reason,
+            ..AuditResult::default()
+        };
         if gap.is_precaution() {
-            return Self::Unverified(reason);
+            return Self::Unverified(result);
         }
         let mut gap = gap.clone();
         gap.is_tentative = false;
         // An earlier result remains true.
-        gap.result.get_or_insert(AuditResult {
-            missing: 0,
-            summary: reason,
-        });
+        gap.result.get_or_insert(result);
         Self::Open(Box::new(gap))
     }
 }
@@ -58,6 +68,7 @@ mod tests {
         let result = AuditResult {
             missing: 4,
             summary: "4 events".to_owned(),
+            has_nothing_to_send: false,
         };
         let gap = Gap {
             result: Some(result),

@@ -190,11 +190,11 @@ impl Resolver {
         let describe = |gap: &Gap| gap.view(&self.config, self.gaps.can_store()).description;
         let audited = match &outcome {
             Outcome::Open(audited) => Some(&**audited),
-            Outcome::Proven | Outcome::Unverifiable(_) => None,
-            Outcome::Unverified(reason) => {
+            Outcome::Proven | Outcome::PublishedAtCreation(_) => None,
+            Outcome::Unverified(result) => {
                 // This comes first, so that a kill cannot leave the period without a record.
-                let period = self.gaps.add_unverified(gap, reason).await?;
-                tracing::warn!("{}", describe(&period));
+                let period = self.gaps.add_unverified(gap, result).await?;
+                tracing::warn!(cause = %Cause::GapUnverified, "{}", describe(&period));
                 None
             }
         };
@@ -209,9 +209,9 @@ impl Resolver {
             Outcome::Proven => {
                 tracing::info!("Gap {id} closed: no event is missing, although {cause}.")
             }
-            Outcome::Unverifiable(reason) => tracing::info!(
-                "No gap was opened after a crash, a change of the publication's owner or the creation of an outbox, \
-                 but the events of that period could not all be verified: {reason}."
+            Outcome::PublishedAtCreation(reason) => tracing::info!(
+                "No gap was opened for an outbox that was created and published in one transaction, but the \
+                 events of that transaction could not be verified: {reason}."
             ),
             Outcome::Unverified(_) => {}
             Outcome::Open(gap) => {

@@ -87,8 +87,6 @@ impl Schedule {
             self.back_off();
         } else if is_migration && gap.attempts < MAX_ATTEMPTS {
             self.has_open_attempt = false;
-        } else if gap.is_precaution() && !is_migration {
-            return Some(Outcome::Unverifiable(reason));
         } else {
             return Some(Outcome::without_result(
                 gap,

@@ -65,9 +65,12 @@ impl Backfiller<'_> {
         let tables = stream.tables.iter();
         let new_outboxes: Vec<_> = tables.filter(|it| new_outboxes.contains(it)).collect();
         for batch in new_outboxes.chunks(MAX_BATCH) {
-            let since = stored.known_tables().map(|known| known.since.clone());
+            let known = stored.known_tables().cloned().unwrap_or_default();
+            let tables = batch.iter().map(|outbox| &outbox.table);
+            let recreated = tables.filter(|it| known.origin(it.id, &it.name).is_recreated());
             let gap = Gap {
-                since: since.unwrap_or_default(),
+                recreated: recreated.map(|it| it.name.to_string()).collect(),
+                since: known.since.clone(),
                 ..Gap::default()
             };
             self.publish(batch, gap, &stream, health).await?;

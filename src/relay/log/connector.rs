@@ -176,6 +176,10 @@ impl<'c> Relay<'c> for WalConnector<'c> {
         if !error.preserves_producer() {
             self.gaps.on_abandoned(confirmed);
             self.producer.discard(error).await;
+            if error.class() == ErrorClass::Poison {
+                // Otherwise `outboxd skip` would take this process for one that was killed.
+                self.save_slot_position().await;
+            }
             return;
         }
         delivery.on_disconnected();

@@ -31,7 +31,8 @@ use tokio::sync::{Notify, watch};
 pub(super) use check::record_skip;
 pub(crate) use gap::Gap;
 pub(in crate::relay) use gap::{AuditResult, Backfill, BackfillState, Scope};
-pub(in crate::relay) use store::{Dismissal, Stored, decode};
+pub(super) use known_tables::Origin;
+pub(in crate::relay) use store::{Dismissal, Skipped, Stored, decode};
 pub(super) use tracker::{Exclusion, Occasion};
 
 use crate::config::PostgresSettings;

@@ -14,7 +14,7 @@ use crate::relay::backoff::Backoff;
 use crate::relay::delivery::{BrokerWait, WaitStrategy};
 use crate::relay::error::{Failure, RunFailure, SkipError};
 use crate::relay::stop::Stop;
-use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
+use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::sink::RetryDelay;
 use crate::source::postgres::{Database, SlotServer, SourceError};
 use crate::translate::Position;
@@ -49,16 +49,29 @@ pub(crate) async fn skip(
             stop,
             status,
         },
-        Gaps::new(config, servers, status),
+        Gaps::new(config, servers.clone(), status),
         &JoinSet::new,
         skip_state,
     );
     let connector = supervise(connector, ProcessMode::Alone).await?;
-    if let (Some(commit), true) = (transaction, connector.is_done()) {
-        let result = advance_past(config, commit).await;
-        result.map_err(|error| RunFailure::Stopped(error.into()))?;
+    let Some(skipped) = connector.skipped() else {
+        return Ok(false);
+    };
+    let finish = async {
+        let database = servers.connect(&config.source, None).await?;
+        if let Some(commit) = transaction {
+            advance_past(config, commit).await?;
+        }
+        record_skip(&*database, &config.source, &skipped).await
+    };
+    match finish.await {
+        Err(error) if transaction.is_some() => return Err(RunFailure::Stopped(error.into())),
+        Err(error) => tracing::warn!(
+            "Could not record the skip, so the audit of a gap may report the event as missing: {error}"
+        ),
+        Ok(()) => {}
     }
-    Ok(connector.is_done())
+    Ok(true)
 }
 
 /// Advances the slot past the transaction. Retries because another instance that is failing on the
@@ -72,8 +85,7 @@ async fn advance_past(config: &PostgresSettings, commit: Lsn) -> Result<(), Sour
             Err(error) if error.class() == ErrorClass::Retry && attempts.next().is_some() => {
                 tokio::time::sleep(backoff.next(RetryDelay::Short)).await;
             }
-            Err(error) => return Err(error),
-            Ok(()) => return record_skip(&database, &config.source).await,
+            result => return result,
         }
     }
 }
@@ -83,6 +95,7 @@ impl Pipeline<'_> {
     /// skipped, drains the earlier events instead.
     pub(crate) async fn handle_error(mut self, error: Failure) -> Result<(), Failure> {
         let transaction = self.transaction.map(Position::commit_lsn);
+        let xid = self.transaction.map(|position| position.begin.xid);
         let error = match error.into_postgres() {
             Ok(error) => Failure::from_stream_error(error, transaction, self.upstream.stream()),
             Err(other) => other,
@@ -104,7 +117,7 @@ impl Pipeline<'_> {
         while self.delivery.in_flight() > 0 {
             broker_wait.wait(self.delivery).await?;
         }
-        let reason = skip_state.mark_reached();
+        let reason = skip_state.mark_reached(xid);
         self.status.record_unsent(UnsentReason::Operator, 1);
         tracing::warn!(
             "The transaction that commits at {lsn} was skipped, except for the {} the one that \

@@ -1,6 +1,7 @@
 //! The state of an `outboxd skip` request.
 
-use crate::model::Lsn;
+use super::gaps::Skipped;
+use crate::model::{Lsn, Xid};
 use crate::relay::error::SkipError;
 
 /// A request to permanently skip an event or transaction, using the values from its error message.
@@ -21,6 +22,8 @@ pub(crate) struct SkipState {
     request: SkipRequest,
     is_found: bool,
     is_done: bool,
+    /// The transaction that is skipped as a whole.
+    transaction: Option<Xid>,
 }
 
 impl SkipState {
@@ -29,12 +32,21 @@ impl SkipState {
             request,
             is_found: false,
             is_done: false,
+            transaction: None,
         }
     }
 
     /// Returns whether the event was skipped and its transaction is complete.
     pub(crate) fn is_done(&self) -> bool {
         self.is_done
+    }
+
+    /// Returns what was skipped, once that is done.
+    pub(in crate::relay) fn skipped(&self) -> Option<Skipped> {
+        self.is_done.then(|| Skipped {
+            event: self.request.event.clone(),
+            transaction: self.transaction.map(|xid| xid.0),
+        })
     }
 
     /// Returns the reason for skipping if this is the requested event.
@@ -51,8 +63,8 @@ impl SkipState {
 
     /// Records that everything before the transaction is delivered. Returns the reason for
     /// skipping.
-    pub(crate) fn mark_reached(&mut self) -> &str {
-        self.is_done = true;
+    pub(crate) fn mark_reached(&mut self, transaction: Option<Xid>) -> &str {
+        (self.is_done, self.transaction) = (true, transaction);
         &self.request.reason
     }
 
@@ -137,7 +149,7 @@ mod tests {
         assert!(state.targets_transaction(Lsn::new(100)) && !state.is_done());
         let readable = Err(SkipError::Readable { lsn: Lsn::new(100) });
         assert_eq!(state.on_commit(Lsn::new(100)), readable);
-        assert_eq!(state.mark_reached(), "why");
+        assert_eq!(state.mark_reached(None), "why");
         assert!(state.is_done());
     }
 

@@ -55,9 +55,10 @@ pub(crate) use queue::LeaseTable;
 pub use queue::PlannedQueue;
 pub use session::admin::password_verifier;
 pub use session::blockers::Blocker;
+pub(crate) use session::catalog_writes::CatalogWrites;
 pub(crate) use session::cleanup::RowVersion;
 pub use session::cleanup::{CleaningFacts, RouteStats, can_store_uuid};
-pub(crate) use session::gap::written_before;
+pub(crate) use session::gap::{not_written_by, written_before};
 pub use session::horizon::Horizon;
 pub use session::inspect::{
     APPLICATION_NAME, Facts, OtherTable, Pending, PublicationFacts, PublishedTable, RoleFacts,

@@ -10,9 +10,9 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::{
-    Database, Facts, Horizon, Inbound, Observation, ReplicationStream, Server, SlotFacts,
-    SlotHistory, SlotOwner, SourceError, SourceOptions, Standbys, StreamFacts, SystemIdentity,
-    TableHistories, TimelineSwitch, lock_wait,
+    CatalogWrites, Database, Facts, Horizon, Inbound, Observation, ReplicationStream, Server,
+    SlotFacts, SlotHistory, SlotOwner, SourceError, SourceOptions, Standbys, StreamFacts,
+    SystemIdentity, TableHistories, TimelineSwitch, lock_wait,
 };
 use crate::model::{ConnectorIdentity, Relation, RelationId, SlotName, TableFacts, TypeNames, Xid};
 
@@ -184,6 +184,7 @@ slot_session! {
 
     // Gaps
     fn observe(options: &SourceOptions, tables: &[RelationId]) -> Observation;
+    fn catalog_writes(xids: &[u32]) -> Vec<CatalogWrites>;
     fn horizon(options: &SourceOptions) -> Horizon;
     fn read_comment(options: &SourceOptions) -> Option<String>;
     fn replace_comment(options: &SourceOptions, old: Option<&str>, new: &str) -> bool;

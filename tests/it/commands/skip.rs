@@ -1,6 +1,8 @@
 //! `outboxd skip` skips exactly one poison event.
 
+use crate::log::gap_matrix::comment;
 use crate::support::database::TestDatabase;
+use crate::support::missing_events::reports_gap;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::{Services, skip_before_postgres};
 use crate::support::topic;
@@ -77,6 +79,8 @@ async fn failed_instance_resumes_after_event_is_skipped() {
             .log()
             .contains("was skipped: the slot has advanced past that transaction")
     );
+    assert!(comment::wait_until_none_is_open(&database).await.is_null());
+    assert!(!reports_gap(&outboxd.log()), "{}", outboxd.log());
     let repeated = setup.run_command("skip", &arguments);
     assert_eq!(repeated.code, 1, "{repeated}");
     assert_eq!(
@@ -134,6 +138,8 @@ async fn wrong_lsn_or_id_skips_nothing() {
         database.is_confirmed(&lsn).await.then_some(())
     })
     .await;
+    let stored = comment::read(&database).await.unwrap();
+    assert_eq!(stored["skipped"][0]["event"], POISON_ID);
 }
 
 /// Adds a column whose values the server can store but not output, like a 540 MB `bytea` value.

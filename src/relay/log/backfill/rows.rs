@@ -1,21 +1,22 @@
 //! Sends the rows of newly published outboxes, with a producer of their own.
 
 use super::Backfiller;
-use crate::model::{UnsentReason, Xid, quantity};
+use crate::model::{UnsentReason, Xid, quantity, shell_word};
 use crate::relay::delivery::{BrokerWait, DeliveryHealth, Producer};
 use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::event::{EventSender, translation};
 use crate::relay::log::first_start::COUNT_LIMIT;
-use crate::relay::log::gaps::Gap;
+use crate::relay::log::gaps::{Gap, Stored};
 use crate::relay::log::row_order::RowOrder;
+use crate::relay::recovery_command;
 use crate::source::postgres::{RowCondition, RowReader, RowSelection, SnapshotMode, StreamFacts};
 use crate::source::table::Table;
 
 /// The result of sending a gap's rows.
 pub(super) struct Sent {
     pub(super) rows: u64,
-    /// Whether every table was found, and no event was rejected.
+    /// Whether every table was sent, and no event was rejected.
     pub(super) is_complete: bool,
 }
 
@@ -66,20 +67,27 @@ impl Backfiller<'_> {
         outcome.map(|()| Sent { rows, is_complete })
     }
 
-    fn report_history(&self, table: &Table, rows: u64) {
-        if rows > 0 {
-            self.status.record_unsent(UnsentReason::NotInSnapshot, rows);
-            tracing::warn!(
-                "Leaving out at least {} that {} had before it became an outbox (snapshot.mode=no_data). To send \
-                 such rows, use outboxd replay.",
-                quantity(rows, "row", "rows"),
-                table.name()
-            );
-        }
+    /// Reports rows that are left out on purpose. `rows` describes them.
+    fn report_history(&self, table: &Table, count: u64, rows: &str) {
+        self.status
+            .record_unsent(UnsentReason::NotInSnapshot, count);
+        let pattern = regex_syntax::escape(&table.name().to_string());
+        let setting = format!("table.include.list={pattern}");
+        let only_table = shell_word(&setting);
+        // An audit spares the rows that have a record.
+        let (name, flags) = match self.config.sink.records() {
+            Ok(_) => ("audit", "--send --send-unknown"),
+            Err(_) => ("replay", "--apply"),
+        };
+        let arguments = format!("--set {only_table} --all {flags}");
+        tracing::warn!(
+            "Leaving out {rows}. To send such rows, run: {}",
+            recovery_command::command(self.config, name, &arguments)
+        );
     }
 
-    /// With `snapshot.mode=no_data`, the history of a table that has only now been added to the table
-    /// lists is left out.
+    /// Returns the rows to send. Those that a restore has loaded are left out, and with
+    /// `snapshot.mode=no_data` also those from before a table became an outbox.
     async fn select_rows(
         &self,
         gap: &Gap,
@@ -94,9 +102,10 @@ impl Backfiller<'_> {
             .since
             .xid
             .filter(|_| source.snapshot == SnapshotMode::NoData);
+        let stored = Stored::from_facts(stream, &source.slot).gaps;
         let mut tables = Vec::new();
         for outbox in outboxes {
-            let table = outbox.to_table();
+            let (table, name) = (outbox.to_table(), &outbox.table.name);
             let mut selection = RowSelection {
                 conditions: Vec::from_iter(first_xid.map(Xid).map(RowCondition::SinceTransaction)),
                 order_by: Vec::new(),
@@ -107,7 +116,36 @@ impl Backfiller<'_> {
                     .count_rows(&outbox.table, COUNT_LIMIT)
                     .await?;
                 let selected = reader.count_rows(&table, &selection).await?;
-                self.report_history(&table, total.unsigned_abs().saturating_sub(selected));
+                let count = total.unsigned_abs().saturating_sub(selected);
+                if count > 0 {
+                    let bound = if total < COUNT_LIMIT { "" } else { "at least " };
+                    let rows = format!(
+                        "{bound}{} that {name} had before it became an outbox (snapshot.mode=no_data)",
+                        quantity(count, "row", "rows")
+                    );
+                    self.report_history(&table, count, &rows);
+                }
+            }
+            if gap.recreated.contains(&name.to_string()) {
+                match reader.session().restored_rows(&table).await? {
+                    Some(restored) => {
+                        let rows = format!(
+                            "{} rows that were restored into {name}, which has been streamed before",
+                            restored.count
+                        );
+                        self.report_history(&table, restored.count, &rows);
+                        selection.conditions.push(restored.others);
+                    }
+                    None if stored.known_tables().is_some_and(|it| it.contains(name)) => {
+                        tracing::warn!(
+                            "{name} has replaced a streamed table, and may contain copies of its rows. They are \
+                             not sent, but audited in gap {}.",
+                            gap.id
+                        );
+                        continue;
+                    }
+                    None => {}
+                }
             }
             let order = RowOrder::for_rows(
                 reader,

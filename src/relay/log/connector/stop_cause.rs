@@ -3,6 +3,7 @@
 use super::WalConnector;
 use crate::model::{Lsn, UnsentReason};
 use crate::relay::error::{EventLocation, Failure};
+use crate::relay::log::gaps::Skipped;
 
 impl WalConnector<'_> {
     /// Records the event that stopped the connector.
@@ -21,6 +22,11 @@ impl WalConnector<'_> {
             Failure::Unreadable { lsn, .. } => Some(*lsn),
             _ => None,
         };
+    }
+
+    /// Returns what this process has skipped, if it runs for `outboxd skip` and has finished.
+    pub(in crate::relay::log) fn skipped(&self) -> Option<Skipped> {
+        self.skip_state.as_ref()?.skipped()
     }
 
     /// Counts the event that stopped the connector as skipped if another process (`outboxd skip`)

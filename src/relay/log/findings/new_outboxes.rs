@@ -5,15 +5,16 @@ use std::collections::HashSet;
 use super::{published, table};
 use crate::config::PostgresSettings;
 use crate::model::{RelationId, Severity};
-use crate::relay::log::gaps::Stored;
+use crate::relay::log::gaps::{Origin, Stored};
 use crate::source::postgres::{
     OutboxFacts, PublicationAutocreate, PublicationFacts, RowSecurity, StreamFacts,
 };
 
 /// The unpublished outboxes that have never been streamed, and that the role can publish and read.
 ///
-/// An outbox that was streamed before, or a replacement with the same name, is not new: its rows may
-/// have been delivered, and somebody may have removed it on purpose.
+/// An outbox that was streamed before is not new: somebody may have removed it on purpose. One that
+/// has the name of an earlier outbox may be in the middle of a restore, whose rows must not reach the
+/// stream. It is left alone until it has its primary key, which a restore adds after the rows.
 #[derive(Debug, Default)]
 pub(in crate::relay::log) struct NewOutboxes(HashSet<RelationId>);
 
@@ -29,12 +30,20 @@ impl NewOutboxes {
         let (Some(publication), Some(known)) = (publication, stored.gaps.known_tables()) else {
             return Self::default();
         };
+        let expects_key = stream.tables.len() == 1 || stream.tables.iter().any(|it| it.primary_key);
         let is_new = |outbox: &&OutboxFacts| {
             let findings = || {
                 let findings = table::check_outbox(outbox, stream, config).into_iter();
                 findings.chain(published::findings(outbox, stream, config))
             };
-            !known.contains(&outbox.table.name)
+            let is_ready = match known.origin(outbox.table.id, &outbox.table.name) {
+                Origin::Streamed => false,
+                Origin::New => true,
+                Origin::Dropped => outbox.primary_key || !expects_key,
+                // The replacement of a connector's only outbox is a migration, not a restore.
+                Origin::Replaced => outbox.primary_key && stream.tables.len() > 1,
+            };
+            is_ready
                 && can_add(outbox, publication)
                 && findings().all(|finding| finding.severity < Severity::Wait)
         };

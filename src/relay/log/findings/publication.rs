@@ -9,8 +9,8 @@ use crate::model::{Finding, advice, sql};
 use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
 use crate::relay::recovery_command;
 use crate::source::postgres::{
-    OutboxFacts, PublicationAutocreate, SourceOptions, StreamFacts, publication_addition,
-    publication_creation,
+    OutboxFacts, PublicationAutocreate, SnapshotMode, SourceOptions, StreamFacts,
+    publication_addition, publication_creation,
 };
 
 fn missed_events_advice(config: &PostgresSettings) -> String {
@@ -107,10 +107,16 @@ fn missing_publication_finding(stream: &StreamFacts, config: &PostgresSettings) 
 }
 
 fn new_table_finding(outbox: &OutboxFacts, source: &SourceOptions) -> Finding {
+    let history = match source.snapshot {
+        SnapshotMode::NoData => {
+            "it had before it became an outbox (snapshot.mode=no_data) or that were restored from an earlier outbox"
+        }
+        _ => "were restored from an earlier outbox",
+    };
     Finding::warning(
         format!(
-            "Publication {} does not include the new table {}; `run` will add the table and send its rows. \
-             Rows that are deleted before then cannot be sent.",
+            "Publication {} does not include the new table {}; `run` will add the table and send its rows, \
+             except for those that {history}. Rows that are deleted before then cannot be sent.",
             source.publication, outbox.table.name
         ),
         advice(

@@ -1,5 +1,7 @@
 //! Decides whether a change to the slot or the publication can have hidden events.
 
+use std::collections::HashSet;
+
 use crate::source::postgres::{
     Fingerprint, Observation, ObservedPublication, ObservedSlot, SlotRecord,
 };
@@ -47,30 +49,64 @@ pub(super) fn slot_change(
 
 /// Judges the publication against its last fingerprint, if any. Also returns the affected outboxes,
 /// or an empty list if all are affected. `is_recent` says whether a transaction id may belong to
-/// the period since then.
+/// the period since then, and `removed` is the number of members that it has lost in that period.
+///
+/// A change is definite only if it shows a bypass. Any other may still have hidden one, because
+/// PostgreSQL keeps no trace of the states in between.
 pub(super) fn publication_change(
     known: Option<&Fingerprint>,
     now: &ObservedPublication,
+    removed: u32,
     is_recent: impl Fn(u32) -> bool,
 ) -> Option<(Suspicion, Vec<u32>)> {
     let current = &now.fingerprint;
-    let entries = now.entries.iter().filter(|(_, xid)| is_recent(*xid));
-    let mut tables: Vec<u32> = entries.map(|(table, _)| *table).collect();
-    tables.sort_unstable();
-    tables.dedup();
-    let has_new_entries =
-        !tables.is_empty() && known.is_none_or(|known| known.entries != current.entries);
-    let (is_row_changed, may_be_new_owner) = match known {
+    let has_other_entries = known.is_none_or(|known| known.entries != current.entries);
+    let entries = now.entries.iter();
+    let entries = entries.filter(|(_, xid)| has_other_entries && is_recent(*xid));
+    let (mut tables, xids): (Vec<u32>, HashSet<u32>) = entries.copied().unzip();
+    let (is_row_changed, is_created) = match known {
         Some(known) => (
             known.publication != current.publication,
-            known.publication.0 == current.publication.0 && known.owner != current.owner,
+            known.publication.0 != current.publication.0,
         ),
-        None => (is_recent(now.changed_by), now.comment.is_some()),
+        None => (
+            is_recent(now.changed_by),
+            // Without entries, only the loss of the stored fingerprint shows a new publication.
+            (now.may_alter || !now.entries.is_empty())
+                && now.entries.iter().all(|(_, xid)| *xid == now.changed_by),
+        ),
     };
-    match (is_row_changed, has_new_entries) {
-        (false, false) => None,
-        (false, true) => Some((Suspicion::Definite, tables)),
-        (true, false) if may_be_new_owner => Some((Suspicion::Tentative, Vec::new())),
-        (true, _) => Some((Suspicion::Definite, Vec::new())),
+    if !is_row_changed && tables.is_empty() {
+        return None;
     }
+    // Replacing a catalog row takes one command. Hiding an insert takes a second one, so a
+    // transaction with no more commands than rows has hidden none of its own.
+    let has_room_for_insert = |xid: u32, commands: u32| {
+        let writes = now.writes.iter().find(|it| it.xid == xid);
+        let explained = |rows| rows + removed + u32::from(is_created);
+        writes.is_some_and(|it| !it.is_migration && commands > explained(it.publication_rows))
+    };
+    // If a row was created by a transaction's first command, an earlier one committed its removal.
+    let is_row_bypassed = is_row_changed
+        && (is_created && now.changed_after == 0
+            || has_room_for_insert(now.changed_by, now.changed_after));
+    let is_entry_bypassed = now.commands.iter().any(|&(xid, first, last)| {
+        xids.contains(&xid) && (first == 0 || has_room_for_insert(xid, last))
+    });
+    let is_interrupted = known.is_some_and(|known| known.is_interrupted);
+    let suspicion = match is_interrupted || is_row_bypassed || is_entry_bypassed {
+        true => Suspicion::Definite,
+        false => Suspicion::Tentative,
+    };
+    tables.retain(|_| !is_row_changed);
+    tables.sort_unstable();
+    tables.dedup();
+    Some((suspicion, tables))
+}
+
+/// Returns the transactions whose catalog rows [`publication_change`] needs.
+pub(super) fn long_changes(now: &ObservedPublication) -> impl Iterator<Item = u32> {
+    let entries = now.commands.iter().map(|&(xid, _, last)| (xid, last));
+    let changes = entries.chain([(now.changed_by, now.changed_after)]);
+    changes.filter_map(|(xid, commands)| (commands > 1).then_some(xid))
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::gap::GapKind;
-use super::store::Checkpoint;
+use super::store::{Checkpoint, Skipped};
 use super::{Gaps, Occasion, Stored, Tracker};
 use crate::model::ErrorChain;
 use crate::source::postgres::{
-    Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, SourceOptions,
+    Fingerprint, Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, SourceOptions,
     ignore_deferrable_error,
 };
 
@@ -34,6 +34,12 @@ impl Gaps {
             if occasion != Occasion::Check && self.may_have_stale_reads(&now) {
                 sleep(STATS_DELAY).await;
                 now = self.observe(database).await?;
+            }
+            if let Some(publication) = &mut now.publication {
+                let xids = self.tracker().changes_to_examine(publication);
+                if !xids.is_empty() {
+                    publication.writes = database.catalog_writes(&xids).await?;
+                }
             }
             let has_fingerprint = self.tracker().fingerprint.is_some();
             let predates_slot =
@@ -69,6 +75,10 @@ impl Gaps {
             );
         }
         self.publish();
+        let interrupted = self.tracker().due_interruption();
+        if let Some(fingerprint) = interrupted.filter(|_| has_publication) {
+            ignore_deferrable_error(self.save_interruption(database, fingerprint).await)?;
+        }
         let due = self.tracker().due_checkpoint(occasion);
         match due.filter(|_| has_publication) {
             Some(checkpoint) => ignore_deferrable_error(self.save(database, checkpoint).await),
@@ -123,6 +133,23 @@ impl Gaps {
         Ok(())
     }
 
+    /// Stores that the publication was found unusable after it had this fingerprint.
+    async fn save_interruption(
+        &self,
+        database: &dyn SlotSession,
+        fingerprint: Fingerprint,
+    ) -> Result<(), SourceError> {
+        let change = |stored: &mut Stored| {
+            let checkpoint = stored.gaps.checkpoint.as_mut();
+            if let Some(known) = checkpoint.and_then(|it| it.fingerprint.as_mut()) {
+                known.is_interrupted |= *known == fingerprint;
+            }
+        };
+        Stored::update(database, self.source(), change).await?;
+        self.tracker_for_change().ledger.on_written(change);
+        Ok(())
+    }
+
     /// Stores the position at which this process leaves the slot.
     pub(in crate::relay::log) async fn save_final_position(&self) {
         let write = async {
@@ -145,14 +172,18 @@ impl Gaps {
     }
 }
 
-/// Records that `outboxd skip` has moved the slot to this position, so that no gap opens.
+/// Records what `outboxd skip` has passed, so that no audit reports it as missing. If the command
+/// has advanced the slot past a transaction, also records that position, so that no gap opens.
 pub(in crate::relay::log) async fn record_skip(
     database: &dyn SlotSession,
     source: &SourceOptions,
+    skipped: &Skipped,
 ) -> Result<(), SourceError> {
     let slot = database.slot_facts(&source.slot).await?;
     let position = slot.and_then(|slot| slot.confirmed_flush_lsn);
+    let position = position.filter(|_| skipped.event.is_none());
     let change = |stored: &mut Stored| {
+        stored.gaps.add_skip(skipped);
         if let (Some(record), Some(position)) = (&mut stored.record, position) {
             record.confirmed = position;
         }

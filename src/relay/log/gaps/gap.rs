@@ -16,6 +16,11 @@ const MAX_LISTED_TABLES: usize = 20;
 /// The time for which an unverified period is reported.
 const UNVERIFIED_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// The routing hash for events that were sent with several settings.
+pub(super) const MIXED_ROUTING: u32 = 0;
+/// The prefixes of the options that select a record's topic, id, key and bytes.
+const RECORD_OPTIONS: [&str; 3] = ["transforms", "predicates", "outboxd.message."];
+
 /// A point in time before which every event is accounted for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -34,6 +39,11 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
+    /// Returns whether this transaction can have committed after the mark.
+    pub(super) fn may_precede(&self, xid: u32) -> bool {
+        self.xid.is_none_or(|first| Xid(xid).follows(Xid(first)))
+    }
+
     /// Returns the mark for an observation. `previous` is any earlier mark.
     pub(super) fn at(now: &Observation, previous: Option<&Self>) -> Self {
         let began_after = |xid| now.oldest_running.follows(Xid(xid));
@@ -81,6 +91,12 @@ pub(crate) struct Gap {
     pub(crate) skipped: Option<String>,
     /// Whether none of the tables had been streamed before, so that their whole statistics apply.
     pub(crate) has_only_new_tables: bool,
+    /// The tables that had the names of earlier outboxes, and may have been restored from a dump.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) recreated: Vec<String>,
+    /// Whether cleanup also waits while the period is only unverified.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) holds_cleanup: bool,
     /// The problem and its fix, as long as the tables' events still bypass the stream.
     pub(crate) ongoing: Option<String>,
     /// Set if outboxd published the tables. Only those that had ever had a row are then listed.
@@ -89,7 +105,7 @@ pub(crate) struct Gap {
     pub(crate) result: Option<AuditResult>,
     /// The number of automatic audits that have started since one last finished.
     pub(crate) attempts: u32,
-    /// The [`routing_hash`] of the process that was killed, if known, or 0 if there were several.
+    /// The [`routing_hash`] with which the events were sent, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) routing: Option<u32>,
     /// For an unverified period, the time until which it is reported, in Unix seconds.
@@ -152,9 +168,13 @@ pub(crate) struct AuditResult {
     pub(crate) missing: u64,
     /// What is missing and what is unknown.
     pub(crate) summary: String,
+    /// Whether an audit of all rows has found none to send.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_nothing_to_send: bool,
 }
 
-/// Returns a hash of everything that decides whether and where a row is sent.
+/// Returns a hash of everything that decides whether and where a row is sent, and how its
+/// record is recognised.
 pub(super) fn routing_hash(config: &PostgresSettings) -> u32 {
     let dead_letters = match &config.poison {
         PoisonPolicy::DeadLetter(topic) => topic.as_str(),
@@ -164,8 +184,20 @@ pub(super) fn routing_hash(config: &PostgresSettings) -> u32 {
         config.source.tables.signature(),
         config.destination_signature(),
     );
+    let formats = format!("{} {}", config.converters(), config.null_values);
     // Predicates before the router see the prefix.
-    let parts: [&str; 4] = [&tables, &destination, &config.topic_prefix, dead_letters];
+    let mut parts: Vec<&str> = vec![
+        &tables,
+        &destination,
+        &config.topic_prefix,
+        dead_letters,
+        &formats,
+    ];
+    for (key, value) in &config.settings {
+        if RECORD_OPTIONS.iter().any(|prefix| key.starts_with(prefix)) {
+            parts.extend([key.as_str(), value.as_str()]);
+        }
+    }
     u32::from_be_bytes(short_digest(&parts.join("\n")))
 }
 
@@ -195,17 +227,15 @@ impl Gap {
     }
 
     /// Returns the unverified period that consists of an earlier one and this gap.
-    pub(super) fn to_unverified(&self, earlier: Option<Self>, reason: &str) -> Self {
-        let mut period = self.clone();
+    pub(super) fn to_unverified(&self, earlier: Option<Self>, result: &AuditResult) -> Self {
+        let (mut period, mut result) = (self.clone(), result.clone());
         if let Some(mut earlier) = earlier.filter(|it| !it.has_expired()) {
+            result.has_nothing_to_send &= earlier.result.iter().all(|it| it.has_nothing_to_send);
             earlier.absorb(period);
             period = earlier;
         }
         period.expires_at = Some((clock::unix_time() + UNVERIFIED_LIFETIME).as_secs());
-        period.result = Some(AuditResult {
-            missing: 0,
-            summary: reason.to_owned(),
-        });
+        period.result = Some(result);
         period
     }
 
@@ -215,7 +245,7 @@ impl Gap {
             _ if !self.is_tentative => &format!("of gap {}", self.id),
             Some(_) => "around an unclean stop",
             None if self.has_only_new_tables => "of a new outbox",
-            None => "around a change of the publication's owner",
+            None => "around a change of the publication",
         };
         format!("the events {period}")
     }
@@ -275,10 +305,15 @@ impl Gap {
             false => self.set_tables([self.tables.clone(), later.tables].concat()),
         }
         self.routing = match (self.routing, later.routing) {
-            (Some(first), Some(second)) if first != second => Some(0),
+            (Some(first), Some(second)) if first != second => Some(MIXED_ROUTING),
             (first, second) => first.or(second),
         };
         self.has_only_new_tables &= later.has_only_new_tables;
+        self.holds_cleanup |= later.holds_cleanup;
+        self.recreated.extend(later.recreated);
+        self.recreated.sort();
+        self.recreated.dedup();
+        self.skipped = later.skipped.or(self.skipped.take());
         self.moved_from = self.moved_from.min(later.moved_from);
         self.moved_to = self.moved_to.max(later.moved_to);
         (self.was_read, self.scope, self.result) = (false, None, None);
@@ -317,6 +352,10 @@ impl Gap {
                     "The routing has changed since. To verify them, with the earlier settings in the file",
                     self.audit_command(config, is_stored, ""),
                 ),
+                false if result.has_nothing_to_send => (
+                    "No row is known to be missing, and this warning expires after a day. For details",
+                    self.audit_command(config, is_stored, ""),
+                ),
                 false => (
                     "To verify them and send any that are missing",
                     self.command(config, is_stored),
@@ -342,6 +381,7 @@ impl Gap {
             Some(AuditResult {
                 missing: 0,
                 summary,
+                ..
             }) => (
                 GapState::Unknown,
                 format!("Events may be missing in gap {id} ({cause}): {summary}"),
@@ -351,13 +391,17 @@ impl Gap {
                 format!("Events are missing in gap {id} ({cause}): {summary}"),
             ),
         };
+        let (purpose, flags) = match self.result.iter().any(|it| it.has_nothing_to_send) {
+            true => ("No row is known to be missing. For the next steps", ""),
+            false => ("To send the missing events", " --send"),
+        };
         GapView {
             id,
             state,
             missing: self.result.as_ref().map_or(0, |result| result.missing),
             description: format!(
-                "{statement}. See `outboxd runbook gap`. To send the missing events, run: {}",
-                self.command(config, is_stored)
+                "{statement}. See `outboxd runbook gap`. {purpose}, run: {}",
+                self.audit_command(config, is_stored, flags)
             ),
         }
     }
@@ -376,13 +420,19 @@ mod tests {
             is_tentative: true,
             ..Gap::default()
         };
-        let mut period = gap(2).to_unverified(Some(gap(1).to_unverified(None, "")), "");
+        let result = |has_nothing_to_send| AuditResult {
+            has_nothing_to_send,
+            ..AuditResult::default()
+        };
+        let first = gap(1).to_unverified(None, &result(false));
+        let mut period = gap(2).to_unverified(Some(first), &result(true));
+        assert_eq!(period.result, Some(result(false)));
         assert_eq!(
             (period.id, period.until_xid, period.routing),
             (1, 2, Some(0))
         );
         assert!(!period.has_expired());
         period.expires_at = Some(1);
-        assert_eq!(gap(3).to_unverified(Some(period), "").id, 3);
+        assert_eq!(gap(3).to_unverified(Some(period), &result(true)).id, 3);
     }
 }

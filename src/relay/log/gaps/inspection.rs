@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use super::{BackfillState, Exclusion, Gap, Gaps, Stored};
 use crate::model::{Lsn, RelationId, TableName};
-use crate::source::postgres::StreamFacts;
+use crate::source::postgres::{OutboxFacts, StreamFacts};
 
 impl Gaps {
     /// Records the result of an inspection: which tables are outboxes, and which bypass the stream.
@@ -25,6 +25,13 @@ impl Gaps {
         };
         let publication = stream.publication.as_ref();
         tracker.is_unpublished = !publication.is_some_and(|it| has_source && it.inserts);
+        // A restore adds the key and the privileges last.
+        let is_ready = |it: &OutboxFacts| it.primary_key && it.may_use_schema && it.may_select;
+        let lacking = publication.iter().flat_map(|it| it.lacks(&stream.tables));
+        let unready = lacking.filter(|it| !is_ready(it)).map(|it| &it.table.name);
+        let publishable = excluded.iter().filter(|it| it.is_publishable);
+        let unfinished = unready.chain(publishable.map(|it| &it.table));
+        tracker.outboxes.unfinished = unfinished.cloned().collect();
         tracker.outboxes.set_excluded(excluded);
     }
 

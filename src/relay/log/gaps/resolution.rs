@@ -1,6 +1,6 @@
 //! What the audit of open gaps reads from gap detection, and the results that it stores.
 
-use super::{Gap, Gaps, Stored};
+use super::{AuditResult, Gap, Gaps, Stored};
 use crate::model::{Lsn, Xid};
 use crate::relay::event::ids::IdSet;
 use crate::source::postgres::SourceError;
@@ -36,8 +36,12 @@ impl Gaps {
             .collect()
     }
 
+    /// Returns whether a gap is open, or a change of the publication is unverified.
     pub(in crate::relay) fn has_open(&self) -> bool {
-        self.tracker().gaps().next().is_some()
+        let ledger = &self.tracker().ledger;
+        let stored = ledger.stored().and_then(|it| it.gaps.unverified.as_ref());
+        let mut periods = stored.into_iter().chain(&ledger.unverified);
+        ledger.gaps().next().is_some() || periods.any(|it| it.holds_cleanup && !it.has_expired())
     }
 
     /// Records that cleanup has deleted this many delivered rows.
@@ -60,11 +64,11 @@ impl Gaps {
     pub(in crate::relay) async fn add_unverified(
         &self,
         gap: &Gap,
-        reason: &str,
+        result: &AuditResult,
     ) -> Result<Gap, SourceError> {
         let mut period = Gap::default();
         let mut extend = |unverified: &mut Option<Gap>| {
-            period = gap.to_unverified(unverified.take(), reason);
+            period = gap.to_unverified(unverified.take(), result);
             *unverified = Some(period.clone());
         };
         if self.can_store() {

@@ -22,6 +22,8 @@ use crate::source::postgres::{
 
 /// The number of gaps closed by an operator whose reasons are kept.
 const MAX_DISMISSALS: usize = 5;
+/// The number of skips that are kept. Only those since the last checkpoint can be in a new gap.
+const MAX_SKIPS: usize = 16;
 /// The number of attempts to change the comment. Connectors that share a publication and start
 /// together each lose one attempt to every other.
 const MAX_ATTEMPTS: usize = 200;
@@ -42,6 +44,9 @@ pub(crate) struct StoredGaps {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unverified: Option<Gap>,
     pub(crate) dismissed: Vec<Dismissal>,
+    /// What `outboxd skip` has passed most recently. Audits of gaps leave it out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) skipped: Vec<Skipped>,
     /// Whether the slot's events have been delivered exactly once, with a position in Kafka.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) exactly_once: bool,
@@ -72,7 +77,22 @@ pub(crate) struct Dismissal {
     pub(crate) reason: String,
 }
 
+/// An event or a whole transaction that an operator has skipped.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Skipped {
+    pub(crate) event: Option<String>,
+    pub(crate) transaction: Option<u32>,
+}
+
 impl StoredGaps {
+    pub(super) fn add_skip(&mut self, skipped: &Skipped) {
+        self.skipped.retain(|it| it != skipped);
+        self.skipped.push(skipped.clone());
+        let excess = self.skipped.len().saturating_sub(MAX_SKIPS);
+        self.skipped.drain(..excess);
+    }
+
     /// Returns the outboxes that have been streamed, if a checkpoint lists them.
     pub(crate) fn known_tables(&self) -> Option<&KnownTables> {
         self.checkpoint.as_ref()?.tables.as_ref()

@@ -8,8 +8,8 @@ pub(in crate::relay::log) use outboxes::Exclusion;
 use outboxes::Outboxes;
 use reader::{Anchor, Phase};
 
-use super::cause::{Suspicion, publication_change, slot_change};
-use super::gap::{Gap, GapKind, Mark};
+use super::cause::{Suspicion, long_changes, publication_change, slot_change};
+use super::gap::{Gap, GapKind, MIXED_ROUTING, Mark};
 use super::ledger::Ledger;
 use super::store::Stored;
 use super::streamed::Streamed;
@@ -62,6 +62,10 @@ pub(super) struct Tracker {
     phase: Phase,
     anchor: Anchor,
     pub(super) fingerprint: Option<Fingerprint>,
+    /// The number of the publication's members when it had that fingerprint, or 0 if unknown.
+    members: u32,
+    /// The position before which events may have been sent with other settings than this process's.
+    rerouted_until: u64,
     /// The newest mark that the slot has passed, and one that it has yet to pass.
     passed: Option<Mark>,
     ahead: Option<Mark>,
@@ -140,6 +144,14 @@ impl Tracker {
         }
     }
 
+    /// Returns the transactions whose catalog rows are needed to judge this publication.
+    pub(super) fn changes_to_examine(&self, publication: &ObservedPublication) -> Vec<u32> {
+        let is_changed = self.fingerprint.as_ref() != Some(&publication.fingerprint);
+        let mark = self.passed.as_ref().filter(|_| is_changed);
+        let is_recent = |xid: &u32| mark.is_some_and(|mark| mark.may_precede(*xid));
+        long_changes(publication).filter(is_recent).collect()
+    }
+
     /// Processes an observation, and returns the gaps that it reveals. `predates_slot` says that the
     /// publication is unchanged since the slot's position; it is used if there is no fingerprint.
     pub(super) fn observe(
@@ -167,12 +179,21 @@ impl Tracker {
             xid: slot.catalog_xmin.map(|xid| xid.0),
             ..Mark::default()
         });
+        if let Some(known) = &mut self.fingerprint {
+            known.is_interrupted |= self.is_unpublished || now.publication.is_none();
+        }
         let is_own = slot.holder.is_some() && slot.holder == self.phase.pid();
         let is_other_relay =
             slot.is_held_by_relay && !is_own && !matches!(self.phase, Phase::Connecting { .. });
         let is_reader = occasion != Occasion::Check || is_own && self.is_streaming();
         let (mut slot_gap, mut publication_gap, mut table_gaps) = (None, None, Vec::new());
         if let Occasion::Start { is_takeover } = occasion {
+            if self
+                .stored_routing()
+                .is_some_and(|old| old != self.settings.routing)
+            {
+                self.rerouted_until = now.log_end.offset();
+            }
             slot_gap = self.check_slot(slot, now, is_takeover);
             let last_pid = self.phase.pid();
             self.phase = Phase::Connecting { last_pid };
@@ -233,6 +254,23 @@ impl Tracker {
         opened
     }
 
+    /// Returns the routing of the events since the stored checkpoint, if it is known.
+    fn stored_routing(&self) -> Option<u32> {
+        let checkpoint = self.ledger.stored()?.gaps.checkpoint.as_ref()?;
+        let is_redirected = checkpoint.destination != self.settings.destination;
+        checkpoint
+            .routing
+            .or(is_redirected.then_some(MIXED_ROUTING))
+    }
+
+    /// Returns the routing of the events since this mark.
+    fn routing_since(&self, mark: &Mark) -> u32 {
+        match mark.xid_lsn < self.rerouted_until {
+            true => MIXED_ROUTING,
+            false => self.settings.routing,
+        }
+    }
+
     fn check_slot(
         &mut self,
         slot: &ObservedSlot,
@@ -272,12 +310,10 @@ impl Tracker {
             self.streamed = Streamed::default();
             self.streamed.resume(slot.confirmed);
         }
-        let is_redirected =
-            checkpoint.is_some_and(|old| old.destination != self.settings.destination);
         // Without the comment, `outboxd skip` cannot record that it moved the slot.
         let skipped = poison_event.filter(|_| !self.ledger.can_store());
         let is_tentative = match suspicion? {
-            Suspicion::Tentative if is_takeover || is_redirected => return None,
+            Suspicion::Tentative if is_takeover => return None,
             Suspicion::Tentative => true,
             Suspicion::Definite => skipped.is_some(),
         };
@@ -297,7 +333,7 @@ impl Tracker {
             },
             is_tentative,
             skipped,
-            routing: checkpoint.and_then(|old| old.routing),
+            routing: self.stored_routing(),
             ..Gap::default()
         })
     }
@@ -309,12 +345,15 @@ impl Tracker {
         predates_slot: bool,
     ) -> Option<Gap> {
         let known = self.fingerprint.replace(publication.fingerprint.clone());
+        let members = std::mem::replace(&mut self.members, publication.members);
         if known.is_none() && predates_slot {
             return None;
         }
         let change_since = |mark: &Mark| {
-            let is_recent = |xid| mark.xid.is_none_or(|first| Xid(xid).follows(Xid(first)));
-            publication_change(known.as_ref(), publication, is_recent)
+            let removed = members.saturating_sub(publication.members);
+            publication_change(known.as_ref(), publication, removed, |xid| {
+                mark.may_precede(xid)
+            })
         };
         let passed = self.passed.clone().unwrap_or_default();
         let change = change_since(&passed)?;
@@ -325,6 +364,7 @@ impl Tracker {
         let (suspicion, changed) = change;
         let mut gap = self.publication_gap(&changed, since, now);
         gap.is_tentative = suspicion == Suspicion::Tentative;
+        gap.holds_cleanup = true;
         Some(gap)
     }
 
@@ -352,6 +392,7 @@ impl Tracker {
         gap.id = self.ledger.allocate_id(now.time);
         gap.system.clone_from(&now.reads.system);
         gap.until_xid = now.next_xid.0;
+        gap.routing = gap.routing.or(Some(self.routing_since(&gap.since)));
         // Rows that an open gap covers are not reported twice.
         for open in self.gaps().filter(|open| open.kind() == GapKind::Bypass) {
             let covers = |table| open.covers(table) || !gap.covers(table);

@@ -16,9 +16,10 @@ use crate::simulation::link::Link;
 use crate::simulation::options::SESSION_TIMEOUT;
 use crate::source::memory;
 use crate::source::postgres::{
-    APPLICATION_NAME, Database, Facts, Fingerprint, Horizon, Observation, ObservedPublication,
-    ObservedSlot, OutboxColumn, Server, SlotFacts, SlotHistory, SlotHolder, SlotOwner, SlotReads,
-    SlotSession, SourceOptions, Standbys, StreamFacts, TableActivity, TableHistories, WaitReporter,
+    APPLICATION_NAME, CatalogWrites, Database, Facts, Fingerprint, Horizon, Observation,
+    ObservedPublication, ObservedSlot, OutboxColumn, Server, SlotFacts, SlotHistory, SlotHolder,
+    SlotOwner, SlotReads, SlotSession, SourceOptions, Standbys, StreamFacts, TableActivity,
+    TableHistories, WaitReporter,
 };
 
 /// A valid catalog, whose outbox has the columns of the in-memory table.
@@ -85,12 +86,10 @@ fn observe(state: &State, time: Duration) -> Observation {
             may_alter: true,
             fingerprint: Fingerprint {
                 publication: (1, 1),
-                owner: 1,
-                entries: 0,
+                ..Fingerprint::default()
             },
             changed_by: 1,
-            entries: Vec::new(),
-            published_at_creation: Vec::new(),
+            ..ObservedPublication::default()
         }),
         activity: TableActivity::default(),
     }
@@ -176,6 +175,10 @@ impl SlotSession for CatalogSession {
 
     async fn observe(&self, _: &SourceOptions, _: &[RelationId]) -> Result<Observation> {
         (self.query(|state| observe(state, self.server.world.elapsed()))).await
+    }
+
+    async fn catalog_writes(&self, _: &[u32]) -> Result<Vec<CatalogWrites>> {
+        self.query(|_| Vec::new()).await
     }
 
     async fn horizon(&self, _: &SourceOptions) -> Result<Horizon> {

@@ -104,6 +104,11 @@ pub(super) fn oids(tables: &[RelationId]) -> Vec<u32> {
     tables.iter().map(|table| table.0).collect()
 }
 
+/// Returns the condition for rows that were not written by this transaction.
+pub(crate) fn not_written_by(xid: u32) -> RowCondition {
+    RowCondition::Delivered(DeliveredRows(format!("xmin::text <> '{xid}'")))
+}
+
 /// Returns the condition for rows that were written by a transaction older than `xid`.
 pub(crate) fn written_before(xid: Xid) -> RowCondition {
     let condition = format!("NOT ({})", xid.written_since_condition());

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tokio_postgres::types::PgLsn;
 
+use super::catalog_writes::CatalogWrites;
 use super::inspect::is_relay;
 use super::slot_record::slot_reads_sql;
 use crate::model::{Lsn, RelationId, Xid};
@@ -38,13 +39,22 @@ pub(crate) struct ObservedSlot {
     pub(crate) is_held_by_relay: bool,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub(crate) struct ObservedPublication {
     pub(crate) comment: Option<String>,
     pub(crate) may_alter: bool,
     pub(crate) fingerprint: Fingerprint,
     /// The transaction that last changed the publication's own row.
     pub(crate) changed_by: u32,
+    /// The number of commands with which that transaction had written anything before.
+    pub(crate) changed_after: u32,
+    /// For each transaction in `entries`: its id, and the same number for its first and last entry.
+    pub(crate) commands: Vec<(u32, u32, u32)>,
+    /// The number of tables and schemas in the publication, including those that are no outboxes.
+    pub(crate) members: u32,
+    /// The result of [`Database::catalog_writes`], for the transactions that were looked up.
+    #[serde(skip)]
+    pub(crate) writes: Vec<CatalogWrites>,
     /// For each catalog row that publishes an outbox: the outbox and the transaction that wrote it.
     pub(crate) entries: Vec<(u32, u32)>,
     /// The outboxes that were published by the transaction that created them.
@@ -52,13 +62,16 @@ pub(crate) struct ObservedPublication {
 }
 
 /// The catalog rows that publish the outboxes. A change shows even after it has been reverted.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Fingerprint {
     /// The OID and version of the publication's row.
     pub(crate) publication: (u32, u32),
     pub(crate) owner: u32,
     /// A hash of the entries for the outboxes. Entries for other tables are not included.
     pub(crate) entries: i64,
+    /// Whether a later check has found the outboxes unpublished. The server never reports this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_interrupted: bool,
 }
 
 /// The server's cumulative statistics for the outbox tables. They lag by up to about 10 s.
@@ -80,7 +93,7 @@ pub(crate) struct TableActivity {
 /// `entries` finds a table that was moved into a published schema after it was created.
 const QUERY: &str = "
 WITH RECURSIVE
-  publication AS (SELECT oid, xmin, pubowner FROM pg_catalog.pg_publication WHERE pubname = $1),
+  publication AS (SELECT oid, xmin, cmin, pubowner FROM pg_catalog.pg_publication WHERE pubname = $1),
   partitions (outbox, rel) AS (
       SELECT t, t FROM unnest($3::oid[]) t
     UNION ALL
@@ -94,17 +107,18 @@ WITH RECURSIVE
     SELECT outbox, rel, relnamespace, reltype
     FROM (TABLE partitions UNION TABLE ancestors) f JOIN pg_catalog.pg_class c ON c.oid = rel),
   members AS MATERIALIZED (
-    SELECT m.objid, m.xmin::text AS xid, t.refobjid AS target,
+    SELECT m.objid, m.xmin::text AS xid, m.cmin::text::bigint AS command, t.refobjid AS target,
            t.refclassid = 'pg_catalog.pg_class'::regclass AS is_table
     FROM publication p
     JOIN pg_catalog.pg_depend m ON m.refclassid = 'pg_catalog.pg_publication'::regclass AND m.refobjid = p.oid
     JOIN pg_catalog.pg_depend t ON t.classid = m.classid AND t.objid = m.objid AND t.refclassid <> m.refclassid),
   entries AS (
-      SELECT outbox, objid, xid FROM family JOIN members ON is_table AND target = rel
+      SELECT outbox, objid, xid, command FROM family JOIN members ON is_table AND target = rel
     UNION
-      SELECT outbox, objid, xid FROM family JOIN members ON NOT is_table AND target = relnamespace
+      SELECT outbox, objid, xid, command FROM family JOIN members ON NOT is_table AND target = relnamespace
     UNION
-      SELECT outbox, rel, moved.xmin::text FROM family JOIN members ON NOT is_table AND target = relnamespace
+      SELECT outbox, rel, moved.xmin::text, moved.cmin::text::bigint
+      FROM family JOIN members ON NOT is_table AND target = relnamespace
       JOIN pg_catalog.pg_depend moved ON moved.classid = 'pg_catalog.pg_class'::regclass AND moved.objid = rel
            AND moved.refclassid = 'pg_catalog.pg_namespace'::regclass
       JOIN pg_catalog.pg_depend created ON created.classid = 'pg_catalog.pg_type'::regclass AND created.objid = reltype
@@ -120,7 +134,9 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
        (SELECT jsonb_build_object(
             'comment', pg_catalog.obj_description(oid, 'pg_publication'),
             'may_alter', pg_catalog.pg_has_role(pubowner, 'USAGE'),
-            'changed_by', xmin::text::bigint,
+            'changed_by', xmin::text::bigint, 'changed_after', cmin::text::bigint,
+            'commands', ARRAY(SELECT jsonb_build_array(xid::bigint, min(command), max(command)) FROM entries GROUP BY xid),
+            'members', (SELECT count(DISTINCT objid) FROM members),
             'entries', (SELECT coalesce(jsonb_agg(ARRAY[outbox::bigint, xid::bigint]), '[]') FROM entries),
             'published_at_creation', ARRAY(
                 SELECT outbox::bigint FROM entries JOIN pg_catalog.pg_class c ON c.oid = outbox

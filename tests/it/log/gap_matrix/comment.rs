@@ -32,9 +32,18 @@ pub(super) async fn wait_for_checkpoint(database: &TestDatabase, position: u64) 
 }
 
 /// Waits until outboxd has noticed a change to the publication, and stored any resulting gap.
-pub(super) async fn wait_for_new_fingerprint(database: &TestDatabase, old: &Value) {
+pub(crate) async fn wait_for_new_fingerprint(database: &TestDatabase, old: &Value) {
     eventually("outboxd notices the changed publication", async || {
         (read(database).await?["checkpoint"]["fingerprint"] != *old).then_some(())
     })
     .await;
+}
+
+/// Waits until every gap has been audited and closed, and returns the unverified period or null.
+pub(crate) async fn wait_until_none_is_open(database: &TestDatabase) -> Value {
+    eventually("no gap is stored", async || {
+        let stored = read(database).await?;
+        (stored["open"].as_array()?.is_empty()).then(|| stored["unverified"].clone())
+    })
+    .await
 }

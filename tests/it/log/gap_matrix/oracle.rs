@@ -24,7 +24,7 @@ pub(super) enum Outcome {
     Repaired,
     LeftOpen(Limit),
     /// See [`limits::may_go_unnoticed`].
-    UnnoticedAfterKill,
+    UnverifiedAfterKill,
 }
 
 pub(super) struct Oracle<'c> {
@@ -49,7 +49,10 @@ impl Oracle<'_> {
         if gaps.is_empty() && !lost.is_empty() {
             let is_exempt = limits::may_go_unnoticed(case, &lost);
             assert!(is_exempt, "no gap is open, but these are lost: {lost:?}");
-            return Outcome::UnnoticedAfterKill;
+            // A standby that takes over at once starts no audit.
+            let period = comment::wait_until_none_is_open(self.database).await;
+            assert!(case.has_standby || period.is_object(), "no warning");
+            return Outcome::UnverifiedAfterKill;
         }
         if gaps.is_empty() {
             return Outcome::Complete;

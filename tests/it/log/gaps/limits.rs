@@ -233,6 +233,29 @@ async fn disabled_audit_leaves_kills_and_gaps_to_the_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn audit_after_kill_leaves_out_a_skipped_event() {
+    let fixture = Fixture::new().await;
+    let (database, setup) = (&fixture.database, &fixture.setup);
+    kill_after(&fixture, "").await;
+    let sql =
+        "INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'k', 'T', '{}') RETURNING id::text";
+    let id = database.query_text(sql).await.unwrap();
+    let name = &database.name;
+    let commit = format!(
+        "SELECT ('0/0'::pg_lsn + ('x' || encode(substr(data, 2, 8), 'hex'))::bit(64)::bigint)::text
+         FROM pg_logical_slot_peek_binary_changes('{name}', NULL, NULL, 'proto_version', '1', 'publication_names', '{name}')
+         WHERE get_byte(data, 0) = ascii('B') ORDER BY lsn DESC LIMIT 1"
+    );
+    let lsn = database.query_text(&commit).await.unwrap();
+    setup
+        .run_command("skip", &["--lsn", &lsn, "--id", &id, "--reason", "a test"])
+        .assert_exit(0, &[]);
+    assert!(comment::read(database).await.unwrap()["open"][0].is_object());
+    let _outboxd = setup.start().await;
+    assert!(comment::wait_until_none_is_open(database).await.is_null());
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn routing_change_after_kill_reports_no_loss() {
     let mut fixture = Fixture::new().await;
     for (key, value) in [

@@ -3,9 +3,12 @@
 use std::cell::Cell;
 
 use super::fixture::{Tenants, create, insert};
+use crate::log::gap_matrix::comment;
 use crate::support::database::execute;
 use crate::support::eventually;
-use crate::support::missing_events::{reports_gap, wait_for_open_gap, wait_until_gaps_close};
+use crate::support::missing_events::{
+    reports_gap, run_as_printed, wait_for_open_gap, wait_until_gaps_close,
+};
 
 fn numbers(last: usize) -> Vec<usize> {
     (1..=last).collect()
@@ -174,6 +177,78 @@ async fn without_ownership_printed_sql_and_command_repair_the_gap() {
     ended.run_command().assert_exit(0, &[]);
     assert_eq!(tenants.delivered(2).await, numbers(5));
     wait_until_gaps_close(&outboxd).await;
+}
+
+/// The statements are those of `pg_dump`, each in its own transaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_tenant_sends_only_the_events_that_are_not_in_its_dump() {
+    let tenants = Tenants::new().await;
+    let outboxd = tenants.setup.start().await;
+    let database = &tenants.database;
+    let read_known = async || comment::read(database).await.unwrap()["checkpoint"]["tables"].take();
+    tenants.run(&[insert(1, 1, 3)]).await;
+    let mut last = 3;
+    // In the second round, the tenant is back before a check can miss it.
+    for is_drop_seen in [true, false] {
+        let dump = "DROP TABLE IF EXISTS dump; CREATE TABLE dump AS TABLE t1.outbox; DROP SCHEMA t1 CASCADE;";
+        let create = tenants.owned(1).replace(" PRIMARY KEY", "");
+        if is_drop_seen {
+            database.execute(dump).await;
+            eventually("the tenant is known to be dropped", async || {
+                (read_known().await["dropped"] != "").then_some(())
+            })
+            .await;
+            database.execute(&create).await;
+        } else {
+            database.execute(&format!("{dump} {create}")).await;
+        }
+        for sql in [
+            &insert(1, last + 1, last + 1),
+            "INSERT INTO t1.outbox TABLE dump",
+            "ALTER TABLE t1.outbox ADD PRIMARY KEY (id)",
+            &insert(1, last + 2, last + 3),
+        ] {
+            database.execute(sql).await;
+        }
+        tenants.wait_until_published(1).await;
+        last += 4;
+        tenants.run(&[insert(1, last, last)]).await;
+        assert_eq!(tenants.delivered(1).await, numbers(last));
+        assert!(comment::wait_until_none_is_open(database).await.is_null());
+    }
+    assert!(!reports_gap(&outboxd.log()), "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn printed_command_sends_the_rows_of_a_renamed_tenant() {
+    let tenants = Tenants::new().await;
+    let hide = "ALTER SCHEMA t2 RENAME TO staging".to_owned();
+    tenants
+        .run(&[tenants.owned(2), insert(2, 1, 3), hide])
+        .await;
+    let written = tenants
+        .database
+        .query_text("SELECT txid_current()::text")
+        .await;
+    let written: u64 = written.unwrap().parse().unwrap();
+    let mut outboxd = tenants.setup.start().await;
+    eventually("the rows are older than the list of outboxes", async || {
+        let stored = comment::read(&tenants.database).await?;
+        (stored["checkpoint"]["tables"]["since"]["xid"].as_u64()? > written).then_some(())
+    })
+    .await;
+    let rename = "ALTER SCHEMA staging RENAME TO t2;".to_owned();
+    tenants
+        .run(&[rename, insert(2, 4, 4), insert(0, 1, 1)])
+        .await;
+    outboxd
+        .wait_for_log("Leaving out 3 rows that t2.outbox")
+        .await;
+    assert_eq!(tenants.delivered(2).await, [4]);
+    let log = outboxd.log();
+    let (_, command) = log.split_once("such rows, run: outboxd ").unwrap();
+    run_as_printed(command.lines().next().unwrap()).assert_exit(0, &[]);
+    assert_eq!(tenants.delivered(2).await, [4, 1, 2, 3]);
 }
 
 /// This is the setup for applications that delete each event in its own transaction.

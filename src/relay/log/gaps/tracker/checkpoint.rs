@@ -4,7 +4,7 @@ use super::{Occasion, Tracker};
 use crate::model::{Lsn, Xid};
 use crate::relay::log::gaps::gap::Mark;
 use crate::relay::log::gaps::store::Checkpoint;
-use crate::source::postgres::{Observation, SlotRecord};
+use crate::source::postgres::{Fingerprint, Observation, SlotRecord};
 
 /// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after
 /// a crash has to cover the time since the last one.
@@ -32,7 +32,7 @@ impl Tracker {
             !stored
                 .tables
                 .as_ref()
-                .is_some_and(|stored| stored.has_same_names(known))
+                .is_some_and(|stored| stored.has_same_tables(known))
         });
         let is_due = stored.writer != self.settings.writer
             || record.is_last
@@ -40,11 +40,24 @@ impl Tracker {
                 .anchor()
                 .is_some_and(|now| now.reads.since != record.reads.since)
             || stored.fingerprint != self.fingerprint
+            || stored.routing != Some(self.routing_since(&mark))
             || has_other_tables
             || !self.ledger.unstored.is_empty()
             || has_reached_target
             || is_old && self.streamed.has_events_from(Lsn::new(stored.mark.lsn));
         self.checkpoint(mark).filter(|_| is_due)
+    }
+
+    /// Returns the fingerprint whose interruption has yet to be stored. The process that has seen it
+    /// may never read the slot again.
+    pub(in crate::relay::log::gaps) fn due_interruption(&self) -> Option<Fingerprint> {
+        let stored = self.ledger.stored()?.gaps.checkpoint.as_ref()?;
+        let stored = stored.fingerprint.clone().filter(|it| !it.is_interrupted)?;
+        let interrupted = Fingerprint {
+            is_interrupted: true,
+            ..stored.clone()
+        };
+        (self.fingerprint == Some(interrupted)).then_some(stored)
     }
 
     /// Returns the checkpoint to store at a shutdown or pause, unless another process has taken over.
@@ -84,7 +97,7 @@ impl Tracker {
         let checkpoint = Checkpoint {
             writer: self.settings.writer,
             destination: self.settings.destination,
-            routing: Some(self.settings.routing),
+            routing: Some(self.routing_since(&mark)),
             fingerprint: self.fingerprint.clone(),
             mark,
             tables: self.outboxes.known.clone(),

@@ -3,13 +3,15 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Tracker;
-use crate::model::{TableName, Xid, list_names};
+use crate::model::{RelationId, TableName, list_names};
 use crate::relay::log::gaps::gap::{Gap, Mark};
-use crate::relay::log::gaps::known_tables::KnownTables;
+use crate::relay::log::gaps::known_tables::{KnownTables, Origin};
 use crate::source::postgres::{Observation, ObservedPublication};
 
 /// The number of failed attempts to publish a new outbox after which a gap opens.
 const MAX_FAILURES: u32 = 3;
+/// The time that a restore may take before a gap opens for its unpublished outbox.
+const RESTORE_TIME_MS: i64 = 15 * 60 * 1000;
 /// The number of problems that an ongoing gap quotes.
 const MAX_QUOTED_PROBLEMS: usize = 3;
 
@@ -29,6 +31,10 @@ pub(in crate::relay::log::gaps) struct Outboxes {
     excluded: Vec<Exclusion>,
     /// The number of failed attempts to publish each table.
     failures: HashMap<TableName, u32>,
+    /// The excluded tables that outboxd may be able to publish once a restore has finished with them.
+    pub(in crate::relay::log::gaps) unfinished: HashSet<TableName>,
+    /// The server's time at the first of the consecutive checks that found a restore in progress.
+    restoring_since: Option<i64>,
     /// The publication's entries at the last check.
     entries: HashSet<(u32, u32)>,
 }
@@ -53,13 +59,30 @@ impl Outboxes {
         excluded.filter(|it| it.is_publishable).map(|it| &it.table)
     }
 
-    fn is_new(&self, table: &TableName) -> bool {
+    fn origin(&self, id: RelationId, table: &TableName) -> Origin {
         let known = self.known.as_ref();
-        known.is_some_and(|known| !known.contains(table))
+        known.map_or(Origin::Streamed, |known| known.origin(id, table))
     }
 }
 
 impl Tracker {
+    /// Returns the origin of each outbox that has not been streamed.
+    fn unstreamed(&self) -> HashMap<TableName, Origin> {
+        let tables = self.tables.iter();
+        let origins = tables.map(|(id, name)| (name, self.outboxes.origin(*id, name)));
+        let unstreamed = origins.filter(|(_, origin)| *origin != Origin::Streamed);
+        unstreamed
+            .map(|(name, origin)| (name.clone(), origin))
+            .collect()
+    }
+
+    /// Returns the outboxes that have not been streamed, but have the name of one that was.
+    fn recreated(&self) -> Vec<String> {
+        let tables = self.tables.iter();
+        let tables = tables.filter(|(id, name)| self.outboxes.origin(*id, name).is_recreated());
+        tables.map(|(_, name)| name.to_string()).collect()
+    }
+
     /// Returns whether an outbox has left the publication since the last inspection. Its events are
     /// already being missed, so the observation must not advance the marks.
     pub(super) fn has_unnoticed_removal(&self, publication: &ObservedPublication) -> bool {
@@ -95,6 +118,11 @@ impl Tracker {
         };
         let known = self.outboxes.known.as_ref();
         let since = known.map(|known| known.since.clone()).unwrap_or_default();
+        // In a copy of the database, every table has been replaced, and the publication too.
+        let id = publication.fingerprint.publication.0;
+        let is_same = self.fingerprint.iter().all(|it| it.publication.0 == id);
+        let mut unstreamed = self.unstreamed();
+        unstreamed.retain(|_, origin| is_same || *origin != Origin::Replaced);
         let mut others = publication.clone();
         let mut added = Vec::new();
         others
@@ -102,8 +130,8 @@ impl Tracker {
             .retain(|entry @ &(id, xid)| match names.get(&id) {
                 _ if previous.contains(entry) => false,
                 Some(table) if has_gap(table, xid) => false,
-                Some(table) if self.outboxes.is_new(table) => {
-                    if since.xid.is_none_or(|first| Xid(xid).follows(Xid(first))) {
+                Some(table) if unstreamed.contains_key(*table) => {
+                    if since.may_precede(xid) {
                         added.push(id);
                     }
                     false
@@ -120,6 +148,7 @@ impl Tracker {
             .map(|(tables, is_tentative)| Gap {
                 is_tentative,
                 has_only_new_tables: true,
+                recreated: self.recreated(),
                 ..self.publication_gap(&tables, since.clone(), now)
             });
         (others, gaps.collect())
@@ -131,16 +160,28 @@ impl Tracker {
         let ongoing = self.gaps().find(|gap| gap.ongoing.is_some()).cloned();
         let ongoing = ongoing.and_then(|gap| self.split_off_ended(gap, now));
         let listed: HashSet<&String> = ongoing.iter().flat_map(|gap| &gap.tables).collect();
+        let unstreamed = self.unstreamed();
+        let outboxes = &mut self.outboxes;
+        let is_recreated = |table| unstreamed.get(table).is_some_and(|it| it.is_recreated());
+        outboxes.restoring_since = (outboxes.unfinished.iter().any(is_recreated))
+            .then(|| outboxes.restoring_since.unwrap_or(now.time));
         let outboxes = &self.outboxes;
+        let may_wait = outboxes.restoring_since > Some(now.time - RESTORE_TIME_MS);
         let is_listed = |it: &Exclusion| listed.contains(&it.table.to_string());
         let is_lasting = |it: &&Exclusion| {
             let failures = outboxes.failures.get(&it.table);
-            !it.is_publishable || failures >= Some(&MAX_FAILURES) || is_listed(it)
+            let is_restoring = outboxes.unfinished.contains(&it.table)
+                && unstreamed
+                    .get(&it.table)
+                    .is_some_and(|it| it.is_recreated());
+            let has_failed = !it.is_publishable || failures >= Some(&MAX_FAILURES);
+            has_failed && !(is_restoring && may_wait) || is_listed(it)
         };
         let excluded: Vec<&Exclusion> = outboxes.excluded.iter().filter(is_lasting).collect();
         let added = excluded.iter().filter(|it| !is_listed(it));
         let added: Vec<&TableName> = added.map(|it| &it.table).collect();
-        let marks = added.iter().map(|table| self.start_of_exclusion(table));
+        let is_new = |table: &&TableName| unstreamed.contains_key(*table);
+        let marks = added.iter().map(|it| self.start_of_exclusion(is_new(it)));
         let marks = ongoing.iter().map(|gap| gap.since.clone()).chain(marks);
         let tables: Vec<String> = excluded.iter().map(|it| it.table.to_string()).collect();
         let problems = excluded.iter().take(MAX_QUOTED_PROBLEMS);
@@ -151,7 +192,8 @@ impl Tracker {
             tables,
             ongoing: Some(problems.join(". Also: ")),
             has_only_new_tables: ongoing.iter().all(|gap| gap.has_only_new_tables)
-                && added.iter().all(|table| outboxes.is_new(table)),
+                && added.iter().all(is_new),
+            recreated: self.recreated(),
             system: now.reads.system.clone(),
             ..ongoing.clone().unwrap_or_default()
         };
@@ -193,10 +235,10 @@ impl Tracker {
     }
 
     /// Returns a time before which none of an excluded table's events can have been missed.
-    fn start_of_exclusion(&self, table: &TableName) -> Mark {
+    fn start_of_exclusion(&self, is_new: bool) -> Mark {
         match &self.outboxes.known {
-            Some(known) if known.contains(table) => self.passed.clone().unwrap_or_default(),
-            Some(known) => known.since.clone(),
+            Some(known) if is_new => known.since.clone(),
+            Some(_) => self.passed.clone().unwrap_or_default(),
             None => Mark::default(),
         }
     }
@@ -204,16 +246,17 @@ impl Tracker {
     /// Adds the streamed outboxes to the known ones. Without an earlier list, an excluded outbox may
     /// have been streamed too.
     pub(super) fn update_known_tables(&mut self) {
-        let outboxes = &self.outboxes;
-        let excluded = outboxes.excluded.iter().map(|it| &it.table);
-        let unstreamed: HashSet<&TableName> = excluded.filter(|it| outboxes.is_new(it)).collect();
-        let since = match &outboxes.known {
-            Some(known) if !unstreamed.is_empty() => known.since.clone(),
+        let new = self.unstreamed();
+        let excluded = self.outboxes.excluded.iter().map(|it| &it.table);
+        let waiting: HashSet<&TableName> = excluded.filter(|it| new.contains_key(*it)).collect();
+        let known = self.outboxes.known.as_ref();
+        let since = match known {
+            Some(known) if !waiting.is_empty() => known.since.clone(),
             _ => self.passed.clone().unwrap_or_default(),
         };
-        let names = self.tables.iter().map(|(_, name)| name);
-        let known = KnownTables::new(names.filter(|name| !unstreamed.contains(name)), since);
-        self.outboxes.known = Some(known);
+        let mut next = known.cloned().unwrap_or_default();
+        next.update(&self.tables, |name| !waiting.contains(name), since);
+        self.outboxes.known = Some(next);
     }
 }
 

@@ -4,7 +4,7 @@ mod outboxes;
 
 use super::*;
 use crate::relay::log::gaps::store::Checkpoint;
-use crate::source::postgres::{SlotReads, TableActivity};
+use crate::source::postgres::{CatalogWrites, SlotReads, TableActivity};
 
 const OUTBOX: u32 = 100;
 const CHECK: Occasion = Occasion::Check;
@@ -44,10 +44,11 @@ impl Server {
                     publication: (1, 5),
                     owner: 1,
                     entries: 5,
+                    is_interrupted: false,
                 },
                 changed_by: 5,
                 entries: vec![(OUTBOX, 5)],
-                published_at_creation: Vec::new(),
+                ..ObservedPublication::default()
             }),
             activity: TableActivity::default(),
         };
@@ -99,7 +100,14 @@ impl Server {
     fn republish_outbox(&mut self) {
         let xid = self.commit();
         self.publication().entries = vec![(OUTBOX, xid)];
+        self.publication().commands = vec![(xid, 0, 0)];
         self.publication().fingerprint.entries = xid.into();
+    }
+
+    fn alter_publication(&mut self) {
+        let xid = self.commit();
+        self.publication().fingerprint.publication.1 = xid;
+        self.publication().changed_by = xid;
     }
 
     /// Returns whether each opened gap is tentative.
@@ -235,13 +243,82 @@ fn publication_gap_starts_at_last_check_that_saw_the_outbox_published() {
 }
 
 #[test]
-fn new_owner_is_tentative_and_other_changes_are_definite() {
-    for (owner, expected) in [(2, [true]), (1, [false])] {
+fn publication_change_is_definite_only_if_it_shows_a_bypass() {
+    #[derive(Debug, Clone, Copy)]
+    enum Row {
+        Entry,
+        Altered,
+        Created,
+    }
+    // The row, the commands before it, whether other objects changed, and whether it is tentative.
+    for case @ (row, commands, is_migration, expected) in [
+        (Row::Entry, 0, true, false),
+        (Row::Entry, 1, false, true),
+        (Row::Entry, 2, false, false),
+        (Row::Entry, 9, true, true),
+        (Row::Altered, 0, false, true),
+        (Row::Altered, 1, false, true),
+        (Row::Altered, 2, false, false),
+        (Row::Created, 0, false, false),
+        (Row::Created, 2, false, true),
+        (Row::Created, 3, false, false),
+    ] {
         let mut server = Server::new(true);
         let mut process = server.run();
-        server.publication().fingerprint.publication.1 = server.commit();
-        server.publication().fingerprint.owner = owner;
-        assert_eq!(server.observe(&mut process, CHECK), expected);
+        let xid = server.now.next_xid.0;
+        match row {
+            Row::Entry => server.republish_outbox(),
+            Row::Altered | Row::Created => server.alter_publication(),
+        }
+        let publication = server.publication();
+        publication.fingerprint.publication.0 += u32::from(matches!(row, Row::Created));
+        publication.changed_after = commands;
+        publication.commands = vec![(xid, commands, commands)];
+        publication.writes = vec![CatalogWrites {
+            xid,
+            publication_rows: 1,
+            is_migration,
+        }];
+        assert_eq!(server.observe(&mut process, CHECK), [expected], "{case:?}");
+    }
+}
+
+#[test]
+fn change_is_definite_after_a_check_found_the_outbox_unpublished() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    server.alter_publication();
+    process.is_unpublished = true;
+    server.observe(&mut process, CHECK);
+    server.alter_publication();
+    process.is_unpublished = false;
+    assert_eq!(server.observe(&mut process, CHECK), [false]);
+    server.alter_publication();
+    assert_eq!(server.observe(&mut process, CHECK), [true]);
+}
+
+#[test]
+fn crash_soon_after_a_routing_change_does_not_vouch_for_earlier_events() {
+    for (checks, expected) in [(0, MIXED_ROUTING), (4, 2)] {
+        let mut server = Server::new(true);
+        let mut first = server.run();
+        first.settings.routing = 1;
+        server.commit();
+        server.stop(first);
+        server.commit();
+        let mut second = process(2);
+        second.settings.routing = 2;
+        server.observe(&mut second, START);
+        second.on_connected(2);
+        server.set_holder(Some(2));
+        for _ in 0..checks {
+            server.deliver();
+            server.observe(&mut second, CHECK);
+        }
+        server.deliver();
+        server.set_holder(None);
+        assert_eq!(server.observe(&mut process(3), START), [true]);
+        assert_eq!(server.stored.gaps.open[0].routing, Some(expected));
     }
 }
 
@@ -376,10 +453,7 @@ fn delivery_explains_no_gap_that_has_another_cause() {
         Server::republish_outbox,
         Server::fail_over,
         |server| server.now.reads.transactions = 0,
-        |server| {
-            server.publication().fingerprint.publication.1 = server.commit();
-            server.publication().fingerprint.owner = 2;
-        },
+        Server::alter_publication,
     ];
     for incident in incidents {
         let mut server = Server::new(true);

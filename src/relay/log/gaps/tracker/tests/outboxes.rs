@@ -155,3 +155,19 @@ fn backfill_accounts_for_its_own_entries_only() {
     let expected = [gap("t2.outbox", false), gap("t3.outbox", false)];
     assert_eq!(server.stored_gaps(), expected);
 }
+
+#[test]
+fn restored_table_opens_gap_only_if_the_restore_takes_too_long() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    for tenants in [&[1][..], &[]] {
+        inspect(&mut process, tenants, &[], false);
+        server.observe(&mut process, CHECK);
+    }
+    inspect(&mut process, &[1], &[1], false);
+    process.outboxes.unfinished.insert(name(1));
+    assert!(server.observe(&mut process, CHECK).is_empty());
+    server.now.time += 15 * 60 * 1000;
+    assert_eq!(server.observe(&mut process, CHECK), [false]);
+    assert_eq!(server.stored.gaps.open[0].recreated, ["t1.outbox"]);
+}
