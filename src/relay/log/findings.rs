@@ -4,6 +4,7 @@
 //! reach the same result.
 
 mod alteration;
+mod copied_database;
 mod first_start;
 mod isolation;
 mod new_outboxes;

@@ -4,5 +4,6 @@ mod detection;
 mod false_alarms;
 mod fixture;
 mod limits;
+mod migrations;
 mod repair;
 mod unknown;

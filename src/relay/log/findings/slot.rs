@@ -2,6 +2,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
+use super::copied_database::check_copy;
 use crate::config::PostgresSettings;
 use crate::model::{Finding, SlotName, TableName, advice, sql};
 use crate::relay::log::findings::SlotUse;
@@ -59,14 +60,17 @@ fn missing_slot_finding(
         false => "by this process".to_owned(),
     };
     let message = format!(
-        "Replication slot {name} is missing, although it was in use ({evidence}). The slot was dropped, or was \
-         lost in a server upgrade or failover. Any events committed since its last position were not sent."
+        "Replication slot {name} is missing, although it was in use ({evidence}). The slot was dropped or was \
+         lost in a server upgrade or failover, or the database was built from a dump. Any events committed since its last position were not sent."
     );
     if source.snapshot == SnapshotMode::WhenNeeded {
         return Finding::warning(
             message,
             advice("`run` will recreate the slot because snapshot.mode=when_needed"),
         );
+    }
+    if let Some(finding) = check_copy(stream, source).filter(|_| slot_use == SlotUse::Unknown) {
+        return finding;
     }
     Finding::error(
         message,
