@@ -203,7 +203,8 @@ impl Resolver {
         }
         let (id, cause) = (gap.id, &gap.cause);
         match outcome {
-            Outcome::Proven if gap.is_tentative => {
+            // A change of the publication is rare enough to be worth a line.
+            Outcome::Proven if gap.is_tentative && !gap.holds_cleanup => {
                 tracing::debug!("The background audit has found no missing event.");
             }
             Outcome::Proven => {
