@@ -52,6 +52,8 @@ type DelayedRequest = Box<dyn Fn(&mut Broker) + Send>;
 pub(super) struct Broker {
     pub(super) down_until: Option<Instant>,
     pub(super) throttled_until: Option<Instant>,
+    /// The quota for Kafka's records in bytes per second, and the time until which it is used up.
+    pub(super) quota: Option<(u32, Instant)>,
     /// The time at which each missing topic is created.
     pub(super) missing_until: BTreeMap<String, Instant>,
     pub(super) has_raised_limit: bool,
@@ -73,6 +75,14 @@ impl Broker {
     fn new_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
+    }
+
+    /// Charges records to the quota, and returns the time at which they may be sent.
+    fn charge(&mut self, records: &[Record]) -> Option<Instant> {
+        let (rate, used_until) = self.quota.as_mut()?;
+        let bytes: usize = records.iter().map(|it| it.value.len()).sum();
+        *used_until = Instant::now().max(*used_until) + Duration::from_secs(bytes as u64) / *rate;
+        Some(*used_until)
     }
 
     fn is_missing(&self, topic: &str) -> bool {

@@ -89,6 +89,7 @@ pub(super) struct Options {
     pub(super) topic_lookups: u32,
     /// The longest time that a message to or from the broker takes without a fault, in milliseconds.
     pub(super) broker_latency: u64,
+    pub(super) commit_interval: Duration,
 }
 
 impl Options {
@@ -110,6 +111,7 @@ impl Options {
             reveals_size_limit: true,
             topic_lookups: 12,
             broker_latency: 3,
+            commit_interval: Duration::ZERO,
         }
     }
 
@@ -134,9 +136,10 @@ impl Options {
             config.on_fatal = OnFatal::Exit;
         }
         config.transactions = (self.sink == Sink::ExactlyOnce).then(|| TransactionOptions {
-            id: config.name.clone(),
             timeout: SESSION_TIMEOUT,
             may_fall_back: false,
+            commit_interval: self.commit_interval,
+            ..TransactionOptions::new(config.name.clone())
         });
         config
     }

@@ -40,7 +40,7 @@ fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
     values[rng.usize(..values.len())]
 }
 
-fn choose_options(rng: &mut Rng) -> Options {
+fn choose_options(rng: &mut Rng, seed: u64) -> Options {
     use {Instances::*, Sink::*, Source::*};
     let (source, sinks): (_, &[_]) = match rng.u8(..10) {
         0..4 => (Wal, &[Kafka, Kafka, ExactlyOnce, ExactlyOnce, Queued]),
@@ -68,6 +68,7 @@ fn choose_options(rng: &mut Rng) -> Options {
         reveals_size_limit: rng.bool(),
         topic_lookups: pick(rng, &[0, 2, 12]),
         broker_latency: pick(rng, &[3, 10, 25]),
+        commit_interval: Duration::from_millis(if seed.is_multiple_of(4) { 400 } else { 0 }),
     }
 }
 
@@ -162,7 +163,7 @@ fn choose_workload(rng: &mut Rng, faults: &BTreeSet<Fault>) -> Vec<(u64, Action)
 impl Plan {
     pub(super) fn new(seed: u64) -> Self {
         let rng = &mut Rng::with_seed(seed);
-        let options = choose_options(rng);
+        let options = choose_options(rng, seed);
         let faults = choose_faults(rng, options);
         let (mut actions, mut rates) = (choose_workload(rng, &faults), BTreeMap::new());
         let writes = Vec::from_iter(actions.iter().map(|(time, _)| *time));

@@ -4,6 +4,7 @@ mod blocked_rows;
 mod contract;
 mod missing_topics;
 mod outages;
+mod pacing;
 mod poison;
 mod restarts;
 mod script;

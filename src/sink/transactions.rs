@@ -83,6 +83,9 @@ pub(crate) trait TransactionControl: Send + Sync {
     /// Reports why the client has given up the open transaction, if its records do not.
     fn diagnose(&self) {}
 
+    /// Describes the latest throttle that a broker has imposed within this time before now.
+    fn throttle_within(&self, period: Duration) -> Option<String>;
+
     /// Tries to abort the open transaction, which would hide later records from consumers.
     ///
     /// This ends the producer. A late abort request could otherwise discard acknowledged records of
@@ -98,11 +101,28 @@ pub(crate) struct TransactionOptions {
     pub(crate) timeout: Duration,
     /// Whether events may be delivered at least once if the brokers refuse transactions.
     pub(crate) may_fall_back: bool,
+    /// The minimum time between the starts of two transactions, unless there is a backlog.
+    pub(crate) commit_interval: Duration,
+    /// Whether the brokers are an Event Hubs namespace, whose tier may have no transactions.
+    pub(crate) is_event_hubs: bool,
 }
 
 impl TransactionOptions {
     pub(crate) const FALLBACK: &str = "outboxd.exactly.once.fallback";
     pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
+    pub(crate) const COMMIT_INTERVAL: &str = "outboxd.exactly.once.commit.interval.ms";
+
+    /// Returns the default settings for this transactional ID.
+    #[cfg(test)]
+    pub(crate) fn new(id: String) -> Self {
+        Self {
+            id,
+            timeout: Self::DEFAULT_TIMEOUT,
+            may_fall_back: true,
+            commit_interval: Duration::ZERO,
+            is_event_hubs: false,
+        }
+    }
 }
 
 /// The topic and key under which one connector's position is stored.

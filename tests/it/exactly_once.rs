@@ -14,3 +14,5 @@ mod namesakes;
 mod poison;
 mod polling;
 mod position;
+mod quota;
+mod start;

@@ -1,8 +1,10 @@
-//! A Kafka proxy that drops, delays or repeats single transactional requests.
+//! A Kafka proxy that drops, delays or repeats single transactional requests, and imitates
+//! brokers that are slow or have no transactions.
 
 use std::io;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -61,6 +63,9 @@ struct Faults {
     armed: Vec<RequestFault>,
     /// The late requests, with the number of answers that each still waits for.
     kept: Vec<(RequestFault, Vec<u8>)>,
+    drops_lookups: bool,
+    /// The delay of metadata requests, and the text that exempts a request.
+    metadata_delay: Option<(Duration, String)>,
 }
 
 impl RequestProxy {
@@ -97,6 +102,17 @@ impl RequestProxy {
         self.state.faults().armed.push(fault);
     }
 
+    /// Closes each connection that asks for a transaction coordinator, as Event Hubs does in a tier
+    /// without transactions.
+    pub fn drop_coordinator_lookups(&self, drops_lookups: bool) {
+        self.state.faults().drops_lookups = drops_lookups;
+    }
+
+    /// Delays the metadata requests that name no topic with this prefix.
+    pub fn delay_metadata(&self, delay: Duration, topic_prefix: &str) {
+        self.state.faults().metadata_delay = Some((delay, topic_prefix.to_owned()));
+    }
+
     /// Returns whether a fault is still waiting for such a request.
     pub fn is_armed(&self, request: Request) -> bool {
         let faults = self.state.faults();
@@ -120,6 +136,17 @@ impl State {
         client.set_nodelay(true)?;
         loop {
             let frame = read_frame(&mut client).await?;
+            // The kind of coordinator is the last field of FindCoordinator in versions 1 and 2.
+            if api_key(&frame) == 10 && frame.ends_with(&[1]) && self.faults().drops_lookups {
+                return Ok(());
+            }
+            let delay = self.faults().metadata_delay.clone();
+            if let Some((delay, prefix)) = delay
+                && api_key(&frame) == 3
+                && !contains(&frame, &prefix)
+            {
+                tokio::time::sleep(delay).await;
+            }
             let request = self.classify(&frame);
             let action = request.and_then(|request| self.faults().apply(request, &frame));
             if matches!(action, Some(Action::DropRequest | Action::Delay)) {
@@ -139,9 +166,8 @@ impl State {
     }
 
     fn classify(&self, frame: &[u8]) -> Option<Request> {
-        let topic = self.position_topic.as_bytes();
-        Some(match u16::from_be_bytes([frame[4], frame[5]]) {
-            0 if frame.windows(topic.len()).any(|it| it == topic) => Request::Position,
+        Some(match api_key(frame) {
+            0 if contains(frame, &self.position_topic) => Request::Position,
             0 => Request::Events,
             22 => Request::InitProducer,
             24 => Request::AddPartitions,
@@ -171,6 +197,14 @@ impl Faults {
         });
         due.map(|(_, frame)| frame).collect()
     }
+}
+
+fn api_key(frame: &[u8]) -> u16 {
+    u16::from_be_bytes([frame[4], frame[5]])
+}
+
+fn contains(frame: &[u8], text: &str) -> bool {
+    frame.windows(text.len()).any(|it| it == text.as_bytes())
 }
 
 async fn exchange(broker: &mut TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {

@@ -41,6 +41,8 @@ impl SinkOptions {
                     options.id.clone(),
                     options.timeout.as_millis().to_string(),
                     options.may_fall_back.to_string(),
+                    options.commit_interval.as_millis().to_string(),
+                    options.is_event_hubs.to_string(),
                 ];
                 let names = TRANSACTION_PROPERTIES.map(str::to_owned);
                 kafka.properties.extend(names.into_iter().zip(values));
@@ -108,15 +110,17 @@ impl SinkOptions {
 
 /// Removes the transaction settings from a producer's properties.
 fn take_transactions(properties: &mut Vec<(String, String)>) -> Option<TransactionOptions> {
-    let [id, timeout, fallback] = TRANSACTION_PROPERTIES.map(|wanted| {
+    let [id, timeout, fallback, interval, event_hubs] = TRANSACTION_PROPERTIES.map(|wanted| {
         let taken = properties.extract_if(.., |(name, _)| name == wanted);
         taken.last().map(|(_, value)| value)
     });
-    let timeout = timeout.and_then(|millis| millis.parse().ok());
+    let duration = |millis: Option<String>| millis?.parse().ok().map(Duration::from_millis);
     Some(TransactionOptions {
         id: id?,
-        timeout: timeout.map_or(TransactionOptions::DEFAULT_TIMEOUT, Duration::from_millis),
+        timeout: duration(timeout).unwrap_or(TransactionOptions::DEFAULT_TIMEOUT),
         may_fall_back: fallback.as_deref() != Some("false"),
+        commit_interval: duration(interval).unwrap_or_default(),
+        is_event_hubs: event_hubs.as_deref() == Some("true"),
     })
 }
 
@@ -140,7 +144,8 @@ mod tests {
             database.hostname=db\ndatabase.user=u\ndatabase.dbname=d\n\
             table.include.list=public.outbox\noutboxd.source.mode=log\nbootstrap.servers=old:9092\n\
             exactly.once.support=required\noutboxd.exactly.once.fallback=none\n\
-            producer.override.transaction.timeout.ms=7000\n";
+            producer.override.transaction.timeout.ms=7000\n\
+            outboxd.exactly.once.commit.interval.ms=300\noutboxd.kafka.preset=event-hubs\n";
         std::fs::write(&file, text).unwrap();
         let loaded = config::load(&file, None, &[], &Environment::default()).unwrap();
         let mut config = loaded.config.into_postgres().unwrap();
@@ -154,6 +159,8 @@ mod tests {
             id: "outboxd-shop-0".to_owned(),
             timeout: Duration::from_secs(7),
             may_fall_back: false,
+            commit_interval: Duration::from_millis(300),
+            is_event_hubs: true,
         };
         assert_eq!(connector.transactions, Some(expected));
     }

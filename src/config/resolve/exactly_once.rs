@@ -14,6 +14,7 @@ use crate::model::TopicName;
 use crate::sink::TransactionOptions;
 
 const FALLBACK: &str = TransactionOptions::FALLBACK;
+const COMMIT_INTERVAL: &str = TransactionOptions::COMMIT_INTERVAL;
 /// The first part of the transactional ID if no worker specifies `group.id`.
 const DEFAULT_GROUP: &str = "outboxd";
 /// The limit on polled rows in flight, each of which takes space in the position record.
@@ -38,14 +39,19 @@ impl Obstacle {
 /// requested but impossible.
 pub(super) fn apply(reader: &mut ConfigReader<'_>, config: &mut Connector) {
     let choices = [("at-least-once", Ok(true)), ("none", Ok(false))];
-    let Some(may_fall_back) = reader.choice(FALLBACK, &choices) else {
+    let interval = reader.milliseconds(COMMIT_INTERVAL, 0);
+    let Some((may_fall_back, interval)) = reader.choice(FALLBACK, &choices).zip(interval) else {
         return;
     };
     let Some((switch, obstacle)) = find_request(reader) else {
-        if !may_fall_back {
+        let options = [
+            (FALLBACK, !may_fall_back),
+            (COMMIT_INTERVAL, !interval.is_zero()),
+        ];
+        for (key, _) in options.into_iter().filter(|(_, is_set)| *is_set) {
             let message = "has no effect because exactly-once delivery is not requested";
             let fix = format!("set {CONNECTOR_SWITCH}=required, or remove this option");
-            reader.warning(FALLBACK, message, fix);
+            reader.warning(key, message, fix);
         }
         return;
     };
@@ -68,11 +74,35 @@ pub(super) fn apply(reader: &mut ConfigReader<'_>, config: &mut Connector) {
     warn_about_name(reader, &id);
     warn_about_boundary(reader);
     limit_polled_rows(reader, config);
+    let commit_interval = limit_commit_interval(reader, config, interval);
+    let is_event_hubs = kafka::sends_to_event_hubs(reader, &*config.sink);
     config.common_mut().transactions = Some(TransactionOptions {
         id,
         timeout,
         may_fall_back,
+        commit_interval,
+        is_event_hubs,
     });
+}
+
+/// Keeps an event that waits for the interval from being reported as overdue.
+fn limit_commit_interval(
+    reader: &mut ConfigReader<'_>,
+    config: &Connector,
+    interval: Duration,
+) -> Duration {
+    const READY: &str = "outboxd.ready.max.unacknowledged.ms";
+    let limit = config.delivery.ready_max_unacknowledged / 2;
+    if interval > limit {
+        let message = format!(
+            "{} will be used, because an event that waits for longer could make the connector unready",
+            limit.as_millis()
+        );
+        let ready = reader.raw().display_key(READY);
+        let fix = format!("set {ready}={}", 2 * interval.as_millis());
+        reader.warning(COMMIT_INTERVAL, message, fix);
+    }
+    interval.min(limit)
 }
 
 /// Returns the option that requests exactly-once delivery, if any. An option whose value is unusable

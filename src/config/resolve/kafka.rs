@@ -24,7 +24,7 @@ use super::{ConfigReader, eventhubs, topics};
 use crate::config::options;
 use crate::config::reload::ReloadableConfig;
 use crate::model::{HostPort, Renewal};
-use crate::sink::KafkaOptions;
+use crate::sink::{KafkaOptions, SinkDriver};
 use crate::token::{AwsService, Provider, Tokens};
 use settings::client_settings;
 
@@ -172,6 +172,14 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
         tokens,
         is_event_hubs,
     })
+}
+
+/// Returns whether a resolved sink's brokers are an Event Hubs namespace.
+pub(super) fn sends_to_event_hubs(reader: &mut ConfigReader<'_>, sink: &dyn SinkDriver) -> bool {
+    let sink_type = reader.text(options::names::SINK_TYPE);
+    let is_event_hubs_sink = sink_type.is_some_and(|it| it.eq_ignore_ascii_case("eventhubs"));
+    let brokers = sink.endpoint().brokers;
+    is_event_hubs(reader, is_event_hubs_sink, brokers.as_deref()) == Some(true)
 }
 
 /// Returns whether the brokers are an Event Hubs namespace. This is detected from the sink or the

@@ -41,6 +41,8 @@ fn either_switch_enables_transactions() {
             assert_eq!(fixture.warnings(), [""; 0], "{support} {worker}");
             let expected = id.map(|id| TransactionOptions {
                 id: id.to_owned(),
+                commit_interval: Duration::ZERO,
+                is_event_hubs: false,
                 timeout: Duration::from_secs(60),
                 may_fall_back: true,
             });
@@ -49,6 +51,26 @@ fn either_switch_enables_transactions() {
     }
     let strict = named(PostgresLog, &[REQUIRED, NO_FALLBACK]);
     assert!(!transactions(&strict).unwrap().may_fall_back);
+}
+
+#[test]
+fn commit_interval_is_limited_so_that_readiness_does_not_fail() {
+    for (millis, ready, expected, warnings) in [
+        ("5000", "10000", 5, 0),
+        ("30000", "10000", 5, 1),
+        ("30000", "60000", 30, 0),
+    ] {
+        let interval = (TransactionOptions::COMMIT_INTERVAL, millis);
+        let ready = ("outboxd.ready.max.unacknowledged.ms", ready);
+        let fixture = named(PostgresLog, &[REQUIRED, interval, ready]);
+        let interval = transactions(&fixture).unwrap().commit_interval;
+        assert_eq!(
+            (interval.as_secs(), fixture.warnings().len()),
+            (expected, warnings)
+        );
+    }
+    let unused = named(PostgresLog, &[(TransactionOptions::COMMIT_INTERVAL, "1")]);
+    assert_eq!(unused.warnings().len(), 1);
 }
 
 #[test]

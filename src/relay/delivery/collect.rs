@@ -53,6 +53,7 @@ impl Delivery {
 
     /// Waits for a report when no progress is possible without one.
     pub(crate) async fn wait_for_report_eagerly(&mut self) {
+        self.hurry();
         self.empty_waits = self.empty_waits.saturating_add(1);
         if self.empty_waits > Self::MAX_SHORT_WAITS {
             self.wait_for_report_or(sleep(Self::LONG_WAIT)).await;

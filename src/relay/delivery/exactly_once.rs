@@ -5,10 +5,12 @@
 //!
 //! - `start` opens a transactional producer, or falls back to at-least-once delivery.
 //! - `transactions` is the state machine, and `queued` holds records during a commit.
+//! - `limit` keeps a transaction small enough for its timeout.
 //! - `wal` tracks the position in PostgreSQL's WAL, and `wal_position` is its stored format.
 //! - `rows` tracks the position of polled tables.
 //! - `writer` recognises the position of another connector with the same name.
 
+mod limit;
 mod queued;
 mod rows;
 mod start;
@@ -117,12 +119,12 @@ impl Client for SinkClient<'_> {
         self.journal.is_position_outdated()
     }
 
-    fn capture_position(&mut self) -> Result<(), SinkError> {
+    fn capture_position(&mut self) -> Result<usize, SinkError> {
         let position = self.journal.capture_position();
         let missing = || "the source has not reported its position".to_owned();
         *self.sealed = position.ok_or_else(|| restart(missing()))?;
         self.guarantee.writer.sign(self.sealed);
-        Ok(())
+        Ok(self.sealed.len())
     }
 
     fn enqueue_position(&mut self) -> Result<(), SinkError> {
@@ -211,12 +213,38 @@ impl ExactlyOnce {
         is_committed
     }
 
-    /// Keeps an event from being blamed if it is the position that was rejected.
+    /// Keeps an event from being blamed if it is the position that was rejected, and another producer
+    /// if a quota has made the transaction time out.
     pub(super) fn attribute(&self, failure: DeliveryFailure) -> DeliveryFailure {
-        match failure.class() == ErrorClass::Poison && self.transactions.has_delivered_all() {
-            true => restart(format!("the position cannot be stored: {failure}")),
-            false => failure,
+        match failure.class() {
+            ErrorClass::Poison if self.transactions.has_delivered_all() => {
+                restart(format!("the position cannot be stored: {failure}"))
+            }
+            ErrorClass::Rewind => self.throttled_timeout().unwrap_or(failure),
+            _ => failure,
         }
+    }
+
+    fn throttled_timeout(&self) -> Option<DeliveryFailure> {
+        let timeout = self.guarantee.options.timeout;
+        let usage = (self.transactions.usage()).filter(|it| it.duration >= timeout)?;
+        let throttle = self.control.throttle_within(usage.duration)?;
+        Some(DeliveryFailure::unrelated_to_events(
+            "the Kafka transaction failed",
+            format!(
+                "its {} bytes were not committed within transaction.timeout.ms ({}), and {throttle}; \
+                 retrying with smaller transactions; if this repeats, raise the quota or the timeout",
+                usage.record_bytes,
+                timeout.as_millis()
+            ),
+            ErrorClass::Rewind,
+            Cause::BrokerThrottling,
+        ))
+    }
+
+    /// Passes what this producer has learned about the size of transactions on to the next.
+    pub(super) fn bequeath(&self, guarantee: &mut Guarantee) {
+        guarantee.limit = self.transactions.successor_limit();
     }
 
     /// See [`Transactions::awaited_reports`].
@@ -237,6 +265,7 @@ impl ExactlyOnce {
         &mut self,
         options: &Arc<dyn SinkDriver>,
     ) -> Result<OpenSink, Failure> {
+        self.guarantee.limit = self.transactions.successor_limit();
         if let Some(mut fenced) = self.guarantee.start(options).await?
             && let Some(next) = fenced
                 .exactly_once
@@ -285,6 +314,14 @@ impl Delivery {
         let exactly_once = self.exactly_once.as_ref();
         exactly_once
             .is_some_and(|it| it.transactions.is_active() || it.journal.is_position_outdated())
+    }
+
+    /// Starts the next Kafka transaction without waiting for the commit interval, because the source
+    /// cannot continue before it is committed.
+    pub(crate) fn hurry(&mut self) {
+        if let Some(exactly_once) = &mut self.exactly_once {
+            exactly_once.transactions.hurry();
+        }
     }
 
     /// See [`Journal::is_tentative`].

@@ -294,6 +294,10 @@ impl Producer {
         mut delivery: Delivery,
         suspects: Option<(RowPosition, RowPosition)>,
     ) {
+        if let (Some(guarantee), Some(exactly_once)) = (&mut self.guarantee, &delivery.exactly_once)
+        {
+            exactly_once.bequeath(guarantee);
+        }
         self.inheritance = delivery.rewind(self.inheritance.reason.take());
         if suspects.is_some() {
             self.inheritance.isolation.search(suspects);

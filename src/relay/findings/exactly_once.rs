@@ -142,9 +142,8 @@ mod tests {
             let report = build_report(
                 evidence,
                 &TransactionOptions {
-                    id: "id".to_owned(),
-                    timeout: TransactionOptions::DEFAULT_TIMEOUT,
                     may_fall_back,
+                    ..TransactionOptions::new("id".to_owned())
                 },
             );
             let severity = report.findings.iter().map(|it| it.severity).max();

@@ -263,6 +263,13 @@ impl PollLoop<'_, '_> {
     /// Waits for an event or the next deadline. Deadlines that had passed when the iteration
     /// started are ignored, because that work is waiting for something else, such as capacity.
     async fn wait(&mut self, started: Instant, until: Instant) {
+        let is_held_up = |table: &PolledTable| {
+            table.backoff.next() <= started
+                && self.delivery.capacity_for(table.fetch_size.rows()) == 0
+        };
+        if self.tables.iter().any(is_held_up) {
+            self.delivery.hurry();
+        }
         let deadlines = self.tables.iter().flat_map(PolledTable::deadlines);
         let next_check = self.catalog.next_check(Activity::of(self.tables, started));
         let until = deadlines

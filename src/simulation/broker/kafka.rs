@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::time::{sleep, sleep_until};
 
 use super::meter::{HeldRecord, Meter};
 use super::transactions::Ticket;
@@ -145,6 +145,10 @@ impl Client {
         let topic = &batch.records[0].topic;
         let mut lookups = self.access.world().options.topic_lookups;
         while !self.state.lock().is_closed {
+            let admitted_at = self.access.broker().charge(&batch.records);
+            if let Some(time) = admitted_at {
+                sleep_until(time).await;
+            }
             let batch = batch.clone();
             let request = move |broker: &mut Broker, world: &World| broker.produce(world, &batch);
             match self.access.exchange(request).await {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use foldhash::HashSet;
@@ -229,6 +230,11 @@ impl TransactionControl for Control {
             }
         }
         !self.client.reports.is_finished()
+    }
+
+    fn throttle_within(&self, _: Duration) -> Option<String> {
+        let quota = self.client.access.broker().quota;
+        quota.map(|_| "a quota is exhausted".to_owned())
     }
 
     async fn abort(self: Box<Self>) {

@@ -22,6 +22,7 @@ use super::access::KafkaAuth;
 use super::auto_create::CreationErrors;
 use super::partitions::OrderedPartitioner;
 use super::throttle::Throttles;
+use super::transactions::lookups;
 use super::{DeliveryFailure, from_opaque};
 use crate::model::{BrokerStatistics, Cause, ClientStatistics, RateLimit};
 use crate::sink::{DeliveryReport, Reports, Silence};
@@ -38,6 +39,8 @@ pub(super) struct DeliveryContext {
     are_statistics_outdated: AtomicBool,
     /// Whether the brokers return offsets for delivered records.
     has_offsets: AtomicBool,
+    /// See [`lookups::are_all_dropped`].
+    are_lookups_dropped: AtomicBool,
     reports: Arc<Reports>,
     errors: Mutex<ClientErrors>,
     /// The first topic to which a record was delivered.
@@ -81,6 +84,7 @@ impl DeliveryContext {
             throttle_log_limit: Mutex::default(),
             are_statistics_outdated: AtomicBool::default(),
             has_offsets: AtomicBool::default(),
+            are_lookups_dropped: AtomicBool::default(),
             reports,
             auth,
             errors: Mutex::default(),
@@ -107,6 +111,11 @@ impl DeliveryContext {
 
     pub(super) fn throttles(&self) -> MutexGuard<'_, Throttles> {
         self.throttles.lock()
+    }
+
+    /// Returns whether each lookup of the transaction coordinator has ended its connection.
+    pub(super) fn are_lookups_dropped(&self) -> bool {
+        self.are_lookups_dropped.load(Ordering::Relaxed)
     }
 
     /// Explains why a request went unanswered.
@@ -323,6 +332,9 @@ impl ClientContext for DeliveryContext {
         let mut throttles = self.throttles();
         throttles.update(&statistics, now);
         self.are_statistics_outdated.store(false, Ordering::Relaxed);
+        let are_dropped = lookups::are_all_dropped(&statistics);
+        self.are_lookups_dropped
+            .store(are_dropped, Ordering::Relaxed);
         self.reports
             .set_statistics(convert_statistics(&statistics, &throttles));
         if let Some(throttle) = throttles.longest()

@@ -16,11 +16,8 @@ use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext};
 
 use super::access::{KafkaAuth, KafkaClientSettings};
-use super::blocking::request_timeouts;
+use super::blocking::{CONNECTING_TIMEOUT, retry_timeout};
 use crate::sink::{BrokerError, BrokerErrorKind, KafkaOptions};
-
-/// The interval between checks for errors reported by the client thread.
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Information about a Kafka cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -113,8 +110,7 @@ pub(super) fn cancellable_metadata(
         },
     )?;
     let deadline = Instant::now() + timeout;
-    let mut timeouts = request_timeouts(POLL_INTERVAL);
-    let mut request_timeout = timeouts.next_delay();
+    let mut request_timeout = CONNECTING_TIMEOUT;
     loop {
         let error = match client.client().fetch_metadata(None, request_timeout) {
             Ok(metadata) => return Ok((metadata, client.context().reasons())),
@@ -125,11 +121,7 @@ pub(super) fn cancellable_metadata(
             let failure = client.context().to_broker_error(&error);
             return Err(with_ca_source(failure, &settings.config));
         }
-        // A late response is discarded. Without a connection, the error is a transport failure.
-        if error.rdkafka_error_code() == Some(RDKafkaErrorCode::OperationTimedOut) {
-            let remaining = deadline.saturating_duration_since(Instant::now());
-            request_timeout = timeouts.next_delay().min(remaining.max(POLL_INTERVAL));
-        }
+        request_timeout = retry_timeout(&error, deadline);
     }
 }
 

@@ -42,11 +42,14 @@ pub(super) struct Throttles {
     by_broker_id: BTreeMap<i32, Throttle>,
     /// Whether records are in flight while an open connection waits for a response.
     is_awaiting_response: bool,
+    /// The last throttle of any broker, even if it has ended, and when it was last in effect.
+    latest: Option<(Throttle, Instant)>,
 }
 
 impl Throttles {
     pub(super) fn update(&mut self, statistics: &Statistics, now: Instant) {
-        let mut previous = std::mem::take(self).by_broker_id;
+        let mut previous = std::mem::take(&mut self.by_broker_id);
+        self.is_awaiting_response = false;
         for broker in statistics.brokers.values() {
             let is_up = broker.state == "UP";
             let is_waiting =
@@ -61,6 +64,15 @@ impl Throttles {
                 self.by_broker_id.insert(broker.nodeid, throttle);
             }
         }
+        if let Some(throttle) = self.longest() {
+            self.latest = Some((throttle.clone(), now));
+        }
+    }
+
+    /// Returns the last throttle, if it was in effect within this time before `now`.
+    pub(super) fn within(&self, period: Duration, now: Instant) -> Option<&Throttle> {
+        let (throttle, seen_at) = self.latest.as_ref()?;
+        (now.saturating_duration_since(*seen_at) <= period).then_some(throttle)
     }
 
     /// Returns the throttle that this broker imposes.
@@ -152,6 +164,8 @@ mod tests {
             throttles.explain_silence(false, after),
             Silence::Unexplained
         );
+        assert!(throttles.within(60 * SECOND, after).is_some());
+        assert!(throttles.within(5 * SECOND, after).is_none());
     }
 
     #[test]

@@ -1,10 +1,12 @@
 //! The transactions of a Kafka producer, for exactly-once delivery.
 //!
 //! - `setup` fences earlier producers, and tells a refusal from a transient error.
+//! - `lookups` recognises brokers that refuse transactions by closing the connection.
 //! - `pause` chooses the time between a commit and the next transaction.
 //! - `position_topic` reads, creates and tests the topic that stores the position.
 //! - `write_probe` tests the permission to write to it, for `outboxd check`.
 
+pub(super) mod lookups;
 mod pause;
 mod position_topic;
 mod setup;
@@ -19,6 +21,7 @@ use rdkafka::error::KafkaError;
 use rdkafka::producer::{Producer, PurgeConfig};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
+pub(super) use position_topic::SEGMENT_BYTES;
 pub(super) use setup::probe_transactions;
 
 use super::access::KafkaClientSettings;
@@ -49,6 +52,8 @@ pub(super) struct KafkaTransactions {
     /// The start of a transaction that followed the pause at once, until its first report.
     resumed_at: Option<Instant>,
     has_fenced: bool,
+    /// The number of brokers, once the producer has fenced.
+    broker_count: usize,
 }
 
 impl KafkaTransactions {
@@ -72,6 +77,7 @@ impl KafkaTransactions {
             pause: CommitPause::default(),
             resumed_at: None,
             has_fenced: false,
+            broker_count: 0,
         };
         Ok((sink, transactions))
     }
@@ -179,6 +185,13 @@ impl TransactionControl for KafkaTransactions {
             let failure = DeliveryFailure::from_transaction_error(&error);
             self.reports.fail_producer(failure);
         }
+    }
+
+    fn throttle_within(&self, period: Duration) -> Option<String> {
+        let throttles = self.producer.context().throttles();
+        throttles
+            .within(period, Instant::now())
+            .map(ToString::to_string)
     }
 
     async fn abort(self: Box<Self>) {

@@ -4,6 +4,7 @@ use super::fixture::{Outbox, Source};
 use crate::support::exactly_once::{self, FALLBACK_MESSAGE, READY_MESSAGE, find_fallback};
 use crate::support::outboxd::{CommandOutput, Outboxd, Setup};
 use crate::support::proxy::{Fault, Framing, Proxy};
+use crate::support::request_proxy::RequestProxy;
 use crate::support::runbook::RunbookRunner;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
@@ -116,6 +117,25 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
     }
     assert_eq!(topic::count(outbox.kafka(), "no-write"), 0);
 
+    let large = [
+        ("cleanup.policy", "compact"),
+        ("segment.bytes", "1073741824"),
+    ];
+    topic::create_with_config(outbox.kafka(), "large-segments", 1, &large).await;
+    select(&mut setup, "open", "large-segments");
+    let check = wait_for_finding(&setup, "grown by 1024 MiB").await;
+    let mut lines = check.stdout.lines();
+    let command = lines.find_map(|line| line.split_once("kafka-configs.sh --bootstrap-server "));
+    kafka.run_tool(
+        "configs",
+        &Vec::from_iter(command.unwrap().1.split(' ').skip(1)),
+    );
+    eventually("check accepts the segments", async || {
+        let check = setup.run_command("check", &[]).stdout;
+        (check.contains(PROVIDED) && !check.contains("segment.bytes")).then_some(())
+    })
+    .await;
+
     select(&mut setup, "locked", "locked.offsets");
     let check = setup.run_command("check", &[]);
     check.assert_exit(
@@ -172,6 +192,37 @@ async fn cluster_that_cannot_store_transactions_causes_a_fallback() {
     let check = setup.run_command("check", &[]);
     check.assert_exit(0, &[NOT_PROVIDED, SETTING]);
     assert_falls_back(&outbox, &mut setup, SETTING).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_coordinator_lookups_cause_a_fallback_only_on_event_hubs() {
+    const CONNECTION: &str = "Endpoint=sb://127.0.0.1;SharedAccessKeyName=send;SharedAccessKey=k;\
+                              UseDevelopmentEmulator=true";
+    let kafka = DedicatedKafka::borrow();
+    let hub = Outbox::create(Source::Wal, Services::shared().with_kafka(&kafka)).await;
+    let other = Outbox::create(Source::Wal, Services::shared().with_kafka(&kafka)).await;
+    hub.create_topic("claim").await;
+    let proxy = RequestProxy::start(&kafka, exactly_once::position_topic(&hub.database)).await;
+    proxy.drop_coordinator_lookups(true);
+    let [mut hub_setup, other_setup] = [&hub, &other].map(|outbox| {
+        let mut setup = outbox.setup();
+        setup.set_kafka_address(&proxy.address());
+        setup.with_bootstrap_override()
+    });
+    hub_setup.set("outboxd.sink.type", "eventhubs");
+    hub_setup.set("debezium.sink.eventhubs.connectionstring", CONNECTION);
+    hub_setup.set("debezium.sink.eventhubs.hubname", &hub.topic("claim"));
+    hub_setup.set("producer.override.security.protocol", "PLAINTEXT");
+    let (fallen, waiting) = (hub_setup.spawn(), other_setup.spawn());
+    let check = hub_setup.run_command("check", &[]);
+    check.assert_exit(0, &[NOT_PROVIDED, "Premium or Dedicated tier"]);
+    deliver_event(&hub).await;
+    assert_eq!(topic::count(hub.kafka(), &hub.topic("claim")), 1);
+    assert_eq!(fallen.metric("outboxd_exactly_once").await, Some(0.0));
+
+    proxy.drop_coordinator_lookups(false);
+    deliver_event(&other).await;
+    assert_eq!(waiting.metric("outboxd_exactly_once").await, Some(1.0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

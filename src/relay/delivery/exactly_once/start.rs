@@ -10,6 +10,7 @@ use std::sync::Arc;
 use foldhash::HashSet;
 use serde_json::json;
 
+use super::limit::SizeLimit;
 use super::transactions::Transactions;
 use super::{ExactlyOnce, NoJournal, Writer, is_own_position, namesake_warning, refusal, restart};
 use crate::config::{PollConfig, PostgresSettings, Settings, SourceSettings};
@@ -33,6 +34,8 @@ pub(crate) struct Guarantee {
     pub(in crate::relay::delivery) was_provided: bool,
     /// Whether the next producer tries each topic on its own, to find the one that is refused.
     pub(in crate::relay::delivery) distrusts_topics: bool,
+    /// The limit with which the next producer starts.
+    pub(super) limit: SizeLimit,
 }
 
 impl Guarantee {
@@ -52,6 +55,7 @@ impl Guarantee {
         let options = config.transactions.clone()?;
         let key = json!([config.name, { field: config.topic_prefix }]);
         Some(Self {
+            limit: SizeLimit::new(options.timeout),
             options,
             topic: PositionTopic {
                 name: config.offsets.position_topic().to_owned(),
@@ -132,7 +136,12 @@ impl Guarantee {
             topics.clear();
         }
         let exactly_once = Box::new(ExactlyOnce {
-            transactions: Transactions::new(topics, client.max_record_bytes()),
+            transactions: Transactions::new(
+                topics,
+                client.max_record_bytes(),
+                self.limit,
+                self.options.commit_interval,
+            ),
             control: client,
             guarantee: Self {
                 has_started: true,

@@ -1,7 +1,7 @@
 //! The state machine that groups records into Kafka transactions.
 //!
 //! It is synchronous and performs no I/O. Records that arrive while a transaction is ending are
-//! queued and form the next one, so transactions grow with the load.
+//! queued and form the next one, so transactions grow with the load, up to a [`SizeLimit`].
 //!
 //! A position is sent only after the brokers have acknowledged its records. The client repeats a
 //! commit request that gets no answer, and the first one can still arrive and commit the next
@@ -12,16 +12,23 @@ mod tests;
 
 use std::collections::VecDeque;
 use std::ops::{Range, RangeInclusive};
+use std::time::{Duration, Instant};
 
 use foldhash::HashSet;
 
+use super::limit::{SizeLimit, Usage};
 use super::queued::QueuedRecord;
+use crate::clock;
 use crate::model::{ErrorClass, OutgoingRecord, Sequence};
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{DeliveryFailure, DeliveryReport, SinkError};
 
 /// The sequence number of every position record.
 pub(super) const POSITION: Sequence = Sequence(u64::MAX);
+
+/// The number of records, and their size, that are a backlog and do not wait for the commit interval.
+const BACKLOG_RECORDS: usize = 1000;
+const BACKLOG_BYTES: usize = 1 << 20;
 
 /// The producer, as the state machine needs it.
 pub(super) trait Client {
@@ -32,8 +39,8 @@ pub(super) trait Client {
     /// Returns whether the last position must be replaced even if no record follows.
     fn is_position_outdated(&self) -> bool;
 
-    /// Builds the position after all records accepted so far.
-    fn capture_position(&mut self) -> Result<(), SinkError>;
+    /// Builds the position after all records accepted so far, and returns its size.
+    fn capture_position(&mut self) -> Result<usize, SinkError>;
 
     /// Adds the captured position to the open transaction, with the number [`POSITION`].
     fn enqueue_position(&mut self) -> Result<(), SinkError>;
@@ -51,6 +58,9 @@ pub(super) trait Client {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
+    /// Records are queued until the commit interval ends. An open transaction would hide other
+    /// producers' records for that time.
+    Resting(Instant),
     Open,
     /// The transaction has a single record that may be rejected or wait for its topic. No other is
     /// accepted until it has been delivered.
@@ -77,13 +87,28 @@ pub(super) struct Transactions {
     max_queued_bytes: usize,
     /// The first and last record that the brokers have rejected.
     rejected: Option<RangeInclusive<u64>>,
+    limit: SizeLimit,
+    /// The size of the records that no captured position covers yet.
+    uncovered_bytes: usize,
+    /// The sizes of the records that the last captured position has added, and of that position.
+    captured_bytes: (usize, usize),
+    /// The time at which the transaction got its first record or its position.
+    started_at: Option<Instant>,
+    commit_interval: Duration,
+    /// Whether the source is waiting for the next commit.
+    is_hurried: bool,
 }
 
 impl Transactions {
     /// An upper bound of the bytes that the client adds to a record or a header.
     const OVERHEAD: usize = 128;
 
-    pub(super) fn new(known_topics: HashSet<String>, max_record_bytes: usize) -> Self {
+    pub(super) fn new(
+        known_topics: HashSet<String>,
+        max_record_bytes: usize,
+        limit: SizeLimit,
+        commit_interval: Duration,
+    ) -> Self {
         Self {
             phase: Phase::Open,
             records: 0..0,
@@ -93,6 +118,12 @@ impl Transactions {
             known_topics,
             max_queued_bytes: max_record_bytes,
             rejected: None,
+            limit,
+            uncovered_bytes: 0,
+            captured_bytes: (0, 0),
+            started_at: None,
+            commit_interval,
+            is_hurried: false,
         }
     }
 
@@ -108,11 +139,16 @@ impl Transactions {
         record: &OutgoingRecord<'_>,
         is_suspect: bool,
     ) -> Result<(), SinkError> {
+        let bytes = record.size();
+        if self.uncovered_bytes > 0 && self.uncovered_bytes + bytes > self.limit.bytes() {
+            return Err(SinkError::Full);
+        }
         let is_trial = is_suspect || !self.known_topics.contains(record.topic);
         let is_open = self.phase == Phase::Open && self.queue.is_empty();
         if is_open && (!is_trial || self.records.is_empty()) {
             client.enqueue(sequence, record)?;
             self.on_enqueued(sequence);
+            self.uncovered_bytes += bytes;
             if is_trial {
                 self.phase = Phase::Trial;
                 // If the trial fails, so does the producer.
@@ -120,18 +156,25 @@ impl Transactions {
             }
             return Ok(());
         }
-        let size = record.size() + Self::OVERHEAD * (record.headers.len() + 1);
+        let size = bytes + Self::OVERHEAD * (record.headers.len() + 1);
         // A captured position covers every record accepted, so none may pass a trial.
         if is_trial || self.phase == Phase::Trial || size >= self.max_queued_bytes {
             return Err(SinkError::Full);
         }
         self.queue.push_back(QueuedRecord::new(sequence, record));
+        self.uncovered_bytes += bytes;
         Ok(())
+    }
+
+    /// Starts the next transaction without waiting for the commit interval.
+    pub(super) fn hurry(&mut self) {
+        self.is_hurried = true;
     }
 
     fn on_enqueued(&mut self, sequence: Sequence) {
         if self.records.is_empty() {
             self.records.start = sequence.0;
+            self.started_at = Some(clock::now());
         }
         self.records.end = sequence.0 + 1;
         self.undelivered += 1;
@@ -150,7 +193,12 @@ impl Transactions {
             failpoint::maybe_crash(CrashPoint::AfterCommit);
             let records = std::mem::take(&mut self.records);
             reports.extend(records.map(|number| DeliveryReport::delivered(Sequence(number))));
-            (self.phase, self.is_position_delivered) = (Phase::Open, false);
+            if let Some(usage) = self.usage() {
+                self.limit.on_committed(usage);
+            }
+            let started_at = self.started_at.take().unwrap_or_else(clock::now);
+            self.phase = Phase::Resting(started_at + self.commit_interval);
+            self.is_position_delivered = false;
         }
         if !client.has_failed() {
             self.step(client);
@@ -177,19 +225,24 @@ impl Transactions {
     }
 
     fn step(&mut self, client: &mut impl Client) {
+        if let Phase::Resting(until) = self.phase {
+            let is_backlog =
+                self.queue.len() >= BACKLOG_RECORDS || self.uncovered_bytes >= BACKLOG_BYTES;
+            if self.is_hurried || is_backlog || clock::now() >= until {
+                self.phase = Phase::Open;
+            }
+        }
         let is_complete = match self.phase {
             Phase::Open => {
                 self.release_queue(client);
                 self.queue.is_empty() && (!self.records.is_empty() || client.is_position_outdated())
             }
             Phase::Trial => self.undelivered == 0,
-            Phase::Closed | Phase::Sealed | Phase::Committing => false,
+            Phase::Resting(_) | Phase::Closed | Phase::Sealed | Phase::Committing => false,
         };
         if is_complete {
-            let outcome = client.capture_position();
-            if is_accepted(client, POSITION, outcome) {
-                self.phase = Phase::Closed;
-            }
+            let outcome = client.capture_position().map(|bytes| self.close(bytes));
+            is_accepted(client, POSITION, outcome);
         }
         match self.phase {
             Phase::Closed if self.undelivered == 0 => self.seal(client),
@@ -201,6 +254,12 @@ impl Transactions {
             }
             _ => {}
         }
+    }
+
+    fn close(&mut self, position_bytes: usize) {
+        self.captured_bytes = (std::mem::take(&mut self.uncovered_bytes), position_bytes);
+        self.started_at.get_or_insert_with(clock::now);
+        (self.phase, self.is_hurried) = (Phase::Closed, false);
     }
 
     fn release_queue(&mut self, client: &mut impl Client) {
@@ -229,9 +288,31 @@ impl Transactions {
         (self.is_active() && self.phase != Phase::Committing).then_some(self.undelivered)
     }
 
-    /// Returns whether a record or a position has yet to be committed.
+    /// Returns whether a transaction is in progress.
     pub(super) fn is_active(&self) -> bool {
-        !self.records.is_empty() || self.phase != Phase::Open
+        self.started_at.is_some()
+    }
+
+    /// Returns the size and the age of the transaction in progress.
+    pub(super) fn usage(&self) -> Option<Usage> {
+        let (record_bytes, position_bytes) = match self.phase {
+            Phase::Resting(_) | Phase::Open | Phase::Trial => (self.uncovered_bytes, 0),
+            Phase::Closed | Phase::Sealed | Phase::Committing => self.captured_bytes,
+        };
+        Some(Usage {
+            record_bytes,
+            position_bytes,
+            duration: clock::elapsed(self.started_at?),
+        })
+    }
+
+    /// Returns the limit for a producer that replaces this one now.
+    pub(super) fn successor_limit(&self) -> SizeLimit {
+        let mut limit = self.limit;
+        if let Some(usage) = self.usage() {
+            limit.on_abandoned(usage);
+        }
+        limit
     }
 
     /// Returns whether the brokers have accepted every event of the transaction, so that none of

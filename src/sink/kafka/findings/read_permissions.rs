@@ -49,7 +49,7 @@ pub(super) async fn check(
         )),
     }];
     for (topic, compaction) in compaction {
-        if let Compaction::Enabled { min_lag } = compaction
+        if let Compaction::Enabled { min_lag, .. } = compaction
             && scope.cleanup_after.is_some_and(|delay| min_lag <= delay)
         {
             findings.push(Finding::warning(

@@ -2,18 +2,23 @@
 //!
 //! Nothing here may use the connector's transactional ID, which would fence a running instance.
 
-use crate::model::{Finding, Fix, advice};
+use std::time::Duration;
+
+use crate::model::{Finding, Fix, advice, shell_word};
 use crate::sink::TransactionSetupError::Denied;
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::kafka::inspect;
 use crate::sink::kafka::read::{Compaction, KafkaReader};
-use crate::sink::kafka::transactions::probe_transactions;
+use crate::sink::kafka::transactions::{SEGMENT_BYTES, probe_transactions};
 use crate::sink::{
     KafkaOptions, PositionTopic, StoredValue, TopicReader, TransactionEvidence, TransactionOptions,
 };
 
 /// The suffix of the transactional ID that is tried. A connector's own ID ends in a number.
 const PROBE_SUFFIX: &str = "-check";
+/// The size and the age of a segment up to which either keeps the position's topic small.
+const MAX_SEGMENT_BYTES: u64 = 2 * SEGMENT_BYTES;
+const MAX_SEGMENT_AGE: Duration = Duration::from_secs(3 * 3600);
 
 struct Checker<'k> {
     kafka: &'k KafkaOptions,
@@ -126,6 +131,14 @@ impl Checker<'_> {
         if !matches!(compaction, Some(Compaction::Enabled { .. })) {
             self.evidence.untested_topic = Some(name.clone());
         }
+        if let Some(Compaction::Enabled {
+            segment: Some(segment),
+            ..
+        }) = compaction
+        {
+            let warning = check_segments(self.kafka, name, segment);
+            self.evidence.findings.extend(warning);
+        }
         match compaction {
             Some(Compaction::Enabled { .. }) => match topic.probe_write(self.kafka, stored.partition).await {
                 Ok(()) => {}
@@ -137,7 +150,7 @@ impl Checker<'_> {
                     "Topic {name} is not compacted, so it grows with every transaction, and its retention can \
                      delete the position, which causes duplicates."
                 ),
-                advice("set the topic's cleanup.policy to compact"),
+                alter_topic(self.kafka, name, &format!("cleanup.policy=compact,segment.bytes={SEGMENT_BYTES}")),
             )),
             Some(Compaction::Withheld) | None => self.evidence.findings.push(Finding::warning(
                 format!("Cannot tell whether topic {name} is compacted."),
@@ -159,8 +172,62 @@ impl Checker<'_> {
     }
 }
 
+/// Warns if the positions can accumulate, because the segment that is being written is never compacted.
+fn check_segments(
+    kafka: &KafkaOptions,
+    topic: &str,
+    (bytes, age): (u64, Duration),
+) -> Option<Finding> {
+    (bytes > MAX_SEGMENT_BYTES && age > MAX_SEGMENT_AGE).then(|| {
+        Finding::warning(
+            format!(
+                "Topic {topic} is compacted only after it has grown by {} MiB (segment.bytes) or for {} hours \
+                 (segment.ms). Each transaction adds about 600 bytes, and a Kafka Connect worker that uses the \
+                 topic reads all of it at every start. {} reduces the number of transactions.",
+                bytes >> 20,
+                age.as_secs() / 3600,
+                TransactionOptions::COMMIT_INTERVAL
+            ),
+            alter_topic(kafka, topic, &format!("segment.bytes={SEGMENT_BYTES}")),
+        )
+    })
+}
+
+fn alter_topic(kafka: &KafkaOptions, topic: &str, settings: &str) -> Fix {
+    advice(format!(
+        "kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name {} --add-config {settings}",
+        shell_word(&kafka.bootstrap_servers),
+        shell_word(topic)
+    ))
+}
+
 fn grant_topic(kafka: &KafkaOptions, topic: &str, may_be_missing: bool) -> Fix {
     let mut operations = vec!["Read", "Write", "DescribeConfigs"];
     operations.extend(may_be_missing.then_some("Create"));
     advice(kafka.grant_command(&operations, "topic", &[topic]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn either_segment_limit_keeps_the_topic_small() {
+        let kafka = KafkaOptions {
+            bootstrap_servers: "b:9092".to_owned(),
+            properties: Vec::new(),
+            creation: None,
+            tokens: None,
+            placement: None,
+            renewal: None,
+        };
+        for (bytes, hours, is_reported) in [
+            (1 << 30, 168, true),
+            (1 << 30, 1, false),
+            (SEGMENT_BYTES, 168, false),
+        ] {
+            let finding = check_segments(&kafka, "t", (bytes, Duration::from_secs(hours * 3600)));
+            assert_eq!(finding.is_some(), is_reported, "{bytes} {hours}");
+        }
+    }
 }

@@ -13,11 +13,14 @@ use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use super::cursor::{Cursor, Partition};
 use super::error::ReadError;
+use crate::model::ExponentialBackoff;
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
-use crate::sink::kafka::blocking::request_timeouts;
 use crate::sink::{ReadLimits, Span, TimeWindow};
 
-const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeouts of a request's attempts. They grow, so that a partition's new leader is tried soon
+/// but a slow broker can still answer.
+const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+const MAX_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(12);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// The time after which a wait for an open transaction is logged.
 const OPEN_TRANSACTION_NOTICE_DELAY: Duration = Duration::from_secs(3);
@@ -168,8 +171,11 @@ impl Operation<'_> {
         topics: impl Iterator<Item = &'t String>,
     ) -> Result<Vec<Partition>, ReadError> {
         let consumer = &self.consumers.committed;
-        let listing = self.retry(|timeout| Ok(consumer.fetch_metadata(None, timeout)?))?;
-        let listed = listing.topics().iter();
+        let topics = Vec::from_iter(topics);
+        // Listing all topics is slow on a large cluster, and saves requests only for several.
+        let list = || self.retry(|timeout| Ok(consumer.fetch_metadata(None, timeout)?));
+        let listing = (topics.len() > 1).then(list).transpose()?;
+        let listed = listing.iter().flat_map(|listing| listing.topics());
         let listed: BTreeMap<_, _> = listed.map(|topic| (topic.name(), topic)).collect();
         let (mut partitions, mut denied) = (Vec::new(), Vec::new());
         for topic in topics {
@@ -226,11 +232,13 @@ impl Operation<'_> {
         if queries.is_empty() {
             return Ok(BTreeMap::new());
         }
+        let mut topics = queries.iter().map(|((topic, _), _)| topic.as_str());
+        let only_topic = topics.next().filter(|first| topics.all(|it| it == *first));
         let mut is_retry = false;
         self.retry(|timeout| {
             if std::mem::replace(&mut is_retry, true) {
                 // The cached partitions or leaders may be out of date.
-                consumer.fetch_metadata(None, timeout)?;
+                consumer.fetch_metadata(only_topic, timeout)?;
             }
             let mut list = TopicPartitionList::with_capacity(queries.len());
             for ((topic, number), offset) in &queries {
@@ -258,14 +266,14 @@ impl Operation<'_> {
         mut request: impl FnMut(Duration) -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
         let started_at = Instant::now();
-        let mut timeouts = request_timeouts(FIRST_ATTEMPT_TIMEOUT);
+        let mut timeouts = ExponentialBackoff::new(FIRST_ATTEMPT_TIMEOUT, MAX_ATTEMPT_TIMEOUT);
         loop {
             self.check_cancelled()?;
             // Polling serves the token callback and discards old errors. Nothing is assigned.
             for consumer in [&self.consumers.committed, &self.consumers.uncommitted] {
                 while consumer.poll(Duration::from_millis(1)).is_some() {}
             }
-            match request(timeouts.next_delay()) {
+            match request(timeouts.next_delay().min(self.timeout)) {
                 Err(error @ ReadError::Denied(_)) => return Err(error),
                 Err(_) if started_at.elapsed() < self.timeout => std::thread::sleep(RETRY_DELAY),
                 result => return result,

@@ -42,6 +42,8 @@ pub(crate) enum Compaction {
     /// Records can be compacted away once they are `min_lag` old.
     Enabled {
         min_lag: Duration,
+        /// The size and the age at which a segment ends, if known. Only then is it compacted.
+        segment: Option<(u64, Duration)>,
     },
     /// The broker withheld the topic's settings, as it does without the DescribeConfigs permission.
     Withheld,
@@ -182,9 +184,13 @@ fn compaction_of(config: &ConfigResource) -> Compaction {
         // rdkafka reports a denied resource as one without settings.
         None => Compaction::Withheld,
         Some(policy) if policy.contains("compact") => {
-            let millis = setting("min.compaction.lag.ms").and_then(|text| text.parse().ok());
-            let min_lag = Duration::from_millis(millis.unwrap_or(0));
-            Compaction::Enabled { min_lag }
+            let number = |name| setting(name).and_then(|text| text.parse::<u64>().ok());
+            let ages = ["segment.ms", "max.compaction.lag.ms"].map(number);
+            let age = ages.into_iter().flatten().min().map(Duration::from_millis);
+            Compaction::Enabled {
+                min_lag: Duration::from_millis(number("min.compaction.lag.ms").unwrap_or(0)),
+                segment: number("segment.bytes").zip(age),
+            }
         }
         Some(_) => Compaction::Disabled,
     }

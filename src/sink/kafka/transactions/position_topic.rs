@@ -6,7 +6,7 @@ use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
 use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::producer::{BaseRecord, Producer};
 
-use super::setup::SETUP_TIMEOUT;
+use super::setup::{LISTING_TIMEOUT, SETUP_TIMEOUT};
 use super::{CALL_TIMEOUT, KafkaTransactions, is_retriable};
 use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::blocking::run_blocking;
@@ -18,7 +18,7 @@ use crate::sink::{KafkaOptions, PositionTopic, StoredValue, TransactionSetupErro
 /// The replication factor of a new topic, if there are enough brokers. It is Kafka Connect's.
 const REPLICATION_FACTOR: usize = 3;
 /// The segment size of a new topic. Only full segments are compacted.
-const SEGMENT_BYTES: &str = "52428800";
+pub(in crate::sink::kafka) const SEGMENT_BYTES: u64 = 50 << 20;
 /// The interval between lookups of a topic that has just been created.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -37,6 +37,11 @@ impl PositionTopic {
                  Read, Write and Describe on that topic",
                 self.name
             )),
+            ReadError::OpenTransaction { .. } => TransactionSetupError::Transient(format!(
+                "cannot read the position, because another producer has an open transaction in topic {}; \
+                 wait until it ends, and to prevent this, give each connector its own offsets.storage.topic",
+                self.name
+            )),
             error => TransactionSetupError::Transient(format!("cannot read the position: {error}")),
         })
     }
@@ -46,12 +51,18 @@ impl PositionTopic {
         &self,
         kafka: &KafkaOptions,
     ) -> Result<(), TransactionSetupError> {
-        self.create(kafka, true).await
+        let settings = KafkaClientSettings::load(kafka);
+        let listing = run_blocking(move |is_cancelled| {
+            cancellable_metadata(&settings, LISTING_TIMEOUT, is_cancelled)
+        });
+        let (metadata, _) = listing.await??;
+        self.create(kafka, metadata.brokers().len(), true).await
     }
 
     async fn create(
         &self,
         kafka: &KafkaOptions,
+        brokers: usize,
         is_dry_run: bool,
     ) -> Result<(), TransactionSetupError> {
         use RDKafkaErrorCode::*;
@@ -68,16 +79,11 @@ impl PositionTopic {
             let reason = "outboxd cannot create topics with an access token";
             return Err(Unsupported(describe(&reason)));
         }
-        let listed = settings.clone();
-        let listing = run_blocking(move |is_cancelled| {
-            cancellable_metadata(&listed, SETUP_TIMEOUT, is_cancelled)
-        });
-        let (metadata, _) = listing.await?.map_err(|it| Transient(describe(&it)))?;
-        let brokers = metadata.brokers().len();
+        let segment_bytes = SEGMENT_BYTES.to_string();
         let factor = i32::try_from(brokers.clamp(1, REPLICATION_FACTOR)).unwrap_or(1);
         let topic = NewTopic::new(name, 1, TopicReplication::Fixed(factor))
             .set("cleanup.policy", "compact")
-            .set("segment.bytes", SEGMENT_BYTES);
+            .set("segment.bytes", &segment_bytes);
         let admin = settings.admin_client();
         let admin = admin.map_err(|error| Transient(describe(&error)))?;
         let options = AdminOptions::new()
@@ -111,7 +117,7 @@ impl KafkaTransactions {
         if let Some(stored) = topic.read(kafka).await? {
             return Ok(stored);
         }
-        topic.create(kafka, false).await?;
+        topic.create(kafka, self.broker_count, false).await?;
         let deadline = Instant::now() + SETUP_TIMEOUT;
         while Instant::now() < deadline {
             match topic.read(kafka).await? {

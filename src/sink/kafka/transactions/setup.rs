@@ -11,13 +11,20 @@ use rdkafka::producer::Producer;
 
 use super::{CALL_TIMEOUT, KafkaTransactions, is_retriable};
 use crate::sink::kafka::KafkaProducer;
-use crate::sink::kafka::blocking::run_blocking;
+use crate::sink::kafka::blocking::{
+    CONNECTING_TIMEOUT, is_unanswered, retry_timeout, run_blocking,
+};
 use crate::sink::kafka::errors::transaction_error_parts;
-use crate::sink::kafka::inspect::{fetch_broker_setting, wait_for_token};
+use crate::sink::kafka::inspect::{cancellable_metadata, fetch_broker_setting, wait_for_token};
 use crate::sink::{BrokerError, KafkaOptions, TransactionOptions, TransactionSetupError};
 
 /// The timeout for each step of the start.
 pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
+/// The timeout for listing all topics once a broker is connected, which is slow on a large cluster.
+pub(super) const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval between the tests of whether the brokers answer other clients.
+const WITNESS_INTERVAL: Duration = Duration::from_secs(1);
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time after which a missing coordinator is investigated.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(3);
 const STATE_TOPIC: &str = "__transaction_state";
@@ -50,12 +57,7 @@ impl KafkaTransactions {
     pub(super) async fn initialise(&mut self) -> Result<HashSet<String>, TransactionSetupError> {
         wait_for_token(&self.client_settings).await?;
         // Without a connection, the client would look for the coordinator only half a second later.
-        let list = |producer: &KafkaProducer| {
-            let metadata = producer.client().fetch_metadata(None, CALL_TIMEOUT * 5)?;
-            Ok(Cluster::new(&metadata))
-        };
-        let cluster = self.repeat(SETUP_TIMEOUT, |_| true, list).await?;
-        let cluster = cluster.map_err(|error| self.explain(&error))?;
+        let cluster = self.list_topics().await?;
         let init = |producer: &KafkaProducer| {
             producer.init_transactions(CALL_TIMEOUT)?;
             producer.begin_transaction()
@@ -63,11 +65,70 @@ impl KafkaTransactions {
         let mut outcome = self.repeat(COORDINATOR_TIMEOUT, is_retriable, init).await?;
         if outcome.as_ref().is_err_and(is_retriable) {
             self.check_cluster_size(&cluster).await?;
-            outcome = self.repeat(SETUP_TIMEOUT, is_retriable, init).await?;
+            let mut retry = std::pin::pin!(self.repeat(SETUP_TIMEOUT, is_retriable, init));
+            let has_witness;
+            (outcome, has_witness) = tokio::select! {
+                biased;
+                () = self.watch_namespace() => (retry.await?, false),
+                retried = &mut retry => (retried?, true),
+            };
+            if outcome.as_ref().is_err_and(is_retriable)
+                && self.producer.context().are_lookups_dropped()
+            {
+                return Err(dropped_lookups(has_witness));
+            }
         }
         outcome.map_err(|error| self.explain(&error))?;
-        self.has_fenced = true;
+        (self.has_fenced, self.broker_count) = (true, cluster.brokers.len());
         Ok(cluster.topics)
+    }
+
+    async fn list_topics(&self) -> Result<Cluster, TransactionSetupError> {
+        let (producer, started_at) = (Arc::clone(&self.producer), Instant::now());
+        let listing = run_blocking(move |is_cancelled| {
+            let mut timeout = CONNECTING_TIMEOUT;
+            loop {
+                // Polling serves the token and error callbacks.
+                producer.poll(Duration::from_millis(1));
+                let error = match producer.client().fetch_metadata(None, timeout) {
+                    Ok(metadata) => return Ok(Cluster::new(&metadata)),
+                    Err(error) => error,
+                };
+                let deadline = match is_unanswered(&error) {
+                    true => started_at + LISTING_TIMEOUT,
+                    false => started_at + SETUP_TIMEOUT,
+                };
+                if is_cancelled.load(Ordering::Relaxed) || Instant::now() >= deadline {
+                    return Err(error);
+                }
+                timeout = retry_timeout(&error, deadline);
+            }
+        });
+        listing.await?.map_err(|error| {
+            TransactionSetupError::Transient(match self.reports.connection_error() {
+                Some(cause) if !is_unanswered(&error) => format!("no broker is reachable: {cause}"),
+                _ => format!(
+                    "the brokers have not listed their topics within {} s ({error}); check their load and \
+                     the network",
+                    started_at.elapsed().as_secs()
+                ),
+            })
+        })
+    }
+
+    /// Runs for as long as the brokers are an Event Hubs namespace that answers one new client after
+    /// another without any error, which rules out an outage.
+    async fn watch_namespace(&self) {
+        while self.options.is_event_hubs {
+            let settings = self.client_settings.clone();
+            let listing = run_blocking(move |is_cancelled| {
+                cancellable_metadata(&settings, WITNESS_TIMEOUT, is_cancelled)
+            });
+            if !matches!(listing.await, Ok(Ok((_, errors))) if errors.is_empty()) {
+                return;
+            }
+            tokio::time::sleep(WITNESS_INTERVAL).await;
+        }
     }
 
     /// Repeats a blocking call on another thread for as long as it may be retried.
@@ -96,13 +157,15 @@ impl KafkaTransactions {
     /// Fails if the cluster has too few brokers ever to create its transaction log. It then only
     /// reports that no coordinator is available, as it does during a restart.
     async fn check_cluster_size(&self, cluster: &Cluster) -> Result<(), TransactionSetupError> {
-        let is_conclusive = !cluster.has_offline_broker && !cluster.topics.contains(STATE_TOPIC);
+        // Event Hubs has no such setting, and rdkafka's admin client cannot use an access token.
+        let is_readable = !self.options.is_event_hubs && self.client_settings.tokens.is_none();
+        let is_conclusive =
+            is_readable && !cluster.has_offline_broker && !cluster.topics.contains(STATE_TOPIC);
         let Some(broker) = cluster.brokers.first().filter(|_| is_conclusive) else {
             return Ok(());
         };
         let settings = &self.client_settings;
-        let factor =
-            fetch_broker_setting(settings, *broker, REPLICATION_FACTOR, COORDINATOR_TIMEOUT);
+        let factor = fetch_broker_setting(settings, *broker, REPLICATION_FACTOR, SETUP_TIMEOUT);
         let count = cluster.brokers.len();
         match factor.await.filter(|factor: &usize| *factor > count) {
             None => Ok(()),
@@ -144,6 +207,22 @@ impl KafkaTransactions {
                 ),
             }),
         }
+    }
+}
+
+/// Explains why each lookup of the coordinator ends its connection.
+fn dropped_lookups(is_responsive_namespace: bool) -> TransactionSetupError {
+    const OBSERVATION: &str =
+        "the brokers close the connection whenever they are asked for a transaction coordinator";
+    match is_responsive_namespace {
+        true => TransactionSetupError::Unsupported(format!(
+            "{OBSERVATION}, although they answer other requests, so the tier of this Event Hubs namespace \
+             probably has no transactions; use the Premium or Dedicated tier"
+        )),
+        false => TransactionSetupError::Transient(format!(
+            "{OBSERVATION}, as Event Hubs does in a tier without transactions; check the network, and set \
+             outboxd.kafka.preset=event-hubs for a namespace that has another host name"
+        )),
     }
 }
 

@@ -53,10 +53,10 @@ impl Client for Model {
         self.is_outdated
     }
 
-    fn capture_position(&mut self) -> Result<(), SinkError> {
+    fn capture_position(&mut self) -> Result<usize, SinkError> {
         self.is_outdated = false;
         self.captured = self.accepted;
-        Ok(())
+        Ok(0)
     }
 
     fn enqueue_position(&mut self) -> Result<(), SinkError> {
@@ -98,6 +98,7 @@ enum Step {
     FinishCommit,
     SetFull(bool),
     OutdatePosition,
+    Hurry,
     Advance,
 }
 
@@ -119,9 +120,14 @@ struct Harness {
 
 impl Harness {
     fn new() -> Self {
+        Self::with(Duration::from_secs(3600), Duration::ZERO)
+    }
+
+    fn with(timeout: Duration, commit_interval: Duration) -> Self {
+        let limit = SizeLimit::new(timeout);
         let topics = ["known".to_owned()].into_iter().collect();
         Self {
-            machine: Transactions::new(topics, MAX_RECORD_BYTES),
+            machine: Transactions::new(topics, MAX_RECORD_BYTES, limit, commit_interval),
             model: Model::default(),
             acknowledged: Vec::new(),
             failed: Vec::new(),
@@ -197,6 +203,7 @@ impl Harness {
                 Step::FinishCommit => {}
                 Step::SetFull(is_full) => self.model.is_full = is_full,
                 Step::OutdatePosition => self.model.is_outdated = true,
+                Step::Hurry => self.machine.hurry(),
                 Step::Advance => {
                     let mut reports = std::mem::take(&mut self.model.reports);
                     self.machine.advance(&mut self.model, &mut reports);
@@ -214,7 +221,12 @@ impl Harness {
     fn settle(&mut self) {
         self.model.is_full = false;
         for _ in 0..self.model.accepted + 20 {
-            self.run(&[Step::Deliver(0), Step::FinishCommit, Step::Advance]);
+            self.run(&[
+                Step::Deliver(0),
+                Step::FinishCommit,
+                Step::Hurry,
+                Step::Advance,
+            ]);
         }
     }
 
@@ -249,9 +261,20 @@ fn steps(has_rejections: bool) -> impl Strategy<Value = Vec<Step>> {
         1 => Just(Step::SetFull(true)),
         9 => Just(Step::SetFull(false)),
         5 => Just(Step::OutdatePosition),
+        5 => Just(Step::Hurry),
         40 => Just(Step::Advance),
     ];
     prop::collection::vec(step, 0..300)
+}
+
+/// Returns a timeout and a commit interval. The short timeout allows only a few records.
+fn timings() -> impl Strategy<Value = (Duration, Duration)> {
+    let (short, long) = (Duration::from_millis(20), Duration::from_secs(3600));
+    prop::sample::select(vec![
+        (long, Duration::ZERO),
+        (short, Duration::ZERO),
+        (long, long),
+    ])
 }
 
 proptest! {
@@ -262,8 +285,8 @@ proptest! {
     })]
 
     #[test]
-    fn only_committed_records_are_acknowledged(steps in steps(true)) {
-        let mut harness = Harness::new();
+    fn only_committed_records_are_acknowledged(steps in steps(true), (timeout, interval) in timings()) {
+        let mut harness = Harness::with(timeout, interval);
         for step in steps {
             harness.run(&[step]);
             let committed = harness.check_commits();
@@ -275,8 +298,8 @@ proptest! {
     }
 
     #[test]
-    fn every_accepted_record_is_committed_in_the_end(steps in steps(false)) {
-        let mut harness = Harness::new();
+    fn every_accepted_record_is_committed_in_the_end(steps in steps(false), (timeout, interval) in timings()) {
+        let mut harness = Harness::with(timeout, interval);
         harness.run(&steps);
         harness.settle();
         prop_assert_eq!(harness.check_commits(), harness.model.accepted);
