@@ -1,17 +1,27 @@
 //! The start of a stream that is delivered exactly once.
 
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
 use super::disconnect::DisconnectSignal;
-use super::gaps::Stored;
+use super::gaps::{Gaps, Stored};
 use super::prepare::PreparedStream;
 use super::upstream::Upstream;
 use crate::clock;
 use crate::config::PostgresSettings;
-use crate::model::{ConfirmedLsn, ErrorChain};
+use crate::model::{ConfirmedLsn, ErrorChain, scale_interval};
 use crate::relay::delivery::exactly_once::{Divergence, WalJournal, WalOrigin};
 use crate::relay::delivery::{Delivery, Producer};
 use crate::relay::error::Failure;
 use crate::relay::supervisor::RunContext;
 use crate::source::postgres::{Server, SlotServer, SourceOptions};
+
+/// The time for which the first event waits until the publication's comment records the guarantee.
+const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval between attempts to write that note.
+const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What earlier streams have found out about the stored position.
 #[derive(Default)]
@@ -66,23 +76,26 @@ impl Resumption {
 }
 
 /// Fences earlier producers while `upstream` holds the slot, which a standby therefore never does.
+/// Returns the task that has yet to note the guarantee in the database, if there is one.
 pub(super) async fn fence(
     producer: &mut Producer,
-    servers: &dyn SlotServer,
+    gaps: &Gaps,
     RunContext { status, stop, .. }: RunContext<'_>,
     (config, prepared): (&PostgresSettings, &PreparedStream),
     (upstream, disconnect): (&mut Upstream, &DisconnectSignal),
-) -> Result<(), Failure> {
+) -> Result<JoinSet<()>, Failure> {
+    let mut note = JoinSet::new();
     let fence = Box::pin(async {
         let was_provided = recall_guarantee(producer, config, prepared);
         producer.fence(&config.delivery, status).await?;
         let may_alter = prepared.publication.as_ref().is_none_or(|it| it.may_alter);
         if producer.is_exactly_once() && may_alter && !was_provided {
-            let database = servers
-                .connect(&config.source, Some(&prepared.server))
-                .await?;
-            let remember = |stored: &mut Stored| stored.gaps.exactly_once = true;
-            Stored::update(&*database, &config.source, remember).await?;
+            let (source, server) = (
+                SourceOptions::clone(&config.source),
+                prepared.server.clone(),
+            );
+            note.spawn(note_guarantee(gaps.clone(), source, server));
+            let _ = timeout(NOTE_TIMEOUT, note.join_next()).await;
         }
         Ok::<_, Failure>(())
     });
@@ -94,7 +107,26 @@ pub(super) async fn fence(
         () = stop.requested() => return Err(Failure::Overdue),
     }
     upstream.reset_idle_timer();
-    Ok(())
+    Ok(note)
+}
+
+/// Records exactly-once delivery in the publication's comment, which an uncommitted migration can
+/// lock for any time. Delivery does not depend on the note, which only rules out a later fallback.
+async fn note_guarantee(gaps: Gaps, source: SourceOptions, server: Server) {
+    loop {
+        let write = async {
+            let database = gaps.servers().connect(&source, Some(&server)).await?;
+            let remember = |stored: &mut Stored| stored.gaps.exactly_once = true;
+            Stored::update(&*database, &source, remember).await
+        };
+        match write.await {
+            Ok(_) => return,
+            Err(error) => {
+                tracing::debug!(error = %ErrorChain(&error), "Could not note exactly-once delivery.");
+            }
+        }
+        sleep(scale_interval(NOTE_INTERVAL)).await;
+    }
 }
 
 /// Decides whether the guarantee is provided. A snapshot has no position and uses no transactions,

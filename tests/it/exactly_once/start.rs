@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use super::fixture::{Outbox, Source};
+use crate::support::database::execute;
+use crate::support::eventually;
 use crate::support::exactly_once::{find_fallback, position_topic};
 use crate::support::request_proxy::RequestProxy;
 use crate::support::services::{DedicatedKafka, Services};
@@ -22,4 +24,26 @@ async fn cluster_that_lists_its_topics_slowly_is_waited_for() {
     assert_eq!(find_fallback(&outboxd.log()), None);
     let check = setup.run_command("check", &[]);
     check.assert_exit(0, &["ok: Events will be delivered exactly once"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locked_publication_delays_only_the_note_of_the_guarantee() {
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    let (database, setup) = (&outbox.database, outbox.setup());
+    database
+        .execute("CREATE TABLE other (id int PRIMARY KEY)")
+        .await;
+    let migration = database.open_session().await;
+    let sql = format!("BEGIN; ALTER PUBLICATION {} ADD TABLE other", database.name);
+    execute(&migration, &sql).await;
+    let _outboxd = setup.spawn();
+    outbox.insert("claim", 5).await;
+    outbox.assert_delivered_once("claim").await;
+    execute(&migration, "ROLLBACK").await;
+    eventually("the comment notes the guarantee", async || {
+        let sql = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
+        let comment = database.query_text(sql).await?;
+        comment.contains(r#""exactly_once":true"#).then_some(())
+    })
+    .await;
 }

@@ -81,21 +81,16 @@ impl WalConnector<'_> {
         let mut upstream = Upstream::new(stream, timeouts, self.status.clone());
         let limits = &self.config.delivery;
         let disconnect = self.monitor.disconnect(limits.server_shutdown_grace);
-        if self.producer.is_exactly_once() {
+        let _note = if self.producer.is_exactly_once() {
             let context = RunContext {
                 stop,
                 ..self.context()
             };
             let (source, stream) = ((self.config, &prepared), (&mut upstream, &disconnect));
-            resumption::fence(
-                &mut self.producer,
-                self.gaps.servers(),
-                context,
-                source,
-                stream,
-            )
-            .await?;
-        }
+            Some(resumption::fence(&mut self.producer, &self.gaps, context, source, stream).await?)
+        } else {
+            None
+        };
         let delivery = self.producer.open(limits, self.status).await?;
         let start_lsn = prepared.confirmed.unwrap_or(Lsn::ZERO);
         let continuity = delivery.on_connected(system.clone());
