@@ -72,13 +72,14 @@ fn backlog_under_a_quota_never_times_out_and_keeps_up_with_the_default_mode() {
         // A position is larger in relation to these transactions than with the real timeout.
         assert!(
             default > transactional.mul_f64(0.6),
-            "{default:?} {transactional:?}"
+            "{:?}: {default:?} {transactional:?}",
+            options.source
         );
     }
 }
 
 #[test]
-fn new_quota_is_named_and_causes_a_single_timeout() {
+fn timeout_under_a_new_quota_names_it_and_shrinks_the_transactions() {
     for options in exactly_once() {
         check(options, &[Fault::Throttling], async |run| {
             run.start(0);
@@ -88,7 +89,8 @@ fn new_quota_is_named_and_causes_a_single_timeout() {
             run.commit(&backlog(150)).await;
             run.wait_for_cause(Cause::BrokerThrottling).await;
             run.wait_for_pending([]).await;
-            assert_eq!(run.errors("rewind"), 1);
+            // The next transactions can still wait for what the first has used of the quota.
+            assert!((1..=3).contains(&run.errors("rewind")));
             run.finish().await;
         });
     }

@@ -14,6 +14,8 @@ const MIN_RATE: f64 = 128.0;
 const SENDING_DIVISOR: u32 = 12;
 /// The most that is allowed for round trips in addition, likewise.
 const LATENCY_DIVISOR: u32 = 4;
+/// The ratio of the records' size to the position's at which the position's cost is acceptable.
+const RECORDS_PER_POSITION: usize = 8;
 
 /// What a transaction has written, and how long it was open.
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +23,12 @@ pub(super) struct Usage {
     pub(super) record_bytes: usize,
     pub(super) position_bytes: usize,
     pub(super) duration: Duration,
+}
+
+impl Usage {
+    fn rate(&self, bytes: usize) -> f64 {
+        bytes as f64 / self.duration.as_secs_f64().max(f64::EPSILON)
+    }
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -51,8 +59,16 @@ impl SizeLimit {
             true => self.bytes.min(fitting),
             false => (self.bytes).max(fitting.min(usage.record_bytes.saturating_mul(2))),
         };
-        // A polled table's position can be large, and would use up the quota of small transactions.
-        self.set(bytes.max(usage.position_bytes));
+        self.set(bytes.max(self.bytes_per_position(usage)));
+    }
+
+    /// Returns the size that makes such a position worth writing. That of a polled table can be large,
+    /// and would use up most of a quota if the transactions were small.
+    fn bytes_per_position(&self, usage: Usage) -> usize {
+        let position = usage.position_bytes;
+        let longest = self.timeout / SENDING_DIVISOR + self.timeout / LATENCY_DIVISOR;
+        let affordable = bytes_within(longest, usage.rate(usage.record_bytes + position));
+        (affordable.saturating_sub(position)).clamp(position, position * RECORDS_PER_POSITION)
     }
 
     /// Starts over if a transaction that was not committed was slow. It is unknown how much longer it
@@ -74,8 +90,7 @@ impl SizeLimit {
 
     /// Returns the size that would take the target time at this transaction's rate.
     fn fitting_bytes(&self, usage: Usage) -> usize {
-        let seconds = usage.duration.as_secs_f64().max(f64::EPSILON);
-        bytes_within(self.target(), usage.record_bytes as f64 / seconds)
+        bytes_within(self.target(), usage.rate(usage.record_bytes))
     }
 }
 
@@ -149,12 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn records_may_take_as_much_as_their_position() {
-        let mut limit = SizeLimit::new(TIMEOUT);
-        limit.on_committed(Usage {
-            position_bytes: 200_000,
-            ..usage(1000, 25.0)
-        });
-        assert_eq!(limit.bytes(), 200_000);
+    fn large_position_raises_the_limit_as_far_as_the_time_allows() {
+        for (seconds, expected) in [(1.0, 800_000), (8.0, 400_000), (40.0, 100_000)] {
+            let mut limit = SizeLimit::new(TIMEOUT);
+            limit.on_committed(Usage {
+                position_bytes: 100_000,
+                ..usage(100_000, seconds)
+            });
+            assert_eq!(limit.bytes(), expected);
+        }
     }
 }
