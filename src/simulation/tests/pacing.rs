@@ -87,7 +87,10 @@ fn timeout_under_a_new_quota_names_it_and_shrinks_the_transactions() {
             assert!(run.commits() < 30, "{}", run.commits());
             run.impose_quota();
             run.commit(&backlog(150)).await;
-            run.wait_for_cause(Cause::BrokerThrottling).await;
+            // A polling instance does not keep the cause once it has a new producer.
+            if !options.is_polled() {
+                run.wait_for_cause(Cause::BrokerThrottling).await;
+            }
             run.wait_for_pending([]).await;
             // The next transactions can still wait for what the first has used of the quota.
             assert!((1..=3).contains(&run.errors("rewind")));
