@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 use super::{keys, setup};
-use crate::operations::gaps::{stored_gaps, wait_until_no_gap};
+use crate::operations::gaps::wait_until_no_gap;
 use crate::support::backlog::BacklogLimit;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::eventually;
@@ -119,27 +119,13 @@ impl Scenario {
         self.outboxd = self.setup.start().await;
     }
 
-    /// Follows the steps after the creation of the new table. Returns the number of gaps that had
-    /// to be closed by hand.
-    async fn swap_tables(&mut self) -> usize {
+    /// Follows the steps after the creation of the new table, which leave nothing to close by hand.
+    async fn swap_tables(&mut self) {
         self.runbook.run_next("OWNER TO");
         self.restart_with_tables("public.outbox,public.outbox_(new|old)")
             .await;
         self.runbook.run_next("gaps list");
-        let mut closed = Vec::new();
-        eventually("no gap is open", async || {
-            let gaps = stored_gaps(&self.outboxd).await?;
-            for gap in gaps.iter().filter(|gap| gap["state"] == "unknown") {
-                let id = gap["id"].to_string();
-                if !closed.contains(&id) {
-                    self.runbook.set_variable("GAP", &id);
-                    self.runbook.run_and_keep_next("gaps close");
-                    closed.push(id);
-                }
-            }
-            gaps.is_empty().then_some(())
-        })
-        .await;
+        wait_until_no_gap(&self.outboxd).await;
         self.runbook.skip_next("gaps close");
         self.runbook.run_next("RENAME TO");
         self.application.wait_for_more_events().await;
@@ -148,7 +134,6 @@ impl Scenario {
         self.restart_with_tables("public.outbox,public.outbox_(new|old)")
             .await;
         wait_until_no_gap(&self.outboxd).await;
-        closed.len()
     }
 
     /// Asserts that every event was delivered once and in order.
@@ -211,8 +196,7 @@ async fn partitioned_outbox_delivers_each_event_once() {
         scenario.runbook.skip_next("CREATE VIEW");
         scenario.runbook.skip_next("ADD TABLE");
         scenario.runbook.run_next("PARTITION BY");
-        let closed_by_hand = scenario.swap_tables().await;
-        assert!(!deletes_rows || closed_by_hand > 0);
+        scenario.swap_tables().await;
         scenario.runbook.run_next("DROP TABLE");
         scenario.finish().await;
     }
