@@ -55,13 +55,20 @@ pub struct PatternError {
 /// An error for a match that exceeds the backtracking limit. Java would run for minutes or overflow
 /// its stack on the same input.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "pattern '{pattern}' exceeded the backtracking limit on an input of {length} bytes; make its \
-     repetitions unambiguous"
-)]
+#[error("pattern '{pattern}' {reason}")]
 pub struct MatchError {
     pattern: String,
-    length: usize,
+    reason: String,
+}
+
+impl MatchError {
+    /// Creates the error for a pattern that was compiled only when it was first needed.
+    pub(super) fn uncompilable(pattern: &str, error: &PatternError) -> Self {
+        Self {
+            pattern: pattern.to_owned(),
+            reason: format!("is invalid: {error}"),
+        }
+    }
 }
 
 impl JavaPattern {
@@ -84,6 +91,11 @@ impl JavaPattern {
             groups: translation.groups,
             names: translation.names,
         })
+    }
+
+    /// Checks the syntax of `pattern`, which takes a small part of the time to compile it.
+    pub(super) fn check(pattern: &str, case: Case) -> Result<(), PatternError> {
+        translate::translate(pattern, case).map(drop)
     }
 
     /// Returns the original pattern.
@@ -147,7 +159,10 @@ impl JavaPattern {
     fn backtrack_error(&self, text: &str) -> MatchError {
         MatchError {
             pattern: self.text.clone(),
-            length: text.len(),
+            reason: format!(
+                "exceeded the backtracking limit on an input of {} bytes; make its repetitions unambiguous",
+                text.len()
+            ),
         }
     }
 }
