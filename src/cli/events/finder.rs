@@ -29,16 +29,20 @@ async fn find(
     query: &EventQuery,
     topics: &[String],
 ) -> Result<Vec<Whereabouts>, Failure> {
+    let driver = driver::select(config);
+    let stored = driver.stored_events();
     let mut selection = Selection::default();
     match query {
         EventQuery::Id(id) => selection.ids.push(id.clone()),
         EventQuery::Aggregate(key) => selection.aggregates.push(key.clone()),
         EventQuery::Latest => {
-            return Whereabouts::list_latest(config, topics, LATEST_EVENT_COUNT).await;
+            // This process knows only the topics that it has sent to since it started.
+            let mut all_topics = Box::pin(Whereabouts::likely_topics(&stored)).await;
+            all_topics.extend(topics.iter().cloned());
+            let topics = Vec::from_iter(all_topics);
+            return Whereabouts::list_latest(config, &topics, LATEST_EVENT_COUNT).await;
         }
     }
-    let driver = driver::select(config);
-    let stored = driver.stored_events();
     Box::pin(Whereabouts::locate(&stored, &selection, topics)).await
 }
 

@@ -1,7 +1,8 @@
 //! Traces individual events from their rows to their records.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow::{Break, Continue};
+use std::time::Duration;
 
 use super::Audit;
 use super::latest::read_latest;
@@ -17,6 +18,9 @@ use crate::relay::replay::{Replay, Selection, StoredEvents};
 
 /// The number of rows per table whose topics are searched for an event that has no row.
 const SAMPLE_ROWS: usize = 2000;
+/// The number of topics that are searched only because their names fit.
+const MAX_FITTING_TOPICS: usize = 100;
+const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An event and its locations.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,6 +138,25 @@ impl Whereabouts {
         Ok((events, values.unwrap_or_default()))
     }
 
+    /// Returns the connector's topics as far as they can be told without having sent to them: those
+    /// of the first rows, and the brokers' topics that fit the configured name. Either may be
+    /// unavailable.
+    pub(crate) async fn likely_topics(config: &StoredEvents<'_>) -> BTreeSet<String> {
+        let mut trace = Trace::default();
+        if let Err(error) = trace.add_sampled_topics(config).await {
+            tracing::debug!("Could not read rows to find their topics: {error}.");
+        }
+        let mut topics = BTreeSet::from_iter(trace.topics);
+        if let Ok(store) = config.sink.records()
+            && let Ok(counts) = store.partition_counts(METADATA_TIMEOUT).await
+        {
+            let pattern = config.router.topic_pattern();
+            let fitting = counts.into_keys().filter(|it| fits_pattern(it, &pattern));
+            topics.extend(fitting.take(MAX_FITTING_TOPICS));
+        }
+        topics
+    }
+
     /// Returns the latest events in these topics, newest first.
     ///
     /// # Errors
@@ -172,6 +195,16 @@ impl Trace {
         })
         .await
     }
+}
+
+/// Returns whether a topic has the literal start and end of a template. A template that has neither
+/// fits no topic, because it says nothing about them.
+fn fits_pattern(topic: &str, pattern: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once(['$', '{']) else {
+        return topic == pattern;
+    };
+    let suffix = rest.rsplit_once('}').map_or("", |(_, suffix)| suffix);
+    prefix.len() + suffix.len() > 0 && topic.starts_with(prefix) && topic.ends_with(suffix)
 }
 
 /// Returns the forms in which an id can appear in a header. PostgreSQL writes a UUID in lower case,

@@ -197,7 +197,7 @@ async fn audit_of_emptied_topic_reports_rows_as_unknown() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_handles_local_timestamps_and_reports_duplicate_ids() {
-    let (database, setup, outboxd) = Setup::start_with_one_event().await;
+    let (database, setup, mut outboxd) = Setup::start_with_one_event().await;
     let use_local_time = "ALTER TABLE outbox ALTER created_at TYPE timestamp USING created_at AT TIME ZONE INTERVAL '9 hours'";
     database.execute(use_local_time).await;
     setup
@@ -216,6 +216,11 @@ async fn audit_handles_local_timestamps_and_reports_duplicate_ids() {
     // The events endpoint still finds the topics when the table is empty.
     database.execute("TRUNCATE outbox").await;
     let (_, body) = outboxd.get("/connectors/test/events?aggregate=CLM-0").await;
+    assert!(body.contains(r#""state":"delivered""#), "{body}");
+    // So does a process that has sent nothing.
+    assert_eq!(outboxd.stop().await, 0);
+    let outboxd = setup.start().await;
+    let (_, body) = outboxd.get("/connectors/test/events").await;
     assert!(body.contains(r#""state":"delivered""#), "{body}");
 }
 
