@@ -40,6 +40,7 @@ pub mod router;
 mod simulation;
 pub mod sink;
 pub mod source;
+mod spelling;
 mod tls;
 pub mod token;
 pub mod translate;

@@ -11,6 +11,7 @@ use crate::config::{
 };
 use crate::ops::AccessSettings;
 use crate::relay::recovery_command;
+use crate::spelling::Spelling;
 
 type Loader =
     fn(&Path, Option<&Path>, &[String], &Environment) -> Result<LoadedConnector, ConfigErrors>;
@@ -64,7 +65,8 @@ pub(super) struct LoadedConnectors {
 }
 
 impl ConfigArgs {
-    /// Loads a single connector, from the given file or from the default locations.
+    /// Loads a single connector, from the given file or from the default locations. Later output is
+    /// spelt for it.
     ///
     /// # Errors
     /// Fails if several connectors are found or the configuration is invalid, listing all errors.
@@ -86,10 +88,14 @@ impl ConfigArgs {
         connector: Option<PathBuf>,
     ) -> Result<LoadedConnector, LoadError> {
         recovery_command::remember_flags(&self.env_file, &self.overrides);
+        // A command can load several connectors in turn.
+        Spelling::default().select_for_process();
         let environment = self.environment()?;
         let files = self.files(connector.into_iter().collect(), &environment)?;
         let (connector, worker) = (files.single_connector()?, files.worker.as_deref());
-        Ok(load(connector, worker, &self.overrides, &environment)?)
+        let loaded = load(connector, worker, &self.overrides, &environment)?;
+        recovery_command::spelling(&loaded.config).select_for_process();
+        Ok(loaded)
     }
 
     /// Loads one or more connectors, from the given files or from the default locations. An invalid
@@ -156,6 +162,7 @@ impl ConfigArgs {
     /// # Errors
     /// Fails if the configuration files cannot be located.
     pub(super) fn explain(&self, connector: Option<PathBuf>) -> Result<FileExplanation, LoadError> {
+        Spelling::default().select_for_process();
         let environment = self.environment()?;
         let files = self.files(connector.into_iter().collect(), &environment)?;
         let (connector, worker) = (files.single_connector()?, files.worker.as_deref());

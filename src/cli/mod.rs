@@ -34,6 +34,7 @@ use crate::config::{Connector, Settings};
 use crate::driver::{self, CommandError, Output};
 use crate::ops::{COMMIT, ConnectorInfo, LogFormat, Monitor};
 use crate::relay::Stop;
+use crate::spelling::spell;
 use events::{audit, dead, find, peek, replay, skip};
 
 /// The process exit code. These values are a stable interface.
@@ -256,12 +257,17 @@ pub fn main() -> ExitCode {
 
 #[expect(clippy::print_stderr, reason = "user-facing error output")]
 fn print_error(message: &dyn std::fmt::Display, exit: Exit) -> Exit {
-    eprintln!("outboxd: {message}");
+    eprintln!("outboxd: {}", spell(message.to_string()));
     exit
 }
 
-/// Prints a line to standard output. Write errors, such as a closed pipe, are ignored.
+/// Prints a line to standard output, spelt for the connector's file.
 fn print_line(message: &dyn std::fmt::Display) {
+    print_data(&spell(message.to_string()));
+}
+
+/// Prints the user's data unchanged. Write errors, such as a closed pipe, are ignored.
+fn print_data(message: &dyn std::fmt::Display) {
     let _ = writeln!(std::io::stdout(), "{message}");
 }
 

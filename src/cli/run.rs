@@ -53,6 +53,9 @@ impl RunArgs {
         for warning in &loaded.warnings {
             tracing::warn!("{warning}");
         }
+        if let ([config], []) = (configs.as_slice(), loaded.invalid_files.as_slice()) {
+            relay::recovery_command::spelling(config).select_for_process();
+        }
         tracing::info!("Starting outboxd {}.", version());
         let environment = self.sources.environment().ok();
         let exporter = environment.and_then(|it| traces::start_exporter(configs, &it));

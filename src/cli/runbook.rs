@@ -6,7 +6,7 @@ use clap::Args;
 
 use super::config_args::ConfigArgs;
 use super::runbook_variables::runbook_variables;
-use super::{Exit, print_error, print_line};
+use super::{Exit, print_data, print_error};
 use crate::ops::{Runbook as Page, RunbookVariables};
 
 /// `outboxd runbook`
@@ -45,7 +45,7 @@ impl RunbookArgs {
                 RunbookVariables::new()
             }
         };
-        print_line(&page.text(&variables).trim_end());
+        print_data(&page.text(&variables).trim_end());
         Exit::Clean
     }
 }

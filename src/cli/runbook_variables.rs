@@ -56,6 +56,33 @@ mod tests {
     use super::*;
 
     #[test]
+    fn runbook_names_the_connectors_table_column_and_options() {
+        let file = tempfile::NamedTempFile::with_suffix(".properties").unwrap();
+        let text = "debezium.sink.type=stdout
+debezium.source.connector.class=PostgresConnector
+debezium.source.topic.prefix=a
+debezium.source.database.hostname=db
+debezium.source.database.dbname=claims
+debezium.source.database.user=relay
+debezium.source.table.include.list=billing.events
+debezium.transforms=r
+debezium.transforms.r.type=io.debezium.transforms.outbox.EventRouter
+debezium.transforms.r.table.field.event.id=event_id";
+        std::fs::write(&file, text).unwrap();
+        let loaded = crate::config::load_connector(file.path(), None, &[], &Default::default());
+        let config = loaded.unwrap().config;
+        let _spelling = config.spelling.enter();
+        let runbook = crate::ops::Runbook::find(Some("poison-event")).unwrap();
+        let text = runbook.text(&runbook_variables(&config));
+        for expected in [
+            "FROM billing.events WHERE event_id = ",
+            "`debezium.sink.kafka.producer.max.request.size=",
+        ] {
+            assert!(text.contains(expected), "{text}");
+        }
+    }
+
+    #[test]
     fn names_are_escaped_for_urls() {
         assert_eq!(encode_path_segment("claims-outbox"), "claims-outbox");
         assert_eq!(encode_path_segment("a b/ü"), "a%20b%2F%C3%BC");

@@ -4,6 +4,7 @@
 
 mod suggest;
 
+use super::dialect::{self, APPLICATION, Dialect};
 use super::entry::Entry;
 use super::options::{self, Effect, MESSAGE_DECODER, OptionRow, Section, Status};
 use super::origin::Layer;
@@ -20,6 +21,9 @@ pub(super) fn check(raw: &RawConfig, transforms: &Transforms, report: &mut Confi
         .iter()
         .filter(|(key, entry)| entry.is_usable() && !transforms.is_known_key(key));
     for (key, entry) in entries {
+        if report_wrong_prefix(raw, key, entry, transforms.router_alias(), report) {
+            continue;
+        }
         match options::find(key, entry.origin().layer(), transforms.router_alias()) {
             Some(option) => check_known_option(raw, key, entry, option, report),
             None => report_unknown_key(raw, key, entry, transforms.router_alias(), report),
@@ -72,16 +76,14 @@ fn check_known_option(
             );
         }
         Status::Instead(message, remedy) if is_non_default => {
-            let remedy = raw.dialect().spell_advice(remedy.to_owned());
             report.warning(entry.origin(), key, message, remedy);
         }
         Status::Renamed(name) => {
-            let new_key = raw.display_key(name);
             let message =
-                format!("this option was renamed to {new_key} in Debezium 2 and has no effect");
+                format!("this option was renamed to {name} in Debezium 2 and has no effect");
             let remedy = match raw.get(name) {
                 Some(_) => "remove this option".to_owned(),
-                None => format!("use {new_key}"),
+                None => format!("use {name}"),
             };
             report.warning(entry.origin(), key, message, remedy);
         }
@@ -100,7 +102,6 @@ fn check_known_option(
         }
         Status::Overruled(_) | Status::Instead(..) | Status::OnlyDefault(_) => {}
         Status::Refused(fix) => {
-            let fix = raw.dialect().spell_advice(fix.to_owned());
             report.problem(entry.origin(), key, "this option cannot be used here", fix)
         }
     }
@@ -118,31 +119,7 @@ fn report_unknown_key(
     }
     let display_key = raw.display_key(key);
     let layer = entry.origin().layer();
-    let unprefixed_key = key.strip_prefix("producer.").unwrap_or(key);
-    let override_key = format!("producer.override.{unprefixed_key}");
-    // Kafka Connect honours these names in a worker file but ignores them in a connector file.
-    let is_client_option = ["producer.", "security.", "sasl.", "ssl."]
-        .iter()
-        .any(|prefix| key.starts_with(prefix));
-    if layer == Layer::Connector
-        && is_client_option
-        && options::find(&override_key, layer, None).is_some()
-    {
-        report.warning(
-            entry.origin(),
-            &display_key,
-            "this option has no effect in a connector file",
-            format!("use {override_key}"),
-        );
-    } else if let Some(full_key) = find_unprefixed_router_key(key, layer, alias) {
-        let remedy = match raw.get(&full_key) {
-            Some(_) => "remove this option".to_owned(),
-            None => format!("use {}", raw.dialect().spell_key(&full_key)),
-        };
-        let message =
-            "has no effect because event router options must be prefixed with the transform name";
-        report.warning(entry.origin(), &display_key, message, remedy);
-    } else if let Some(suggestion) = find_nearest(
+    if let Some(suggestion) = find_nearest(
         key.trim_matches(is_invisible),
         options::candidates(layer, alias),
     ) {
@@ -175,13 +152,98 @@ fn report_unknown_key(
     }
 }
 
-/// Returns the full name of an event router option that was specified without its prefix, the way
-/// Debezium's documentation lists it (`table.field.event.key`).
-fn find_unprefixed_router_key(key: &str, layer: Layer, alias: Option<&str>) -> Option<String> {
-    let full_key = format!("transforms.{}.{key}", alias.unwrap_or("outbox"));
-    let option = options::find(&full_key, layer, alias)?;
+/// Reports a key that is ignored only because its prefix is missing or wrong, as it is in the
+/// documentation of Debezium's router and of the Kafka clients. Returns whether it did.
+fn report_wrong_prefix(
+    raw: &RawConfig,
+    key: &str,
+    entry: &Entry,
+    alias: Option<&str>,
+    report: &mut ConfigReport,
+) -> bool {
+    let origin = entry.origin();
+    let Some((full_key, reason)) = find_intended_key(raw, key, entry, alias) else {
+        return false;
+    };
+    let display_key = raw.display_key(key);
+    let message = format!("has no effect because {reason}");
+    let spelt_key = raw.dialect().spell_key(&full_key);
+    let is_set = raw
+        .get(&full_key)
+        .is_some_and(|it| it.text() == entry.text());
+    let remedy = match origin.layer() {
+        _ if is_set => "remove this option".to_owned(),
+        Layer::Set if origin.is_argument() => format!("use --set {spelt_key}"),
+        _ => format!("use {spelt_key}"),
+    };
+    let is_client_option = options::client_name(&full_key, origin.layer()).is_some();
+    // A file must load if Debezium accepts it, but an argument was written for outboxd.
+    match origin.is_argument()
+        && is_client_option
+        && options::find(key, Layer::Set, alias).is_none()
+    {
+        true => report.problem(origin, &display_key, message, remedy),
+        false => report.warning(origin, &display_key, message, remedy),
+    }
+    true
+}
+
+/// Returns the option that an ignored key names with another prefix, and the rule that it breaks.
+fn find_intended_key(
+    raw: &RawConfig,
+    key: &str,
+    entry: &Entry,
+    alias: Option<&str>,
+) -> Option<(String, &'static str)> {
+    let layer = entry.origin().layer();
+    let find_exact =
+        |key: &str| options::find(key, layer, alias).filter(|it| !it.key.ends_with('*'));
+    let prefixes = [
+        APPLICATION,
+        "debezium.sink.kafka.",
+        "debezium.sink.",
+        "debezium.",
+    ];
+    let is_ignored_by_server = raw.dialect() == Dialect::Server
+        && !entry.is_referenced
+        && !key.starts_with("debezium.source.")
+        && find_exact(key).is_none();
+    let mut names = prefixes
+        .iter()
+        .filter_map(|prefix| key.strip_prefix(prefix));
+    let name = match (names.next(), options::find(key, layer, alias)) {
+        (Some(name), _) if is_ignored_by_server => {
+            let is_option = find_exact(name).is_some_and(|it| it.section != Section::Worker);
+            if is_option || dialect::is_transform(name) {
+                return Some((
+                    name.to_owned(),
+                    "Debezium Server reads it under another prefix",
+                ));
+            }
+            name
+        }
+        (_, None) => key,
+        // The worker has some of the producer's options for its own connections.
+        (_, Some(row)) if row.section == Section::Worker && layer != Layer::Worker => {
+            let row = find_exact(&format!("producer.override.{key}"));
+            row.filter(|it| it.status == Status::Honoured)
+                .map(|_| key)?
+        }
+        _ => return None,
+    };
+    let client_name = name.strip_prefix("producer.").unwrap_or(name);
+    let client_name = client_name.strip_prefix("override.").unwrap_or(client_name);
+    let client_key = match layer {
+        Layer::Worker => format!("producer.{client_name}"),
+        _ => format!("producer.override.{client_name}"),
+    };
+    if options::find(&client_key, layer, None).is_some() {
+        return Some((client_key, "Kafka producer options need their prefix"));
+    }
+    let router_key = format!("transforms.{}.{name}", alias.unwrap_or("outbox"));
+    let reason = "event router options must be prefixed with the transform name";
     // A single word is too ambiguous.
-    (option.section == Section::Router && key.contains('.')).then_some(full_key)
+    (name.contains('.') && find_exact(&router_key).is_some()).then_some((router_key, reason))
 }
 
 /// Returns whether the key serves as a comment, a common workaround in JSON files.

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::model::{AvroConverter, AvroConverters};
 use crate::sink::{SinkDriver, TransactionOptions};
+use crate::spelling::Spelling;
 use crate::{convert, router};
 
 /// The settings shared by connectors of every source.
@@ -69,6 +70,8 @@ pub(crate) struct Settings {
     /// The connector's configured keys and values, as reported by the running process. Values that
     /// may contain secrets are replaced with `[hidden]`.
     pub(crate) settings: BTreeMap<String, String>,
+    /// The way in which advice must name the connector's options.
+    pub(crate) spelling: Spelling,
 }
 
 impl Settings {

@@ -1,9 +1,10 @@
-//! The two spellings of a connector's keys: Kafka Connect's and Debezium Server's.
+//! The two spellings of a connector's keys, Kafka Connect's and Debezium Server's, and how a file
+//! writes them.
 
 use super::entry::Entries;
 use super::environment::Environment;
-use super::options::{self, ROLES, Section};
-use super::origin::Layer;
+use super::options::ROLES;
+use crate::spelling::Syntax;
 
 pub(super) const SOURCE: &str = "debezium.source.";
 pub(super) const FORMAT: &str = "debezium.format.";
@@ -11,6 +12,25 @@ pub(super) const PRODUCER: &str = "debezium.sink.kafka.producer.";
 /// The prefix that Debezium Server 3.7 and later reads in place of the source prefix.
 pub(super) const QUARKUS: &str = "quarkus.debezium.";
 pub(super) const SINK_TYPE: &str = "debezium.sink.type";
+/// The prefix given to the keys of a Debezium Server file that are not settings.
+pub(super) const APPLICATION: &str = "application.";
+
+/// The way in which a file writes its keys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Notation {
+    /// With their full names.
+    Keys(Syntax),
+    /// As Debezium Server's environment variables.
+    Variables,
+    /// In the sections of the Debezium Operator's resource.
+    Operator,
+}
+
+impl Default for Notation {
+    fn default() -> Self {
+        Self::Keys(Syntax::Properties)
+    }
+}
 
 /// The naming convention for the keys in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,29 +78,20 @@ impl Dialect {
             false => format!("{SOURCE}{key}"),
         }
     }
+}
 
-    /// Respells the connector keys that a piece of advice mentions.
-    pub(super) fn spell_advice(self, advice: String) -> String {
-        if self == Self::Connect {
-            return advice;
-        }
-        let is_key_char = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
-        let spell = |part: &str| {
-            let key = part.trim_end_matches(|c| !is_key_char(c) || c == '.');
-            let rest = part.get(key.len()..).unwrap_or_default();
-            let option = options::find(key, Layer::Connector, None);
-            let is_option =
-                is_transform(key) || option.is_some_and(|it| it.section != Section::Worker);
-            // Some keys are also ordinary words.
-            match is_option && (key.contains('.') || rest == "=") {
-                true => self.spell_key(key) + rest,
-                false => part.to_owned(),
-            }
-        };
-        advice
-            .split_inclusive(|c| !is_key_char(c))
-            .map(spell)
-            .collect()
+/// Returns the connector key for a Debezium Server key. Any other key is returned unchanged, as
+/// are formats, whose translation depends on their values and on each other.
+pub(super) fn to_connector_key(key: &str) -> String {
+    let source = key.strip_prefix(SOURCE);
+    let transform = key.strip_prefix("debezium.").filter(|it| is_transform(it));
+    let suffix = source.or(key.strip_prefix(QUARKUS)).or(transform);
+    match (key, key.strip_prefix(PRODUCER)) {
+        (SINK_TYPE, _) => "outboxd.sink.type".to_owned(),
+        ("quarkus.http.port", _) => "outboxd.http.port".to_owned(),
+        ("quarkus.http.host", _) => "outboxd.http.host".to_owned(),
+        (_, Some(name)) => format!("producer.override.{name}"),
+        _ => suffix.unwrap_or(key).to_owned(),
     }
 }
 

@@ -19,6 +19,8 @@ pub(super) struct Entry {
     pub(super) error: Option<(String, String)>,
     /// The reason that the value is only assumed, and its fix.
     pub(super) assumption: Option<(String, String)>,
+    /// Whether an expression in another value uses this one.
+    pub(super) is_referenced: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -53,6 +55,7 @@ impl Entry {
             original_key: None,
             error: None,
             assumption: None,
+            is_referenced: false,
         }
     }
 
@@ -66,6 +69,7 @@ impl Entry {
             original_key: None,
             error: Some((message.to_owned(), remedy.to_owned())),
             assumption: None,
+            is_referenced: false,
         }
     }
 
@@ -149,6 +153,7 @@ impl Entry {
             original_key: self.original_key.clone(),
             error: self.error.clone(),
             assumption: self.assumption.clone(),
+            is_referenced: self.is_referenced,
         }
     }
 

@@ -29,7 +29,7 @@ mod yaml;
 
 use std::path::Path;
 
-use super::dialect::Dialect;
+use super::dialect::{Dialect, Notation};
 use super::entry::{Entries, Entry};
 use super::environment::Environment;
 use super::origin::{Layer, Origin};
@@ -46,6 +46,7 @@ pub(super) struct ConnectorInput {
     /// A human-readable description of the file format.
     pub(super) form: &'static str,
     pub(super) dialect: Dialect,
+    pub(super) notation: Notation,
     pub(super) connector: Entries,
     /// The Connect worker properties, if the file contains any.
     pub(super) worker: Option<Entries>,
@@ -114,6 +115,7 @@ pub(super) fn connector(
         return Some(ConnectorInput {
             form: "Debezium Server environment variables",
             dialect: Dialect::Server,
+            notation: Notation::Variables,
             connector,
             worker: None,
             worker_description: None,
@@ -147,6 +149,7 @@ pub(super) fn connector(
     Some(ConnectorInput {
         form: document.form,
         dialect,
+        notation: document.notation,
         connector,
         worker,
         worker_description: description.flatten(),

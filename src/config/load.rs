@@ -85,6 +85,7 @@ pub(super) fn resolve_raw(
     report: &mut ConfigReport,
 ) -> (Transforms, Option<Connector>) {
     let transforms = Transforms::read(&mut ConfigReader::new(raw, report));
+    report.set_spelling(&raw.spelling(transforms.router_alias()));
     let config = resolve::resolve(raw, &transforms, connector, worker, report);
     (transforms, config)
 }

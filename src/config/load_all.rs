@@ -84,6 +84,8 @@ fn share_budget(
             format_size(share as u64)
         );
         let remedy = format!("remove this option, or set a larger {BUDGET}");
+        report.start_connector();
+        report.set_spelling(&config.spelling);
         report.warning(&file_origin(file), QUEUE_BYTES, message, remedy);
     }
 }
@@ -97,6 +99,7 @@ pub(crate) fn check_conflicts<'c>(
     others: impl Iterator<Item = &'c Connector>,
 ) -> Result<(), ConfigErrors> {
     let mut report = ConfigReport::default();
+    report.set_spelling(&config.spelling);
     for other in others {
         report_conflicts(&config.file, config, &other.file, other, &mut report);
     }

@@ -13,6 +13,7 @@ mod table;
 pub(super) use exactly_once::is_essential;
 pub(super) use known::{KnownOption, PropertyStatus, Section, Status};
 pub(super) use lookup::{ROLES, candidates, client_name, find};
+pub(super) use names::column_advice;
 pub(super) use row::{Effect, OptionRow, REMOVE_OPTION, source_names};
 pub(super) use rows::{OPTIONS, ROWS};
 pub(super) use secrets::{contains_password, is_secret, is_secret_variable};

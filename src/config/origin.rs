@@ -76,6 +76,11 @@ impl Origin {
         self.layer
     }
 
+    /// Returns whether this is the connector's file, and not a line in it.
+    pub(super) fn is_whole_connector(&self) -> bool {
+        self.layer == Layer::Connector && self.position == 0
+    }
+
     /// Returns whether this is a `--set` argument, which also overrides environment variables.
     pub(super) fn is_argument(&self) -> bool {
         self.layer == Layer::Set && self.file.is_empty()

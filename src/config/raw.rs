@@ -6,6 +6,7 @@ mod merge;
 pub(super) mod old_names;
 pub(super) mod overrides;
 mod references;
+mod spelling;
 mod worker_settings;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use std::collections::btree_map;
 
 pub(super) use load::load_raw;
 
-use super::dialect::Dialect;
+use super::dialect::{Dialect, Notation};
 use super::entry::Entry;
 use super::environment::Environment;
 use super::options::PropertyStatus;
@@ -30,6 +31,7 @@ pub(super) struct RawConfig {
     worker_description: Option<String>,
     form: &'static str,
     dialect: Dialect,
+    notation: Notation,
     ignored_entries: Vec<IgnoredEntry>,
     /// The environment variables, through which platforms can supply values for some keys.
     environment: Environment,
@@ -58,6 +60,7 @@ impl RawConfig {
             worker_description: self.worker_description.clone(),
             form: self.form,
             dialect: self.dialect,
+            notation: self.notation,
             ignored_entries: Vec::new(),
             environment: self.environment.clone(),
         }

@@ -214,7 +214,7 @@ impl<'a> ConfigReader<'a> {
         let remedy = match self.configured_value(key).is_some_and(is_quoted) {
             true => "the quotes are part of the value: remove them, here and around other values"
                 .to_owned(),
-            false => self.raw.dialect().spell_advice(remedy.into()),
+            false => remedy.into(),
         };
         let key = self.raw.display_key(key);
         self.report.problem(origin, &key, message, remedy);
@@ -238,7 +238,6 @@ impl<'a> ConfigReader<'a> {
         }
         let origin = self.origin(key);
         let key = self.raw.display_key(key);
-        let remedy = self.raw.dialect().spell_advice(remedy.into());
         self.report.warning(origin, &key, message, remedy);
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::origin::Origin;
+use crate::spelling::Spelling;
 
 /// A problem or warning about one key. Never contains a secret: values are included only if the key
 /// is not secret and the value did not come from a config provider.
@@ -17,6 +18,17 @@ pub struct ConfigFinding {
     pub what: String,
     /// The suggested fix.
     pub remedy: String,
+}
+
+impl ConfigFinding {
+    fn respell(&mut self, spelling: &Spelling) {
+        self.what = spelling.apply(&self.what);
+        self.remedy = spelling.apply(&self.remedy);
+        // A key on a line is quoted as it is written there.
+        if self.origin.is_whole_connector() {
+            self.key = spelling.apply(&self.key);
+        }
+    }
 }
 
 impl fmt::Display for ConfigFinding {
@@ -64,6 +76,10 @@ pub(super) struct ConfigReport {
     warnings: Vec<ConfigFinding>,
     /// Whether an assumed value is a problem instead of a warning.
     refuses_assumptions: bool,
+    /// The spelling of the connector being loaded, once that is known.
+    spelling: Spelling,
+    /// The numbers of problems and of warnings that [`Self::set_spelling`] must leave alone.
+    spelt: (usize, usize),
 }
 
 impl ConfigReport {
@@ -72,6 +88,24 @@ impl ConfigReport {
             refuses_assumptions: true,
             ..Self::default()
         }
+    }
+
+    /// Separates the findings about the next connector from those so far.
+    pub(super) fn start_connector(&mut self) {
+        self.spelling = Spelling::default();
+        self.spelt = (self.problems.len(), self.warnings.len());
+    }
+
+    /// Applies a spelling to the findings since [`Self::start_connector`], and to later ones.
+    pub(super) fn set_spelling(&mut self, spelling: &Spelling) {
+        let problems = self.problems.iter_mut().skip(self.spelt.0);
+        let warnings = self.warnings.iter_mut().skip(self.spelt.1);
+        problems.chain(warnings).for_each(|it| it.respell(spelling));
+        self.spelling = spelling.clone();
+    }
+
+    pub(super) fn spelling(&self) -> &Spelling {
+        &self.spelling
     }
 
     /// Reports that `value` is used although it cannot be verified.
@@ -104,8 +138,8 @@ impl ConfigReport {
         let place = (origin.clone(), key.to_owned());
         let index = self.problems.len();
         self.first_problems.entry(place).or_insert(index);
-        self.problems
-            .push(new_finding(origin, key, message.into(), remedy.into()));
+        let finding = self.new_finding(origin, key, message.into(), remedy.into());
+        self.problems.push(finding);
     }
 
     pub(super) fn warning(
@@ -115,8 +149,25 @@ impl ConfigReport {
         message: impl Into<String>,
         remedy: impl Into<String>,
     ) {
-        self.warnings
-            .push(new_finding(origin, key, message.into(), remedy.into()));
+        let finding = self.new_finding(origin, key, message.into(), remedy.into());
+        self.warnings.push(finding);
+    }
+
+    fn new_finding(
+        &self,
+        origin: &Origin,
+        key: &str,
+        what: String,
+        remedy: String,
+    ) -> ConfigFinding {
+        let mut finding = ConfigFinding {
+            origin: origin.clone(),
+            key: key.to_owned(),
+            what,
+            remedy,
+        };
+        finding.respell(&self.spelling);
+        finding
     }
 
     /// Returns the problems found so far.
@@ -151,14 +202,5 @@ impl ConfigReport {
                 problems: self.problems,
             }),
         }
-    }
-}
-
-fn new_finding(origin: &Origin, key: &str, message: String, remedy: String) -> ConfigFinding {
-    ConfigFinding {
-        origin: origin.clone(),
-        key: key.to_owned(),
-        what: message,
-        remedy,
     }
 }

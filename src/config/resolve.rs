@@ -63,6 +63,7 @@ pub(super) fn resolve(
     worker: Option<&Path>,
     report: &mut ConfigReport,
 ) -> Option<Connector> {
+    let spelling = report.spelling().clone();
     let mut reader = ConfigReader::new(raw, report);
     let reader = &mut reader;
     let database = read::database(reader);
@@ -184,6 +185,7 @@ pub(super) fn resolve(
         offsets,
         http: http?,
         settings: raw.settings(),
+        spelling,
     };
     let mut config = source.into_config(common);
     exactly_once::apply(reader, &mut config);

@@ -25,6 +25,7 @@ mod selection;
 mod server;
 mod service_bus;
 mod sources;
+mod spelling;
 mod sqlserver;
 mod tracing;
 pub(super) mod upstream;

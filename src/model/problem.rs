@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use crate::clock;
+use crate::spelling::spell;
 
 /// How urgently a problem needs a person. The names are those of the alerts' `severity` label.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -147,12 +148,12 @@ pub(crate) struct Problem {
 }
 
 impl Problem {
-    /// Creates a problem that is observed now.
+    /// Creates a problem that is observed now, with its advice spelt for the connector's file.
     pub(crate) fn new(cause: Cause, detail: impl Into<String>) -> Self {
         Self {
             cause,
             since: clock::wall_time(),
-            detail: detail.into(),
+            detail: spell(detail.into()),
         }
     }
 

@@ -28,6 +28,7 @@ use crate::model::{
     CaptureView, Cause, ClientStatistics, ConfirmedLsn, ConnectorClass, ErrorClass, GapView,
     Problem, SlotView, UnsentReason,
 };
+use crate::spelling::{Spelling, SpellingScope};
 
 /// A handle for reporting a connector's state and reading its desired state.
 ///
@@ -57,6 +58,7 @@ struct StatusInner {
     tables: Mutex<BTreeMap<String, Arc<Mutex<TableBacklog>>>>,
     finder: OnceLock<Arc<EventFinder>>,
     tracer: OnceLock<Tracer>,
+    spelling: OnceLock<Spelling>,
     /// Held during an event search.
     search_lock: tokio::sync::Mutex<()>,
     /// Progress of the CDC capture job, if the source is SQL Server change tables.
@@ -90,6 +92,7 @@ impl ConnectorStatus {
             tables: Mutex::default(),
             finder: OnceLock::new(),
             tracer: OnceLock::new(),
+            spelling: OnceLock::new(),
             search_lock: tokio::sync::Mutex::default(),
             capture: Arc::default(),
         };
@@ -137,6 +140,16 @@ impl ConnectorStatus {
     /// Returns the connector's tracer, if it exports spans.
     pub(crate) fn tracer(&self) -> Option<Tracer> {
         self.shared.tracer.get().cloned()
+    }
+
+    pub(crate) fn set_spelling(&self, spelling: Spelling) {
+        // The spelling is set only once per connector.
+        let _ = self.shared.spelling.set(spelling);
+    }
+
+    /// Selects the connector's spelling on a thread that serves several connectors.
+    pub(super) fn enter_spelling(&self) -> Option<SpellingScope> {
+        self.shared.spelling.get().map(Spelling::enter)
     }
 
     pub(super) fn search_lock(&self) -> &tokio::sync::Mutex<()> {

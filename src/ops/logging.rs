@@ -16,6 +16,7 @@ use tracing_subscriber::registry::LookupSpan;
 use super::log_levels;
 
 use crate::model::Cause;
+use crate::spelling::spell;
 
 /// The log output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -74,6 +75,9 @@ pub fn init(format: LogFormat, level: &str, json: Option<bool>) -> Result<(), St
 /// The field that names a problem's cause.
 const CAUSE_FIELD: &str = "cause";
 
+/// The fields that can contain advice.
+const ADVICE_FIELDS: [&str; 2] = ["message", "error"];
+
 /// Formats the fields of a text line, except the cause. Fields follow the message, which often ends
 /// with a command to paste.
 struct TextFields;
@@ -90,13 +94,27 @@ struct WithoutCause<'w>(DefaultVisitor<'w>);
 
 impl Visit for WithoutCause<'_> {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        if field.name() != CAUSE_FIELD {
+        if ADVICE_FIELDS.contains(&field.name()) {
+            let text = spell(format!("{value:?}"));
+            self.0.record_debug(field, &format_args!("{text}"));
+        } else if field.name() != CAUSE_FIELD {
             self.0.record_debug(field, value);
         }
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.0.record_str(field, value);
+        if field.name() != "error" {
+            return self.0.record_str(field, value);
+        }
+        // Escaped quotes and backslashes would spoil the lines and commands to paste.
+        let mut text = String::new();
+        for character in spell(value.to_owned()).chars() {
+            match character.is_control() {
+                true => text.extend(character.escape_debug()),
+                false => text.push(character),
+            }
+        }
+        self.0.record_debug(field, &format_args!("\"{text}\""));
     }
 
     fn record_error(&mut self, field: &Field, value: &(dyn std::error::Error + 'static)) {
@@ -150,6 +168,11 @@ fn add_implied_fields(line: &str, default_connector: Option<&str>) -> String {
     let Ok(mut fields) = serde_json::from_str::<Map<String, Value>>(line) else {
         return line.to_owned();
     };
+    for name in ADVICE_FIELDS {
+        if let Some(Value::String(text)) = fields.get_mut(name) {
+            *text = spell(std::mem::take(text));
+        }
+    }
     let span_connector = fields
         .get("span")
         .and_then(|span| span.get(CONNECTOR_FIELD));
@@ -189,6 +212,32 @@ mod tests {
             let line: Value = serde_json::from_str(&line).unwrap();
             assert_eq!(line["severity"], cause.severity().name());
         }
+    }
+
+    #[test]
+    fn advice_is_spelt_for_the_connector() {
+        use crate::spelling::{Spelling, SpeltOption, Syntax};
+        let spelling = Spelling::new(|name| {
+            Some(SpeltOption {
+                name: format!("p.{name}"),
+                syntax: Syntax::Json,
+                place: None,
+            })
+        });
+        let _spelling = spelling.enter();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let builder = tracing_subscriber::fmt().with_writer(file.reopen().unwrap());
+        let subscriber = builder.with_ansi(false).fmt_fields(TextFields).finish();
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::warn!(error = "set a.b=1\n", "Check c.d");
+        });
+        let line = std::fs::read_to_string(file.path()).unwrap();
+        assert!(
+            line.contains(r#"Check p.c.d error="set "p.a.b": "1"\n""#),
+            "{line}"
+        );
+        let line = add_implied_fields(r#"{"message":"a.b","topic":"a.b"}"#, None);
+        assert_eq!(line, r#"{"message":"p.a.b","topic":"a.b"}"#);
     }
 
     #[test]

@@ -6,6 +6,7 @@ mod substitution;
 use std::collections::BTreeMap;
 
 use crate::model::{Cause, Problem, shell_word};
+use crate::spelling::spell;
 
 pub(super) use page::routes;
 
@@ -64,7 +65,7 @@ impl Runbook {
         heading.trim_start_matches("# ")
     }
 
-    /// Returns the page as Markdown, with the variables in its commands substituted.
+    /// Returns the page as Markdown, with its options respelt and its commands filled in.
     pub fn text(&self, variables: &RunbookVariables) -> String {
         let mut lines = self.text.split_inclusive('\n');
         let mut text = lines.next().unwrap_or_default().to_owned();
@@ -72,7 +73,7 @@ impl Runbook {
             text.push_str(&format!("\n```text\n{code}```\n"));
         }
         while let Some(line) = lines.next() {
-            text.push_str(line);
+            text.push_str(&spell(line.to_owned()));
             let Some(kind) = line.trim().strip_prefix("```") else {
                 continue;
             };
@@ -166,6 +167,27 @@ mod tests {
             "failed (see `outboxd runbook slot-lost`)"
         );
         assert_eq!(refer(Cause::Other), "failed");
+    }
+
+    #[test]
+    fn commands_name_no_column_of_the_sample_table() {
+        for (name, text) in PAGES {
+            let commands = text
+                .split("```sh")
+                .skip(1)
+                .filter_map(|it| it.split("```").next());
+            let words = commands.flat_map(|it| it.split([' ', '(', ')', ',', '\n']));
+            for word in words {
+                let columns = [
+                    "id",
+                    "created_at",
+                    "aggregate_id",
+                    "aggregate_type",
+                    "payload",
+                ];
+                assert!(!columns.contains(&word), "{name}: {word}");
+            }
+        }
     }
 
     #[test]

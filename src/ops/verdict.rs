@@ -90,6 +90,7 @@ impl ConnectorStatus {
     }
 
     pub(super) fn verdict(&self, now: Instant) -> Verdict {
+        let _spelling = self.enter_spelling();
         let mut others = self.measured_problems(now);
         let mut stoppage = self.stoppage(now);
         let mut state = self.verdict_state();

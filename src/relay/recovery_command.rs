@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 
 use crate::config::{Settings, is_secret_override};
 use crate::model::shell_word;
+use crate::spelling::Spelling;
 
 /// The `--env-file` and `--set` flags of this process, each preceded by a space.
 static PROCESS_FLAGS: OnceLock<String> = OnceLock::new();
@@ -18,10 +19,15 @@ pub(crate) fn remember_flags(env_files: &[PathBuf], overrides: &[String]) {
 /// process. Paths are absolute, and a shell variable replaces each secret. The caller quotes
 /// `arguments`.
 pub(crate) fn command(config: &Settings, name: &str, arguments: &str) -> String {
-    let flags = PROCESS_FLAGS.get().map_or("", String::as_str);
     let separator = if arguments.is_empty() { "" } else { " " };
-    let files = file_args(config);
-    format!("outboxd {name}{files}{flags}{separator}{arguments}")
+    let connector = connector_args(config);
+    format!("outboxd {name}{connector}{separator}{arguments}")
+}
+
+/// Returns the connector's spelling, which also completes each `outboxd NAME FILE` like [`command`].
+pub(crate) fn spelling(config: &Settings) -> Spelling {
+    let spelling = config.spelling.clone();
+    spelling.with_arguments(&connector_args(config))
 }
 
 /// Returns the command that finds and sends undelivered events written by transaction `since` or
@@ -47,12 +53,13 @@ pub(crate) fn time_range_command(config: &Settings, since: &str, until: &str) ->
     command(config, name, &arguments)
 }
 
-/// Returns the connector's file arguments, each preceded by a space. The result is empty if the
-/// connector is configured only by environment variables.
-fn file_args(config: &Settings) -> String {
+/// Returns the connector's files and this process's flags, each preceded by a space. A connector
+/// that is configured only by environment variables has no file.
+fn connector_args(config: &Settings) -> String {
     let worker = config.worker.as_deref();
     let worker = worker.map(|worker| format!(" --worker{}", path_arg(worker)));
-    path_arg(&config.file) + &worker.unwrap_or_default()
+    let flags = PROCESS_FLAGS.get().map_or("", String::as_str);
+    path_arg(&config.file) + &worker.unwrap_or_default() + flags
 }
 
 /// Returns the absolute path preceded by a space, or nothing for an empty path.

@@ -12,7 +12,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
 use super::{DeliveryFailure, RecordStore, Reports, SinkError, SinkProducer, TransactionalSink};
-use crate::model::{Finding, Naming, TopicName};
+use crate::model::{Finding, Naming, OutgoingRecord, TopicName};
 use crate::token::Tokens;
 
 /// The timeout for each request of [`SinkDriver::check`].
@@ -59,6 +59,17 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
     /// Returns a replacement for this driver if `failure` reports a batch that exceeded its topic's
     /// limit, and smaller batches can help. Takes at most a few seconds.
     async fn with_smaller_batches(&self, _failure: &DeliveryFailure) -> Option<SmallerBatches> {
+        None
+    }
+
+    /// Returns the size limit of a destination's records, if it can be read without a producer.
+    async fn size_limit(&self, _destination: &str) -> Option<usize> {
+        None
+    }
+
+    /// Returns the record's size, the limit that it exceeds, and how to raise that limit. Returns
+    /// `None` if the record may fit, or if the sink's own rejection says all that.
+    fn explain_size(&self, _: &OutgoingRecord<'_>, _: DestinationLimit) -> Option<String> {
         None
     }
 
@@ -145,6 +156,15 @@ pub(crate) struct CheckScope {
     pub(crate) dead_letter_topic: Option<TopicName>,
     /// The age at which cleanup reads records back, if it is enabled.
     pub(crate) cleanup_after: Option<Duration>,
+}
+
+/// The size limit of a record's destination in bytes, if it is known.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum DestinationLimit {
+    /// The record has not been sent.
+    Untested(Option<usize>),
+    /// The record was rejected because of its size.
+    Exceeded(Option<usize>),
 }
 
 /// A driver whose batches fit a topic's size limit.

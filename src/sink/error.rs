@@ -12,7 +12,7 @@ pub enum SinkError {
     #[error("the producer's queue is full")]
     Full,
     /// The sink cannot be opened with these settings.
-    #[error("cannot create the Kafka client: {0}; check the producer.* settings")]
+    #[error("cannot create the Kafka client: {0}; check the Kafka producer's options")]
     Settings(String),
     /// The sender thread could not be spawned.
     #[error("cannot start the sender thread: {0}")]

@@ -22,7 +22,8 @@ pub(crate) mod stdout;
 mod transactions;
 
 pub(crate) use driver::{
-    Capabilities, CheckScope, Endpoint, NoTransactions, SinkDriver, SmallerBatches,
+    Capabilities, CheckScope, DestinationLimit, Endpoint, NoTransactions, SinkDriver,
+    SmallerBatches,
 };
 pub use error::{BrokerError, BrokerErrorKind, SinkError};
 pub use failure::{DeliveryFailure, RetryDelay};

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{DeliveryFailure, SinkProducer};
+use super::{DeliveryFailure, DestinationLimit, SinkDriver, SinkProducer};
 use crate::model::OutgoingRecord;
 
 /// The time for which a limit is trusted. It is short because an operator can raise the limit.
@@ -42,6 +42,28 @@ impl SizeLimits {
             failure: failure.clone(),
             expires: now + LIFETIME,
         }));
+    }
+
+    /// Adds the sizes and the fix to the failure of a record that is too large.
+    pub(crate) fn explain(
+        &self,
+        sink: &dyn SinkDriver,
+        record: &OutgoingRecord<'_>,
+        failure: DeliveryFailure,
+    ) -> DeliveryFailure {
+        if failure.size_limited_topic() != Some(record.topic) {
+            return failure;
+        }
+        let mut limits = self.0.iter();
+        let limit = limits.find(|it| it.failure.size_limited_topic() == Some(record.topic));
+        match sink.explain_size(record, DestinationLimit::Exceeded(limit.map(|it| it.bytes))) {
+            Some(reason) => DeliveryFailure {
+                reason,
+                hint: "",
+                ..failure
+            },
+            None => failure,
+        }
     }
 
     /// Returns the failure for a record whose value alone exceeds the limit of its topic.

@@ -51,6 +51,8 @@ impl RunbookRunner {
             ("SLOT", database.name.clone()),
             ("PUBLICATION", database.name.clone()),
             ("TABLE", "public.outbox".to_owned()),
+            ("ID_COLUMN", "id".to_owned()),
+            ("TIME_COLUMN", "created_at".to_owned()),
             ("BROKERS", services.kafka.clone()),
             ("TOPIC", format!("{}.claim.events", database.name)),
             ("PGHOST", "localhost".to_owned()),

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::records::escape_line;
 use crate::cli::config_args::ConnectorArgs;
-use crate::cli::{Exit, print_error, print_line, run_command};
+use crate::cli::{Exit, print_data, print_error, print_line, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError, DeadRows};
 use crate::model::quantity;
@@ -125,7 +125,7 @@ async fn list(dead_rows: &DeadRows, args: &ListArgs) -> Result<Exit, CommandErro
     // Fetch one extra row to detect whether the list is truncated.
     let listing = dead_rows.list(args.limit.saturating_add(1), |table, rows| {
         for row in rows.iter().take(args.limit) {
-            print_line(&match args.json {
+            print_data(&match args.json {
                 true => row_to_json(&table.to_string(), row).to_string(),
                 false => format_row(&table.to_string(), row),
             });

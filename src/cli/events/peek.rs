@@ -10,10 +10,11 @@ use serde_json::{Map, Value};
 
 use super::records::RecordFormatter;
 use crate::cli::config_args::ConfigArgs;
-use crate::cli::{Exit, print_error, print_line, run_command};
+use crate::cli::{Exit, print_data, print_error, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError};
 use crate::relay::PeekedRecord;
+use crate::spelling::spell;
 
 /// `outboxd peek`
 #[derive(Debug, Args)]
@@ -46,8 +47,8 @@ impl PeekArgs {
         let mut on_record = |record: &Result<PeekedRecord, String>, lsn: Option<&dyn Display>| {
             number += 1;
             match self.json {
-                true => print_line(&record_to_json(record, lsn, &formatter)),
-                false => print_line(&format_record(number, record, lsn, &formatter)),
+                true => print_data(&record_to_json(record, lsn, &formatter)),
+                false => print_data(&format_record(number, record, lsn, &formatter)),
             }
             match number == self.limit.get() {
                 true => ControlFlow::Break(()),
@@ -75,7 +76,7 @@ fn format_record(
             let suffix = lsn.map_or(String::new(), |lsn| format!(", committed at {lsn}"));
             formatter.format_record(number, record, &suffix)
         }
-        Err(reason) => format!("{number}. cannot be sent: {reason}\n"),
+        Err(reason) => spell(format!("{number}. cannot be sent: {reason}\n")),
     }
 }
 
@@ -86,7 +87,7 @@ fn record_to_json(
 ) -> Value {
     let mut fields = match record {
         Ok(record) => formatter.record_to_json(record),
-        Err(reason) => Map::from_iter([("problem".to_owned(), reason.as_str().into())]),
+        Err(reason) => Map::from_iter([("problem".to_owned(), spell(reason.clone()).into())]),
     };
     fields.extend(lsn.map(|lsn| ("lsn".to_owned(), lsn.to_string().into())));
     fields.into()

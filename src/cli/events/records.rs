@@ -2,18 +2,25 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
+use crate::cli::block_on;
 use crate::config::Settings;
+use crate::model::{Header, OutgoingRecord, quantity};
 use crate::relay::{PeekedRecord, RecordDecoder, readable_text};
-use crate::sink;
+use crate::sink::{self, DestinationLimit, SinkDriver};
+use crate::spelling::spell;
 
 /// Timeout for fetching partition counts from the brokers.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The number of bytes of a key, value or header that text output shows.
+const MAX_SHOWN_BYTES: usize = 4096;
 
 /// Escapes text so that it prints on a single terminal line. Quotes are not escaped.
 pub(in crate::cli) fn escape_line(text: &str) -> String {
@@ -21,10 +28,13 @@ pub(in crate::cli) fn escape_line(text: &str) -> String {
     escaped.replace("\\\"", "\"").replace("\\'", "'")
 }
 
-/// A formatter that predicts a record's partition and decodes Avro.
+/// A formatter that predicts a record's partition and whether it fits, and decodes Avro.
 pub(in crate::cli) struct RecordFormatter {
     partition_counts: BTreeMap<String, usize>,
     decoder: RefCell<RecordDecoder>,
+    sink: Arc<dyn SinkDriver>,
+    /// The size limits of the topics seen so far.
+    size_limits: RefCell<BTreeMap<String, Option<usize>>>,
 }
 
 impl RecordFormatter {
@@ -42,6 +52,8 @@ impl RecordFormatter {
         Self {
             partition_counts,
             decoder: RefCell::new(RecordDecoder::new(&config.avro)),
+            sink: Arc::clone(&config.sink),
+            size_limits: RefCell::default(),
         }
     }
 
@@ -65,6 +77,34 @@ impl RecordFormatter {
         partition.map(i64::from)
     }
 
+    /// Returns why the record is too large to be sent, if it is.
+    fn size_problem(&self, record: &PeekedRecord) -> Option<String> {
+        let (sink, topic) = (&self.sink, &record.topic);
+        // Records arrive in a callback, on a thread that cannot wait for a future.
+        let fetch = || {
+            let limit =
+                std::thread::scope(|it| it.spawn(|| block_on(sink.size_limit(topic))).join());
+            limit.ok()?.ok()?
+        };
+        let mut limits = self.size_limits.borrow_mut();
+        let limit = limits.entry(topic.clone());
+        let limit = limit.or_insert_with(|| self.partition_counts.get(topic).and_then(|_| fetch()));
+        let headers = record.headers.iter().map(|(name, value)| Header {
+            name,
+            value: value.as_deref(),
+        });
+        let record = OutgoingRecord {
+            topic,
+            partition: record.partition,
+            timestamp: record.timestamp,
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &Vec::from_iter(headers),
+        };
+        let problem = sink.explain_size(&record, DestinationLimit::Untested(*limit));
+        problem.map(spell)
+    }
+
     /// Formats a record as text, with `suffix` appended after the topic and partition.
     pub(in crate::cli) fn format_record(
         &self,
@@ -74,13 +114,15 @@ impl RecordFormatter {
     ) -> String {
         let text = |bytes: &Option<Vec<u8>>| match bytes {
             None => "(null)".to_owned(),
-            Some(bytes) => escape_line(&String::from_utf8_lossy(bytes)),
+            Some(bytes) => abbreviate(bytes),
         };
         let [key, value] = self.decode(record);
         let headers = record.headers.iter();
         let headers = headers.map(|(name, value)| format!("{}={}", escape_line(name), text(value)));
+        let problem = self.size_problem(record);
+        let problem = problem.map_or(String::new(), |it| format!("   cannot be sent: {it}\n"));
         format!(
-            "{number}. {}, partition {}{suffix}\n   key     {}\n   headers {}\n   value   {}\n   time    {}\n",
+            "{number}. {}, partition {}{suffix}\n   key     {}\n   headers {}\n   value   {}\n   time    {}\n{problem}",
             record.topic,
             self.partition(record)
                 .map_or("any".to_owned(), |value| value.to_string()),
@@ -116,7 +158,20 @@ impl RecordFormatter {
             ("value", value(&body)),
         ]
         .into_iter()
+        .chain(self.size_problem(record).map(|it| ("too_large", it.into())))
         .map(|(name, value)| (name.to_owned(), value))
         .collect()
+    }
+}
+
+/// Returns the bytes as one line of text. If they are many, it has their start and their number.
+fn abbreviate(bytes: &[u8]) -> String {
+    let line = |bytes| escape_line(&String::from_utf8_lossy(bytes));
+    match bytes.split_at_checked(MAX_SHOWN_BYTES) {
+        Some((start, [_, ..])) => {
+            let size = quantity(bytes.len() as u64, "byte", "bytes");
+            format!("{}… ({size}; `outboxd peek --json` shows all)", line(start))
+        }
+        _ => line(bytes),
     }
 }

@@ -9,7 +9,8 @@ use super::filter::{EventFilterArgs, FilterOptions};
 use super::records::RecordFormatter;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{
-    Exit, connector_info, new_monitor, print_error, print_line, stop_on_ctrl_c, try_block_on,
+    Exit, connector_info, new_monitor, print_data, print_error, print_line, stop_on_ctrl_c,
+    try_block_on,
 };
 use crate::config::Connector;
 use crate::driver;
@@ -103,7 +104,7 @@ impl ReplayArgs {
         let mut on_record = |record: Result<PeekedRecord, String>| {
             number += 1;
             match record {
-                Ok(record) => print_line(&formatter.format_record(number, &record, "")),
+                Ok(record) => print_data(&formatter.format_record(number, &record, "")),
                 Err(reason) => print_line(&format_args!("{number}. cannot be sent: {reason}\n")),
             }
         };

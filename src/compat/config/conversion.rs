@@ -107,6 +107,7 @@ impl From<&Common> for Settings {
             offsets: common.offsets,
             http: common.http,
             settings: common.settings,
+            spelling: crate::spelling::Spelling::default(),
         }
     }
 }

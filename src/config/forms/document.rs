@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::config::dialect::Notation;
 use crate::config::environment::Environment;
 use crate::config::limits::Limit;
 
@@ -51,6 +52,7 @@ pub(super) type EmbeddedReader = fn(&Input<'_>) -> Result<Document, Diagnostic>;
 pub(super) struct Document {
     /// A human-readable description of the format, such as "connector JSON".
     pub(super) form: &'static str,
+    pub(super) notation: Notation,
     /// The properties of each connector, including duplicates.
     pub(super) connectors: Vec<Vec<RawProperty>>,
     /// The names of the containers that run connectors, by index in `connectors`.
@@ -151,7 +153,8 @@ impl Document {
         self.worker.is_some() || !self.workers.is_empty() || !self.connectors.is_empty()
     }
 
-    /// Merges in another part of the same file. The first part with a connector determines `form`.
+    /// Merges in another part of the same file. The first part with a connector determines `form`
+    /// and `notation`.
     pub(super) fn add(&mut self, part: Self) {
         let adds_config = self.connectors.is_empty() && part.has_config();
         if adds_config
@@ -159,6 +162,9 @@ impl Document {
             && (self.form.is_empty() || !part.connectors.is_empty())
         {
             self.form = part.form;
+        }
+        if self.connectors.is_empty() {
+            self.notation = part.notation;
         }
         for (index, name) in part.container_names {
             self.container_names

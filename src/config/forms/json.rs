@@ -13,7 +13,9 @@ use serde_json::value::RawValue;
 
 use super::document::{Diagnostic, Document, Input, RawProperty, Value};
 use super::excerpt::Excerpt;
+use crate::config::dialect::Notation;
 use crate::config::limits::{Limit, MAX_PARTS};
+use crate::spelling::Syntax;
 
 const FORM_FLAT: &str = "connector JSON";
 const FORM_ENVELOPE: &str = "connector JSON, as posted to Kafka Connect";
@@ -43,6 +45,7 @@ pub(super) fn parse(text: &Excerpt) -> Result<Document, Diagnostic> {
     let root = json.deserialize_slice(text.text())?;
     let mut document = Document::default();
     json.collect(root, None, 0, &mut document)?;
+    document.notation = Notation::Keys(Syntax::Json);
     if document.connectors.is_empty() {
         return Err(Diagnostic::new(
             json.line(root),

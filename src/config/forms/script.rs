@@ -12,8 +12,10 @@ use super::document::{Diagnostic, Document, Input, RawProperty};
 use super::excerpt::Excerpt;
 use super::variables;
 use super::{json, shell};
+use crate::config::dialect::Notation;
 use crate::config::environment::Environment;
 use crate::config::limits::{Limit, MAX_VALUE_BYTES};
+use crate::spelling::Syntax;
 use loaded::LoadedVariables;
 
 /// Reads text that contains connector JSON but does not start with JSON.
@@ -129,6 +131,7 @@ impl RequestBody {
 fn parse_bodies(bodies: &[RequestBody]) -> Result<Document, Diagnostic> {
     let mut merged = Document {
         form: "connector JSON embedded in text",
+        notation: Notation::Keys(Syntax::Json),
         ..Document::default()
     };
     for RequestBody { json, name, error } in bodies {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use super::variables::server_key;
 use super::worker::JSON_CONVERTER;
-use crate::config::dialect::{FORMAT, PRODUCER, QUARKUS, SINK_TYPE, SOURCE, is_transform};
+use crate::config::dialect::{APPLICATION, FORMAT, QUARKUS, to_connector_key};
 use crate::config::entry::{Entries, Entry};
 use crate::config::environment::Environment;
 use crate::config::limits::{self, Expansions};
@@ -21,7 +21,6 @@ pub(super) use layers::apply_layers;
 
 /// The key prefixes that are read as settings. Other keys are only available to expressions.
 const KNOWN_PREFIXES: [&str; 3] = ["debezium.", "quarkus.", "outboxd."];
-const APPLICATION: &str = "application.";
 const APICURIO_JSON_CONVERTER: &str = "io.apicurio.registry.utils.converter.ExtJsonConverter";
 
 /// Translates Debezium Server keys to connector keys, applying environment variable overrides.
@@ -31,6 +30,7 @@ pub(super) fn translate(mut entries: Entries, environment: &Environment) -> Entr
     // For a duplicate key, the last value wins.
     let file_entry_count = entries.len();
     entries.extend(overrides);
+    let referenced_names = referenced_names(&entries);
     let lookup = Lookup {
         properties: &values_by_key(&entries),
         environment,
@@ -38,7 +38,7 @@ pub(super) fn translate(mut entries: Entries, environment: &Environment) -> Entr
     };
     for (index, (key, entry)) in entries.iter_mut().enumerate() {
         if index >= file_entry_count || !overridden_keys.contains(key) {
-            expand(entry, &lookup);
+            expand(&to_connector_key(key), entry, &lookup);
         }
     }
     let (mut translated, mut quarkus_entries) = (Entries::new(), Entries::new());
@@ -51,6 +51,7 @@ pub(super) fn translate(mut entries: Entries, environment: &Environment) -> Entr
                 // Unrelated application properties may contain secrets.
                 if name.starts_with(APPLICATION) {
                     entry.hide();
+                    entry.is_referenced = referenced_names.contains(&key);
                 }
                 let translated = match key.starts_with(QUARKUS) {
                     true => &mut quarkus_entries,
@@ -68,26 +69,18 @@ pub(super) fn translate(mut entries: Entries, environment: &Environment) -> Entr
 
 /// Returns the connector key for a key whose mapping does not depend on its value.
 fn connect_key(key: &str) -> String {
-    let source = key.strip_prefix(SOURCE);
-    let source = source.or_else(|| key.strip_prefix(QUARKUS));
-    match key {
-        SINK_TYPE => "outboxd.sink.type".to_owned(),
-        "quarkus.http.port" => "outboxd.http.port".to_owned(),
-        "quarkus.http.host" => "outboxd.http.host".to_owned(),
-        _ if source.is_some() => source.unwrap_or_default().to_owned(),
-        _ => {
-            let suffix = key.strip_prefix("debezium.").unwrap_or_default();
-            if let Some(name) = key.strip_prefix(PRODUCER) {
-                format!("producer.override.{name}")
-            } else if is_transform(suffix) {
-                suffix.to_owned()
-            } else if KNOWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
-                key.to_owned()
-            } else {
-                format!("{APPLICATION}{key}")
-            }
-        }
+    match KNOWN_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
+        true => to_connector_key(key),
+        false => format!("{APPLICATION}{key}"),
     }
+}
+
+/// Returns the names that the entries' expressions refer to.
+fn referenced_names(entries: &Entries) -> HashSet<String> {
+    let texts = entries.iter().map(|(_, entry)| entry.text());
+    let expressions = texts.flat_map(|text| text.split("${").skip(1));
+    let names = expressions.filter_map(|it| it.split([':', '}']).next());
+    names.map(str::to_owned).collect()
 }
 
 /// Translates `debezium.format.*` to converter properties. Each converter defaults to JSON with
@@ -223,7 +216,7 @@ fn variables(entries: &Entries, environment: &Environment) -> Entries {
 /// Expands SmallRye Config property expressions. `${NAME}` and `${NAME:default}` refer to
 /// environment variables or other keys in the file and are expanded recursively. `$$` and a
 /// backslash escape a `$`. Config provider and router placeholders are left unchanged.
-fn expand(entry: &mut Entry, lookup: &Lookup<'_>) {
+fn expand(key: &str, entry: &mut Entry, lookup: &Lookup<'_>) {
     if !entry.text().contains('$') {
         return;
     }
@@ -239,7 +232,8 @@ fn expand(entry: &mut Entry, lookup: &Lookup<'_>) {
                 ExpressionError::Circular(_) => "use a literal value",
                 ExpressionError::Limit(limit) => limit.fix(),
             };
-            entry.reject(error.to_string(), fix);
+            let fix = options::column_advice(key, entry.text()) + fix;
+            entry.reject(error.to_string(), &fix);
         }
     }
 }

@@ -5,6 +5,7 @@ pub(super) mod image;
 use super::container::{Container, ContainerVariable, UnreadEffect};
 use super::document::{Diagnostic, Document, RawProperty, Settings, Worker};
 use super::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER};
+use crate::config::dialect::Notation;
 use image::Family;
 
 /// The key prefixes of Debezium Server, as opposed to variables such as `DEBEZIUM_VERSION`.
@@ -57,6 +58,7 @@ pub(super) fn document(variables: Vec<ContainerVariable>) -> Document {
     if let Some(properties) = container.server_properties() {
         return Document {
             connectors: vec![properties],
+            notation: Notation::Variables,
             ..Document::default()
         };
     }
@@ -97,6 +99,7 @@ impl Container {
         let is_worker = self.runs_connect || self.has_worker_variables();
         if let Some(properties) = self.server_properties().filter(|_| !is_official) {
             document.connectors.push(properties);
+            document.notation = Notation::Variables;
             document.container_names.insert(0, self.name);
             document.warnings = warnings;
             return document;

@@ -128,15 +128,11 @@ pub(in crate::config) fn candidates(
                 .collect(),
             Section::Converter => ROLES.map(|role| format!("{role}.converter{key}")).into(),
             Section::Client if key == "bootstrap.servers" => vec![key.to_owned()],
-            Section::Client => match layer {
-                Layer::Connector => vec![format!("producer.override.{key}")],
-                Layer::Worker => vec![format!("producer.{key}"), key.to_owned()],
-                Layer::Set => vec![
-                    format!("producer.override.{key}"),
-                    format!("producer.{key}"),
-                    key.to_owned(),
-                ],
-            },
+            Section::Client => ["producer.override.", "producer.", ""]
+                .map(|prefix| format!("{prefix}{key}"))
+                .into_iter()
+                .filter(|it| client_name(it, layer) == Some(key))
+                .collect(),
         }
     })
 }

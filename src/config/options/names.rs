@@ -13,3 +13,16 @@ pub(in crate::config) const SINK_TYPE: &str = "outboxd.sink.type";
 pub(in crate::config) fn uses_worker_brokers(sink_type: &str) -> bool {
     sink_type.trim() == "kafka"
 }
+
+/// Returns the start of a fix for a message template whose `${name}` may be meant as a column. It
+/// is empty for any other value.
+pub(in crate::config) fn column_advice(key: &str, text: &str) -> String {
+    let name = text.split_once("${").and_then(|it| it.1.split_once('}'));
+    let is_column = |name: &&str| name.chars().all(|c| c.is_alphanumeric() || c == '_');
+    match name.map(|it| it.0).filter(is_column) {
+        Some(name) if key.starts_with("outboxd.message.") => {
+            format!("to insert a column, write {{{name}}} without the dollar sign; otherwise, ")
+        }
+        _ => String::new(),
+    }
+}

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::{RawConfig, effect, old_names, overrides, references, worker_settings};
+use crate::config::dialect::Dialect;
 use crate::config::environment::Environment;
 use crate::config::origin::{Layer, Origin};
 use crate::config::report::ConfigReport;
@@ -16,6 +17,7 @@ pub(in crate::config) fn load_raw(
     environment: &Environment,
     report: &mut ConfigReport,
 ) -> Option<RawConfig> {
+    report.start_connector();
     let worker_file = worker.map(|worker| forms::worker(worker, environment, report));
     let input = forms::connector(connector, environment, report);
     // Command-line arguments take precedence over environment variables.
@@ -40,6 +42,9 @@ pub(in crate::config) fn load_raw(
     }
     if let Some(worker_file) = worker_file {
         input.add_worker(worker_file);
+    }
+    if input.dialect == Dialect::Server {
+        overrides::accept_server_keys(&mut override_entries);
     }
     input.add_variables(&override_entries, environment, report);
     let mut raw = RawConfig::merge(connector, input, override_entries, environment, report);

@@ -25,6 +25,7 @@ impl RawConfig {
         let ConnectorInput {
             form,
             dialect,
+            notation,
             mut connector,
             worker,
             worker_description,
@@ -102,6 +103,7 @@ impl RawConfig {
             worker_description,
             form,
             dialect,
+            notation,
             ignored_entries,
             environment: environment.clone(),
         }

@@ -47,11 +47,10 @@ pub(super) fn apply_debezium_aliases(raw: &mut RawConfig, report: &mut ConfigRep
         let display_key = raw.display_key(option.key);
         if let Some(entry) = raw.rename(option.key, name) {
             let origin = entry.origin().clone();
-            let new_key = raw.dialect().spell_key(name);
             let message = format!(
-                "this option was renamed to {new_key} in Debezium 2 and is treated as an alias"
+                "this option was renamed to {name} in Debezium 2 and is treated as an alias"
             );
-            report.warning(&origin, &display_key, message, format!("use {new_key}"));
+            report.warning(&origin, &display_key, message, format!("use {name}"));
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Settings from environment variables and command-line arguments.
 
+use crate::config::dialect::to_connector_key;
 use crate::config::entry::{Entries, Entry};
 use crate::config::environment::Environment;
 use crate::config::options;
@@ -46,6 +47,14 @@ pub(super) fn read_overrides(overrides: &[String], report: &mut ConfigReport) ->
         }
     }
     entries
+}
+
+/// Lets the overrides of a Debezium Server file spell their keys as the file does.
+pub(super) fn accept_server_keys(entries: &mut Entries) {
+    for (key, entry) in entries {
+        let connector_key = to_connector_key(key);
+        entry.original_key = Some(std::mem::replace(key, connector_key));
+    }
 }
 
 /// Returns whether the value of a `--set` argument may be a secret, and so must not be printed.

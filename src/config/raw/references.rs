@@ -101,7 +101,10 @@ fn expand_placeholder(
             report.warning(&origin, key, diagnostic.message, diagnostic.remedy);
         }
         Some(Placeholder::Unresolved(_)) if !options::is_essential(key, origin.layer()) => {}
-        Some(Placeholder::Unresolved(diagnostic)) => {
+        Some(Placeholder::Unresolved(mut diagnostic)) => {
+            diagnostic
+                .remedy
+                .insert_str(0, &options::column_advice(key, entry.text()));
             report.problem(&origin, key, diagnostic.message, diagnostic.remedy);
             entry.mark_invalid();
         }

@@ -134,7 +134,11 @@ fn explain_rejects_a_table_that_prevents_startup() {
         explain(&fixture.connector, None, overrides, &Environment::default()).problems
     };
     let [problem] = problems(&[]).try_into().unwrap();
-    let overrides = Vec::from_iter(assignments(&problem).into_iter().map(str::to_owned));
+    assert!(
+        problem.contains(r#"set "outboxd.tables.ignored": "public.orders""#),
+        "{problem}"
+    );
+    let overrides = ["outboxd.tables.ignored=public.orders".to_owned()];
     assert_eq!(problems(&overrides), [""; 0]);
 }
 

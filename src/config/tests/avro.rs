@@ -253,11 +253,11 @@ fn options_without_their_effect_are_reported() {
     for (fixture, expected) in [
         (
             confluent("basic.auth.user.info=u:p"),
-            "credentials.source=USER_INFO",
+            r#"credentials.source": "USER_INFO""#,
         ),
         (
             confluent("use.latest.version=true"),
-            "auto.register.schemas=false",
+            r#"auto.register.schemas": "false""#,
         ),
         (
             confluent("key.subject.name.strategy=x"),

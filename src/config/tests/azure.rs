@@ -153,7 +153,7 @@ fn java_only_authentication_is_rejected_with_a_fix() {
         (
             "sasl.jaas.config",
             "software.amazon.msk.auth.iam.IAMLoginModule required awsRoleArn='arn:aws:iam::1:role/r';",
-            "outboxd.kafka.login=command",
+            r#""outboxd.kafka.login": "command""#,
         ),
         (
             "sasl.jaas.config",

@@ -154,16 +154,16 @@ fn impossible_request_warns_or_is_refused() {
         (SourceKind::SqlServerPoll, &[], "only PostgreSQL"),
         (SourceKind::Cosmos, &[], "only PostgreSQL"),
         (PostgresLog, &service_bus, "duplicate detection"),
-        (PostgresLog, &[("outboxd.sink.type", "stdout")], "=kafka"),
+        (PostgresLog, &[("outboxd.sink.type", "stdout")], ": \"kafka"),
         (
             PostgresPoll,
             &[("outboxd.poll.instances", "keys")],
-            "=single",
+            ": \"single",
         ),
         (
             PostgresPoll,
             &[("outboxd.poll.instances", "any")],
-            "=single",
+            ": \"single",
         ),
         (
             PostgresLog,

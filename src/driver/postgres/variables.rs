@@ -61,6 +61,16 @@ pub(in crate::driver) fn runbook_variables(
             "TABLE",
             format!("{}.{}", quote_if_needed(schema), quote_if_needed(name)),
         );
+        add("SCHEMA", quote_if_needed(schema));
+        // A runbook appends suffixes to this name, which quotes would not allow.
+        if quote_if_needed(name) == *name {
+            add("OUTBOX", name.clone());
+        }
+    }
+    let router = &config.router;
+    // Without an event router, the column can be detected only in the table.
+    if !router.unnamed.id && !router.id_column.is_empty() {
+        add("ID_COLUMN", quote_if_needed(&router.id_column));
     }
     add("PGDATABASE", source.database.clone());
     if let Some((host, port)) = source.servers.only() {

@@ -7,7 +7,7 @@ use tracing::Instrument;
 use super::run;
 use crate::config::{Connector, OnFatal};
 use crate::ops::{self, DesiredState};
-use crate::relay::{Failure, ProcessMode, RunFailure, Stop};
+use crate::relay::{Failure, ProcessMode, RunFailure, Stop, recovery_command};
 
 /// Runs connectors concurrently until a stop is requested. Log lines include the connector name.
 ///
@@ -47,8 +47,12 @@ fn run_on_thread(
 ) -> Result<(), RunFailure> {
     // Use the error level so that no log filter disables the span.
     let span = tracing::error_span!("relay", connector = %config.name);
+    let spelling = recovery_command::spelling(config);
+    status.set_spelling(spelling.clone());
+    let _spelling = spelling.enter();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
+        .on_thread_start(move || spelling.clone().select_for_thread())
         .build()
         .map_err(|error| RunFailure::Preflight(Failure::Runtime(error)))?;
     runtime.block_on(run_one(config, stop, status).instrument(span))

@@ -79,7 +79,12 @@ async fn check_preexisting_rows(
     config: &PostgresSettings,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if facts.stream.slot.is_some() || config.source.snapshot == SnapshotMode::NoData {
+    let source = &config.source;
+    // `run` stops at a slot that has been lost, unless it is told to start again.
+    let is_slot_lost = (facts.stream.publication.as_ref()).is_some_and(|it| it.marks(&source.slot))
+        && !source.drop_on_stop
+        && source.snapshot != SnapshotMode::WhenNeeded;
+    if facts.stream.slot.is_some() || source.snapshot == SnapshotMode::NoData || is_slot_lost {
         return findings;
     }
     for outbox in outboxes_with_data(database, facts).await {

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use super::{Runbook, RunbookVariables};
 use crate::ops::connect;
 use crate::ops::http::AppState;
+use crate::spelling::spell;
 
 /// Returns the `/runbooks` routes.
 pub(in crate::ops) fn routes() -> Router<AppState> {
@@ -41,12 +42,13 @@ async fn page(state: &AppState, name: Option<&str>, connector: Option<&str>) -> 
     let Some(runbook) = Runbook::find(name) else {
         return connect::unknown_path().await;
     };
-    let mut variables = match connector {
+    let status = match connector {
         Some(connector) => state.connector(connector),
         None => state.first_connector(),
-    }
-    .map(|connector| connector.info().names.clone())
-    .unwrap_or_default();
+    };
+    let variables = status.as_ref().map(|it| it.info().names.clone());
+    let mut variables = variables.unwrap_or_default();
+    let _spelling = status.as_ref().and_then(|it| it.enter_spelling());
     variables.insert("OUTBOXD", format!("http://{}", state.address()));
     variables.insert("PID", std::process::id().to_string());
     let headers = [
@@ -117,6 +119,10 @@ fn render_html(runbook: Runbook, variables: &RunbookVariables, connector: Option
                     events.push(Event::Text(code.into()));
                     events.push(Event::End(TagEnd::CodeBlock));
                 }
+            }
+            (Event::Code(code), _) => {
+                let code = spell(format!("`{code}`"));
+                events.push(Event::Code(code.trim_matches('`').to_owned().into()));
             }
             (other, _) => events.push(other),
         }

@@ -52,9 +52,12 @@ pub(super) fn substitute(text: &str, variables: &RunbookVariables) -> String {
     output
 }
 
-/// Splits a leading `$VARIABLE` into its name and the remaining text.
+/// Splits a leading `$VARIABLE` or `${VARIABLE}` into its name and the remaining text.
 fn split_variable(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix('$')?;
+    if let Some(braced) = text.strip_prefix('{') {
+        return braced.split_once('}');
+    }
     let is_name_char = |c: char| c.is_ascii_uppercase() || c == '_';
     let end = text.find(|c| !is_name_char(c)).unwrap_or(text.len());
     (end > 0).then(|| text.split_at(end))
@@ -102,6 +105,7 @@ mod tests {
                     "printf %s \"= '$NAME' $NAME\"",
                     format!("= '{sql}' {value}"),
                 ),
+                ("printf %s \"${NAME}_a\"", format!("{value}_a")),
                 ("printf %s '$NAME'", "$NAME".to_owned()),
                 ("printf %s x # $NAME", "x".to_owned()),
             ] {

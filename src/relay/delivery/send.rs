@@ -5,7 +5,7 @@ use crate::clock;
 use crate::model::{ErrorClass, OutgoingRecord};
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
-use crate::sink::SinkError;
+use crate::sink::{DeliveryFailure, SinkError};
 
 /// The work to perform while a record is waiting for the brokers.
 pub(crate) trait WaitStrategy {
@@ -69,7 +69,7 @@ impl Delivery {
                     if failure.class() == ErrorClass::Poison =>
                 {
                     return match self.replace_producer(&failure).await {
-                        Ok(()) => Err(Failure::Unsendable(failure)),
+                        Ok(()) => Err(self.unsendable(record, failure)),
                         Err(error) => Ok(Sent::Interrupted(error)),
                     };
                 }
@@ -94,7 +94,7 @@ impl Delivery {
             && let Some(failure) = self.size_limits.check(record)
         {
             self.spans.on_rejected();
-            return Err(Failure::Unsendable(failure));
+            return Err(self.unsendable(record, failure));
         }
         let pending = self.pending.take();
         let sequence = match &pending {
@@ -137,10 +137,15 @@ impl Delivery {
                 // The record never reached the client, so another may take its place.
                 self.window.withdraw_last();
                 self.spans.on_rejected();
-                Err(Failure::Unsendable(failure))
+                Err(self.unsendable(record, failure))
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    #[cold]
+    fn unsendable(&self, record: &OutgoingRecord<'_>, failure: DeliveryFailure) -> Failure {
+        Failure::Unsendable(self.size_limits.explain(&*self.options, record, failure))
     }
 
     /// Returns whether each record must be acknowledged before the next is sent, so that a rejected

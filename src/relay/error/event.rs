@@ -1,13 +1,13 @@
 //! Errors for events that block delivery, including their location and cause.
 
-use crate::model::{Lsn, Outbox, SchemaRejection};
+use crate::model::{Lsn, Outbox, SchemaRejection, shell_word};
 use crate::router::SelectorError;
 use crate::sink::DeliveryFailure;
 use crate::translate::{EventProblem, Position};
 
 /// An error for an event that cannot be sent in its current form.
 #[derive(Debug, thiserror::Error)]
-#[error("event {event} from {outbox}, {at}, cannot be sent: {why}; {}", .at.suggested_fix())]
+#[error("event {event} from {outbox}, {at}, cannot be sent: {why}; {}", .at.suggested_fix(.event))]
 pub struct EventError {
     /// The event's id as text.
     pub event: String,
@@ -59,17 +59,26 @@ impl EventLocation {
         }
     }
 
-    fn suggested_fix(self) -> &'static str {
+    pub(crate) fn suggested_fix(self, event: &str) -> String {
+        // A separate argument must not look like a flag.
+        let separator = if event.starts_with('-') { '=' } else { ' ' };
+        let arguments = format!(
+            "--id{separator}{} --reason 'cannot be sent'",
+            shell_word(event)
+        );
         match self {
-            Self::Transaction(_) | Self::Message(_) => {
-                "fix the cause, or skip the event with outboxd skip"
-            }
-            Self::Snapshot => "fix the cause or delete the row, then restart",
-            Self::Replay => "fix the cause, or select different events",
-            Self::Table => "fix the cause, or discard the row with outboxd dead discard",
-            Self::ChangeTable => {
-                "fix the cause, skip the event with outboxd skip, or set outboxd.poison.policy=dead-letter to dead-letter such events"
-            }
+            Self::Transaction(lsn) | Self::Message(lsn) => format!(
+                "fix the cause, or skip the event with `outboxd skip FILE --lsn {lsn} {arguments}`"
+            ),
+            Self::Snapshot => "fix the cause or delete the row, then restart".to_owned(),
+            Self::Replay => "fix the cause, or select different events".to_owned(),
+            Self::Table => format!(
+                "fix the cause, or discard the row with `outboxd dead discard FILE {arguments}`"
+            ),
+            Self::ChangeTable => format!(
+                "fix the cause, skip the event with `outboxd skip FILE {arguments}`, or set \
+                 outboxd.poison.policy=dead-letter to dead-letter such events"
+            ),
         }
     }
 }

@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 use super::retry_scan::{RetryScan, ScanStep};
+use crate::clock;
 use crate::model::{Cause, ExponentialBackoff, Problem, scale_limit};
 use crate::source::poll::{HeldRows, OnRefusal, RowId};
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
+/// The time after its due date within which a retry fails again, if its row still exists.
+const RETRY_DURATION: Duration = Duration::from_secs(30);
 /// The number of rows that are retried together. Rows after them wait for these attempts.
 const MAX_RELEASED_ROWS: usize = 10;
 
@@ -51,6 +54,8 @@ pub(super) struct BlockedRows {
     dead_keys: HashSet<String>,
     /// Whether `dead_keys` is incomplete, because there are too many to keep in memory.
     has_unlisted_dead_keys: bool,
+    /// The last row whose dead letter was withdrawn, the reason, and the time until which it applies.
+    stuck_letter: Option<(RowId, Problem, Instant)>,
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +82,7 @@ impl BlockedRows {
             scan: None,
             dead_keys: HashSet::new(),
             has_unlisted_dead_keys: false,
+            stuck_letter: None,
         }
     }
 
@@ -115,6 +121,16 @@ impl BlockedRows {
         }
     }
 
+    /// Schedules a retry for a row whose dead letter has nowhere to go, and reports the reason
+    /// until then.
+    pub(super) fn on_letter_stuck(&mut self, row: &RowId, key: Option<String>, reason: Problem) {
+        let now = clock::now();
+        self.on_rejected(row, key, now);
+        let slot = self.rejected.get(row).and_then(|it| it.slot);
+        let until = slot.map_or(now, |(due, _)| due) + RETRY_DURATION;
+        self.stuck_letter = Some((row.clone(), reason, until));
+    }
+
     /// Counts a rejection that the row caused, and returns the number so far. A row beyond the limit
     /// is not counted until others have made room.
     pub(super) fn count_attempt(&mut self, row: &RowId) -> i32 {
@@ -131,6 +147,7 @@ impl BlockedRows {
     }
 
     fn remove(&mut self, row: &RowId) -> Option<RejectedRow> {
+        self.stuck_letter.take_if(|(stuck, ..)| stuck == row);
         self.unschedule(row);
         self.rejected.remove(row)
     }
@@ -258,8 +275,13 @@ impl BlockedRows {
         scan.map_or(self.schedule.len(), RetryScan::rejected_rows)
     }
 
-    /// Returns why rows of the table that are not blocked can be delayed.
+    /// Returns why a dead letter cannot be sent, or why rows that are not blocked can be delayed.
     pub(super) fn problem(&self, table: impl std::fmt::Display) -> Option<Problem> {
+        if let Some((_, reason, until)) = &self.stuck_letter
+            && clock::now() < *until
+        {
+            return Some(reason.clone());
+        }
         self.scan.as_ref().map(|_| {
             let detail = format!(
                 "too many rows of {table} were rejected to track each one; new rows are delivered, but a row \

@@ -66,7 +66,8 @@ impl HeldTopics {
             trial: Trial::Wanted,
         });
         held.trial = Trial::NotBefore(now + scale_interval(TRIAL_INTERVAL));
-        if let Some(reason) = reason {
+        // A new producer inherits the rejection that ended the last, which is not this topic's fault.
+        if let Some(reason) = reason.filter(|it| it.cause != Cause::EventRejected) {
             held.reason = reason;
         }
     }

@@ -62,6 +62,24 @@ fn table_delays_only_the_keys_of_the_missing_topic() {
 }
 
 #[test]
+fn table_blames_the_missing_dead_letter_topic() {
+    for mut options in connectors(&[TABLE], AT_LEAST_ONCE) {
+        options.has_dead_letters = true;
+        check(options, &[OversizedEvent, MissingTopic], async |run| {
+            run.remove_topic(DEAD_LETTER_TOPIC);
+            run.commit(&[event("k"), oversized("k"), event("k")]).await;
+            run.start(0);
+            run.wait_for_cause(Cause::DestinationUnavailable).await;
+            seconds(30).await;
+            let problem = run.replicas[0].readiness().unwrap().unwrap_err();
+            assert!(problem.detail.contains(DEAD_LETTER_TOPIC), "{problem:?}");
+            run.create_topic(DEAD_LETTER_TOPIC);
+            run.finish().await;
+        });
+    }
+}
+
+#[test]
 fn event_stays_pending_until_its_dead_letter_has_a_topic() {
     for mut options in connectors(LOGS, SINKS) {
         options.has_dead_letters = true;

@@ -9,13 +9,13 @@ use futures_util::future::BoxFuture;
 
 use super::read::KafkaReader;
 use super::transactions::KafkaTransactions;
-use super::{FixedPartition, KafkaOptions, KafkaSink, findings, inspect, settings};
-use crate::model::{Finding, HostPort};
+use super::{FixedPartition, KafkaOptions, KafkaSink, findings, inspect, settings, size};
+use crate::model::{Finding, HostPort, OutgoingRecord};
 use crate::sink::{
-    BrokerError, Capabilities, CheckScope, DeliveryFailure, Endpoint, NoTransactions,
-    PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver, SinkError, SinkProducer,
-    SmallerBatches, StoredValue, TopicReader, TransactionEvidence, TransactionOptions,
-    TransactionSetupError, TransactionalProducer, TransactionalSink,
+    BrokerError, Capabilities, CheckScope, DeliveryFailure, DestinationLimit, Endpoint,
+    NoTransactions, PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver, SinkError,
+    SinkProducer, SmallerBatches, StoredValue, TopicReader, TransactionEvidence,
+    TransactionOptions, TransactionSetupError, TransactionalProducer, TransactionalSink,
 };
 use crate::token::Tokens;
 
@@ -75,6 +75,14 @@ impl SinkDriver for KafkaOptions {
             topic: topic.to_owned(),
             max_bytes,
         })
+    }
+
+    async fn size_limit(&self, topic: &str) -> Option<usize> {
+        super::fetch_record_size_limit(self, topic).await
+    }
+
+    fn explain_size(&self, record: &OutgoingRecord<'_>, limit: DestinationLimit) -> Option<String> {
+        size::explain(self, record, limit)
     }
 
     fn records(&self) -> Result<&dyn RecordStore, &'static str> {

@@ -136,8 +136,7 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
     match code {
         // Poison: the event itself is invalid.
         MessageSizeTooLarge | InvalidMessageSize => poison(
-            "; increase the producer's message.max.bytes and the topic's max.message.bytes, or reduce the size \
-             of the event",
+            "; a record or its batch exceeds max.request.size or the topic's max.message.bytes",
         ),
         InvalidRecord => poison(
             "; the broker rejected the record: a compacted topic (cleanup.policy) requires a key in every event",
@@ -162,7 +161,7 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         ),
         TopicAuthorizationFailed => blocked("; grant the client Write and Describe on the topic"),
         MessageBatchTooLarge => {
-            blocked("; increase the topic's segment.bytes or reduce the producer's batch.size")
+            blocked("; increase the topic's segment.bytes or reduce batch.size")
         }
         UnsupportedForMessageFormat => blocked(
             "; idempotent producers and headers require a topic with message.format.version 0.11 or newer",

@@ -19,6 +19,7 @@ mod probe;
 mod ranges;
 mod read;
 mod settings;
+mod size;
 #[cfg(test)]
 mod tests;
 mod throttle;
@@ -221,15 +222,7 @@ impl SinkProducer for KafkaSink {
     }
 
     async fn size_limit(&self, topic: &str) -> Option<usize> {
-        // Compression can make a larger record fit.
-        let is_compressed = self.options.properties.iter().any(|(name, value)| {
-            matches!(name.as_str(), "compression.type" | "compression.codec")
-                && value.trim() != "none"
-        });
-        match is_compressed {
-            true => None,
-            false => fetch_size_limit(&self.options, topic).await,
-        }
+        fetch_record_size_limit(&self.options, topic).await
     }
 
     fn probe(&self) -> Option<Arc<dyn SinkProbe>> {
@@ -276,6 +269,17 @@ impl Drop for KafkaSink {
 
 /// The timeout for reading a topic's settings.
 const DESCRIBE_CONFIG_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns the topic's limit, unless compression can make a larger record fit.
+async fn fetch_record_size_limit(options: &KafkaOptions, topic: &str) -> Option<usize> {
+    let is_compressed = options.properties.iter().any(|(name, value)| {
+        matches!(name.as_str(), "compression.type" | "compression.codec") && value.trim() != "none"
+    });
+    match is_compressed {
+        true => None,
+        false => fetch_size_limit(options, topic).await,
+    }
+}
 
 async fn fetch_size_limit(options: &KafkaOptions, topic: &str) -> Option<usize> {
     let client_settings = KafkaClientSettings::load(options);

@@ -147,8 +147,7 @@ impl<T: Transport> SinkProducer for QueuedProducer<T> {
             queue.max_message_bytes.load(Ordering::Relaxed),
         );
         if size > limit {
-            let reason = format!("the message size is {size} bytes, but the limit is {limit}");
-            return Err(T::rejection(record.topic, reason, true).into());
+            return Err(T::size_rejection(record.topic, size, limit).into());
         }
         let pending = PendingMessage {
             sequence,

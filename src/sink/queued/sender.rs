@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::health::BrokerState;
 use super::pending::{PendingMessage, PendingMessages, TransferGroup};
 use super::transport::Request;
-use super::{ErrorKind, Limits, MAX_BACKOFF, Transport, TransportError};
+use super::{ErrorKind, Limits, MAX_BACKOFF, Message, Transport, TransportError};
 use crate::model::ExponentialBackoff;
 use crate::sink::{DeliveryFailure, DeliveryReport, Reports};
 
@@ -148,7 +148,12 @@ impl<T: Transport> DestinationSender<T> {
                 }
                 Err(error) => {
                     let is_too_large = error.kind == ErrorKind::MessageTooLarge;
-                    let failure = T::rejection(&self.destination, error.message, is_too_large);
+                    let size = group.iter().map(|it| it.message.size()).sum();
+                    let limit = limits.max_message_bytes;
+                    let failure = match is_too_large && size > limit {
+                        true => T::size_rejection(&self.destination, size, limit),
+                        false => T::rejection(&self.destination, error.message, is_too_large),
+                    };
                     self.report(group, &Err(failure));
                     self.reports.wake();
                 }

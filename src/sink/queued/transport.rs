@@ -66,6 +66,12 @@ pub(crate) trait Transport: Send + Sync + 'static {
     /// Closes the connection and prevents reconnection.
     fn close(&self) -> impl Future<Output = ()> + Send;
 
+    /// Returns the failure for a message that exceeds the limit of its destination.
+    fn size_rejection(destination: &str, size: usize, limit: usize) -> DeliveryFailure {
+        let reason = format!("the message size is {size} bytes, but the limit is {limit}");
+        Self::rejection(destination, reason, true)
+    }
+
     /// Returns the failure for a message that is rejected because of its content.
     fn rejection(destination: &str, reason: String, is_too_large: bool) -> DeliveryFailure {
         DeliveryFailure {

@@ -30,8 +30,8 @@ impl Transport for NamespaceClient {
     type Receipt = DeliveryFut<Result<Outcome, SendError>>;
 
     const NAME: &'static str = super::CAPABILITIES.name;
-    const SIZE_HINT: &'static str =
-        "; reduce the size of the event, or use the Premium tier with a higher limit";
+    const SIZE_HINT: &'static str = "; this limit belongs to the queue or topic, and only the Premium tier can raise it \
+         (MaxMessageSizeInKilobytes), after which outboxd needs a restart";
 
     fn encode(&self, record: &OutgoingRecord<'_>) -> Result<AmqpMessage, DeliveryFailure> {
         AmqpMessage::from_record(record)

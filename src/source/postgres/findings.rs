@@ -24,7 +24,7 @@ pub fn diagnose_login(error: &SourceError, source: &SourceOptions) -> Finding {
         )),
         Some("28P01") => advice(
             "set database.user and database.password; if the role does not exist yet, `outboxd setup` prints the \
-             SQL to create it",
+             SQL to create it, and `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT` runs it",
         ),
         _ => advice(match error.class() {
             ErrorClass::Retry | ErrorClass::Rewind => {

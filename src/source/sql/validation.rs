@@ -103,7 +103,9 @@ fn invalid_sql(table: &TableMapping, option: &str, reason: &str) -> Finding {
             "{option} is not valid for table {}: {reason}.",
             table.name()
         ),
-        advice("correct the SQL; quote a column name that contains capital letters"),
+        advice(
+            "correct the SQL; use single quotes for text, and double quotes only for a column name, such as one that contains capital letters",
+        ),
     )
 }
 

@@ -5,8 +5,9 @@ use super::imports::{module_path, referenced_paths};
 use super::read_sources;
 
 /// The modules that each top-level module may import.
-const ALLOWED_IMPORTS: [(&str, &[&str]); 18] = [
+const ALLOWED_IMPORTS: [(&str, &[&str]); 19] = [
     ("clock", &[]),
+    ("spelling", &[]),
     ("model", &[]),
     ("tls", &[]),
     ("token", &["model", "tls"]),
@@ -170,7 +171,7 @@ fn is_allowed(importer: &[&str], path: &[&str]) -> bool {
         (["cli", from @ ..], ["source", to, ..]) if is_database(to) => {
             from.first() == Some(&"init")
         }
-        (_, ["clock", ..]) => true,
+        (_, ["clock" | "spelling", ..]) => true,
         ([from, ..], [to, ..]) => {
             let mut modules = ALLOWED_IMPORTS.iter();
             from == to || modules.any(|(name, below)| name == from && below.contains(to))

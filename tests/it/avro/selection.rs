@@ -160,7 +160,7 @@ async fn check_reports_a_converter_that_can_send_no_event() {
     setup.run_command("check", &[]).assert_exit(0, &[]);
 
     setup.set("value.converter.latest.compatibility.strict", "true");
-    let expected = ["can send no event", &subject, "strict=false"];
+    let expected = ["can send no event", &subject, r#"strict": "false""#];
     setup.run_command("check", &[]).assert_exit(1, &expected);
 
     let strategy = "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy";

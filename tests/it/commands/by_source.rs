@@ -276,7 +276,7 @@ async fn token_expiry_metric_is_exported_for_every_source() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_suggests_setting_that_unblocks_change_table() {
-    const FIX: &str = "outboxd.poison.policy=dead-letter";
+    const FIX: &str = r#""outboxd.poison.policy": "dead-letter""#;
     let mut captured = CdcFixture::with_changes();
     captured.mock.write("CLM-1", "no topic has this name");
     captured.submit(2..3);
@@ -286,8 +286,7 @@ async fn dead_suggests_setting_that_unblocks_change_table() {
 
     let output = captured.setup.run_subcommand(&["dead", "list"], &[]);
     assert!(output.code == 2 && output.stderr.contains(FIX), "{output}");
-    let (key, value) = FIX.split_once('=').unwrap();
-    captured.setup.set(key, value);
+    captured.setup.set("outboxd.poison.policy", "dead-letter");
     captured
         .setup
         .set("outboxd.poison.topic", &format!("{}-dead", captured.topic));

@@ -175,6 +175,10 @@ async fn database_and_broker_are_checked_independently() {
             "ok: wal_level is logical",
         ],
     );
+    let mut mistaken = Setup::new(&database);
+    let address = format!("bootstrap.servers=127.0.0.1:{}", database.services.pg_port);
+    mistaken.arguments = vec!["--set".to_owned(), address];
+    check(&mistaken).assert_exit(1, &["not a Kafka listener"]);
     setup.set("database.port", "1");
     setup.set("database.password", "S3cr3t");
     let output = check(&setup);

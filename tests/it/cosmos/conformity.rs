@@ -66,8 +66,8 @@ async fn running_connector_notices_misspelled_events_among_other_documents() {
     let reason = outboxd.wait_for_ready_status(503).await;
     assert!(reason.contains("use 'type'"), "{reason}");
     let fixes = [
-        "set outboxd.cosmos.events=type=OutboxEvent",
-        "set outboxd.cosmos.payload=payload",
+        r#"set "outboxd.cosmos.events": "type=OutboxEvent""#,
+        r#"set "outboxd.cosmos.payload": "payload""#,
     ];
     setup(&cosmos)
         .run_command("check", &[])

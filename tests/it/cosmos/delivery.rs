@@ -120,7 +120,7 @@ async fn property_name_case_mismatch_is_detected_before_sending() {
     setup.set("outboxd.poll.column.processed", "Published");
     setup.set("outboxd.cosmos.events", "type=outboxevent");
     setup.set("outboxd.cosmos.payload", "payload");
-    let fix = "set outboxd.cosmos.events=Type=OutboxEvent";
+    let fix = r#"set "outboxd.cosmos.events": "Type=OutboxEvent""#;
     let mismatches = ["use 'Type'", "use 'OutboxEvent'", "use 'Payload'", fix];
     setup.run_command("check", &[]).assert_exit(3, &mismatches);
 }

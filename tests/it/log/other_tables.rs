@@ -110,7 +110,7 @@ async fn captured_non_outbox_tables_are_rejected_unless_ignored() {
         &setup,
         &[
             "every change to table public.orders unmodified",
-            "outboxd.tables.ignored=public[.]orders",
+            r#""outboxd.tables.ignored": "public[.]orders""#,
         ],
     );
 

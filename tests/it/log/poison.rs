@@ -40,14 +40,16 @@ async fn oversized_record_blocks_delivery_until_limit_is_raised() {
     let kafka = &database.services.kafka;
     let topic = format!("{}.claim.events", database.name);
     topic::create_with_max_message_bytes(kafka, &topic, SIZE_LIMIT).await;
-    let mut outboxd = Setup::new(&database).start().await;
+    let setup = Setup::new(&database);
+    let mut outboxd = setup.start().await;
     database.execute(INSERT_EVENTS).await;
     outboxd.wait_for_log("Connector failed.").await;
     let log = outboxd.log();
     for expected in [
         "event 00000000-0000-0000-0000-000000000052 from table public.outbox, in the transaction that commits at ",
         &format!("could not deliver a record to topic {topic}"),
-        "increase the producer's message.max.bytes",
+        &format!("exceeds the topic's limit of {SIZE_LIMIT} bytes"),
+        " --id 00000000-0000-0000-0000-000000000052 --reason ",
         "in-flight records was rejected",
     ] {
         assert!(log.contains(expected), "{expected} is missing from {log}");
@@ -59,6 +61,16 @@ async fn oversized_record_blocks_delivery_until_limit_is_raised() {
     assert_eq!(outboxd.get("/health/ready").await.0, 503);
     // The preceding event in the same transaction is delivered, but no later event is.
     assert_eq!(numbers(&topic::read_all(kafka, &topic)).last(), Some(&51));
+
+    let peek = setup.run_command("peek", &["-n", "100"]);
+    peek.assert_exit(
+        0,
+        &[
+            "cannot be sent: the record has ",
+            "--add-config max.message.bytes=1000000`",
+        ],
+    );
+    assert_eq!(peek.stdout.matches("cannot be sent").count(), 1, "{peek}");
 
     topic::set_config(kafka, &topic, "max.message.bytes", "1000000").await;
     database.wait_until_confirmed().await;

@@ -84,7 +84,7 @@ async fn renamed_payload_column_blocks_delivery_until_reconfigured() {
         let log = outboxd.log();
         assert!(
             log.contains(&format!(
-                "'{from}' (specified by table.field.event.payload) does not exist"
+                "'{from}' (specified by transforms.outbox.table.field.event.payload) does not exist"
             )),
             "{log}"
         );
@@ -141,11 +141,9 @@ async fn older_rows_are_delivered_before_missing_column_error() {
     let mut outboxd = setup.spawn();
     outboxd.wait_for_log("will be delivered first").await;
     outboxd.wait_for_log("Connector failed.").await;
-    assert!(
-        outboxd
-            .log()
-            .contains("'payload' (specified by table.field.event.payload) does not exist")
-    );
+    assert!(outboxd.log().contains(
+        "'payload' (specified by transforms.outbox.table.field.event.payload) does not exist"
+    ));
     assert_eq!(keys(&database), ["1", "2"]);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     database.execute(&insert_sql_with_column("3", "body")).await;
@@ -176,7 +174,7 @@ async fn rows_predating_header_column_fail_or_omit_header() {
     outboxd.wait_for_log("Connector failed.").await;
     let log = outboxd.log();
     assert!(
-        log.contains("'tenant' (specified by table.fields.additional.placement) does not exist"),
+        log.contains("'tenant' (specified by transforms.outbox.table.fields.additional.placement) does not exist"),
         "{log}"
     );
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());

@@ -69,10 +69,10 @@ async fn advice_leads_from_refusal_to_delivery() {
     let table = MappedTable::create(Shape::Uuid, &[]).await;
     let pooler = start_pooler(&table, 2).await;
     let mut setup = pooled_setup(&table, &pooler);
-    let advice = "set outboxd.poll.lease.table=public.outboxd_leases";
+    let advice = r#"set "outboxd.poll.lease.table": "public.outboxd_leases""#;
     setup.run_command("check", &[]).assert_exit(3, &[advice]);
     let (code, log) = setup.run_until_exit();
-    assert!(code == 3 && log.contains(advice), "{log}");
+    assert!(code == 3 && log.replace('\\', "").contains(advice), "{log}");
 
     setup.set("outboxd.poll.lease.table", LEASES.1);
     // The lease table must not be taken for an outbox.

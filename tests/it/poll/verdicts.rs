@@ -61,7 +61,7 @@ async fn inherited_dead_row_is_logged_and_sent_only_on_request() {
     let sql = "INSERT INTO outbox (payload, aggregate_id, attempts) VALUES ('dead', 'a', 60), ('new', 'b', 0)";
     table.database.execute(sql).await;
     let mut outboxd = table.setup.spawn();
-    outboxd.wait_for_log("outboxd dead retry FILE --all").await;
+    outboxd.wait_for_log("outboxd dead retry /").await;
     table
         .wait_until_none("attempts = 0 AND processed_at IS NULL")
         .await;

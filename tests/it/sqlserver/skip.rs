@@ -33,7 +33,11 @@ async fn only_the_named_events_are_skipped_and_a_blocked_instance_resumes() {
     let mut blocked = fixture.setup.spawn();
     // The first event is pending until the position is stored, which precedes this message.
     blocked.wait_for_log("Connector failed.").await;
-    assert!(blocked.log().contains("skip the event with outboxd skip"));
+    assert!(
+        blocked
+            .log()
+            .contains("skip the event with `outboxd skip /")
+    );
 
     let delivered = skip(&fixture, &["--id", &fixture.written[0]]);
     assert_fails(&delivered, 1, "is not pending");

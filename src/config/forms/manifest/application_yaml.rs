@@ -1,8 +1,10 @@
 //! Reads Debezium Server's `application.yaml` the way Quarkus does (`YamlConfigSource`).
 
+use crate::config::dialect::Notation;
 use crate::config::forms::document::{Diagnostic, Document, RawProperty, Value};
 use crate::config::forms::yaml::{Content, Node, Pair, YamlSchema};
 use crate::config::limits::MAX_KEY_BYTES;
+use crate::spelling::Syntax;
 
 /// Returns whether the document has Debezium Server keys at the top level.
 pub(super) fn is_server_config(root: &Node) -> bool {
@@ -29,6 +31,10 @@ pub(super) fn read(root: &Node) -> Document {
     let has_sink_type = output
         .iter()
         .any(|(property, has_dots)| !has_dots && property.key == "debezium.sink.type");
+    document.notation = Notation::Keys(match has_sink_type {
+        true => Syntax::NestedYaml,
+        false => Syntax::Yaml,
+    });
     let mut properties = Vec::new();
     for (property, has_dots) in output {
         match has_sink_type && has_dots {

@@ -3,6 +3,7 @@
 //! The operator converts the resource to an `application.properties` file
 //! (`DebeziumServerSpec.asConfiguration`).
 
+use crate::config::dialect::Notation;
 use crate::config::forms::document::{Diagnostic, Document, RawProperty, Value};
 use crate::config::forms::properties;
 use crate::config::forms::yaml::{Node, YamlSchema};
@@ -37,6 +38,7 @@ pub(super) fn read(resource: &Node) -> Result<Document, Diagnostic> {
     builder.add_steps("predicates", named_predicates);
     Ok(Document {
         form: "a Debezium Operator DebeziumServer resource",
+        notation: Notation::Operator,
         connectors: vec![builder.build()?],
         ..Document::default()
     })

@@ -2,9 +2,11 @@
 
 use std::collections::HashMap;
 
+use crate::config::dialect::Notation;
 use crate::config::forms::document::{Diagnostic, Document, RawProperty, Worker};
 use crate::config::forms::worker::{self, CONVERTERS, JSON_CONVERTER};
 use crate::config::forms::yaml::{Node, YamlSchema};
+use crate::spelling::Syntax;
 
 /// Reads a `KafkaConnector` resource (`AbstractConnectOperator.asJson`).
 pub(super) fn read_connector(resource: &Node) -> Document {
@@ -40,6 +42,7 @@ pub(super) fn read_connector(resource: &Node) -> Document {
     warnings.extend(suspension_warning(spec("state"), spec("pause")));
     Document {
         form: "a Strimzi KafkaConnector resource",
+        notation: Notation::Keys(Syntax::Yaml),
         connectors: vec![properties],
         warnings,
         ..Document::default()

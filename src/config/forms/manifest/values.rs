@@ -2,8 +2,10 @@
 //!
 //! This covers Helm values, Ansible variables and standalone configuration files.
 
+use crate::config::dialect::Notation;
 use crate::config::forms::document::{Document, RawProperty};
 use crate::config::forms::yaml::{Content, Node, YamlScalar, YamlSchema};
+use crate::spelling::Syntax;
 
 /// The only key that reliably identifies a connector.
 const CLASS: &str = "connector.class";
@@ -19,6 +21,7 @@ pub(super) fn read(root: &Node) -> Document {
     collect(root, None, &mut connectors);
     Document {
         form: "a connector configuration in YAML",
+        notation: Notation::Keys(Syntax::Yaml),
         connectors,
         ..Document::default()
     }

@@ -8,7 +8,7 @@ use crate::model::{Finding, Relation, TableName, advice, sql};
 use crate::relay::event::translation;
 use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
 use crate::relay::recovery_command;
-use crate::router::{self, MessageOptions, MissingColumn};
+use crate::router::{self, MissingColumn};
 use crate::source::postgres::{
     OtherTable, OutboxFacts, Partition, Storage, StreamFacts, TableKind, UnmatchedEntry, quoted,
 };
@@ -229,7 +229,7 @@ fn check_columns(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding
     };
     let missing_columns = required.iter().filter(|(name, _)| is_missing(name));
     let missing_columns: Vec<Finding> = missing_columns
-        .map(|(name, option)| missing_column_finding(outbox, name, option, config))
+        .map(|(name, option)| missing_column_finding(outbox, name, option))
         .collect();
     let mut unpublished_columns = outbox.columns.iter().filter(|column| !column.published);
     if !missing_columns.is_empty()
@@ -306,25 +306,7 @@ pub(super) fn required_columns(router: &router::RouterSettings) -> Vec<(&str, &'
     required
 }
 
-/// Returns the full configuration key of an event router option or a message option.
-fn router_key(config: &PostgresSettings, option: &str) -> String {
-    if MessageOptions::NAMES.contains(&option) {
-        return option.to_owned();
-    }
-    let mut settings = config.settings.iter();
-    let transform = settings.find_map(|(key, class)| match class.as_str() {
-        "io.debezium.transforms.outbox.EventRouter" => key.strip_suffix(".type"),
-        _ => None,
-    });
-    format!("{}.{option}", transform.unwrap_or("transforms.outbox"))
-}
-
-fn missing_column_finding(
-    outbox: &OutboxFacts,
-    name: &str,
-    option: &str,
-    config: &PostgresSettings,
-) -> Finding {
+fn missing_column_finding(outbox: &OutboxFacts, name: &str, option: &str) -> Finding {
     let table_columns = outbox.columns.iter();
     let names: Vec<&str> = table_columns
         .map(|column| column.column.name.as_str())
@@ -336,8 +318,7 @@ fn missing_column_finding(
             names.join(", ")
         ),
         advice(format!(
-            "set {} to one of these columns, or add the column",
-            router_key(config, option)
+            "set {option} to one of these columns, or add the column"
         )),
     )
     .defer_to_stream()
@@ -396,7 +377,7 @@ mod tests {
             Severity::Error,
             &[
                 "Column 'id' (specified by table.field.event.id) does not exist in table public.outbox. Available columns: aggregate_type,",
-                "set transforms.outbox.table.fields.additional.placement to one of these",
+                "set table.fields.additional.placement to one of these",
             ],
         );
         assert_findings(

@@ -9,7 +9,8 @@ use tracing::Level;
 use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, expired_locks};
 use crate::clock;
-use crate::model::{ErrorClass, Problem, TopicName, quantity, scale_interval};
+use crate::config::PoisonPolicy;
+use crate::model::{Cause, ErrorClass, Problem, TopicName, quantity, scale_interval};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Delivery, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::{EventSender, event_from_row};
@@ -165,10 +166,36 @@ impl PollLoop<'_, '_> {
             Ok(Sent::Omitted) => self.unmarked.on_skipped(table.id(), row.handle.clone()),
             Err(_) => {}
         }
+        if matches!(
+            outcome,
+            Ok(Sent::Interrupted(Failure::Sink(SinkError::Full)))
+        ) {
+            self.block_if_letter_is_stuck(table, row, key);
+        }
         self.delivery.mark_handled();
         match outcome.and_then(Sent::check) {
             Err(Failure::Event(error)) => self.handle_rejection(table, row, key, &error).await,
             outcome => outcome,
+        }
+    }
+
+    /// Blocks a row whose dead letter is about to be withdrawn. Holding that topic does not keep the
+    /// row from being read, and it would end the next producer too.
+    fn block_if_letter_is_stuck(
+        &self,
+        table: &mut PolledTable,
+        row: &PolledRow,
+        key: Option<&str>,
+    ) {
+        if let PoisonPolicy::DeadLetter(topic) = self.poison
+            && (self.delivery.oldest_record()).is_some_and(|(it, _)| it == topic.as_str())
+        {
+            let detail = format!(
+                "dead-letter topic {topic} (outboxd.poison.topic) does not accept events; check that \
+                 it exists and that outboxd may write to it"
+            );
+            let reason = Problem::new(Cause::DestinationUnavailable, detail);
+            (table.blocked).on_letter_stuck(row.id(), key.map(str::to_owned), reason);
         }
     }
 
@@ -204,8 +231,10 @@ impl PollLoop<'_, '_> {
                 };
                 self.status.record_poison_event();
                 tracing::error!(
-                    "Event {event} from {outbox} was marked as dead after {}: {reason}. To inspect it, run outboxd dead list.",
-                    quantity(attempts, "attempt", "attempts")
+                    "Event {event} from {outbox} was marked as dead after {}: {reason}. To inspect it, run `outboxd dead list FILE`, and to \
+                     send dead rows again, `outboxd dead retry FILE --all`. First {}.",
+                    quantity(attempts, "attempt", "attempts"),
+                    error.at.suggested_fix(event)
                 );
             }
             attempts => {
@@ -214,7 +243,8 @@ impl PollLoop<'_, '_> {
                     format!(" (attempt {attempts} of {max_attempts})")
                 });
                 tracing::warn!(
-                    "Event {event} from {outbox} was rejected{attempt_note}: {reason}. It will be retried."
+                    "Event {event} from {outbox} was rejected{attempt_note}: {reason}. It will be retried; {}.",
+                    error.at.suggested_fix(event)
                 );
             }
         }

@@ -104,10 +104,25 @@ fn broker_error_finding(error: &BrokerError) -> Finding {
             advice(format!("{fix}; `run` will keep retrying")),
         )
     };
+    // The client has read another protocol's answer as a length, and would advise a higher limit.
+    if let Some((address, rest)) = error
+        .reasons
+        .split_once(": Receive failed: Invalid response size")
+        && rest.contains("APIVERSION_QUERY")
+    {
+        return Finding::wait(
+            format!(
+                "The server at {address} answers, but is not a Kafka listener for this client."
+            ),
+            advice(
+                "check the port in bootstrap.servers, and that security.protocol matches the broker's listener; `run` will keep retrying",
+            ),
+        );
+    }
     match error.kind {
         BrokerErrorKind::Settings => Finding::error(
             format!("The Kafka client rejected its settings: {error}."),
-            advice("correct bootstrap.servers and the producer.* settings"),
+            advice("correct bootstrap.servers and the Kafka producer's other options"),
         ),
         BrokerErrorKind::Name => wait_finding(
             "Could not resolve the host name of a Kafka broker",

@@ -195,7 +195,7 @@ impl KafkaTransactions {
                  or Dedicated tier of Event Hubs"
             )),
             InvalidTransactionTimeout => TransactionSetupError::Unsupported(format!(
-                "the brokers do not allow transactions of {} ms; set the producer's transaction.timeout.ms to \
+                "the brokers do not allow transactions of {} ms; set transaction.timeout.ms to \
                  at most their transaction.max.timeout.ms",
                 self.options.timeout.as_millis()
             )),

@@ -95,7 +95,7 @@ async fn replaced_table_fails_connector_until_published() {
 async fn missing_column_fails_connector_until_restored() {
     assert_fails_and_recovers(
         "ALTER TABLE outbox RENAME aggregate_id TO id_of_aggregate",
-        &["'aggregate_id' (specified by table.field.event.key) does not exist"],
+        &["'aggregate_id' (specified by transforms.outbox.table.field.event.key) does not exist"],
         "ALTER TABLE outbox RENAME id_of_aggregate TO aggregate_id",
     )
     .await;

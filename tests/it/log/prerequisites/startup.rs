@@ -185,6 +185,9 @@ async fn dropped_slot_is_recreated_only_in_when_needed_mode() {
         )
         .await;
     }
+    database.insert_event("CLM-1", "{}").await;
+    let check = setup.run_command("check", &[]);
+    assert!(!check.stdout.contains("send those rows first"), "{check}");
     setup.set("snapshot.mode", "when_needed");
     let mut outboxd = setup.start().await;
     assert!(
