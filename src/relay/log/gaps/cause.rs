@@ -83,13 +83,17 @@ pub(super) fn publication_change(
     // transaction with no more commands than rows has hidden none of its own.
     let has_room_for_insert = |xid: u32, commands: u32| {
         let writes = now.writes.iter().find(|it| it.xid == xid);
-        let explained = |rows| rows + removed + u32::from(is_created);
+        // A transaction that alters the publication twice also needs a command in between.
+        let is_altered = is_row_changed && !is_created && xid == now.changed_by;
+        let explained = |rows| rows + removed + u32::from(is_created || is_altered);
         writes.is_some_and(|it| !it.is_migration && commands > explained(it.publication_rows))
     };
     // If a row was created by a transaction's first command, an earlier one committed its removal.
+    // A new publication's entries show when it was complete, even if it was given an owner afterwards.
+    let is_judged_by_entries = is_created && xids.contains(&now.changed_by);
     let is_row_bypassed = is_row_changed
         && (is_created && now.changed_after == 0
-            || has_room_for_insert(now.changed_by, now.changed_after));
+            || !is_judged_by_entries && has_room_for_insert(now.changed_by, now.changed_after));
     let is_entry_bypassed = now.commands.iter().any(|&(xid, first, last)| {
         xids.contains(&xid) && (first == 0 || has_room_for_insert(xid, last))
     });

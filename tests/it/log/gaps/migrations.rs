@@ -39,6 +39,11 @@ async fn publication_change_pages_only_if_it_shows_a_bypass() {
             true,
         ),
         (recreate, true),
+        (&format!("{recreate}; ALTER $ OWNER TO $"), false),
+        (
+            "ALTER $ SET (publish = 'insert'); ALTER $ OWNER TO postgres",
+            false,
+        ),
     ] {
         let old = comment::read(&database).await.unwrap()["checkpoint"]["fingerprint"].take();
         run(&write_and_delete("delivered")).await;
@@ -57,7 +62,7 @@ async fn publication_change_pages_only_if_it_shows_a_bypass() {
     let output = setup.run_command("status", &[]);
     output.assert_exit(0, &["No bypass was observed"]);
     assert!(!output.stdout.contains("--send"), "{output}");
-    assert_eq!(delivered_keys(&database).len(), 7);
+    assert_eq!(delivered_keys(&database).len(), 9);
 
     // Only the process that stops can see this exclusion.
     run("ALTER $ SET (publish = 'update')").await;
