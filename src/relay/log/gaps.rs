@@ -140,7 +140,8 @@ impl Gaps {
         }
     }
 
-    pub(super) fn on_connected(&self, backend_pid: i32) {
+    pub(super) fn on_connected(&self, backend_pid: i32, timeline: u32) {
+        self.tracker().timeline = Some(timeline);
         self.tracker_for_change().on_connected(backend_pid);
         self.publish();
     }

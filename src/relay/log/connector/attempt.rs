@@ -73,7 +73,7 @@ impl WalConnector<'_> {
         let sink = self.producer.options().clone();
         let backend_pid = stream.backend_pid();
         self.last_backend_pid = Some(backend_pid);
-        self.gaps.on_connected(backend_pid);
+        self.gaps.on_connected(backend_pid, system.timeline);
         self.has_streamed_since_reset = true;
         self.monitor
             .stream_started(std::mem::take(&mut prepared.findings));

@@ -11,7 +11,7 @@ use super::{Gaps, Occasion, Stored, Tracker};
 use crate::model::ErrorChain;
 use crate::source::postgres::{
     Fingerprint, Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, SourceOptions,
-    ignore_deferrable_error,
+    TimelineSwitch, ignore_deferrable_error,
 };
 
 /// The timeout for storing the final position at shutdown.
@@ -34,6 +34,9 @@ impl Gaps {
             if occasion != Occasion::Check && self.may_have_stale_reads(&now) {
                 sleep(STATS_DELAY).await;
                 now = self.observe(database).await?;
+            }
+            if occasion != Occasion::Check {
+                now.timelines = self.read_timelines(database, &now).await?;
             }
             if let Some(publication) = &mut now.publication {
                 let xids = self.tracker().changes_to_examine(publication);
@@ -90,15 +93,43 @@ impl Gaps {
         database.observe(self.source(), &self.table_ids()).await
     }
 
+    /// Returns the server's timeline history if it may have been promoted since a relay last read the
+    /// slot. A promoted server has its own statistics.
+    async fn read_timelines(
+        &self,
+        database: &dyn SlotSession,
+        now: &Observation,
+    ) -> Result<Vec<TimelineSwitch>, SourceError> {
+        let records = [self.stored_record(now), self.tracker().anchor().cloned()];
+        if records
+            .iter()
+            .flatten()
+            .all(|it| it.reads.since == now.reads.since)
+        {
+            return Ok(Vec::new());
+        }
+        match self
+            .servers()
+            .timeline_history(self.source(), database.server())
+            .await
+        {
+            // The end of recovery then stands in for the fork.
+            Err(error) if !error.class().is_transient() => Ok(Vec::new()),
+            history => history,
+        }
+    }
+
+    fn stored_record(&self, now: &Observation) -> Option<SlotRecord> {
+        let comment = now.publication.as_ref()?.comment.as_deref();
+        Stored::parse(comment, &self.source().slot).record
+    }
+
     /// Returns whether the slot looks unread although it has moved, which may only mean that the
     /// statistics lag.
     fn may_have_stale_reads(&self, now: &Observation) -> bool {
-        let comment = now
-            .publication
-            .as_ref()
-            .and_then(|it| it.comment.as_deref());
-        let record = Stored::parse(comment, &self.source().slot).record;
-        let known = record.or_else(|| self.tracker().anchor().cloned());
+        let known = self
+            .stored_record(now)
+            .or_else(|| self.tracker().anchor().cloned());
         let positions = known.zip(now.slot.as_ref());
         now.reads.transactions == 0
             && positions.is_some_and(|(known, slot)| slot.confirmed > known.confirmed)

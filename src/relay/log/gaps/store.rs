@@ -66,6 +66,9 @@ pub(super) struct Checkpoint {
     pub(super) mark: Mark,
     #[serde(default)]
     pub(super) tables: Option<KnownTables>,
+    /// The timeline that the slot's recorded position belongs to. Earlier releases store none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) timeline: Option<u32>,
 }
 
 /// A gap that an operator closed without proof.

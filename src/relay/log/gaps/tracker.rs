@@ -61,6 +61,8 @@ pub(super) struct Tracker {
     pub(super) first_xid: Option<Xid>,
     phase: Phase,
     anchor: Anchor,
+    /// The timeline of the anchor and the marks, if it is known.
+    pub(super) timeline: Option<u32>,
     pub(super) fingerprint: Option<Fingerprint>,
     /// The number of the publication's members when it had that fingerprint, or 0 if unknown.
     members: u32,
@@ -140,6 +142,7 @@ impl Tracker {
                 ..Mark::default()
             });
             self.anchor = Anchor::Other(record.clone());
+            self.timeline = gaps.checkpoint.as_ref().and_then(|it| it.timeline);
             self.streamed.interrupt();
         }
     }
@@ -278,27 +281,39 @@ impl Tracker {
         is_takeover: bool,
     ) -> Option<Gap> {
         let poison_event = self.poison_event.take();
-        let Some(known) = self.anchor().cloned().filter(|_| !self.settings.drops_slot) else {
+        let switch = now
+            .timelines
+            .iter()
+            .find(|it| Some(it.timeline) == self.timeline);
+        let fork = switch.map(|it| it.end);
+        self.timeline.take_if(|_| fork.is_some());
+        let Some(mut known) = self.anchor().cloned().filter(|_| !self.settings.drops_slot) else {
             self.streamed.resume(slot.confirmed);
             return None;
         };
+        // Positions after the fork were delivered from WAL that this server does not have.
+        let read_until = known.confirmed;
+        known.confirmed = fork.map_or(read_until, |fork| fork.min(read_until));
         let suspicion = slot_change(&known, slot, now);
         let is_unread = known.is_last && known.left_at(&now.reads).is_some();
         self.streamed.resume(match is_unread {
             true => known.confirmed,
             false => slot.confirmed,
         });
-        let since = self.mark_before(known.confirmed);
+        let since = self.mark_before(read_until);
         // Positions and transaction ids are reused after a failover, and differ between clusters.
         let is_other_system = known.reads.system != now.reads.system;
-        let is_rewound = known.reads.since != now.reads.since
-            && now.recovery_end.is_some_and(|end| end.offset() < since.lsn);
+        let common_end = fork.or(now.recovery_end);
+        let is_lost = |mark: &Mark| common_end.is_some_and(|end| end.offset() < mark.lsn);
+        let is_rewound = known.reads.since != now.reads.since && is_lost(&since);
         let checkpoint = self
             .ledger
             .stored()
             .and_then(|it| it.gaps.checkpoint.as_ref());
         let since = match checkpoint {
-            Some(stored) if is_rewound && !is_other_system => stored.mark.clone(),
+            Some(stored) if is_rewound && !is_other_system && !is_lost(&stored.mark) => {
+                stored.mark.clone()
+            }
             _ if is_rewound || is_other_system => Mark {
                 time: since.time,
                 ..Mark::default()

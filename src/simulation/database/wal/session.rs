@@ -69,6 +69,7 @@ fn observe(state: &State, time: Duration) -> Observation {
         log_end: Lsn::new(state.wal_end),
         time: time.as_millis() as i64,
         recovery_end: state.recovery_end.map(Lsn::new),
+        timelines: Vec::new(),
         slot: Some(ObservedSlot {
             confirmed: Lsn::new(state.confirmed),
             catalog_xmin: Some(Xid(state.oldest_needed())),

@@ -7,7 +7,7 @@ use super::catalog_writes::CatalogWrites;
 use super::inspect::is_relay;
 use super::slot_record::slot_reads_sql;
 use crate::model::{Lsn, RelationId, Xid};
-use crate::source::postgres::{Database, SlotReads, SourceError, SourceOptions};
+use crate::source::postgres::{Database, SlotReads, SourceError, SourceOptions, TimelineSwitch};
 
 /// The state of the slot, the publication and the outbox tables at one point in time.
 #[derive(Debug, Clone)]
@@ -21,6 +21,8 @@ pub(crate) struct Observation {
     pub(crate) time: i64,
     /// The position at which the server finished recovery, if it was promoted or had crashed.
     pub(crate) recovery_end: Option<Lsn>,
+    /// The ancestors of the server's timeline, if the caller has looked them up.
+    pub(crate) timelines: Vec<TimelineSwitch>,
     pub(crate) slot: Option<ObservedSlot>,
     pub(crate) reads: SlotReads,
     pub(crate) publication: Option<ObservedPublication>,
@@ -191,6 +193,7 @@ impl Database {
             log_end: lsn(2).unwrap_or_default(),
             time: row.get(3),
             recovery_end: lsn(4),
+            timelines: Vec::new(),
             slot: lsn(5).map(|confirmed| ObservedSlot {
                 confirmed,
                 catalog_xmin: row.get::<_, Option<i64>>(6).map(xid),

@@ -101,6 +101,7 @@ impl Tracker {
             fingerprint: self.fingerprint.clone(),
             mark,
             tables: self.outboxes.known.clone(),
+            timeline: self.timeline,
         };
         Some((checkpoint, record))
     }

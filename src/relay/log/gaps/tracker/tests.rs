@@ -4,7 +4,7 @@ mod outboxes;
 
 use super::*;
 use crate::relay::log::gaps::store::Checkpoint;
-use crate::source::postgres::{CatalogWrites, SlotReads, TableActivity};
+use crate::source::postgres::{CatalogWrites, SlotReads, TableActivity, TimelineSwitch};
 
 const OUTBOX: u32 = 100;
 const CHECK: Occasion = Occasion::Check;
@@ -25,6 +25,7 @@ impl Server {
             log_end: Lsn::new(1000),
             time: 0,
             recovery_end: None,
+            timelines: Vec::new(),
             slot: Some(ObservedSlot {
                 confirmed: Lsn::new(1000),
                 catalog_xmin: Some(Xid(9)),
@@ -258,7 +259,8 @@ fn publication_change_is_definite_only_if_it_shows_a_bypass() {
         (Row::Entry, 9, true, true),
         (Row::Altered, 0, false, true),
         (Row::Altered, 1, false, true),
-        (Row::Altered, 2, false, false),
+        (Row::Altered, 2, false, true),
+        (Row::Altered, 3, false, false),
         (Row::Created, 0, false, false),
         (Row::Created, 2, false, true),
         (Row::Created, 3, false, false),
@@ -280,6 +282,27 @@ fn publication_change_is_definite_only_if_it_shows_a_bypass() {
             is_migration,
         }];
         assert_eq!(server.observe(&mut process, CHECK), [expected], "{case:?}");
+    }
+}
+
+#[test]
+fn slot_that_is_advanced_within_the_wal_that_a_failover_lost_opens_a_gap() {
+    for (is_advanced, expected) in [(false, &[][..]), (true, &[false])] {
+        let mut server = Server::new(true);
+        let mut process = server.run();
+        process.on_disconnected(server.now.log_end);
+        let fork = Lsn::new(server.now.log_end.offset() - 100);
+        server.fail_over();
+        // The server has since recovered again, further on.
+        server.now.timelines = vec![TimelineSwitch {
+            timeline: 1,
+            end: fork,
+        }];
+        process.timeline = Some(1);
+        if !is_advanced {
+            server.slot().confirmed = fork;
+        }
+        assert_eq!(server.observe(&mut process, START), expected);
     }
 }
 
