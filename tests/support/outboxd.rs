@@ -283,6 +283,7 @@ impl Setup {
         let output = command.args(arguments).output().expect("start outboxd");
         let output = CommandOutput::from_output(output);
         super::printed_tsql::record(self, subcommand, &output);
+        output.assert_no_doubt_is_ok();
         output
     }
 
@@ -364,6 +365,21 @@ impl CommandOutput {
                 self.stdout.contains(fragment),
                 "{fragment} not found in {self}"
             );
+        }
+    }
+
+    /// Asserts that no finding that is labelled "ok" expresses a doubt.
+    fn assert_no_doubt_is_ok(&self) {
+        let doubts = [
+            "cannot tell",
+            "cannot view",
+            "could not",
+            "unknown whether",
+            "provided that",
+        ];
+        for line in self.stdout.lines().filter(|line| line.starts_with("ok: ")) {
+            let text = line.to_lowercase();
+            assert!(!doubts.iter().any(|it| text.contains(it)), "{line}");
         }
     }
 

@@ -11,7 +11,7 @@ use super::isolation::RowPosition;
 use super::lifecycle::{Inheritance, OpenSink, limit_batch_size};
 use super::{Checkpoint, Delivery};
 use crate::config::DeliveryOptions;
-use crate::model::{Confirmed, ConfirmedLsn, Problem, quantity};
+use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::sink::{SinkDriver, SinkError};
@@ -143,7 +143,12 @@ impl Producer {
         guarantee.distrusts_topics = false;
         match fenced {
             Some(_) => status.metrics().exactly_once.set(1),
-            None => self.guarantee = None,
+            None => {
+                self.guarantee = None;
+                let detail = "Exactly-once delivery is unavailable, so events are delivered at least once, and a crash \
+                              can cause duplicates. Run outboxd check FILE for the reason, and restart after the fix.";
+                status.set_standing_problems(Cause::ExactlyOnceFallback, vec![detail.to_owned()]);
+            }
         }
         Ok(fenced)
     }

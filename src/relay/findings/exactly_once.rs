@@ -2,7 +2,7 @@
 
 use super::check_namesakes;
 use crate::config::{PostgresSettings, Settings};
-use crate::model::{Finding, Severity};
+use crate::model::{Finding, Severity, advice};
 use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
 use crate::relay::log::gaps::Stored;
 use crate::sink::{TransactionEvidence, TransactionOptions};
@@ -105,14 +105,18 @@ fn build_report(evidence: TransactionEvidence, options: &TransactionOptions) -> 
         Finding::with_fix(severity, format!("{consequence}, because {reason}."), fix)
     }));
     if outlook == Outlook::ExactlyOnce {
-        let proviso = evidence.untested_topic.map_or_else(String::new, |topic| {
-            format!(", provided that the client may read and write topic {topic}, which only `run` can test")
-        });
-        findings.push(Finding::ok(format!(
+        let promise = format!(
             "Events will be delivered exactly once, with transactional ID {}, to consumers that set \
-             isolation.level=read_committed{proviso}.",
+             isolation.level=read_committed",
             options.id
-        )));
+        );
+        findings.push(match evidence.untested_topic {
+            None => Finding::ok(format!("{promise}.")),
+            Some(topic) => Finding::unknown(
+                format!("{promise}, provided that the client may read and write topic {topic}, which only `run` can test."),
+                advice("run outboxd status FILE after the start"),
+            ),
+        });
     }
     GuaranteeReport { outlook, findings }
 }

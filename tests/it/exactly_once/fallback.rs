@@ -10,7 +10,7 @@ use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
 
 const FALLBACK: &str = "outboxd.exactly.once.fallback";
-const PROVIDED: &str = "ok: Events will be delivered exactly once";
+const PROVIDED: &str = "Events will be delivered exactly once";
 const NOT_PROVIDED: &str = "warning: Events will be delivered at least once";
 
 /// Allows operations on resources, which denies all others that no other ACL allows.
@@ -57,6 +57,9 @@ async fn assert_falls_back(outbox: &Outbox, setup: &mut Setup, reason: &str) {
     assert!(warnings.iter().any(is_fallback), "{}", outboxd.log());
     assert!(!outboxd.log().contains(READY_MESSAGE));
     assert_eq!(outboxd.metric("outboxd_exactly_once").await, Some(0.0));
+    let address = outboxd.wait_for_http_address().await;
+    let status = setup.run_command("status", &["--http", &address]);
+    status.assert_exit(0, &["warn: exactly_once_fallback"]);
     assert_eq!(outboxd.stop().await, 0);
 
     setup.set(FALLBACK, "none");
@@ -116,6 +119,9 @@ async fn each_missing_permission_is_reported_and_the_printed_grants_suffice() {
         assert_falls_back(&outbox, &mut setup, reason).await;
     }
     assert_eq!(topic::count(outbox.kafka(), "no-write"), 0);
+    // Without an instance to ask, the command tests the brokers itself.
+    let status = setup.run_command("status", &[]);
+    status.assert_exit(0, &["warn: exactly_once_fallback"]);
 
     let large = [
         ("cleanup.policy", "compact"),

@@ -23,7 +23,7 @@ async fn cluster_that_lists_its_topics_slowly_is_waited_for() {
     outbox.assert_delivered_once("claim").await;
     assert_eq!(find_fallback(&outboxd.log()), None);
     let check = setup.run_command("check", &[]);
-    check.assert_exit(0, &["ok: Events will be delivered exactly once"]);
+    check.assert_exit(0, &["Events will be delivered exactly once"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,9 +44,12 @@ pub(super) async fn check(
             "DescribeConfigs is denied on {probed}, so a compacted record cannot be told from a missing one"
         )),
         (true, Some(_)) => Finding::ok(format!("{REQUIREMENT}; the client has them on {probed}.")),
-        (true, None) => Finding::ok(format!(
-            "{REQUIREMENT}; the client can read {probed}, but cannot tell whether it is compacted."
-        )),
+        (true, None) => Finding::unknown(
+            format!(
+                "{REQUIREMENT}; the client can read {probed}, but cannot tell whether it is compacted."
+            ),
+            advice("look up the topic's cleanup.policy"),
+        ),
     }];
     for (topic, compaction) in compaction {
         if let Compaction::Enabled { min_lag, .. } = compaction
@@ -67,7 +70,8 @@ pub(super) async fn check(
 }
 
 fn undecided(reason: &str) -> Finding {
-    Finding::ok(format!(
-        "{REQUIREMENT}; cannot tell whether the client has them: {reason}."
-    ))
+    Finding::unknown(
+        format!("{REQUIREMENT}; cannot tell whether the client has them: {reason}."),
+        advice("check again once an event has been delivered; delivery is not affected"),
+    )
 }
