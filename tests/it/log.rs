@@ -41,6 +41,6 @@ mod slot_options;
 mod snapshot;
 mod standbys;
 mod takeover;
-mod tenants;
+pub mod tenants;
 mod timeouts;
 mod unsent;

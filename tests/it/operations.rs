@@ -18,3 +18,4 @@ mod runbooks;
 mod scaling;
 mod several_connectors;
 mod shutdown;
+mod week;

@@ -1,6 +1,6 @@
 //! One connector for many schemas with an outbox each.
 
-mod fixture;
+pub mod fixture;
 mod isolation;
 mod new_tenants;
 mod statements;

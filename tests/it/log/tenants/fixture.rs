@@ -7,13 +7,13 @@ use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
-pub(super) struct Tenants {
-    pub(super) database: TestDatabase,
-    pub(super) setup: Setup,
+pub struct Tenants {
+    pub database: TestDatabase,
+    pub setup: Setup,
 }
 
 /// Returns the statements that create a tenant's schema and outbox.
-pub(super) fn create(tenant: usize) -> String {
+pub fn create(tenant: usize) -> String {
     format!(
         "CREATE SCHEMA t{tenant};
          CREATE TABLE t{tenant}.outbox (id uuid PRIMARY KEY, aggregate_type text, aggregate_id text, type text, payload text);"
@@ -21,7 +21,7 @@ pub(super) fn create(tenant: usize) -> String {
 }
 
 /// Returns the statement that writes events with the tenant's key and these numbers as payloads.
-pub(super) fn insert(tenant: usize, first: usize, last: usize) -> String {
+pub fn insert(tenant: usize, first: usize, last: usize) -> String {
     format!(
         "INSERT INTO t{tenant}.outbox SELECT gen_random_uuid(), 'claim', 't{tenant}', 'T', n
          FROM generate_series({first}, {last}) n;"
@@ -30,11 +30,11 @@ pub(super) fn insert(tenant: usize, first: usize, last: usize) -> String {
 
 impl Tenants {
     /// Creates tenants 0 and 1 on the shared servers.
-    pub(super) async fn new() -> Self {
+    pub async fn new() -> Self {
         Self::create(Services::shared(), 2).await
     }
 
-    pub(super) async fn create(services: Services, count: usize) -> Self {
+    pub async fn create(services: Services, count: usize) -> Self {
         let database = TestDatabase::empty(services).await;
         let schemas: String = (0..count).map(create).collect();
         database.execute(&schemas).await;
@@ -51,12 +51,12 @@ impl Tenants {
         tenants
     }
 
-    pub(super) fn topic(&self) -> String {
+    pub fn topic(&self) -> String {
         format!("{}.claim.events", self.database.name)
     }
 
     /// Returns the statements that create a tenant whose outbox the role can read but not publish.
-    pub(super) fn readable(&self, tenant: usize) -> String {
+    pub fn readable(&self, tenant: usize) -> String {
         let role = &self.database.name;
         format!(
             "{} GRANT USAGE ON SCHEMA t{tenant} TO {role}; GRANT SELECT ON t{tenant}.outbox TO {role};",
@@ -65,29 +65,29 @@ impl Tenants {
     }
 
     /// Returns the statements that create a tenant whose outbox the role owns.
-    pub(super) fn owned(&self, tenant: usize) -> String {
+    pub fn owned(&self, tenant: usize) -> String {
         let (tenant_sql, role) = (self.readable(tenant), &self.database.name);
         format!("{tenant_sql} ALTER TABLE t{tenant}.outbox OWNER TO {role};")
     }
 
-    pub(super) fn publish(&self, tenant: usize) -> String {
+    pub fn publish(&self, tenant: usize) -> String {
         let name = &self.database.name;
         format!("ALTER PUBLICATION {name} ADD TABLE t{tenant}.outbox;")
     }
 
     /// Runs the statements as one transaction, in a session that then reports its statistics.
-    pub(super) async fn run(&self, statements: &[String]) {
+    pub async fn run(&self, statements: &[String]) {
         execute(&self.database.open_session().await, &statements.concat()).await;
     }
 
-    pub(super) async fn is_published(&self, tenant: usize) -> bool {
+    pub async fn is_published(&self, tenant: usize) -> bool {
         let sql = format!(
             "SELECT count(*)::text FROM pg_publication_rel WHERE prrelid = 't{tenant}.outbox'::regclass"
         );
         self.database.query_text(&sql).await.as_deref() == Some("1")
     }
 
-    pub(super) async fn wait_until_published(&self, tenant: usize) {
+    pub async fn wait_until_published(&self, tenant: usize) {
         eventually("the tenant is published", async || {
             self.is_published(tenant).await.then_some(())
         })
@@ -95,7 +95,7 @@ impl Tenants {
     }
 
     /// Waits until the stored list of gaps is empty. It includes those that are not shown.
-    pub(super) async fn wait_until_no_gap_is_stored(&self) {
+    pub async fn wait_until_no_gap_is_stored(&self) {
         let comment = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
         let prefix = format!("outboxd gaps of {}: ", self.database.name);
         eventually("no gap is stored", async || {
@@ -109,7 +109,7 @@ impl Tenants {
     }
 
     /// Waits until everything written is confirmed, and returns the tenant's delivered numbers.
-    pub(super) async fn delivered(&self, tenant: usize) -> Vec<usize> {
+    pub async fn delivered(&self, tenant: usize) -> Vec<usize> {
         // The slot passes this write only after any backfill that has begun.
         self.database.execute("SELECT pg_current_xact_id()").await;
         self.database.wait_until_confirmed().await;
@@ -123,7 +123,7 @@ impl Tenants {
     }
 
     /// Asserts that a new event of tenant 0 is delivered and that outboxd is ready.
-    pub(super) async fn assert_delivers(&self, outboxd: &Outboxd, number: usize) {
+    pub async fn assert_delivers(&self, outboxd: &Outboxd, number: usize) {
         self.run(&[insert(0, number, number)]).await;
         assert_eq!(self.delivered(0).await.last(), Some(&number));
         outboxd.wait_for_ready_status(200).await;
