@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 use super::{keys, setup};
+use crate::log::gap_matrix::comment;
 use crate::operations::gaps::wait_until_no_gap;
 use crate::support::backlog::BacklogLimit;
 use crate::support::database::{TestDatabase, execute};
@@ -124,9 +125,8 @@ impl Scenario {
         self.runbook.run_next("OWNER TO");
         self.restart_with_tables("public.outbox,public.outbox_(new|old)")
             .await;
-        self.runbook.run_next("gaps list");
-        wait_until_no_gap(&self.outboxd).await;
-        self.runbook.skip_next("gaps close");
+        // The audit's read would make the next step time out.
+        comment::wait_until_none_is_open(&self.database).await;
         self.runbook.run_next("RENAME TO");
         self.application.wait_for_more_events().await;
         self.runbook.run_next("confirmed_flush_lsn");
@@ -165,9 +165,7 @@ async fn renamed_outbox_delivers_each_event_once() {
     for step in ["ADD TABLE", "PARTITION BY", "OWNER TO"] {
         scenario.runbook.skip_next(step);
     }
-    for step in ["gaps list", "gaps close", "RENAME TO"] {
-        scenario.runbook.skip_next(step);
-    }
+    scenario.runbook.skip_next("RENAME TO");
     scenario.runbook.run_next("confirmed_flush_lsn");
     scenario.restart_with_tables("public.events").await;
     wait_until_no_gap(&scenario.outboxd).await;
