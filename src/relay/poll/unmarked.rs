@@ -1,6 +1,6 @@
 //! Tracking of rows that have been read but not yet marked.
 
-use std::collections::{BTreeMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::hash::BuildHasher;
 use std::ops::Range;
 
@@ -33,6 +33,12 @@ struct TableRows {
     delivered: Vec<RowHandle>,
     /// Rows that were in flight when the broker rejected one. They are resent one at a time.
     suspects: RowSet,
+    /// The key hashes that [`UnmarkedRows::remember_key`] was given.
+    keys: HashMap<RowId, u64>,
+}
+
+fn hash_key(table: RelationId, key: &str) -> u64 {
+    FixedState::default().hash_one((table, key))
 }
 
 impl UnmarkedRows {
@@ -54,8 +60,23 @@ impl UnmarkedRows {
     /// Records that the row was passed to the producer.
     pub(super) fn on_sent(&mut self, table: RelationId, handle: RowHandle, key: Option<&str>) {
         self.table(table).unmarked.insert(handle.id());
-        let key = key.map(|key| FixedState::default().hash_one((table, key)));
+        let key = key.map(|key| hash_key(table, key));
         self.sent.push_back(Some(SentRow { table, handle, key }));
+    }
+
+    /// Keeps the key of a row that is about to be sent or skipped, for [`Self::has_key`].
+    pub(super) fn remember_key(&mut self, table: RelationId, row: &RowId, key: &str) {
+        self.table(table)
+            .keys
+            .insert(row.clone(), hash_key(table, key));
+    }
+
+    /// Returns whether an unmarked row is remembered with this key.
+    pub(super) fn has_key(&mut self, table: RelationId, key: &str) -> bool {
+        let (hash, rows) = (hash_key(table, key), self.table(table));
+        rows.keys
+            .iter()
+            .any(|(row, it)| *it == hash && rows.unmarked.contains(row))
     }
 
     /// Records that the row produces no record, so it can be marked immediately.
@@ -110,6 +131,7 @@ impl UnmarkedRows {
     pub(super) fn on_marked(&mut self, table: RelationId, rows: &[RowHandle]) {
         let table = self.table(table);
         rows.iter().for_each(|row| table.unmarked.remove(row.id()));
+        table.keys.retain(|row, _| table.unmarked.contains(row));
     }
 
     /// Discards the unacknowledged rows of a closed producer, so that they are read again. The

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::script::{AT_LEAST_ONCE, TABLE, oversized, seconds, with_keys};
+use super::script::{AT_LEAST_ONCE, TABLE, oversized, routed, seconds, with_keys};
 use super::{check, event};
 use crate::model::Cause;
 use crate::simulation::fault::Fault::*;
 use crate::simulation::options::{Options, Sink};
+use crate::simulation::scenario::INVALID_ROUTE;
 
 /// Only the broker can tell that a row is too large, and it may do so often.
 const fn options(sink: Sink) -> Options {
@@ -94,5 +95,24 @@ fn dead_keys_beyond_the_limit_stay_blocked_until_their_row_is_retried() {
         run.database.retry(7);
         seconds(25).await;
         assert_eq!(run.stored("claims"), [210, 7, 112]);
+    });
+}
+
+#[test]
+fn dead_row_does_not_hide_a_committed_row_before_its_mark() {
+    let options = Options {
+        max_attempts: 1,
+        ..options(Sink::ExactlyOnce)
+    };
+    check(options, &[UnroutableEvent, Crash], async |run| {
+        run.commit(&[event("k"), routed(INVALID_ROUTE, "k")]).await;
+        run.start(0);
+        run.catch("the first row is committed", || run.stored("claims") == [0])
+            .await;
+        run.crash().await;
+        seconds(30).await;
+        run.skip(1).await;
+        run.wait_for_pending([]).await;
+        assert_eq!(run.stored("claims"), [0]);
     });
 }

@@ -50,12 +50,15 @@ impl PollLoop<'_, '_> {
             .is_transactional()
             .then(|| CommittedRows::new(table));
         for row in &rows {
-            if let Some(committed) = &mut committed
-                && self.skip_if_committed(committed, table, row).await?
-            {
-                continue;
-            }
             let key = table.key(row)?;
+            if let Some(committed) = &mut committed {
+                if let Some(key) = key.as_deref().filter(|_| table.blocked.blocks_keys()) {
+                    self.unmarked.remember_key(table.id(), row.id(), key);
+                }
+                if self.skip_if_committed(committed, table, row).await? {
+                    continue;
+                }
+            }
             let is_key_held = key.as_ref().is_some_and(|key| held_keys.contains(key));
             if is_key_held || table.blocked.is_blocked(row.id(), key.as_deref()) {
                 continue;
@@ -207,12 +210,15 @@ impl PollLoop<'_, '_> {
         key: Option<&str>,
         error: &EventError,
     ) -> Result<(), Failure> {
+        // A dead row hides the rows with its key. A committed one that is hidden before its mark
+        // would drop out of the position, and be sent again.
+        let is_too_early = key.is_some_and(|key| self.unmarked.has_key(table.id(), key));
         let (key, reason) = (key.map(str::to_owned), error.why.to_string());
         let max_attempts = self.polling.queue.max_attempts;
         let problem = Problem::new(cause::of_event(error), error.to_string());
         self.status.record_problem(ErrorClass::Poison, &problem);
         // A failure that is not caused by the row does not count as an attempt.
-        let attempts = match error.is_caused_by_event() {
+        let attempts = match error.is_caused_by_event() && !is_too_early {
             true => {
                 table
                     .record_rejection(self.session, &row.handle, &reason)
