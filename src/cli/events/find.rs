@@ -8,7 +8,7 @@ use super::records::escape_line;
 use super::timestamp::{self, timestamp_parser};
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::verdict::{InstanceArgs, describe};
-use crate::cli::{Exit, print_error, print_line, try_block_on};
+use crate::cli::{Exit, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
 use crate::driver;
 use crate::model::quantity;
@@ -83,7 +83,7 @@ impl FindArgs {
             ));
         }
         for event in events.iter().skip(omitted_count) {
-            print_line(&format_event(event, &values));
+            print_data(&format_event(event, &values));
         }
         let is_undelivered = |event: &Whereabouts| {
             event

@@ -79,9 +79,9 @@ fn missing_topics_finding(topics: &str, auto_creates: Option<bool>) -> Finding {
 fn unknown_topics_finding(auto_creates: Option<bool>) -> Finding {
     const UNKNOWN_TOPICS: &str = "The destination topics are unknown until the outbox has rows";
     match auto_creates {
-        Some(true) => Finding::ok(format!(
-            "{UNKNOWN_TOPICS}; the broker will create missing topics with its default settings on the first write."
-        )),
+        Some(true) => Finding::ok(
+            "The broker will create missing topics with its default settings on the first write.",
+        ),
         Some(false) => Finding::warning(
             format!(
                 "{UNKNOWN_TOPICS}; the broker does not create topics automatically (auto.create.topics.enable=false)."
