@@ -1,6 +1,6 @@
 //! Under a quota, exactly-once delivery keeps up with the default mode.
 //!
-//! `OUTBOXD_TEST_ROWS=12000 dev/it exactly_once::quota --show-output` measures a larger backlog.
+//! The connectors start one after another, which distorts the result for a much smaller backlog.
 
 use std::time::Instant;
 
@@ -39,7 +39,7 @@ async fn start(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backlog_is_committed_almost_as_fast_as_without_transactions() {
-    let rows = size_from_env("OUTBOXD_TEST_ROWS", 4000);
+    let rows = size_from_env("OUTBOXD_TEST_ROWS", 12_000);
     let kafka = DedicatedKafka::start();
     let quota = format!("--alter --add-config {QUOTA} --entity-type clients --entity-default");
     kafka.run_tool("configs", &Vec::from_iter(quota.split(' ')));
