@@ -175,7 +175,7 @@ fn check_dead_rows(
     let (name, states) = (table.name(), &table.states);
     let is_holding = polling.on_refusal == OnRefusal::Hold && table.has_shared_keys();
     let cause = format!(
-        "The mapping of table {name} cannot tell rows that outboxd gave up from rows that the application abandoned"
+        "The mapping of table {name} does not distinguish rows that outboxd gave up from rows that the application abandoned"
     );
     let fix = advice(format!(
         "assign :error to a text column in {}, and test that column in {}, as in last_error LIKE 'outboxd gave up:%'",
