@@ -119,7 +119,10 @@ impl KafkaTransactions {
     /// Runs for as long as the brokers are an Event Hubs namespace that answers one new client after
     /// another without any error, which rules out an outage.
     async fn watch_namespace(&self) {
-        while self.options.is_event_hubs {
+        if !self.options.is_event_hubs {
+            return;
+        }
+        loop {
             let settings = self.client_settings.clone();
             let listing = run_blocking(move |is_cancelled| {
                 cancellable_metadata(&settings, WITNESS_TIMEOUT, is_cancelled)
