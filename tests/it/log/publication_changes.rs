@@ -29,7 +29,7 @@ async fn assert_reported_and_replayed(database: &TestDatabase, outboxd: &mut Out
     outboxd.wait_for_log("): 2 events of public.outbox.").await;
     let log = outboxd.log();
     assert!(!log.contains("not acknowledged in time"), "{log}");
-    assert!(log.contains(" (publication "), "{log}");
+    assert!(log.contains(" opened: publication "), "{log}");
     database.wait_until_confirmed().await;
     run_suggested_replay(&log);
     let expected = ["CLM-0", "CLM-3", "CLM-1", "CLM-2"];

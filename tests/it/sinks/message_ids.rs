@@ -48,7 +48,7 @@ async fn shared_ids_are_reported_and_the_advice_delivers_the_dropped_events() {
     let bus = MockServiceBus::start(&["--queue", "events,dedup"]);
     let (_database, mut setup) = two_tables(&bus).await;
     let warning = "are the numbers in column 'id'";
-    let advice = format!("{OPTION}=digest");
+    let advice = format!(r#""{OPTION}": "digest""#);
     let output = setup.run_command("check", &[]);
     output.assert_exit(0, &[warning, &advice]);
     let output = setup.run_command("check", &["--set", "outboxd.source.mode=log"]);

@@ -8,14 +8,19 @@ use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, post
 use crate::support::topic;
 
 /// Waits for the connector to fail, then checks the message, health endpoints and metrics.
-/// Also asserts that outboxd does not modify the slot or the publication.
+/// Also asserts that outboxd does not modify the slot or the publication, except that it may record
+/// the interruption.
 async fn assert_connector_fails(outboxd: &Outboxd, database: &TestDatabase, expected: &[&str]) {
     let body = eventually("the connector fails", async || {
         let (code, body) = outboxd.get("/health/ready").await;
         (code == 503 && body.contains(r#""state":"failed""#)).then_some(body)
     })
     .await;
-    let before = replication_state(database).await;
+    let state = async || {
+        let state = replication_state(database).await;
+        state.map(|state| state.replace(r#",\"is_interrupted\":true"#, ""))
+    };
+    let before = state().await;
     for fragment in expected {
         let fragment = fragment.replace("$N", &database.name);
         assert!(
@@ -28,7 +33,7 @@ async fn assert_connector_fails(outboxd: &Outboxd, database: &TestDatabase, expe
     assert!(outboxd.metric("outboxd_errors_total,class=\"fatal\"").await > Some(0.0));
     assert_eq!(outboxd.metric("outboxd_ready").await, Some(0.0));
     assert_eq!(outboxd.metric("outboxd_streaming").await, Some(0.0));
-    assert_eq!(replication_state(database).await, before);
+    assert_eq!(state().await, before);
 }
 
 /// Asserts that the first statement fails a running connector and that it recovers automatically

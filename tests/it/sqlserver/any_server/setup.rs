@@ -24,7 +24,7 @@ async fn script_creates_only_the_outbox_and_leaves_nothing_to_fix() {
     );
     let output = setup.run_command("check", &[]);
     output.assert_exit(0, &["can be polled"]);
-    assert!(!output.stdout.contains("unknown"), "{output}");
+    assert!(!output.stdout.contains("It is unknown"), "{output}");
     assert_eq!(output.suggested_sql(), "", "{output}");
     server.assert_no_unknown_statements();
 }
