@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::TopicCreation;
-use crate::model::Renewal;
+use crate::model::{Renewal, shell_word};
 use crate::token::Tokens;
 
 /// The Kafka client options, excluding the settings that the delivery rules require.
@@ -23,6 +23,17 @@ pub struct KafkaOptions {
     pub placement: Option<FixedPartition>,
     /// A callback that reloads the credentials from their files.
     pub renewal: Option<Renewal<KafkaOptions>>,
+}
+
+impl KafkaOptions {
+    /// Returns the shell command that changes a topic's settings.
+    pub(super) fn alter_topic_command(&self, topic: &str, settings: &str) -> String {
+        format!(
+            "kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name {} --add-config {settings}",
+            shell_word(&self.bootstrap_servers),
+            shell_word(topic)
+        )
+    }
 }
 
 /// A single partition for all records of a topic.

@@ -1,7 +1,7 @@
 //! Explains which size limit a record exceeds, and how to raise it.
 
 use super::{KafkaOptions, settings};
-use crate::model::{HostPort, OutgoingRecord, shell_word};
+use crate::model::{HostPort, OutgoingRecord};
 use crate::sink::DestinationLimit;
 
 /// The most that librdkafka adds to a record (`RD_KAFKAP_MESSAGE_V2_MAX_OVERHEAD`).
@@ -19,12 +19,8 @@ pub(super) fn explain(
     let size = wire_size(record);
     let producer_limit = settings::max_message_bytes(&settings::client_config(options));
     let needed = (size + BATCH_OVERHEAD).next_multiple_of(MEGABYTE);
-    let raise_topic_limit = format!(
-        "`kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name {} \
-         --add-config max.message.bytes={needed}`",
-        shell_word(&options.bootstrap_servers),
-        record.topic
-    );
+    let raise_topic_limit =
+        options.alter_topic_command(record.topic, &format!("max.message.bytes={needed}"));
     let topic_setting = "max.message.bytes, which defaults to the broker's message.max.bytes";
     let is_over_topic = |bytes| size + BATCH_OVERHEAD > bytes;
     let limit = match topic_limit {
@@ -44,10 +40,10 @@ pub(super) fn explain(
     } else if size > producer_limit {
         format!(
             "to send it, set `max.request.size={needed}` and restart outboxd; unless the topic \
-             already allows that size, also run {raise_topic_limit}"
+             already allows that size, also run `{raise_topic_limit}`"
         )
     } else {
-        format!("to send it, run {raise_topic_limit}, which needs no restart")
+        format!("to send it, run `{raise_topic_limit}`, which needs no restart")
     };
     Some(format!(
         "the record has {size} bytes, which exceeds {limit}; {fix}"

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Finding, Fix, advice, shell_word};
+use crate::model::{Finding, Fix, advice};
 use crate::sink::TransactionSetupError::Denied;
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::kafka::inspect;
@@ -150,7 +150,7 @@ impl Checker<'_> {
                     "Topic {name} is not compacted, so it grows with every transaction, and its retention can \
                      delete the position, which causes duplicates."
                 ),
-                alter_topic(self.kafka, name, &format!("cleanup.policy=compact,segment.bytes={SEGMENT_BYTES}")),
+                advice(self.kafka.alter_topic_command(name, &format!("cleanup.policy=compact,segment.bytes={SEGMENT_BYTES}"))),
             )),
             Some(Compaction::Withheld) | None => self.evidence.findings.push(Finding::warning(
                 format!("Cannot tell whether topic {name} is compacted."),
@@ -188,17 +188,9 @@ fn check_segments(
                 age.as_secs() / 3600,
                 TransactionOptions::COMMIT_INTERVAL
             ),
-            alter_topic(kafka, topic, &format!("segment.bytes={SEGMENT_BYTES}")),
+            advice(kafka.alter_topic_command(topic, &format!("segment.bytes={SEGMENT_BYTES}"))),
         )
     })
-}
-
-fn alter_topic(kafka: &KafkaOptions, topic: &str, settings: &str) -> Fix {
-    advice(format!(
-        "kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name {} --add-config {settings}",
-        shell_word(&kafka.bootstrap_servers),
-        shell_word(topic)
-    ))
 }
 
 fn grant_topic(kafka: &KafkaOptions, topic: &str, may_be_missing: bool) -> Fix {
