@@ -81,7 +81,6 @@ pub(in crate::ops) fn describe_retention(name: &str, view: &SlotView) -> Option<
             ", which exceeds max_wal_size. No limit is set, so the server's disk may fill up."
                 .to_owned()
         }
-
         (None, _) => ". No limit is set.".to_owned(),
         (Some(_), Some(remaining @ 1..)) if !is_unreserved => format!(
             ". If another {} accumulates, the server will invalidate the slot (max_slot_wal_keep_size), \

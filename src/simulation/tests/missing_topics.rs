@@ -1,5 +1,6 @@
 //! A topic that does not exist delays its events, and loses none.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::time::sleep;
@@ -11,6 +12,7 @@ use super::{check, event};
 use crate::model::Cause;
 use crate::simulation::fault::Fault::*;
 use crate::simulation::options::{DEAD_LETTER_TOPIC, Source};
+use crate::simulation::scenario::Scenario;
 use crate::source::poll::Instances;
 
 /// A retry can deliver other events before it fails again.
@@ -61,15 +63,20 @@ fn table_delays_only_the_keys_of_the_missing_topic() {
     }
 }
 
+/// Starts a replica, and waits until the second of three events lacks its dead-letter topic.
+async fn block_on_dead_letter(run: &Rc<Scenario>) {
+    run.remove_topic(DEAD_LETTER_TOPIC);
+    run.commit(&[event("k"), oversized("k"), event("k")]).await;
+    run.start(0);
+    run.wait_for_cause(Cause::DestinationUnavailable).await;
+}
+
 #[test]
 fn table_blames_the_missing_dead_letter_topic() {
     for mut options in connectors(&[TABLE], AT_LEAST_ONCE) {
         options.has_dead_letters = true;
         check(options, &[OversizedEvent, MissingTopic], async |run| {
-            run.remove_topic(DEAD_LETTER_TOPIC);
-            run.commit(&[event("k"), oversized("k"), event("k")]).await;
-            run.start(0);
-            run.wait_for_cause(Cause::DestinationUnavailable).await;
+            block_on_dead_letter(&run).await;
             seconds(30).await;
             let problem = run.replicas[0].readiness().unwrap().unwrap_err();
             assert!(problem.detail.contains(DEAD_LETTER_TOPIC), "{problem:?}");
@@ -84,10 +91,7 @@ fn event_stays_pending_until_its_dead_letter_has_a_topic() {
     for mut options in connectors(LOGS, SINKS) {
         options.has_dead_letters = true;
         check(options, &[OversizedEvent, MissingTopic], async |run| {
-            run.remove_topic(DEAD_LETTER_TOPIC);
-            run.commit(&[event("k"), oversized("k"), event("k")]).await;
-            run.start(0);
-            run.wait_for_cause(Cause::DestinationUnavailable).await;
+            block_on_dead_letter(&run).await;
             // The Kafka client gives the letter up meanwhile.
             seconds(20).await;
             assert_eq!(run.database.pending(), [0, 1, 2]);
