@@ -8,6 +8,8 @@ pub const MAX_IDENTIFIER_BYTES: usize = 63;
 pub const MAX_TOPIC_BYTES: usize = 249;
 /// The maximum length of the name of a Service Bus queue or topic, in bytes.
 const MAX_ENTITY_BYTES: usize = 260;
+/// The maximum length of the name of a RabbitMQ exchange, in bytes.
+const MAX_EXCHANGE_BYTES: usize = 255;
 
 /// The error for a name that PostgreSQL or the sink would reject, with the rule that it violates.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -94,6 +96,8 @@ pub(crate) enum Naming {
     Kafka,
     /// Up to 260 characters of such names, separated by slashes.
     ServiceBus,
+    /// Up to 255 bytes without control characters. The empty name is the default exchange.
+    RabbitMq,
     /// Anything, because the name is replaced before the record is sent.
     Replaced,
 }
@@ -119,6 +123,12 @@ impl Naming {
             {
                 "the name of a Service Bus queue or topic must be 1 to 260 characters long, and must contain \
                  only ASCII letters, digits, '.', '_', '-', and '/' between its parts"
+            }
+            Self::RabbitMq
+                if name.len() > MAX_EXCHANGE_BYTES || name.contains(char::is_control) =>
+            {
+                "the name of a RabbitMQ exchange must be at most 255 bytes long, and must not contain \
+                 control characters"
             }
             _ => return Ok(TopicName(name)),
         };
@@ -197,6 +207,16 @@ mod tests {
             &"t".repeat(261),
         ] {
             assert!(Naming::ServiceBus.topic(name).is_err(), "{name}");
+        }
+    }
+
+    #[test]
+    fn exchange_names_can_be_empty_or_any_text() {
+        for name in ["", "Shop.Events:OrderPlaced", "a b/ä", &"t".repeat(255)] {
+            assert!(Naming::RabbitMq.topic(name).is_ok(), "{name}");
+        }
+        for name in ["a\nb", &"t".repeat(256), &"ä".repeat(128)] {
+            assert!(Naming::RabbitMq.topic(name).is_err(), "{name}");
         }
     }
 

@@ -2,8 +2,10 @@
 
 use std::fmt;
 
-/// The header that, if present, replaces the `id` header as a Service Bus message ID.
+/// The header that, if present, replaces the `id` header as the broker's message ID.
 pub(crate) const MESSAGE_ID_HEADER: &str = "__outboxd.message.id";
+/// The header that carries a RabbitMQ routing key. If it is absent or null, the key is empty.
+pub(crate) const ROUTING_KEY_HEADER: &str = "__outboxd.routing.key";
 
 /// The sequence number of an event within a producer's lifetime: 0, 1, 2 … in the order in which
 /// events are passed to the sink. Each delivery report carries this number and is applied only
