@@ -26,7 +26,10 @@ APICURIO_VERSION=2.6.13.Final
 CONFLUENT_KAFKA_VERSION=2.16.1
 # A client for Kafka Connect's REST API.
 KAFKA_CONNECT_PY_VERSION=1.0.0
-# dev/install has the checksums of these three.
+# The Python client that reads what outboxd has sent to RabbitMQ.
+PIKA_VERSION=1.5.2
+# dev/install has the checksums of these four.
+RABBITMQ_VERSION=4.2.5
 HELM_VERSION=4.2.0
 KUSTOMIZE_VERSION=5.8.1
 ACTIONLINT_VERSION=1.7.12
@@ -45,6 +48,7 @@ KAFKA_BOOTSTRAP=00000000000000000000-0000000000.checkpoint
 CONNECT_JARS="$CACHE/connect-$KAFKA_VERSION"
 DEBEZIUM_PLUGINS="$CACHE/debezium-$DEBEZIUM_VERSION"
 DEBEZIUM_SQLSERVER="$CACHE/debezium-sqlserver-$DEBEZIUM_VERSION"
+DEBEZIUM_SERVER="$CACHE/debezium-server-$DEBEZIUM_VERSION"
 CYCLONEDX="$CACHE/cyclonedx-$CYCLONEDX_VERSION"
 SCHEMAS="$CACHE/schemas-$PROMETHEUS_OPERATOR_VERSION-$KUBERNETES_VALIDATE_VERSION-$AZURE_APPCONTAINERS_VERSION"
 PYTHON_LINT="$CACHE/python-lint-$RUFF_VERSION-$MYPY_VERSION"
@@ -52,6 +56,8 @@ SERVICE_BUS="$CACHE/servicebus-$AZURE_SERVICEBUS_VERSION"
 COSMOS="$CACHE/cosmos-$AZURE_COSMOS_VERSION"
 TSQL_PARSERS="$CACHE/tsql-parsers-$(cksum <<<"${TSQL_PACKAGES[*]}" | cut -d ' ' -f 1)"
 ARTEMIS_JARS="$CACHE/artemis-$ARTEMIS_VERSION"
+RABBITMQ="$CACHE/rabbitmq-$RABBITMQ_VERSION"
+PIKA="$CACHE/pika-$PIKA_VERSION"
 REGISTRY="$CACHE/apicurio-registry-$APICURIO_VERSION"
 AVRO_PLUGINS="$CACHE/apicurio-converter-$APICURIO_VERSION"
 AVRO_CLIENT="$CACHE/confluent-kafka-$CONFLUENT_KAFKA_VERSION"
@@ -143,6 +149,42 @@ install_during() {
 help() { sed -n '2,/^[^#]/s/^# \{0,1\}//p' "$0" || true; }
 
 free_port() { "$DEV/free-port"; }
+
+# make_certs DIR: an authority, certificates of localhost and of a client signed by it, and a foreign
+# authority.
+make_certs() {
+  mkdir -p "$1"
+  cd "$1" || exit
+  cat >openssl.cnf <<CNF
+[req]
+distinguished_name = name
+[name]
+[authority]
+basicConstraints = critical, CA:TRUE
+keyUsage = critical, keyCertSign, cRLSign
+[server]
+basicConstraints = critical, CA:FALSE
+extendedKeyUsage = serverAuth
+subjectAltName = DNS:localhost, IP:127.0.0.1, IP:::1
+[client]
+basicConstraints = critical, CA:FALSE
+extendedKeyUsage = clientAuth
+CNF
+  new_cert authority "/CN=outboxd test authority" ca
+  new_cert authority "/CN=another authority" other-ca
+  new_cert server "/CN=localhost" server -CA ca.pem -CAkey ca.key
+  new_cert client "/CN=client" client -CA ca.pem -CAkey ca.key
+  rm openssl.cnf ca.key other-ca.key
+  chmod 600 server.key
+  cd - >/dev/null || exit
+}
+
+# new_cert SECTION SUBJECT NAME [openssl options]: NAME.key and NAME.pem.
+new_cert() {
+  openssl req -x509 -config openssl.cnf -extensions "$1" -subj "$2" -days 3650 \
+    -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout "$3.key" -out "$3.pem" \
+    "${@:4}" 2>/dev/null
+}
 
 # may_retry_start LOG: whether a new server failed only because another program took its port between
 # free_port and the start. True at most twice. This is the only failure that a test run retries.
