@@ -22,6 +22,7 @@ pub mod polled;
 mod printed_tsql;
 pub mod prometheus;
 pub mod proxy;
+pub mod rabbitmq;
 pub mod registry;
 pub mod request_proxy;
 pub mod runbook;
