@@ -7,7 +7,8 @@
 //! - `lease` finds a worker's claims, and `workers` tells the marks of several workers apart.
 //! - `pending`, `due`, `failure`, `order`, `message`, `encoding` and `trace` write the remaining
 //!   options.
-//! - `topic` compares the columns with the names of the existing topics.
+//! - `topic` compares the columns with the names of the existing topics, and `exchange` finds
+//!   RabbitMQ's exchange and routing key.
 //! - `document` does the same for a Cosmos DB container.
 //! - `setting` is a line of the result, written with `syntax` and `dialect`.
 //!
@@ -36,6 +37,7 @@ pub(crate) mod dialect;
 pub(crate) mod document;
 mod due;
 mod encoding;
+mod exchange;
 mod failure;
 pub(crate) mod frameworks;
 mod lease;
@@ -60,6 +62,7 @@ mod words;
 mod workers;
 
 use self::clock::Clocks;
+pub(crate) use self::exchange::choose_exchange;
 pub(crate) use self::message::HEADER_PREFIX;
 use self::message::Message;
 use self::role::Role;
@@ -82,6 +85,14 @@ pub(crate) const KEEP_OPTION: &str = "outboxd.poll.keep.days";
 pub(crate) enum Disposal {
     Mark,
     Delete,
+}
+
+/// How the broker is told where a message goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Addressing {
+    Topic,
+    /// An exchange and a routing key.
+    Exchange,
 }
 
 /// The options that build a container's messages.
@@ -210,12 +221,16 @@ impl Table<'_> {
 
     /// Returns the message options, or `None` if the table has no id, or no column for a payload.
     /// Topics that no column names start with `database`.
-    pub(crate) fn message_settings(&self, database: &str) -> Option<Vec<Setting>> {
+    pub(crate) fn message_settings(
+        &self,
+        database: &str,
+        addressing: Addressing,
+    ) -> Option<Vec<Setting>> {
         let message = Message::infer(self)?;
-        let mut settings = message.settings(database);
+        let mut settings = message.settings(database, addressing);
         let sent = Vec::from_iter(self.fields.iter().filter(|it| is_sent(it, &settings)));
         let payloads = message.possible_payloads();
-        settings.extend(encoding::settings(message.key().1, &payloads, &sent));
+        settings.extend(encoding::settings(message.key().0, &payloads, &sent));
         Some(settings)
     }
 
@@ -271,7 +286,12 @@ impl Table<'_> {
 
 /// Returns whether an option for the message or the trace context refers to the column.
 fn is_sent(field: &Field<'_>, settings: &[Setting]) -> bool {
-    let prefixes = ["outboxd.message.", "outboxd.tracing."];
+    let prefixes = [
+        "outboxd.message.",
+        "outboxd.tracing.",
+        MessageOptions::EXCHANGE,
+        MessageOptions::ROUTING_KEY,
+    ];
     let parts = settings
         .iter()
         .filter(|setting| prefixes.iter().any(|it| setting.key.starts_with(it)));

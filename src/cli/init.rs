@@ -10,29 +10,30 @@ mod database_url;
 mod destination;
 mod draft;
 mod evidence;
+mod load;
 mod preview;
 mod prompt;
+mod rabbitmq;
 mod report;
 mod summary;
 mod unmatched;
 mod write;
 
 use std::fmt::Display;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use secrecy::{ExposeSecret, SecretString};
+use secrecy::SecretString;
 
 use self::database_url::DatabaseUrl;
-use self::destination::{CONNECTION_VARIABLE, Destination};
+use self::destination::Destination;
 use self::draft::{ConfigDraft, Section, sanitize_name};
 use self::report::Report;
 use super::{Exit, block_on, print_error, print_line};
-use crate::config::{self, ConfigErrors, Connector, Environment};
 use crate::infer::dialect::Dialect;
 use crate::infer::frameworks::Framework;
 use crate::infer::setting::Setting;
-use crate::infer::{Disposal, KEEP_OPTION, PENDING_OPTION, Table, search};
+use crate::infer::{Addressing, Disposal, KEEP_OPTION, PENDING_OPTION, Table, search};
 use crate::model::{Column, MappingOptions, Relation, RelationId, TableName, TypeOid};
 use crate::router::MessageOptions;
 use crate::source::DatabaseError;
@@ -51,7 +52,8 @@ pub(super) struct InitArgs {
     /// ?login=azure, or a connection string.
     #[arg(long, value_name = "URL")]
     database: String,
-    /// Comma-separated list of Kafka brokers. For Azure Service Bus, use
+    /// Comma-separated list of Kafka brokers. For RabbitMQ, use amqp://user@host:5672/vhost or
+    /// amqps://; the file takes the password from RABBITMQ_PASSWORD. For Azure Service Bus, use
     /// sb://NAMESPACE.servicebus.windows.net with an Azure identity, or a connection string, which
     /// the file then takes from SERVICEBUS_CONNECTION.
     #[arg(
@@ -61,8 +63,8 @@ pub(super) struct InitArgs {
         default_value = "localhost:9092"
     )]
     brokers: String,
-    /// Topic or Service Bus queue that consumers read. In its name, {COLUMN} stands for a column's
-    /// value. Defaults to what the existing topics show; otherwise init asks on a terminal, or guesses.
+    /// Topic, Service Bus queue or RabbitMQ exchange to send to. In its name, {COLUMN} stands for a
+    /// column's value. Defaults to what the existing topics show; otherwise init asks on a terminal, or guesses.
     #[arg(long, value_name = "NAME")]
     topic: Option<String>,
     /// Read the records that your worker sent to Kafka for the newest delivered rows, and write the
@@ -123,7 +125,7 @@ impl InitArgs {
                 "--delete-delivered applies only to polling; remove it or --mode log",
             );
         }
-        if let Some(reason) = Destination::of(&self.brokers).refusal(self.topic.as_deref()) {
+        if let Some(reason) = self.destination().refusal(self.topic.as_deref()) {
             return usage_error(reason);
         }
         if container::is_cosmos_address(&self.database) {
@@ -143,6 +145,10 @@ impl InitArgs {
             Ok(Ok(exit) | Err(exit)) => exit,
             Err(error) => print_error(&error, Exit::Failed),
         }
+    }
+
+    fn destination(&self) -> Destination<'_> {
+        Destination::of(&self.brokers)
     }
 
     /// Runs the command. An error has already been printed.
@@ -199,7 +205,9 @@ impl InitArgs {
                     .explain("Number of days to keep delivered rows, or 'forever'."),
             );
         }
-        draft.add_messages(&self.brokers, &default_messages(url, mode));
+        let destination = self.destination();
+        let messages = default_messages(url, mode, destination.addressing());
+        draft.add_messages(&destination, &messages);
         self.apply_topic(&mut draft);
         draft
     }
@@ -210,7 +218,7 @@ impl InitArgs {
         url: &DatabaseUrl,
         surveyor: &dyn Surveyor,
         relation: &Relation,
-        topics: Result<Vec<String>, &str>,
+        topics: Result<Vec<String>, String>,
         report: &Report<'_>,
     ) -> Result<Exit, Exit> {
         let name = &relation.table;
@@ -229,7 +237,8 @@ impl InitArgs {
             .await
             .map_err(database_error)?;
         let table = Table::new(&survey, url.dialect);
-        let messages = table.message_settings(&sanitize_name(&url.database)).ok_or_else(|| {
+        let destination = self.destination();
+        let messages = table.message_settings(&sanitize_name(&url.database), destination.addressing()).ok_or_else(|| {
             let columns: Vec<_> = relation.columns.iter().map(|column| column.name.as_str()).collect();
             usage_error(format_args!(
                 "table {name} has no recognisable event id column or payload column. Available columns: {}",
@@ -277,7 +286,7 @@ impl InitArgs {
         }
         notes.extend(table.order_warning().filter(|_| mode == Mode::Poll));
         notes.extend(sample_note);
-        draft.add_messages(&self.brokers, &messages);
+        draft.add_messages(&destination, &messages);
         let completion = self.complete_messages(url, &table, topics, &mut draft);
         notes.extend(Box::pin(completion).await?);
         let questions = self.write_draft(&draft)?;
@@ -315,10 +324,10 @@ impl InitArgs {
         &self,
         url: &DatabaseUrl,
         table: &Table<'_>,
-        topics: Result<Vec<String>, &str>,
+        topics: Result<Vec<String>, String>,
         draft: &mut ConfigDraft,
     ) -> Result<Vec<String>, Exit> {
-        let mut notes = Vec::from_iter(topics.as_ref().err().map(|note| (*note).to_owned()));
+        let mut notes = Vec::from_iter(topics.as_ref().err().cloned());
         let topics = topics.unwrap_or_default();
         if let Some(topic) = draft.find_mut(MessageOptions::TOPIC) {
             table.compare_topics(topic, &topics, &url.database);
@@ -444,52 +453,13 @@ fn default_table(dialect: Dialect) -> Relation {
     }
 }
 
-fn default_messages(url: &DatabaseUrl, mode: Mode) -> Vec<Setting> {
+fn default_messages(url: &DatabaseUrl, mode: Mode, addressing: Addressing) -> Vec<Setting> {
     let survey = search::outline(&default_table(url.dialect));
     let table = Table::new(&survey, url.dialect);
-    let settings = table.message_settings(&sanitize_name(&url.database));
+    let settings = table.message_settings(&sanitize_name(&url.database), addressing);
     let mut settings = settings.expect("the default table has an id and a payload");
     if (url.dialect, mode) == (Dialect::SqlServer, Mode::Poll) {
         table.lower_guids(&mut settings);
     }
     settings
-}
-
-impl InitArgs {
-    /// Loads the written file. An error has already been printed.
-    fn load_file(&self, secret: Secret<'_>) -> Result<Connector, Exit> {
-        self.load(secret, &self.file, &[]).map_err(usage_error)
-    }
-
-    /// Loads a draft that has not been written yet.
-    fn load_draft(
-        &self,
-        secret: Secret<'_>,
-        draft: &ConfigDraft,
-    ) -> Result<Connector, ConfigErrors> {
-        let mut overrides = draft.overrides();
-        // The loader accepts an empty file only if a prefix is set elsewhere.
-        overrides.push("topic.prefix=init".to_owned());
-        self.load(secret, Path::new("/dev/null"), &overrides)
-    }
-
-    /// Loads a configuration without `OUTBOXD_*` variables, and with the secrets of the command line.
-    fn load(
-        &self,
-        (variable, secret): Secret<'_>,
-        file: &Path,
-        overrides: &[String],
-    ) -> Result<Connector, ConfigErrors> {
-        let process = Environment::from_process();
-        let variables = process
-            .iter()
-            .filter(|(name, _)| !name.starts_with("OUTBOXD_"));
-        let connection = Destination::of(&self.brokers).secret();
-        let environment: Environment = variables
-            .chain(secret.map(|secret| (variable, secret.expose_secret())))
-            .chain(connection.map(|text| (CONNECTION_VARIABLE, text)))
-            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-            .collect();
-        Ok(config::load_connector(file, None, overrides, &environment)?.config)
-    }
 }

@@ -22,7 +22,7 @@ use super::state::State;
 use super::syntax::Syntax;
 use super::table::Table;
 use super::words::{DELIVERED, FAILED, PENDING, STATUS, WordList, Words};
-use super::{DUE_OPTION, MessageMapping, ON_DELIVERED_OPTION, PENDING_OPTION};
+use super::{Addressing, DUE_OPTION, MessageMapping, ON_DELIVERED_OPTION, PENDING_OPTION};
 use crate::model::{
     Condition, DocumentStates, PropertyAssignment, PropertyPath, TRACESTATE_HEADER, TableName,
 };
@@ -218,17 +218,24 @@ impl<'d> Events<'d> {
     }
 
     /// Returns the message options. `key` is the container's partition key.
-    pub(crate) fn message_mapping(&self, database: &str, key: &KeyPaths) -> MessageMapping {
+    pub(crate) fn message_mapping(
+        &self,
+        database: &str,
+        addressing: Addressing,
+        key: &KeyPaths,
+    ) -> MessageMapping {
         let [envelope, extended] = &self.tables();
         let payload = self.payload.as_ref().map(PropertyPath::as_str);
         let [message, nested] =
             [envelope, extended].map(|table| Message::with_payload(table, payload));
-        let (mut settings, mut used) = (Vec::new(), vec!["id"]);
+        let (mut settings, mut used) = (Vec::<Setting>::new(), vec!["id"]);
         let state = State::infer(envelope);
         if let Some(message) = &message {
-            let (topic, route) = message.topic(database);
-            settings.push(topic);
-            used.extend(route.map(|field| field.name.as_str()));
+            settings.extend(message.route(database, addressing));
+            let routes = settings.iter().filter_map(|it| it.value.as_deref());
+            let routes = String::from_iter(routes);
+            let names = envelope.fields.iter().map(|field| field.name.as_str());
+            used.extend(names.filter(|name| routes.contains(&format!("{{{name}}}"))));
             let headers = message
                 .header_column()
                 .filter(|it| it.words.has("header headers"));

@@ -22,6 +22,8 @@ pub(crate) struct Framework {
     pub(crate) due: Option<&'static str>,
     pub(crate) order: Option<&'static str>,
     pub(crate) topic: Option<&'static str>,
+    /// The exchange to which it publishes by default.
+    pub(crate) exchange: Option<&'static str>,
     /// The members of the JSON payload that hold the value and the headers.
     pub(crate) envelope: Option<(&'static str, &'static str)>,
     /// A difference from the framework's own delivery that the user must know.
@@ -39,6 +41,7 @@ const fn framework(name: &'static str, table: &'static str, signature: WordList)
         due: None,
         order: None,
         topic: None,
+        exchange: None,
         envelope: None,
         caveat: None,
     }
@@ -92,6 +95,7 @@ const FRAMEWORKS: &[Framework] = &[
             "{statusname} NOT IN ('Delayed', 'Queued') OR {expiresat} IS NULL OR {expiresat} <= {expiresat now}",
         ),
         topic: Some("name"),
+        exchange: Some("cap.default.router"),
         envelope: Some(("Value", "Headers")),
         caveat: Some(
             "Failed rows are sent if they have fewer than 50 retries, which is CAP's default limit. outboxd does not set ExpiresAt, so CAP does not delete the rows that outboxd delivers.",

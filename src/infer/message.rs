@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::role::Role;
 use super::setting::Setting;
 use super::table::{Field, Table};
-use super::trace;
 use super::words::WordList;
+use super::{Addressing, exchange, trace};
 use crate::model::TopicName;
 use crate::router::MessageOptions;
 use crate::source::table::survey::ColumnKind;
@@ -261,13 +261,13 @@ impl<'t> Message<'t> {
         (table.best_named(KEY_NAMES, is_used)).or_else(|| table.best_named(KEY_NAMES, |_| true))
     }
 
-    pub(super) fn topic(&self, database: &str) -> (Setting, Option<&'t Field<'t>>) {
+    pub(super) fn topic(&self, database: &str) -> Setting {
         const TOPIC: &str = MessageOptions::TOPIC;
         let question = "Which topic do your consumers read? In its name, {COLUMN} stands for a column's value.";
         let fixed = format!("{database}.events");
         if let Some(field) = self.destination() {
             let name = &field.name;
-            let setting = match field.topic_problem() {
+            return match field.topic_problem() {
                 None => Setting::new(TOPIC, format!("{{{name}}}"))
                     .explain(question)
                     .explain(format!("{name} names the destination.")),
@@ -275,8 +275,6 @@ impl<'t> Message<'t> {
                     .explain(question)
                     .explain(format!("{name} names the destination, but {problem}.")),
             };
-            let used = setting.value.is_some().then_some(field);
-            return (setting, used);
         }
         let aggregate = self.aggregate_type();
         let aggregate = aggregate.filter(|field| field.topic_problem().is_none());
@@ -284,8 +282,15 @@ impl<'t> Message<'t> {
             format!("{database}.{{{}}}.events", field.name)
         });
         let setting = Setting::new(TOPIC, topic).explain(question);
-        let setting = setting.explain("No column names it, so the proposed name is made up.");
-        (setting, aggregate)
+        setting.explain("No column names it, so the proposed name is made up.")
+    }
+
+    /// Returns the options that say where a message goes.
+    pub(super) fn route(&self, database: &str, addressing: Addressing) -> Vec<Setting> {
+        match addressing {
+            Addressing::Topic => vec![self.topic(database)],
+            Addressing::Exchange => exchange::settings(self.table, self, database),
+        }
     }
 
     /// Returns the columns that may identify what an event is about.
@@ -304,8 +309,9 @@ impl<'t> Message<'t> {
         self.rest().filter(names_entity).collect()
     }
 
-    pub(super) fn key(&self) -> (Setting, &'t Field<'t>) {
-        let (field, evidence) = match (self.named_key(), self.entities().as_slice()) {
+    /// Returns the proposed key, and the reason for it.
+    pub(super) fn key(&self) -> (&'t Field<'t>, String) {
+        match (self.named_key(), self.entities().as_slice()) {
             (Some(field), _) | (None, &[field]) => (
                 field,
                 format!("{} names what the event is about.", field.name),
@@ -324,18 +330,23 @@ impl<'t> Message<'t> {
                     ),
                 )
             }
-        };
-        let setting = Setting::new(MessageOptions::KEY, &field.name).explain(
-            "Which key do the records have: COLUMN, COLUMN->field of a JSON column, or none? Order is kept per key.",
-        );
-        (setting.explain(evidence), field)
+        }
+    }
+
+    fn key_setting(&self, addressing: Addressing) -> Setting {
+        let (field, evidence) = self.key();
+        let setting = Setting::new(MessageOptions::KEY, &field.name).explain(match addressing {
+            Addressing::Topic => "Which key do the records have: COLUMN, COLUMN->field of a JSON column, or none? Order is kept per key.",
+            Addressing::Exchange => "By which key must events stay in order: COLUMN, COLUMN->field of a JSON column, or none? It is not sent, and is not the routing key.",
+        });
+        setting.explain(evidence)
     }
 
     /// Returns the proposed key and its alternatives.
     pub(super) fn key_choices(&self) -> Vec<String> {
         let named = self.rest().filter(|it| it.words.rank(KEY_NAMES).is_some());
         let others = named.chain(self.entities()).chain([self.id]);
-        let (fields, mut seen) = ([self.key().1].into_iter().chain(others), BTreeSet::new());
+        let (fields, mut seen) = ([self.key().0].into_iter().chain(others), BTreeSet::new());
         let names = fields.filter(|field| seen.insert(field.index));
         let names = names.map(|field| field.name.clone());
         names.chain(["none".to_owned()]).collect()
@@ -365,8 +376,9 @@ impl<'t> Message<'t> {
     }
 
     /// Returns the options that build the message.
-    pub(super) fn settings(&self, database: &str) -> Vec<Setting> {
-        let mut settings = vec![self.topic(database).0, self.key().0];
+    pub(super) fn settings(&self, database: &str, addressing: Addressing) -> Vec<Setting> {
+        let mut settings = self.route(database, addressing);
+        settings.push(self.key_setting(addressing));
         let envelope = self.table.framework.and_then(|it| it.envelope);
         match (self.payload.map(|field| &field.name), envelope) {
             (Some(payload), Some((value, headers))) => settings.extend([

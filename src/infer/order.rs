@@ -71,7 +71,7 @@ impl Table<'_> {
     }
 
     fn key_field(&self) -> Option<&Field<'_>> {
-        Some(Message::infer(self)?.key().1)
+        Some(Message::infer(self)?.key().0)
     }
 
     /// Counts the sampled rows that have the key and these values of another row.

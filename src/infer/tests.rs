@@ -9,7 +9,7 @@ mod workers;
 
 use super::dialect::Dialect;
 use super::setting::Setting;
-use super::{Disposal, HEADER_PREFIX, Table};
+use super::{Addressing, Disposal, HEADER_PREFIX, Table};
 use crate::model::{ColumnType, TableName, TypeOid};
 use crate::source::table::survey::{ColumnKind, ServerClock, SurveyColumn, TableSurvey};
 
@@ -104,7 +104,7 @@ pub(super) fn survey(columns: &str, rows: &str) -> TableSurvey {
 fn option(survey: &TableSurvey, dialect: Dialect, name: &str) -> String {
     let table = Table::new(survey, dialect);
     let mut settings = table.poll_settings(Disposal::Mark);
-    settings.extend(table.message_settings("db").unwrap());
+    settings.extend(table.message_settings("db", Addressing::Topic).unwrap());
     if name == "header.*" {
         let headers = settings.iter().filter_map(|it| {
             let name = it.key.strip_prefix(HEADER_PREFIX)?;
@@ -411,7 +411,7 @@ fn unsent_columns_and_partial_ids_are_reported() {
     survey.unique_keys[0].push("version".to_owned());
     let table = Table::new(&survey, Dialect::Postgres);
     assert!(table.id_warning().unwrap().contains("(id) is not unique"));
-    let mut settings = table.message_settings("db").unwrap();
+    let mut settings = table.message_settings("db", Addressing::Topic).unwrap();
     let note = table.describe_unsent(&settings).unwrap();
     assert!(note.starts_with("Not sent: reason."), "{note}");
     settings.push(Setting::new("outboxd.message.topic", "a.{reason|lower}"));
@@ -423,7 +423,7 @@ fn guids_are_lowered_in_ids_keys_and_headers() {
     let columns = "Id uuid, Payload text: OrderId uuid, CorrelationId uuid, Type text";
     let survey = survey(columns, "");
     let table = Table::new(&survey, Dialect::SqlServer);
-    let mut settings = table.message_settings("db").unwrap();
+    let mut settings = table.message_settings("db", Addressing::Topic).unwrap();
     settings[1].choices = table.key_choices();
     table.lower_guids(&mut settings);
     let values = Vec::from_iter(settings.iter().filter_map(|it| it.value.as_deref()));

@@ -247,7 +247,7 @@ mod tests {
     fn compare(columns: &str, rows: &str, topics: &str) -> String {
         let survey = survey(columns, rows);
         let table = Table::new(&survey, Dialect::Postgres);
-        let (mut topic, _) = Message::infer(&table).unwrap().topic("shop");
+        let mut topic = Message::infer(&table).unwrap().topic("shop");
         let topics = Vec::from_iter(topics.split_whitespace().map(str::to_owned));
         table.compare_topics(&mut topic, &topics, "shop");
         let value = topic.value.unwrap_or("?".to_owned());

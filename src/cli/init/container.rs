@@ -83,8 +83,9 @@ impl InitArgs {
             "Number of days after which a delivered event expires through its ttl, or 'forever'.",
         ));
         let key = &database.settings().key;
-        let message = events.message_mapping(&sanitize_name(&address.database), key);
-        draft.add_messages(&self.brokers, &message.settings);
+        let (destination, prefix) = (self.destination(), sanitize_name(&address.database));
+        let message = events.message_mapping(&prefix, destination.addressing(), key);
+        draft.add_messages(&destination, &message.settings);
         let questions = self.complete_and_write(&mut draft)?;
         print_line(&format_args!(
             "Wrote {}, which polls container {label}.\n\n{}\n{note} ({KEEP_OPTION}={days}).",

@@ -30,6 +30,7 @@ impl Section {
         let starts_with = |prefixes: &[&str]| prefixes.iter().any(|it| key.starts_with(it));
         match key {
             MessageOptions::TOPIC | "outboxd.topic.map" => Self::Topic,
+            MessageOptions::EXCHANGE | MessageOptions::ROUTING_KEY => Self::Topic,
             MessageOptions::KEY | "outboxd.kafka.partitioner" => Self::Key,
             MessageOptions::VALUE | "outboxd.cosmos.payload" => Self::Value,
             "outboxd.cosmos.event.type" | "decimal.handling.mode" => Self::OtherMessageParts,
@@ -104,8 +105,8 @@ impl ConfigDraft {
     }
 
     /// Adds the connection to the broker and the options that build messages.
-    pub(super) fn add_messages(&mut self, brokers: &str, messages: &[Setting]) {
-        self.0.extend(Destination::of(brokers).settings());
+    pub(super) fn add_messages(&mut self, destination: &Destination<'_>, messages: &[Setting]) {
+        self.0.extend(destination.settings());
         self.0.extend_from_slice(messages);
     }
 
@@ -226,13 +227,24 @@ mod tests {
     use crate::config::{self, ConfigErrors, Environment};
 
     fn draft(url: &str, schema: &str, name: &str, mode: Mode) -> ConfigDraft {
+        draft_for("kafka:9092", url, (schema, name), mode)
+    }
+
+    fn draft_for(
+        brokers: &str,
+        url: &str,
+        (schema, name): (&str, &str),
+        mode: Mode,
+    ) -> ConfigDraft {
         let table = TableName {
             schema: schema.to_owned(),
             name: name.to_owned(),
         };
         let url: DatabaseUrl = url.parse().unwrap();
         let mut draft = ConfigDraft::new(&url, &table, mode);
-        draft.add_messages("kafka:9092", &super::super::default_messages(&url, mode));
+        let destination = Destination::of(brokers);
+        let messages = super::super::default_messages(&url, mode, destination.addressing());
+        draft.add_messages(&destination, &messages);
         draft
     }
 
@@ -242,7 +254,11 @@ mod tests {
         let (text, _) = draft.render();
         assert!(text.is_ascii() && !text.contains("S3cr3t"), "{text}");
         std::fs::write(&file, text).unwrap();
-        let environment = Environment::from([("PGPASSWORD", "x"), ("SQLCMDPASSWORD", "x")]);
+        let environment = Environment::from([
+            ("PGPASSWORD", "x"),
+            ("SQLCMDPASSWORD", "x"),
+            ("RABBITMQ_PASSWORD", "x"),
+        ]);
         let loaded = config::load_connector(&file, None, &[], &environment)?;
         assert_eq!(loaded.warnings, []);
         Ok(loaded.config)
@@ -335,6 +351,26 @@ mod tests {
                 config.source.encryption,
                 crate::source::sqlserver::Encryption::Strict
             );
+        }
+    }
+
+    #[test]
+    fn rabbitmq_file_loads_for_each_database_and_mode() {
+        for (url, schema) in [
+            ("postgres://app@db/shop", "public"),
+            ("sqlserver://sa:S3cr3t@db/shop", "dbo"),
+        ] {
+            for mode in [Mode::Poll, Mode::Log] {
+                let brokers = "amqps://app:S3cr3t@a,b/shop";
+                let mut draft = draft_for(brokers, url, (schema, "outbox"), mode);
+                draft
+                    .0
+                    .push(Setting::new("outboxd.rabbitmq.unroutable", "wait"));
+                assert!(load(&draft).unwrap().sink.capabilities().has_routing_key);
+                let (text, _) = draft.render();
+                assert!(text.starts_with("# [guess] To which exchange"), "{text}");
+                assert!(!text.contains(MessageOptions::TOPIC), "{text}");
+            }
         }
     }
 

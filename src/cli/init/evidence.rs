@@ -19,17 +19,19 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(3);
 const EVENT_TYPE_OPTION: &str = "outboxd.message.header.eventType";
 const TOPIC_MAP_OPTION: &str = "outboxd.topic.map";
 
-/// Returns the names of the existing topics, or a note on why they are unknown. A sink that stores
-/// no records has none.
-pub(super) async fn list_topics(config: &Connector) -> Result<Vec<String>, &'static str> {
-    let Ok(store) = config.sink.records() else {
-        return Ok(Vec::new());
-    };
+/// Returns the names of the existing topics, or a note on why the broker gives no evidence.
+pub(super) async fn list_topics(config: &Connector) -> Result<Vec<String>, String> {
+    let store = config.sink.records().map_err(|_| {
+        format!(
+            "Messages cannot be read back from {}, so if a worker sent these events, compare the guesses with its code.",
+            config.sink.capabilities().name
+        )
+    })?;
     match tokio::time::timeout(LIST_TIMEOUT, store.partition_counts(LIST_TIMEOUT)).await {
         Ok(Ok(topics)) => Ok(topics.into_keys().collect()),
         // The check of the written file names the cause.
         _ => Err(
-            "Kafka's topics could not be listed, so they gave no evidence. If the brokers need TLS or SASL, add those options to the file; for a polled table, `outboxd adopt` then finds your worker's records.",
+            "Kafka's topics could not be listed, so they gave no evidence. If the brokers need TLS or SASL, add those options to the file; for a polled table, `outboxd adopt` then finds your worker's records.".to_owned(),
         ),
     }
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::InitArgs;
-use super::destination::{CONNECTION_VARIABLE, Destination};
+use super::destination::Destination;
 use super::draft::{ConfigDraft, wrap};
 use crate::cli::{Exit, Terminal, check, print_error, print_line};
 use crate::config::Connector;
@@ -17,21 +17,25 @@ pub(super) struct Report<'a> {
     file: &'a Path,
     /// The environment variables that the user must still set, each with what it holds.
     missing_variables: Vec<(&'static str, &'static str)>,
+    /// Whether `adopt` can read the old worker's records.
+    can_compare: bool,
 }
 
 impl InitArgs {
     /// Creates the report. `missing_variable` is for the database's password, if it is not set.
     pub(super) fn report(&self, missing_variable: Option<&'static str>) -> Report<'_> {
-        let connection = Destination::of(&self.brokers).secret();
-        let is_missing = |text| !std::env::var(CONNECTION_VARIABLE).is_ok_and(|it| it == text);
-        let connection = connection.filter(|text| is_missing(*text));
+        let destination = self.destination();
+        let secret = destination.secret();
+        let secret =
+            secret.filter(|it| !std::env::var(it.variable).is_ok_and(|set| set == it.value));
         let variables = [
             missing_variable.map(|name| (name, "password")),
-            connection.map(|_| (CONNECTION_VARIABLE, "connection string")),
+            secret.map(|it| (it.variable, it.description)),
         ];
         Report {
             file: &self.file,
             missing_variables: variables.into_iter().flatten().collect(),
+            can_compare: matches!(destination, Destination::Kafka(_)),
         }
     }
 }
@@ -114,11 +118,12 @@ impl Report<'_> {
             format!("# Review the guesses in {file}: {guesses}.")
         }));
         if draft.is_polled() {
+            let purpose = match self.can_compare {
+                true => "     # compares its messages with those of the old worker",
+                false => "     # shows messages to compare with the old worker's code",
+            };
             steps.extend([
-                self.command(
-                    "adopt",
-                    "     # compares its messages with those of the old worker",
-                ),
+                self.command("adopt", purpose),
                 "# Stop the old worker.".to_owned(),
             ]);
         }

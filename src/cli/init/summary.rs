@@ -7,8 +7,10 @@ use crate::infer::{KEEP_OPTION, ON_DELIVERED_OPTION};
 use crate::router::MessageOptions;
 
 /// The name of each part, and its option. Where two have the same name, a draft has only one.
-const PARTS: [(&str, &str); 5] = [
+const PARTS: [(&str, &str); 7] = [
     ("topic", MessageOptions::TOPIC),
+    ("exchange", MessageOptions::EXCHANGE),
+    ("routing key", MessageOptions::ROUTING_KEY),
     ("key", MessageOptions::KEY),
     ("value", MessageOptions::VALUE),
     ("value", "outboxd.cosmos.payload"),
@@ -38,8 +40,10 @@ impl ConfigDraft {
 
     /// Returns a line for each part.
     pub(super) fn summarize(&self) -> String {
+        let width = self.parts().map(|(name, _)| name.len()).max();
+        let width = width.unwrap_or_default() + 2;
         let line = |name: &str, label: &str, value: &str| {
-            let line = format!("    {name:<7}{label:<10}{}", escape_line(value));
+            let line = format!("    {name:<width$}{label:<10}{}", escape_line(value));
             format!("{}\n", line.trim_end())
         };
         let mut text = String::from_iter(self.parts().map(|(name, setting)| {

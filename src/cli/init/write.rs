@@ -2,10 +2,10 @@
 
 use std::io::{self, IsTerminal, Stderr, StdinLock, Write};
 
-use super::destination::Destination;
 use super::draft::{ConfigDraft, Section};
 use super::{InitArgs, prompt};
 use crate::cli::{Exit, print_error};
+use crate::infer::choose_exchange;
 use crate::infer::setting::{Basis, Setting};
 use crate::router::MessageOptions;
 
@@ -41,14 +41,17 @@ impl InitArgs {
         format!("{file} already exists and will not be overwritten; specify another FILE")
     }
 
-    /// Sets the topic that the command line names, if any.
+    /// Sets the topic or exchange that the command line names, if any.
     pub(super) fn apply_topic(&self, draft: &mut ConfigDraft) {
-        let entity = Destination::of(&self.brokers).entity();
+        let entity = self.destination().entity();
         let chosen = self.topic.as_deref().or(entity);
         if let Some((name, topic)) = chosen.zip(draft.find_mut(MessageOptions::TOPIC)) {
             *topic = Setting::new(MessageOptions::TOPIC, name)
                 .based_on(Basis::Chosen)
                 .explain("The topic. In its name, {COLUMN} stands for a column's value.");
+        }
+        if let Some((name, exchange)) = chosen.zip(draft.find_mut(MessageOptions::EXCHANGE)) {
+            *exchange = choose_exchange(name);
         }
     }
 

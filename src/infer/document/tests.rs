@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{Events, Selection, outline};
+use crate::infer::Addressing;
 use crate::infer::setting::Setting;
 use crate::model::{Condition, PropertyAssignment, TableName};
 use crate::source::cosmos::KeyPaths;
@@ -31,7 +32,11 @@ fn infer(documents: &Value) -> Result<Vec<Setting>, String> {
     let mut settings = events.state_settings()?;
     let has_tenant = documents.iter().any(|it| it.get("tenantId").is_some());
     let key = KeyPaths::new([if has_tenant { "/tenantId" } else { "/pk" }]);
-    settings.extend(events.message_mapping("shop", &key).settings);
+    settings.extend(
+        events
+            .message_mapping("shop", Addressing::Topic, &key)
+            .settings,
+    );
     settings.push(selection.setting);
     for setting in &settings {
         for sql in setting.value.iter().chain(&setting.choices) {
@@ -350,4 +355,22 @@ fn json_in_base64_is_decoded() {
         let value = message_option("value", documents.clone());
         assert_eq!(value.as_deref(), expected, "{documents}");
     }
+}
+
+#[test]
+fn exchange_and_routing_key_come_from_properties() {
+    let documents = [outline(json!({
+        "id": "1", "pk": "a", "sent": false, "payload": {"n": 1},
+        "exchange": "orders", "routingKey": "order.paid",
+    }))];
+    let name = TableName {
+        schema: "shop".to_owned(),
+        name: "outbox".to_owned(),
+    };
+    let events = Events::new(&documents, &Condition::ALWAYS, &name);
+    let mapping = events.message_mapping("shop", Addressing::Exchange, &KeyPaths::new(["/pk"]));
+    let route = mapping.settings[..2].iter().map(|it| it.value.as_deref());
+    let expected = [Some("{exchange}"), Some("{routingKey}")];
+    assert_eq!(Vec::from_iter(route), expected);
+    assert!(mapping.notes.is_empty(), "{:?}", mapping.notes);
 }

@@ -3,6 +3,7 @@
 mod evidence;
 mod placeholders;
 mod questions;
+mod rabbitmq;
 mod shapes;
 mod workers;
 
@@ -19,6 +20,8 @@ use crate::support::topic;
 struct NewUser<'d> {
     database: &'d TestDatabase,
     directory: PathBuf,
+    /// The value of `--brokers`.
+    brokers: String,
 }
 
 impl<'d> NewUser<'d> {
@@ -30,7 +33,12 @@ impl<'d> NewUser<'d> {
         Self {
             database,
             directory,
+            brokers: database.services.kafka.clone(),
         }
+    }
+
+    fn with_brokers(self, brokers: String) -> Self {
+        Self { brokers, ..self }
     }
 
     /// Runs `lines` in a shell, supplying the password on stdin in case a command prompts for it.
@@ -59,7 +67,7 @@ impl<'d> NewUser<'d> {
         let services = &self.database.services;
         format!(
             "outboxd init --database postgres://postgres:postgres@localhost:{}/{} --brokers {}",
-            services.pg_port, self.database.name, services.kafka
+            services.pg_port, self.database.name, self.brokers
         )
     }
 

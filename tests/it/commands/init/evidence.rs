@@ -103,8 +103,8 @@ async fn service_bus_file_delivers_and_holds_no_key() {
         let command = command.replace(&database.services.kafka, &format!("'{brokers}'"));
         CommandOutput::from_output(user.run_in_shell(&format!("{command} --topic orders")))
     };
-    let refused = init("amqp://guest:S3cr3t@mq.invalid");
-    let is_named = refused.stderr.contains("RabbitMQ") && !refused.stderr.contains("S3cr3t");
+    let refused = init("amqp://guest:S3cr3t/x@127.0.0.1");
+    let is_named = refused.stderr.contains("%2F") && !refused.stderr.contains("S3cr3t");
     assert!(refused.code == 2 && is_named, "{refused}");
 
     let output = init(&bus.connection_string);
