@@ -10,7 +10,7 @@ pub(crate) use dead_rows::DeadRows;
 use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
-use super::takeover::Predecessor;
+use super::takeover::{Obstacles, Predecessor};
 use crate::config::PollConfig;
 use crate::model::{Finding, Severity};
 use crate::ops::ConnectorStatus;
@@ -60,20 +60,22 @@ impl<'c> PolledDriver<'c> {
     }
 
     /// Returns why `run` could not start, or would leave rows that the worker may send.
-    async fn find_obstacles(&self) -> Result<Vec<String>, Failure> {
+    async fn find_obstacles(&self) -> Result<Obstacles, Failure> {
         let outboxes = PolledOutboxes::open(self.config).await?;
         let errors = outboxes
             .findings
             .iter()
             .filter(|it| it.severity == Severity::Error);
-        let mut obstacles = Vec::from_iter(errors.map(|finding| finding.what.clone()));
-        if obstacles.is_empty() {
+        let mut obstacles = Obstacles::default();
+        (obstacles.blockers).extend(errors.map(|finding| finding.what.clone()));
+        if obstacles.blockers.is_empty() {
             for table in &outboxes.tables {
-                let stranded = BacklogReport::fetch(&*outboxes.session, table)
-                    .await?
-                    .stranded;
-                let finding = stranded.to_finding(table).filter(|_| stranded.count > 0);
-                obstacles.extend(finding.map(|it| it.to_string()));
+                let report = BacklogReport::fetch(&*outboxes.session, table).await?;
+                let reasons = match report.stranded.count {
+                    0 => &mut obstacles.doubts,
+                    _ => &mut obstacles.blockers,
+                };
+                reasons.extend(report.stranded_findings.iter().map(Finding::to_string));
             }
         }
         Ok(obstacles)

@@ -14,8 +14,17 @@ pub(super) const GUARANTEE_ENDS: &str =
 /// What a connector would take over from.
 pub(crate) enum Predecessor {
     Debezium(Takeover),
-    /// The application's own polling worker, and what must be resolved before `run` replaces it.
-    Worker(Box<WorkerHistory>, Vec<String>),
+    /// The application's own polling worker, and what its tables show.
+    Worker(Box<WorkerHistory>, Obstacles),
+}
+
+/// What stands in the way of replacing a polling worker, as sentences.
+#[derive(Default)]
+pub(crate) struct Obstacles {
+    /// What must be resolved before `run` replaces it.
+    pub(crate) blockers: Vec<String>,
+    /// What could not be determined.
+    pub(crate) doubts: Vec<String>,
 }
 
 /// The judgement of whether a connector can take over from Debezium.

@@ -4,6 +4,7 @@ use super::lines;
 use crate::cli::events::records::{RecordFormatter, escape_line};
 use crate::cli::{Exit, print_data, print_line};
 use crate::config::Connector;
+use crate::driver::Obstacles;
 use crate::model::{MAX_LISTED_NAMES, Partitioner, list_names, quantity};
 use crate::relay::{Aspect, Difference, TableHistory, WorkerHistory};
 
@@ -31,11 +32,11 @@ To go back:
 
 3. Start the old worker. It continues with the rows that are still pending.";
 
-/// Prints the comparison, the verdict and the steps. Any of the `obstacles` makes the switch unsafe.
+/// Prints the comparison, the verdict and the steps. With any `obstacles`, it is not "safe".
 pub(super) async fn report(
     config: &Connector,
     history: &WorkerHistory,
-    mut obstacles: Vec<String>,
+    mut obstacles: Obstacles,
 ) -> Exit {
     for table in &history.tables {
         print_table(config, table);
@@ -45,7 +46,7 @@ pub(super) async fn report(
     }
     if history.tables.iter().all(|table| table.records.is_empty()) {
         print_tails(history);
-        obstacles.extend(find_moving_keys(config, history));
+        obstacles.blockers.extend(find_moving_keys(config, history));
     }
     print_messages(config, history).await;
     print_verdict(history, obstacles)
@@ -211,7 +212,11 @@ async fn print_messages(config: &Connector, history: &WorkerHistory) {
     }
 }
 
-fn print_verdict(history: &WorkerHistory, mut blockers: Vec<String>) -> Exit {
+fn print_verdict(history: &WorkerHistory, obstacles: Obstacles) -> Exit {
+    let Obstacles {
+        mut blockers,
+        mut doubts,
+    } = obstacles;
     for table in &history.tables {
         if table.differences.iter().any(|it| it.aspect.is_blocker()) {
             blockers.push(format!(
@@ -220,9 +225,7 @@ fn print_verdict(history: &WorkerHistory, mut blockers: Vec<String>) -> Exit {
             ));
         }
     }
-    let mut doubts: Vec<String> = (history.tables.iter())
-        .filter_map(|table| describe_doubt(table, history))
-        .collect();
+    doubts.extend((history.tables.iter()).filter_map(|table| describe_doubt(table, history)));
     if !history.missing_topics.is_empty() {
         let topics = list_names(&history.missing_topics);
         let has_pairs = history.tables.iter().any(|it| !it.records.is_empty());

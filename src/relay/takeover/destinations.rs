@@ -86,8 +86,8 @@ pub(crate) async fn peek_delivered_row(
     Ok(newest)
 }
 
-/// Returns a warning if delivered rows would go to topics that do not exist. It is best effort:
-/// other findings report brokers and tables that cannot be read.
+/// Returns a warning if delivered rows would go to topics that do not exist, or if that cannot be
+/// determined. A sink whose topics cannot be listed at all has its own check of destinations.
 ///
 /// `running` is the status of the connector if it is delivering meanwhile.
 pub(crate) async fn check_destinations(
@@ -96,29 +96,49 @@ pub(crate) async fn check_destinations(
 ) -> Option<Finding> {
     let settings = config.common;
     let listing = settings.sink.records().ok()?.partition_counts(LIST_TIMEOUT);
-    let existing = timeout(LIST_TIMEOUT, listing).await.ok()?.ok()?;
+    let listing = timeout(LIST_TIMEOUT, listing).await;
+    let existing = listing.ok().and_then(Result::ok);
+    let exists = |topic: &str| existing.as_ref().is_some_and(|it| it.contains_key(topic));
     let is_fixed = settings.router.has_fixed_topic() && settings.transforms.is_router_only();
     let fixed = is_fixed.then(|| settings.router.topic_for("").ok());
-    if (fixed.flatten()).is_some_and(|topic| existing.contains_key(topic.as_str())) {
+    if (fixed.flatten()).is_some_and(|topic| exists(topic.as_str())) {
         return None;
     }
     let (mut tables, mut topics, mut rows) = (BTreeSet::new(), BTreeSet::new(), 0);
     let mut collect = |table: &TableName, message: Result<PeekedRecord, String>| {
-        if let Some(record) = message.ok().filter(|it| !existing.contains_key(&it.topic)) {
+        if let Some(record) = message.ok().filter(|it| !exists(&it.topic)) {
             tables.insert(table.to_string());
             topics.insert(record.topic);
             rows += 1;
         }
     };
     let read = visit_messages(config, (Rows::Recent, MAX_ROWS), &mut collect);
-    timeout(READ_TIMEOUT, Box::pin(read)).await.ok()?.ok()?;
+    match timeout(READ_TIMEOUT, Box::pin(read)).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => {
+            return Some(unknown_topics(&format!(
+                "the rows could not be read: {error}"
+            )));
+        }
+        Err(_) => return Some(unknown_topics("the rows could not be read in time")),
+    }
     // The rows that the connector has delivered since the listing are no history.
     let own = running
         .map(ConnectorStatus::events_by_topic)
         .unwrap_or_default();
     let own = own.iter().filter(|(topic, _)| topics.contains(topic));
     let own: u64 = own.map(|(_, count)| count).sum();
-    (rows > own).then(|| missing_topics(&tables, &topics))
+    (rows > own).then(|| match existing {
+        Some(_) => missing_topics(&tables, &topics),
+        None => unknown_topics("the topics could not be listed"),
+    })
+}
+
+fn unknown_topics(reason: &str) -> Finding {
+    Finding::warning(
+        format!("It is unknown whether the topics of delivered rows exist, because {reason}."),
+        advice("run `outboxd check FILE` once the database and the brokers respond"),
+    )
 }
 
 fn missing_topics(tables: &BTreeSet<String>, topics: &BTreeSet<String>) -> Finding {

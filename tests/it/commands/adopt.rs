@@ -153,6 +153,41 @@ async fn rows_that_the_file_would_never_send_are_an_obstacle() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn incomplete_search_for_stranded_rows_is_inconclusive() {
+    let (database, mut setup) = delivered_outbox().await;
+    topic::create(&database.services.kafka, &database.name, 1).await;
+    let select = "SELECT order_id, payload::text, type FROM outbox";
+    run_worker(&database, &database.name, select).await;
+    setup.set("outboxd.message.header.type", "type");
+    setup.set(
+        "outboxd.poll.pending",
+        "processed_at IS NULL AND type <> ''",
+    );
+    setup.set("outboxd.poll.on.delivered", "processed_at = now()");
+    setup.set("outboxd.poll.delivered", "processed_at IS NOT NULL");
+    setup.set("outboxd.poll.ignored", "1 / length(type) = 1");
+    setup.run_command("adopt", &[]).assert_exit(0, &["is safe"]);
+    let unreadable = "INSERT INTO outbox (type, order_id, payload) VALUES ('', 'a', '{}')";
+    database.execute(unreadable).await;
+    let adopt = setup.run_command("adopt", &[]);
+    adopt.assert_exit(
+        1,
+        &[
+            "Cannot tell",
+            "stranded rows in table public.outbox is unknown",
+        ],
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_says_if_it_cannot_read_the_delivered_rows() {
+    let (_database, mut setup) = delivered_outbox().await;
+    setup.set("outboxd.message.header.n", "(1 / (length(type) - 4))");
+    let check = setup.run_command("check", &[]);
+    check.assert_exit(0, &["unknown whether the topics of delivered rows exist"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn sink_that_cannot_be_read_back_is_inconclusive() {
     let (_database, mut setup) = delivered_outbox().await;
     setup.set("outboxd.sink.type", "stdout");
