@@ -89,8 +89,8 @@ pub use pattern_list::{NameFilter, PatternList, PatternListError};
 pub(crate) use problem::{Cause, Problem, ProblemSeverity};
 pub(crate) use quantity::{format_age, quantity};
 pub(crate) use rate_limit::{RateLimit, RepeatLimiter};
+pub(crate) use record::{ERROR_HEADER_PREFIX, MESSAGE_ID_HEADER, ROUTING_KEY_HEADER};
 pub use record::{Header, OutgoingRecord, Sequence};
-pub(crate) use record::{MESSAGE_ID_HEADER, ROUTING_KEY_HEADER};
 pub(crate) use registration::{
     HIDDEN_VALUE, SubmittedConfig, TargetState, registered_argument, registered_name,
 };

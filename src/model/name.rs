@@ -103,6 +103,14 @@ pub(crate) enum Naming {
 }
 
 impl Naming {
+    /// Returns what the sink calls a destination.
+    pub(crate) const fn noun(self) -> &'static str {
+        match self {
+            Self::RabbitMq => "exchange",
+            Self::Kafka | Self::ServiceBus | Self::Replaced => "topic",
+        }
+    }
+
     /// Validates a name.
     ///
     /// # Errors

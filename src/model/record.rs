@@ -6,6 +6,8 @@ use std::fmt;
 pub(crate) const MESSAGE_ID_HEADER: &str = "__outboxd.message.id";
 /// The header that carries a RabbitMQ routing key. If it is absent or null, the key is empty.
 pub(crate) const ROUTING_KEY_HEADER: &str = "__outboxd.routing.key";
+/// The start of the names of the headers in which a dead letter describes its error.
+pub(crate) const ERROR_HEADER_PREFIX: &str = "__outboxd.error.";
 
 /// The sequence number of an event within a producer's lifetime: 0, 1, 2 … in the order in which
 /// events are passed to the sink. Each delivery report carries this number and is applied only

@@ -16,12 +16,15 @@ mod time_format;
 
 use std::fmt;
 
-use super::selector::SelectorSyntaxError;
+use super::selector::{SelectorSyntaxError, ValueProblem};
 use super::{MessageOptions, Selector, SelectorError};
 use crate::model::{Column, InvalidName, Naming, Relation, Row, Term};
 pub(crate) use reference::{NOW, RANDOM_ID};
 use reference::{Reference, push_json_string};
 pub(crate) use time_format::{TIME_FORMATS, format_time};
+
+/// The options whose result is a name that can be empty.
+const ADDRESS_OPTIONS: [&str; 2] = [MessageOptions::EXCHANGE, MessageOptions::ROUTING_KEY];
 
 /// The value of a message option.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,7 +71,7 @@ pub(crate) enum ExpressionError {
          iso6, iso7, iso-java, iso-python, offset, local, millis, seconds, jackson and jackson-array"
     )]
     UnknownFilter(String),
-    #[error("a topic can use only the filters lower and upper")]
+    #[error("a topic or routing key can use only the filters lower and upper")]
     TopicFilter,
     #[error("a key or topic must be the same each time that a row is sent")]
     Fresh,
@@ -82,9 +85,10 @@ impl Expression {
     /// # Errors
     /// Fails if the text is malformed. Only the database can validate SQL.
     pub(crate) fn parse(option: &'static str, text: &str) -> Result<Self, ExpressionError> {
+        let is_name = option == MessageOptions::TOPIC || ADDRESS_OPTIONS.contains(&option);
         let form = match option {
             _ if syntax::is_sql(text) => Form::Sql,
-            MessageOptions::TOPIC => Form::Parts(syntax::topic(option, text)?),
+            _ if is_name => Form::Parts(syntax::topic(option, text)?),
             _ if text == "*" => Form::Row,
             _ if syntax::is_json(text) => Form::Parts(syntax::json_template(option, text)?),
             _ if text.starts_with('\'') || text.contains(['{', '}']) => {
@@ -97,7 +101,7 @@ impl Expression {
         };
         let text = text.to_owned();
         let expression = Self { option, text, form };
-        let selects_partition = [MessageOptions::TOPIC, MessageOptions::KEY].contains(&option);
+        let selects_partition = is_name || option == MessageOptions::KEY;
         match selects_partition && expression.references().any(Reference::is_fresh) {
             true => Err(ExpressionError::Fresh),
             false => Ok(expression),
@@ -147,6 +151,15 @@ impl Expression {
     pub(crate) fn sole_input(&self) -> Option<&str> {
         match self.parts() {
             [Part::Text(reference)] if !reference.is_fresh() => Some(&reference.selector.column),
+            _ => None,
+        }
+    }
+
+    /// Returns the result if it is the same text for every row.
+    pub(crate) fn as_constant(&self) -> Option<&str> {
+        match (&self.form, self.parts()) {
+            (Form::Parts(_), []) => Some(""),
+            (_, [Part::Literal(text)]) => Some(text),
             _ => None,
         }
     }
@@ -248,6 +261,8 @@ impl Expression {
                 });
             return result.map_err(|cause| reference.selector.error(cause));
         }
+        // NULL is the empty name, which a name with other parts cannot be meant to become.
+        let is_compound_name = ADDRESS_OPTIONS.contains(&self.option) && self.parts().len() > 1;
         for part in self.parts() {
             let reference = match part {
                 Part::Literal(text) => {
@@ -260,6 +275,7 @@ impl Expression {
             let is_required = is_value && matches!(part, Part::Text(_));
             let datum = reference.read(columns, row, is_required);
             let written = datum.and_then(|datum| match (part, datum) {
+                (Part::Text(_), None) if is_compound_name => Err(ValueProblem::Null),
                 (Part::Text(_), None) => Ok(false),
                 (Part::JsonValue(_), None) => {
                     out.extend_from_slice(b"null");

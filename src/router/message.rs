@@ -8,6 +8,8 @@ use crate::model::{KeySource, Naming};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct MessageOptions {
     pub(crate) topic: Option<TopicTemplate>,
+    /// The source of routing keys, if the sink has them.
+    pub(crate) routing_key: Option<RoutingKey>,
     pub(crate) key: Option<MessageKey>,
     pub(crate) value: Option<Selector>,
     pub(crate) headers: Option<Selector>,
@@ -53,6 +55,18 @@ impl MessageId {
         or outboxd.servicebus.message.id=event if no two events in a queue or topic have the same id";
 }
 
+/// The source of a message's routing key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum RoutingKey {
+    Constant(String),
+    /// The computed column [`MessageOptions::ROUTING_KEY`].
+    Computed,
+    /// The topic after the transforms, before a fixed exchange or the topic map replaces it.
+    Topic,
+    /// The record key, as its converter writes it.
+    RecordKey,
+}
+
 /// The value of `outboxd.message.key`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MessageKey {
@@ -62,6 +76,9 @@ pub(crate) enum MessageKey {
 
 impl MessageOptions {
     pub(crate) const TOPIC: &str = "outboxd.message.topic";
+    /// Replaces [`Self::TOPIC`], and can be empty.
+    pub(crate) const EXCHANGE: &str = "outboxd.rabbitmq.exchange";
+    pub(crate) const ROUTING_KEY: &str = "outboxd.rabbitmq.routing.key";
     pub(crate) const KEY: &str = "outboxd.message.key";
     pub(crate) const VALUE: &str = "outboxd.message.value";
     pub(crate) const HEADERS: &str = "outboxd.message.headers";
@@ -72,11 +89,27 @@ impl MessageOptions {
     /// The header that sinks with a correlation id take it from.
     pub(crate) const CORRELATION_HEADER: &str = "correlation-id";
 
+    /// Returns whether the key is one of the options.
+    pub(crate) fn is_option(key: &str) -> bool {
+        key.starts_with(Self::PREFIX) || [Self::EXCHANGE, Self::ROUTING_KEY].contains(&key)
+    }
+
+    /// Returns the option that states the topic, which is also the name of its computed column.
+    pub(crate) fn topic_option(&self) -> &'static str {
+        let topic = self.topic.as_ref();
+        topic.map_or(Self::TOPIC, TopicTemplate::option)
+    }
+
+    /// Returns whether a NULL route value stands for the empty name.
+    pub(crate) fn accepts_null_route(&self) -> bool {
+        self.topic.as_ref().is_some_and(TopicTemplate::accepts_null)
+    }
+
     /// Returns whether none of the options is set.
     pub(crate) fn is_empty(&self) -> bool {
         let has_part = self.topic.is_some() || self.key.is_some() || self.value.is_some();
         let has_headers = self.headers.is_some() || !self.named_headers.is_empty();
-        !has_part && !has_headers && self.id_column.is_none()
+        !has_part && !has_headers && self.id_column.is_none() && self.computed.is_empty()
     }
 
     /// Returns the expression of a computed column.

@@ -32,7 +32,7 @@ pub use detection::{AutoDetect, CommonColumns};
 pub(crate) use expression::{
     Expression, ExpressionError, NOW, RANDOM_ID, TIME_FORMATS, format_time,
 };
-pub(crate) use message::{ComputedColumn, MessageId, MessageKey, MessageOptions};
+pub(crate) use message::{ComputedColumn, MessageId, MessageKey, MessageOptions, RoutingKey};
 pub use options::{MissingColumn, OnUpdate, Options};
 pub use placement::{Place, Placement, PlacementError, parse_placements};
 pub use plan::{ID_HEADER, PlacedColumn, Plan, PlanError};
@@ -170,7 +170,10 @@ impl Router {
         }
         let route = match plan.has_fixed_topic() {
             true => Value::Text(b""),
-            false => value_at(row, plan.route_column()),
+            false => match value_at(row, plan.route_column()) {
+                Value::Null if self.settings.message().accepts_null_route() => Value::Text(b""),
+                value => value,
+            },
         };
         Ok(Routed {
             topic: self.topic_for_value(plan, route)?,

@@ -45,6 +45,8 @@ pub(crate) enum ValueProblem {
     NotTime,
     #[error("is not text in UTF-8")]
     NotText,
+    #[error("is NULL or lacks the field, so a part of the name is missing")]
+    Null,
     #[error("was not supplied by the database")]
     Unavailable,
 }

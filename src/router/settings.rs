@@ -88,7 +88,7 @@ impl RouterSettings {
         PartColumns {
             route: match &message.topic {
                 None => Some((&self.route_column, "route.by.field")),
-                Some(topic) => topic.column().map(|name| (name, MessageOptions::TOPIC)),
+                Some(topic) => topic.column().map(|name| (name, topic.option())),
             },
             key: match &message.key {
                 None => Some((&self.key_column, "table.field.event.key")),

@@ -2,13 +2,25 @@
 //!
 //! Its digest is stored and compared across releases, so the text of a configuration must not change.
 
-use super::{Action, Condition, Predicate, RouterSettings, Step};
+use super::{Action, Condition, MessageOptions, Predicate, RouterSettings, RoutingKey, Step};
 
 impl RouterSettings {
     pub(crate) fn signature(&self) -> String {
         let column = self.part_columns().route.map(|(name, _)| name);
         let (regex, topic) = (self.route.regex.as_str(), self.topic_pattern());
-        format!("{} {regex} {topic}", column.unwrap_or_default())
+        let message = self.message();
+        let routing_key = match &message.routing_key {
+            None => String::new(),
+            Some(RoutingKey::Constant(key)) => format!(" '{key}'"),
+            Some(RoutingKey::Topic) => " topic".to_owned(),
+            Some(RoutingKey::RecordKey) => " key".to_owned(),
+            Some(RoutingKey::Computed) => (message.expression(MessageOptions::ROUTING_KEY))
+                .map_or_else(String::new, |it| format!(" {it}")),
+        };
+        format!(
+            "{} {regex} {topic}{routing_key}",
+            column.unwrap_or_default()
+        )
     }
 }
 

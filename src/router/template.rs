@@ -1,4 +1,4 @@
-//! Topic templates (`outboxd.message.topic`).
+//! Topic templates (`outboxd.message.topic` and `outboxd.rabbitmq.exchange`).
 
 use std::fmt;
 
@@ -9,6 +9,7 @@ use crate::model::{Naming, Term};
 /// a computed column.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct TopicTemplate {
+    option: &'static str,
     prefix: String,
     column: Option<String>,
     suffix: String,
@@ -22,9 +23,22 @@ impl TopicTemplate {
     /// # Errors
     /// Fails if it is malformed, or no row would give a valid topic name.
     pub(crate) fn parse(text: &str, naming: Naming) -> Result<Self, ExpressionError> {
-        let expression = Expression::parse(MessageOptions::TOPIC, text)?;
+        Self::parse_option(MessageOptions::TOPIC, text, naming)
+    }
+
+    /// Like [`Self::parse`], for the value of this option.
+    pub(crate) fn parse_option(
+        option: &'static str,
+        text: &str,
+        naming: Naming,
+    ) -> Result<Self, ExpressionError> {
+        let expression = Expression::parse(option, text)?;
         expression.check_topic(naming)?;
-        let (mut template, mut is_computed) = (Self::default(), expression.sql().is_some());
+        let empty = || Self {
+            option,
+            ..Self::default()
+        };
+        let (mut template, mut is_computed) = (empty(), expression.sql().is_some());
         for term in expression.terms() {
             match (term, &template.column) {
                 (Term::Literal(text), None) => template.prefix = text,
@@ -39,11 +53,20 @@ impl TopicTemplate {
         Ok(match is_computed {
             false => template,
             true => Self {
-                column: Some(MessageOptions::TOPIC.to_owned()),
+                column: Some(option.to_owned()),
                 computed: Some(expression),
-                ..Self::default()
+                ..empty()
             },
         })
+    }
+
+    pub(crate) fn option(&self) -> &'static str {
+        self.option
+    }
+
+    /// Returns whether NULL is the empty name, because it would be the whole name of an exchange.
+    pub(super) fn accepts_null(&self) -> bool {
+        self.option == MessageOptions::EXCHANGE && self.prefix.is_empty() && self.suffix.is_empty()
     }
 
     pub(crate) fn computed(&self) -> Option<&Expression> {

@@ -171,13 +171,15 @@ impl Chain {
     /// Describes the topics that records reach if the router sends them to `route`.
     pub(crate) fn describe_topics(&self, route: &str) -> String {
         let mut actions = self.after.iter().rev().map(|step| &step.action);
+        let noun = self.naming.noun();
         match actions.find(|it| matches!(it, Action::Map(_) | Action::Reroute(_))) {
-            None => format!("topics {route}"),
+            None if route.is_empty() => format!("the default {noun}"),
+            None => format!("{noun}s {route}"),
             Some(Action::Map(map)) => match map.only_topic() {
-                Some(topic) => format!("topic {topic}"),
-                None => format!("topics mapped from {route} by outboxd.topic.map"),
+                Some(topic) => format!("{noun} {topic}"),
+                None => format!("{noun}s mapped from {route} by outboxd.topic.map"),
             },
-            Some(_) => format!("topics renamed from {route} by RegexRouter"),
+            Some(_) => format!("{noun}s renamed from {route} by RegexRouter"),
         }
     }
 
@@ -265,6 +267,21 @@ impl Chain {
         record: &mut TransformRecord<'c>,
     ) -> Result<bool, ChainError> {
         apply(&self.after, record)
+    }
+
+    /// Like [`Self::apply_after_router`], and stores the topic that the record has before the
+    /// topic map applies.
+    pub(crate) fn apply_and_map<'c>(
+        &'c self,
+        record: &mut TransformRecord<'c>,
+        routed_topic: &mut String,
+    ) -> Result<bool, ChainError> {
+        let is_map = |step: &&Step| matches!(step.action, Action::Map(_));
+        let maps = self.after.iter().rev().take_while(is_map).count();
+        let (transforms, maps) = self.after.split_at(self.after.len() - maps);
+        let is_sent = apply(transforms, record)?;
+        routed_topic.clone_from(&record.topic);
+        Ok(is_sent && apply(maps, record)?)
     }
 
     /// Returns the literal values of all `InsertHeader` transforms.

@@ -94,7 +94,7 @@ impl<'t> TableColumns<'t> {
             check(
                 plan.route_column(),
                 Column::require_name,
-                MessageOptions::TOPIC,
+                message.topic_option(),
             )?;
         }
         let json_columns = [

@@ -17,6 +17,8 @@ pub(super) struct ComputedColumns {
     expressions: Vec<Expression>,
     /// The name and the column index of each header that has its own option.
     pub(super) headers: Vec<(String, usize)>,
+    /// The column index of the routing key, if that is computed.
+    pub(super) routing_key: Option<usize>,
 }
 
 impl ComputedColumns {
@@ -49,6 +51,9 @@ impl ComputedColumns {
             inputs,
             width,
             headers: headers.collect(),
+            routing_key: (message.computed.iter())
+                .position(|it| it.name == MessageOptions::ROUTING_KEY)
+                .map(|index| width + index),
             expressions: (message.computed.iter())
                 .map(|it| it.expression.bind(used.clone(), &it.name))
                 .collect(),
@@ -86,6 +91,13 @@ impl ComputedColumns {
     /// Returns the expression of the column at `index`, if that is computed.
     pub(super) fn expression(&self, index: usize) -> Option<&Expression> {
         self.expressions.get(index.checked_sub(self.width)?)
+    }
+
+    /// Returns the routing key, if that is computed and its values suit it.
+    pub(super) fn raw_routing_key(&self, row: &Row<'_>) -> Option<Vec<u8>> {
+        let (expression, mut key) = (self.expression(self.routing_key?)?, Vec::new());
+        let is_present = expression.write(&self.inputs, row, &mut key).ok()?;
+        is_present.then_some(key)
     }
 
     /// Returns an expression's result. If there is none, returns its longest input, so that a dead

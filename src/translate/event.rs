@@ -9,7 +9,7 @@ use super::problem::TranslateError;
 use super::record::EventRow;
 use super::{EventTranslator, StreamTable};
 use crate::model::{KeySource, Outbox, RelationId, TopicName, Value};
-use crate::router::Expression;
+use crate::router::{Expression, RoutingKey};
 
 /// A row or logical decoding message that may be an event.
 #[expect(
@@ -93,6 +93,25 @@ impl EventTranslator {
     /// Returns the expression of a message option that needs a computed column.
     pub(crate) fn expression(&self, option: &str) -> Option<&Expression> {
         self.router.settings().message().expression(option)
+    }
+
+    /// Returns the option that states the topic.
+    pub(crate) fn topic_option(&self) -> &'static str {
+        self.router.settings().message().topic_option()
+    }
+
+    /// Returns the routing key of an event that has no record, if it does not depend on one.
+    pub(crate) fn raw_routing_key(&self, event: &Event<'_>) -> Option<Vec<u8>> {
+        match (self.routing_key.as_ref()?, event) {
+            (RoutingKey::Constant(key), _) => Some(key.clone().into_bytes()),
+            (RoutingKey::Computed, Event::Row(row)) => {
+                (self.outbox_table(row)?.computed.as_ref())?.raw_routing_key(&row.row)
+            }
+            (RoutingKey::Computed, Event::Message(message)) => {
+                self.messages.as_ref()?.raw_routing_key(message)
+            }
+            (RoutingKey::Topic | RoutingKey::RecordKey, _) => None,
+        }
     }
 
     /// Returns the key and the whole payload column, before conversion.

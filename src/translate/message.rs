@@ -60,6 +60,14 @@ impl MessageOutbox {
         is_present.then(|| String::from_utf8_lossy(&id).into_owned())
     }
 
+    /// Returns the routing key, if that is computed and the message has its fields.
+    pub(super) fn raw_routing_key(&self, message: &EventMessage<'_>) -> Option<Vec<u8>> {
+        let mut event = self.decode(message).ok()?;
+        let computed = &self.router.message().computed;
+        event.add_computed(computed, message).ok()?;
+        event.routing_key().map(Vec::from)
+    }
+
     /// Encodes the parts of a message's record, appending any converted bytes to `arena`.
     ///
     /// # Errors
@@ -84,6 +92,7 @@ impl MessageOutbox {
             None => Cow::Owned(options.topic_pattern()),
             Some((field, option)) => match event.require(field, option)? {
                 (_, Data::Text(route)) => Cow::Borrowed(route.as_str()),
+                (_, Data::Null) if options.message().accepts_null_route() => Cow::Borrowed(""),
                 (_, Data::Integer(route)) if options.message().topic.is_some() => {
                     Cow::Owned(route.to_string())
                 }
@@ -170,6 +179,10 @@ impl MessageOutbox {
                 arena,
             )?
         };
+        let routing_key = event.routing_key().map_or(Piece::Null, |key| {
+            arena.extend_from_slice(key.as_bytes());
+            Piece::Arena(arena.len() - key.len()..arena.len())
+        });
         Ok(EncodedRecord {
             topic: transform_result.as_ref().map_or(topic, |transform_result| {
                 Arc::clone(&transform_result.topic)
@@ -179,6 +192,7 @@ impl MessageOutbox {
             key,
             value,
             headers,
+            routing_key,
             has_context: false,
             transform_result,
         })

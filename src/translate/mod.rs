@@ -33,9 +33,10 @@ use smallvec::SmallVec;
 
 use crate::convert::{self, Expansion, Schema};
 use crate::model::{
-    AvroConverters, Header, NameFilter, RelationId, TableName, TableSelection, TopicName, TypeNames,
+    AvroConverters, Header, NameFilter, ROUTING_KEY_HEADER, RelationId, TableName, TableSelection,
+    TopicName, TypeNames,
 };
-use crate::router::{self, Chain, Router};
+use crate::router::{self, Chain, Router, RoutingKey};
 use avro::{AvroSerializers, Form};
 use message::MessageOutbox;
 use message_id::MessageIds;
@@ -103,6 +104,10 @@ pub(crate) struct EventTranslator {
     position: Option<PositionHeaders>,
     /// A topic that overrides the destination of all records.
     topic_override: Option<Arc<TopicName>>,
+    /// The source of routing keys, if the sink has them.
+    routing_key: Option<RoutingKey>,
+    /// The current event's topic, if that is its routing key and no transform has copied it.
+    routed_topic: Option<Arc<TopicName>>,
     /// The message IDs, if the sink has them.
     message_ids: Option<Box<MessageIds>>,
     /// The trace headers, if the connector is configured for tracing.
@@ -167,6 +172,8 @@ impl EventTranslator {
             message_ids: id_source.map(|it| Box::new(MessageIds::new(it, &config.topic_prefix))),
             trace: TraceHeaders::new(&config.router, &config.chain, &config.topic_prefix)
                 .map(Box::new),
+            routing_key: config.router.message().routing_key.clone(),
+            routed_topic: None,
             router: Router::with_settings(config.router),
             converters: config.converters,
             expansion: config.expansion,
@@ -350,6 +357,23 @@ impl EventTranslator {
         if value.is_none() && !self.null_values {
             return Ok(None);
         }
+        let key = encoded_record.key.bytes(arena);
+        if let Some(source) = &self.routing_key {
+            let routing_key = match (source, &self.last_transform) {
+                (RoutingKey::Constant(text), _) => Some(text.as_bytes()),
+                (RoutingKey::Computed, _) => encoded_record.routing_key.bytes(arena),
+                (RoutingKey::RecordKey, _) => key,
+                (RoutingKey::Topic, Some(result)) => Some(result.routed_topic.as_bytes()),
+                (RoutingKey::Topic, None) => {
+                    let topic = self.routed_topic.insert(Arc::clone(&encoded_record.topic));
+                    Some(topic.as_str().as_bytes())
+                }
+            };
+            headers.push(Header {
+                name: ROUTING_KEY_HEADER,
+                value: Some(routing_key.unwrap_or_default()),
+            });
+        }
         let topic_override = self.topic_override.as_ref().map(Arc::clone);
         let topic = topic_override.unwrap_or(encoded_record.topic);
         if let Some(ids) = &mut self.message_ids {
@@ -360,7 +384,7 @@ impl EventTranslator {
             topic,
             partition: encoded_record.partition,
             timestamp: encoded_record.timestamp,
-            key: encoded_record.key.bytes(arena),
+            key,
             value,
             headers,
             trace: self.trace.as_ref().map(|trace| &trace.current),

@@ -11,7 +11,7 @@ use super::problem::TranslationFailure;
 use super::selected::column_text;
 use super::transform::{HeaderValue, OLD_KEY_HEADER, TransformResult, TransformedHeader};
 use crate::convert::{Converter, Piece};
-use crate::model::{Header, OutgoingRecord, RelationId, Row, TopicName, Value};
+use crate::model::{Header, OutgoingRecord, ROUTING_KEY_HEADER, RelationId, Row, TopicName, Value};
 use crate::router::{EventTrace, Router};
 
 /// A row that represents an event if its table is an outbox.
@@ -36,6 +36,12 @@ pub(crate) struct TranslatedRecord<'a> {
 }
 
 impl TranslatedRecord<'_> {
+    /// Returns the routing key, if the sink has them.
+    pub(crate) fn routing_key(&self) -> Option<&[u8]> {
+        let mut headers = self.headers.iter();
+        headers.rfind(|it| it.name == ROUTING_KEY_HEADER)?.value
+    }
+
     pub(crate) fn record(&self) -> OutgoingRecord<'_> {
         OutgoingRecord {
             topic: self.topic.as_str(),
@@ -59,6 +65,8 @@ pub(crate) struct EncodedRecord<'a> {
     pub(crate) key: Piece<'a>,
     pub(crate) value: Piece<'a>,
     pub(crate) headers: Headers<'a>,
+    /// The routing key, if it is computed.
+    pub(crate) routing_key: Piece<'a>,
     /// Whether the context headers precede these headers.
     pub(crate) has_context: bool,
     pub(crate) transform_result: Option<Arc<TransformResult>>,
@@ -157,6 +165,10 @@ pub(crate) fn encode<'a, 'r: 'a>(
         let json = column_text(value_at(*index))?;
         selected.select((selector, json), &headers, header_converter, arena)?;
     }
+    let routing_key = match table.computed.as_ref().and_then(|it| it.routing_key) {
+        Some(index) => column_text(value_at(index))?.map_or(Piece::Null, Piece::Borrowed),
+        None => Piece::Null,
+    };
     let (partition, timestamp) = (table.partition(row)?, table.timestamp(row)?);
     let routing = routing.topic;
     let transform_result = match &mut table.transforms {
@@ -182,6 +194,7 @@ pub(crate) fn encode<'a, 'r: 'a>(
         key,
         value,
         headers,
+        routing_key,
         has_context: true,
         transform_result,
     })

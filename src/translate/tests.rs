@@ -2,6 +2,7 @@
 
 mod metadata;
 mod placeholders;
+mod routing_key;
 mod trace;
 
 use super::*;

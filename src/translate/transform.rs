@@ -31,6 +31,8 @@ pub(crate) struct TransformCache {
 /// The result of applying the transforms to a record.
 pub(crate) struct TransformResult {
     pub(crate) topic: Arc<TopicName>,
+    /// The topic before the topic map applies.
+    pub(crate) routed_topic: String,
     pub(crate) headers: Vec<TransformedHeader>,
     /// Whether a transform dropped the record.
     pub(crate) is_dropped: bool,
@@ -157,8 +159,9 @@ pub(crate) fn transform<'n>(
         });
     }
     let metadata = chain.metadata(&record).map_err(RouteError::Transforms)?;
+    let mut routed_topic = String::new();
     let is_sent = chain
-        .apply_after_router(&mut record)
+        .apply_and_map(&mut record, &mut routed_topic)
         .map_err(RouteError::Transforms)?;
     let headers = record.headers.into_iter().map(|header| TransformedHeader {
         name: header.name.to_owned(),
@@ -173,6 +176,7 @@ pub(crate) fn transform<'n>(
             true => chain.destination(record.topic)?,
             false => topic.clone(),
         }),
+        routed_topic,
         is_dropped: !is_sent,
         metadata,
     })

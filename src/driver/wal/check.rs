@@ -8,7 +8,6 @@ use crate::model::advice;
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::{self, Finding, Severity, SlotUse};
 use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server, log};
-use crate::router::MessageOptions;
 use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
 
 /// Returns the database findings and a sample of the routing column's values.
@@ -111,11 +110,8 @@ async fn sample_route_values(
     config: &PostgresSettings,
 ) -> Vec<String> {
     let mut values = Vec::new();
-    let is_computed = config
-        .router
-        .message()
-        .expression(MessageOptions::TOPIC)
-        .is_some();
+    let message = config.router.message();
+    let is_computed = message.expression(message.topic_option()).is_some();
     if config.router.has_fixed_topic() || is_computed {
         return values;
     }

@@ -1,6 +1,8 @@
 //! Records for the dead-letter topic.
 
-use crate::model::{Header, Lsn, Outbox, OutgoingRecord, TopicName};
+use crate::model::{
+    ERROR_HEADER_PREFIX, Header, Lsn, Outbox, OutgoingRecord, ROUTING_KEY_HEADER, TopicName,
+};
 use crate::relay::error::EventError;
 
 /// The record sent to the dead-letter topic in place of an event. It contains the event's record,
@@ -11,6 +13,8 @@ pub(crate) struct DeadLetter {
     value: Option<Vec<u8>>,
     /// The headers of the original record.
     headers: Vec<OwnedHeader>,
+    /// The event's routing key, which is kept when its headers are dropped.
+    routing_key: Option<Vec<u8>>,
     /// The headers that describe the error.
     error_headers: Vec<OwnedHeader>,
     /// The parts that were dropped to reduce the size.
@@ -38,12 +42,16 @@ impl DeadLetter {
         value: Option<&[u8]>,
         headers: impl Iterator<Item = Header<'h>>,
     ) -> Self {
+        let (routing_keys, headers): (Vec<OwnedHeader>, _) = headers
+            .map(|header| (header.name.to_owned(), to_owned_bytes(header.value)))
+            .partition(|(name, _)| name == ROUTING_KEY_HEADER);
+        let routing_key = routing_keys.into_iter().last().and_then(|(_, key)| key);
         Self {
             key: to_owned_bytes(key),
             value: to_owned_bytes(value),
-            headers: headers
-                .map(|header| (header.name.to_owned(), to_owned_bytes(header.value)))
-                .collect(),
+            headers,
+            // The routing key can be the reason why the event was rejected.
+            routing_key: routing_key.filter(|key| is_routing_key(key)),
             error_headers: Vec::new(),
             dropped_parts: Vec::new(),
         }
@@ -121,17 +129,22 @@ impl DeadLetter {
     fn add_error_header(&mut self, name: &str, value: &str) {
         let value = Some(value.as_bytes().to_vec());
         self.error_headers
-            .push((format!("__outboxd.error.{name}"), value));
+            .push((format!("{ERROR_HEADER_PREFIX}{name}"), value));
     }
 
     /// Returns the headers in the borrowed form that a record requires.
     pub(crate) fn headers(&self) -> Vec<Header<'_>> {
         let headers = self.headers.iter().chain(&self.error_headers);
+        let routing_key = self.routing_key.as_deref().map(|key| Header {
+            name: ROUTING_KEY_HEADER,
+            value: Some(key),
+        });
         headers
             .map(|(name, value)| Header {
                 name,
                 value: value.as_deref(),
             })
+            .chain(routing_key)
             .collect()
     }
 
@@ -152,6 +165,10 @@ impl DeadLetter {
     }
 }
 
+fn is_routing_key(bytes: &[u8]) -> bool {
+    u8::try_from(bytes.len()).is_ok() && std::str::from_utf8(bytes).is_ok()
+}
+
 fn to_owned_bytes(bytes: Option<&[u8]>) -> Option<Vec<u8>> {
     bytes.map(<[u8]>::to_vec)
 }
@@ -165,6 +182,19 @@ mod tests {
         let headers = dead_letter.headers();
         let header = headers.iter().find(|header| header.name == name)?;
         Some(String::from_utf8(header.value?.to_vec()).unwrap())
+    }
+
+    #[test]
+    fn valid_routing_key_outlasts_the_other_headers() {
+        for (key, is_kept) in [(&b"a.b"[..], true), (&[b'k'; 256], false), (b"\xff", false)] {
+            let value = Some(key);
+            let headers = ["h", ROUTING_KEY_HEADER].map(|name| Header { name, value });
+            let mut dead_letter = DeadLetter::from_raw(None, None, headers.into_iter());
+            assert!(dead_letter.drop_largest());
+            let headers = dead_letter.headers();
+            let kept = headers.iter().find(|it| it.name == ROUTING_KEY_HEADER);
+            assert_eq!(kept.and_then(|it| it.value), value.filter(|_| is_kept));
+        }
     }
 
     #[test]

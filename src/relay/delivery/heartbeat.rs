@@ -41,7 +41,7 @@ impl Heartbeats {
             record,
             action: heartbeat.action.clone(),
             database,
-            sink: sink.clone(),
+            sink: sink.for_heartbeats().unwrap_or_else(|| sink.clone()),
             producer: None,
         };
         let cancel = CancellationToken::new();

@@ -102,7 +102,7 @@ impl EventPlanner for Planner {
                 key_source = KeySource::Field(field.path.clone());
             }
         }
-        if let Some(Some(selector)) = substitute(MessageOptions::TOPIC) {
+        if let Some(Some(selector)) = substitute(self.translator.topic_option()) {
             route.clone_from(&selector.column);
         }
         let is_input = |index| facts.computed.iter().any(|it| it.inputs.contains(&index));

@@ -5,10 +5,18 @@ use std::borrow::Cow;
 use super::{DecodedEvent, EventMessage};
 use crate::convert::{self, ConvertError, Data, Field};
 use crate::model::{Column, JsonPath, Row, TypeOid, Value};
-use crate::router::{ComputedColumn, Selector};
+use crate::router::{ComputedColumn, MessageOptions, Selector};
 use crate::translate::problem::TranslationFailure;
 
 impl DecodedEvent {
+    /// Returns the computed routing key, unless it is NULL.
+    pub(super) fn routing_key(&self) -> Option<&str> {
+        match self.get(MessageOptions::ROUTING_KEY)? {
+            (_, Data::Text(key)) => Some(key),
+            _ => None,
+        }
+    }
+
     /// Evaluates the expressions with the message's top-level members as columns.
     pub(super) fn add_computed(
         &mut self,

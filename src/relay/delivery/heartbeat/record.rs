@@ -6,10 +6,12 @@ use std::time::UNIX_EPOCH;
 use crate::clock;
 use crate::config::{self, Settings};
 use crate::convert::{self, Data, Piece, Schema};
-use crate::model::{Header, RecordMetadata, TopicName};
+use crate::model::{Header, ROUTING_KEY_HEADER, RecordMetadata, TopicName};
 use crate::relay::delivery::schemas::request_schema;
 use crate::relay::error::{Failure, HeartbeatError};
-use crate::router::{ChainError, HeaderSource, PreRouteOutcome, RouteError, TransformRecord};
+use crate::router::{
+    ChainError, HeaderSource, PreRouteOutcome, RouteError, RoutingKey, TransformRecord,
+};
 use crate::translate::TranslationFailure;
 use crate::translate::avro::{AvroSerializers, Form};
 use crate::translate::write_part;
@@ -34,13 +36,13 @@ impl HeartbeatRecord {
     ) -> Result<Option<Self>, HeartbeatError> {
         let chain = &config.transforms;
         let mut record = TransformRecord::bare(heartbeat.topic.as_str().to_owned());
-        let mut metadata = RecordMetadata::default();
+        let (mut metadata, mut routed_topic) = (RecordMetadata::default(), String::new());
         let is_sent = match chain.apply_before_router(&mut record) {
             Ok(PreRouteOutcome::Dropped) => Ok(false),
             Ok(PreRouteOutcome::Router | PreRouteOutcome::PassedOver) => {
                 chain.metadata(&record).and_then(|result| {
                     metadata = result;
-                    chain.apply_after_router(&mut record)
+                    chain.apply_and_map(&mut record, &mut routed_topic)
                 })
             }
             Err(error) => Err(error),
@@ -66,6 +68,12 @@ impl HeartbeatRecord {
                 headers.push((header.name.to_owned(), value));
             }
         }
+        let routing_key = match &config.router.message().routing_key {
+            Some(RoutingKey::Constant(key)) => Some(key.clone()),
+            Some(RoutingKey::Topic) => Some(routed_topic),
+            Some(RoutingKey::Computed | RoutingKey::RecordKey) | None => None,
+        };
+        headers.extend(routing_key.map(|key| (ROUTING_KEY_HEADER.to_owned(), Some(key.into()))));
         Ok(Some(Self {
             topic: Arc::new(chain.destination(record.topic)?),
             partition: heartbeat.partition,
