@@ -83,14 +83,16 @@ causes! {
     AuthenticationFailed: "authentication_failed", Page, Some("credentials");
     /// No broker responds, or the destination has no leader or too few replicas.
     BrokerUnavailable: "broker_unavailable", Page, Some("broker-away");
-    /// The broker delays or rejects requests because of a quota.
+    /// The broker delays or rejects requests because of a quota, or a memory or disk alarm.
     BrokerThrottling: "broker_throttling", Page, Some("throttling");
     /// The schema registry cannot be reached, or refuses the request.
     RegistryUnavailable: "registry_unavailable", Page, Some("schema-registry");
     /// An event's schema is incompatible or not registered.
     SchemaRejected: "schema_rejected", Page, Some("schema-registry");
-    /// A topic or queue is missing, full or disabled, or outboxd may not write to it.
+    /// A topic, queue or exchange is missing, full or disabled, or outboxd may not write to it.
     DestinationUnavailable: "destination_unavailable", Page, Some("topic-missing");
+    /// No queue is bound to an event's exchange and routing key.
+    Unroutable: "unroutable", Page, Some("unroutable");
     /// An event cannot be read, converted or sent in its current form.
     EventRejected: "event_rejected", Page, Some("poison-event");
     /// The broker's transactions cannot be used, or another producer has taken them over.

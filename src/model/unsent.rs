@@ -29,13 +29,15 @@ pub(crate) enum UnsentReason {
     NotInSnapshot,
     /// A dead letter was sent in its place.
     DeadLetter,
+    /// The broker has returned it because no queue receives it, and the settings drop such events.
+    Unroutable,
     /// `outboxd skip` has skipped it.
     Operator,
 }
 
 impl UnsentReason {
     /// Each reason with its label.
-    pub(crate) const LABELS: [(Self, &str); 14] = [
+    pub(crate) const LABELS: [(Self, &str); 15] = [
         (Self::AlreadySent, "already_sent"),
         (Self::KafkaPosition, "kafka_position"),
         (Self::DebeziumOffset, "debezium_offset"),
@@ -49,6 +51,7 @@ impl UnsentReason {
         (Self::NullValue, "null_value"),
         (Self::NotInSnapshot, "not_in_snapshot"),
         (Self::DeadLetter, "dead_letter"),
+        (Self::Unroutable, "unroutable"),
         (Self::Operator, "operator"),
     ];
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::{EnvFilter, reload};
 
 /// The process-wide log filter and its reload handle.
@@ -14,6 +15,12 @@ struct Filter {
     /// Per-module overrides.
     modules: BTreeMap<String, String>,
     apply: Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send>,
+}
+
+/// Parses directives. The AMQP client stays silent: it logs each returned message, and the sink
+/// reports its errors.
+pub(super) fn parse_filter(directives: &str) -> Result<EnvFilter, ParseError> {
+    Ok(EnvFilter::try_new(directives)?.add_directive("lapin=off".parse()?))
 }
 
 /// Registers the initial directives and the reload handle.
@@ -53,7 +60,7 @@ pub(super) fn set(module: Option<&str>, level: &str) -> Result<(), String> {
             .iter()
             .map(|(module, level)| format!("{module}={level}")),
     );
-    let new_filter = EnvFilter::try_new(directives.join(",")).map_err(|error| error.to_string())?;
+    let new_filter = parse_filter(&directives.join(",")).map_err(|error| error.to_string())?;
     (filter.apply)(new_filter).map_err(|error| error.to_string())?;
     (filter.root, filter.modules) = (root, modules);
     Ok(())

@@ -7,7 +7,6 @@ use std::sync::OnceLock;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::{RecordFields, VisitOutput};
 use tracing_subscriber::fmt::format::{DefaultVisitor, Writer};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
@@ -39,7 +38,7 @@ pub enum LogFormat {
 /// Fails if `OUTBOXD_LOG` is invalid.
 pub fn init(format: LogFormat, level: &str, json: Option<bool>) -> Result<(), String> {
     let directives = std::env::var("OUTBOXD_LOG").unwrap_or_else(|_| level.to_owned());
-    let filter = EnvFilter::try_new(&directives).map_err(|error| {
+    let filter = log_levels::parse_filter(&directives).map_err(|error| {
         format!("OUTBOXD_LOG: {error}; specify a level such as info, or module=level pairs")
     })?;
     let is_text = match format {

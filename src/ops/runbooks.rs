@@ -59,6 +59,7 @@ const FORMER_NAMES: &[(&str, &str)] = &[
         "topic-missing",
         "broker-away.md#a-topic-is-missing-or-not-writable",
     ),
+    ("unroutable", "broker-away.md#no-queue-receives-an-event"),
     ("broker-unavailable", "broker-away"),
     ("lag", "behind"),
     ("polling-lag", "polling-behind"),

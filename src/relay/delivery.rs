@@ -12,6 +12,7 @@
 //! - `producer` keeps what one delivery passes on to the next.
 //! - `health` reports whether events can be delivered.
 //! - `spans` ends the spans of acknowledged records.
+//! - `unroutable` accounts for records that no queue receives.
 //! - `wait` waits for the broker, and `schemas` requests schema IDs.
 
 pub mod ack;
@@ -37,6 +38,7 @@ mod stream;
 pub(super) mod testing;
 #[cfg(test)]
 mod tests;
+mod unroutable;
 mod wait;
 
 use std::ops::Range;
@@ -48,7 +50,7 @@ use tokio::task::JoinSet;
 use super::error::Failure;
 use crate::clock;
 use crate::config::DeliveryOptions;
-use crate::model::{Confirmed, ConfirmedLsn, Problem, Sequence};
+use crate::model::{Confirmed, ConfirmedLsn, Problem, RateLimit, Sequence};
 use crate::ops::ConnectorStatus;
 use crate::sink::{DeliveryReport, Reports, SinkDriver, SinkProducer, SizeLimits};
 use crate::translate::avro::SchemaCache;
@@ -106,6 +108,9 @@ pub(super) struct Delivery {
     status: ConnectorStatus,
     stall_reason: BrokerHealth,
     isolation: Isolation,
+    /// The number of records that the sink has dropped or dead-lettered, and the limit on logging them.
+    unsent_count: u64,
+    unsent_log: RateLimit,
     /// The task that monitors the brokers. It stops when the producer is dropped.
     _broker_watch: JoinSet<()>,
     /// The checkpoint at the last update of the metrics.

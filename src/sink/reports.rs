@@ -1,5 +1,6 @@
 //! Delivery reports and producer status, shared between a sink and the relay.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use super::failure::{DeliveryFailure, FailureRank};
-use crate::model::{ClientStatistics, Sequence};
+use crate::model::{ClientStatistics, Sequence, UnsentReason};
 
 /// The delivery result of one record.
 #[derive(Debug)]
@@ -52,6 +53,10 @@ pub struct Reports {
 #[derive(Debug, Default)]
 struct ReportState {
     pending: Vec<DeliveryReport>,
+    /// The records that are reported as delivered, although their destination does not have them.
+    unsent: Vec<(Sequence, UnsentReason)>,
+    /// The records that wait for a queue to receive them.
+    unroutable: BTreeSet<Sequence>,
     failure: Option<TerminalFailure>,
     connection_error: Option<String>,
     cluster_id: Option<String>,
@@ -80,7 +85,29 @@ impl Reports {
             }
             Err(failure) => self.record_failure(&mut state, failure.clone()),
         }
+        state.unroutable.remove(&report.sequence);
         state.pending.push(report);
+    }
+
+    /// Adds the report of a record that the sink has dropped or diverted, as its options demand.
+    pub(crate) fn put_unsent(&self, sequence: Sequence, reason: UnsentReason) {
+        self.state().unsent.push((sequence, reason));
+        self.put(DeliveryReport::delivered(sequence));
+    }
+
+    /// Takes the records of [`Self::put_unsent`]. They include those of all reports taken earlier.
+    pub(crate) fn take_unsent(&self) -> Vec<(Sequence, UnsentReason)> {
+        std::mem::take(&mut self.state().unsent)
+    }
+
+    /// Records that no queue has received the record, and that the sink is retrying it.
+    pub(crate) fn mark_unroutable(&self, sequence: Sequence) {
+        self.state().unroutable.insert(sequence);
+    }
+
+    /// Returns whether the record is marked as unroutable, and has not been reported since.
+    pub(crate) fn is_unroutable(&self, sequence: Sequence) -> bool {
+        self.state().unroutable.contains(&sequence)
     }
 
     /// Flags that the client reported an error that may be fatal, and wakes the relay.
@@ -252,6 +279,20 @@ mod tests {
             reports.take(&mut batch);
             assert_eq!(batch.len(), 1);
         }
+    }
+
+    #[test]
+    fn report_ends_the_mark_of_an_unroutable_record() {
+        let reports = Reports::default();
+        reports.mark_unroutable(Sequence(1));
+        reports.mark_unroutable(Sequence(2));
+        reports.put_unsent(Sequence(1), UnsentReason::Unroutable);
+        let marks = [1, 2].map(|it| reports.is_unroutable(Sequence(it)));
+        assert_eq!(marks, [false, true]);
+        let unsent = [(Sequence(1), UnsentReason::Unroutable)];
+        assert_eq!(reports.take_unsent(), unsent);
+        assert_eq!(reports.pending_count(), 1);
+        assert!(!reports.is_finished());
     }
 
     #[test]

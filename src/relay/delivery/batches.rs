@@ -96,6 +96,14 @@ impl Batches {
         });
     }
 
+    /// Records that an event in flight will not count as delivered. Returns its topic.
+    pub(crate) fn on_unsent(&mut self, sequence: Sequence) -> Option<&str> {
+        let index = (self.in_flight).partition_point(|batch| batch.last < sequence);
+        let batch = self.in_flight.get_mut(index)?;
+        batch.events = batch.events.saturating_sub(1);
+        Some(&*batch.topic)
+    }
+
     /// Reports and removes the batches before `oldest`, the first unacknowledged event. Returns
     /// whether there were any.
     pub(crate) fn on_acknowledged(
@@ -206,6 +214,22 @@ mod tests {
             r#"outboxd_decoded_to_enqueued_seconds_sum{connector="c"} 0.5"#,
             r#"outboxd_enqueued_to_acknowledged_seconds_sum{connector="c"} 3.5"#,
         ] {
+            assert!(text.contains(line), "{line} not found in {text}");
+        }
+    }
+
+    #[test]
+    fn unsent_event_does_not_count_as_delivered() {
+        let monitor = Monitor::new("2");
+        let status = monitor.connector(ConnectorInfo::named("c"));
+        let mut batches = Batches::new(Instant::now());
+        for (number, topic) in (0..).zip(["a", "b", "b", "b"]) {
+            batches.on_enqueued(Sequence(number), topic);
+        }
+        assert_eq!(batches.on_unsent(Sequence(1)), Some("b"));
+        assert!(batches.on_acknowledged(None, Timestamp(0), &status));
+        let text = monitor.metrics();
+        for line in [r#"topic="a"} 1"#, r#"topic="b"} 2"#] {
             assert!(text.contains(line), "{line} not found in {text}");
         }
     }

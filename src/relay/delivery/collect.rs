@@ -107,6 +107,7 @@ impl Delivery {
         self.reports.take(&mut self.report_buffer);
         if !self.report_buffer.is_empty() {
             self.empty_waits = 0;
+            self.collect_unsent();
         }
         if let Some(exactly_once) = &mut self.exactly_once
             && exactly_once.advance((&mut *self.sink, &self.reports), &mut self.report_buffer)

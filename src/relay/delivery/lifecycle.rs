@@ -15,7 +15,7 @@ use super::spans::Spans;
 use super::{Delivery, Isolation};
 use crate::clock;
 use crate::config::DeliveryOptions;
-use crate::model::{Confirmed, Problem};
+use crate::model::{Confirmed, Problem, RateLimit};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::sink::{DeliveryFailure, Reports, SinkDriver, SinkError, SinkProducer, SizeLimits};
@@ -124,6 +124,8 @@ impl Delivery {
             status,
             stall_reason: broker_health,
             isolation,
+            unsent_count: 0,
+            unsent_log: RateLimit::default(),
             _broker_watch: broker_watch,
             last_reported: Confirmed::default(),
             disconnected_at: None,
@@ -157,6 +159,7 @@ impl Delivery {
         let mut previous = replace(self, replacement);
         self.batches = previous.batches.successor(clock::now());
         self.size_limits = take(&mut previous.size_limits);
+        self.unsent_count = previous.unsent_count;
         self.window.idle_position(previous.checkpoint().position());
         if previous.window.in_transaction() {
             self.window.begin()?;

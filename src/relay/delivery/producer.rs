@@ -46,6 +46,8 @@ pub(crate) struct DeliveryOutcome {
     pub(crate) acknowledgements: Vec<bool>,
     /// The records that the broker may have rejected, as indexes among those in flight.
     pub(crate) suspect_indexes: Range<usize>,
+    /// The records that no queue has received, likewise.
+    pub(crate) unroutable_indexes: Vec<usize>,
 }
 
 impl DeliveryOutcome {
@@ -55,6 +57,7 @@ impl DeliveryOutcome {
             in_flight: delivery.in_flight(),
             acknowledgements: delivery.acknowledgements(),
             suspect_indexes: 0..0,
+            unroutable_indexes: delivery.unroutable_indexes(),
         }
     }
 }

@@ -42,6 +42,13 @@ impl Spans {
         }
     }
 
+    /// Ends the span of a record that the sink has dropped or dead-lettered.
+    pub(super) fn on_unsent(&mut self, sequence: Sequence) {
+        if let (Some(tracer), Some(span)) = (&self.tracer, self.in_flight.remove(&sequence)) {
+            tracer.end(span, Some(SpanError::Rejected));
+        }
+    }
+
     /// Ends the spans of the reported records.
     pub(super) fn on_reports(&mut self, reports: &[DeliveryReport]) {
         let Some(tracer) = &self.tracer else {

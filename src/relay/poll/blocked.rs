@@ -14,6 +14,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(300);
 const RETRY_DURATION: Duration = Duration::from_secs(30);
 /// The number of rows that are retried together. Rows after them wait for these attempts.
 const MAX_RELEASED_ROWS: usize = 10;
+/// The number of times that the backoff of an unroutable row doubles. Its retries delay no other row.
+const MAX_UNROUTABLE_DOUBLINGS: u32 = 3;
 
 /// Returns the number of dead keys that are kept in memory.
 pub(super) fn max_dead_keys() -> usize {
@@ -54,7 +56,7 @@ pub(super) struct BlockedRows {
     dead_keys: HashSet<String>,
     /// Whether `dead_keys` is incomplete, because there are too many to keep in memory.
     has_unlisted_dead_keys: bool,
-    /// The last row whose dead letter was withdrawn, the reason, and the time until which it applies.
+    /// The last row whose record or dead letter was withdrawn, the reason, and the time until which it applies.
     stuck_letter: Option<(RowId, Problem, Instant)>,
 }
 
@@ -69,6 +71,8 @@ struct RejectedRow {
     slot: Option<RetrySlot>,
     /// Whether the row was rejected since the scan's last round started.
     is_recent: bool,
+    /// Whether the broker accepts the row, but has no queue for it.
+    is_unroutable: bool,
 }
 
 impl BlockedRows {
@@ -108,6 +112,7 @@ impl BlockedRows {
             rejected.slot = has_schedule.then(|| (now + backoff(rejected.rejections), number));
             (rejected.key, rejected.is_recent) = (key, true);
             rejected.rejections += 1;
+            rejected.is_unroutable = false;
             rejected.slot
         });
         match (slot, &mut self.scan) {
@@ -129,6 +134,15 @@ impl BlockedRows {
         let slot = self.rejected.get(row).and_then(|it| it.slot);
         let until = slot.map_or(now, |(due, _)| due) + RETRY_DURATION;
         self.stuck_letter = Some((row.clone(), reason, until));
+    }
+
+    /// Schedules a retry for a row that no queue receives, and reports the reason until then.
+    pub(super) fn on_unroutable(&mut self, row: &RowId, key: Option<String>, reason: Problem) {
+        self.on_letter_stuck(row, key, reason);
+        if let Some(rejected) = self.rejected.get_mut(row) {
+            rejected.rejections = rejected.rejections.min(MAX_UNROUTABLE_DOUBLINGS);
+            rejected.is_unroutable = true;
+        }
     }
 
     /// Counts a rejection that the row caused, and returns the number so far. A row beyond the limit
@@ -201,7 +215,7 @@ impl BlockedRows {
 
     /// Returns whether the row may have been rejected before.
     pub(super) fn was_rejected(&self, row: &RowId) -> bool {
-        self.is_retrying() || !self.rejected.is_empty() && self.rejected.contains_key(row)
+        self.is_retrying() || self.rejected.get(row).is_some_and(|it| !it.is_unroutable)
     }
 
     /// Records that the row was delivered.
@@ -299,6 +313,21 @@ mod tests {
 
     fn row(key: u8) -> RowId {
         RowId::from_bytes(&[key])
+    }
+
+    #[test]
+    fn unroutable_row_blocks_only_its_key_and_is_retried_soon_among_others() {
+        let mut blocked = BlockedRows::new(OnRefusal::Hold);
+        for _ in 0..10 {
+            let reason = Problem::new(Cause::Unroutable, "no queue");
+            blocked.on_unroutable(&row(1), Some("a".to_owned()), reason);
+        }
+        assert!(blocked.is_blocked(&row(2), Some("a")) && !blocked.is_blocked(&row(3), Some("b")));
+        assert_eq!(blocked.problem("t").unwrap().cause, Cause::Unroutable);
+        assert!(blocked.release(clock::now() + Duration::from_secs(8), true));
+        assert!(!blocked.was_rejected(&row(1)));
+        blocked.on_delivered(&row(1));
+        assert_eq!(blocked.problem("t"), None);
     }
 
     #[test]

@@ -33,7 +33,7 @@ use crate::source::DatabaseError;
 use crate::source::poll::PollSession;
 use crate::translate::EventTranslator;
 use action::{Action, MAX_LOCK_TIME, REORDERING_DELAY, State, next_action};
-use send::topic_to_hold;
+use send::{must_withdraw_unroutable, topic_to_hold};
 
 pub(super) use action::{Marking, Timers};
 
@@ -42,7 +42,7 @@ pub(super) enum LoopExit {
     Stopped,
     /// The tables must be inspected again.
     CatalogChanged,
-    /// The records for a topic that is now held must be withdrawn from the producer.
+    /// Unroutable records, or those for a topic that is now held, must be withdrawn from the producer.
     TopicHeld,
     /// This instance has claimed all tables, and must fence other producers before it reads.
     Claimed,
@@ -150,14 +150,15 @@ impl PollLoop<'_, '_> {
             !table.is_readable() && self.unmarked.has_rows(table.id())
                 || self.delivery.capacity_for(table.fetch_size.rows()) == 0
         };
-        !self.held_topics.is_empty()
+        (!self.held_topics.is_empty() || self.delivery.is_oldest_unroutable())
             && (self.marking.holds_locks() || self.tables.iter().any(lacks_capacity))
     }
 
-    /// Holds the topic of the oldest record if it does not accept events. Returns whether it did.
+    /// Holds the topic of the oldest record if it does not accept events. Returns whether the
+    /// records in flight must be withdrawn, for that reason or because the oldest is unroutable.
     fn hold_topic(&mut self, is_in_the_way: bool) -> bool {
         let Some(topic) = topic_to_hold(self.delivery, self.held_topics, is_in_the_way) else {
-            return false;
+            return must_withdraw_unroutable(self.delivery, is_in_the_way);
         };
         self.held_topics
             .hold(&topic, self.delivery.stall_reason(), clock::now());

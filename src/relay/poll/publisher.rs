@@ -236,6 +236,7 @@ impl<'c> Publisher<'c> {
         };
         let PolledTables { list, unmarked, .. } = &mut self.tables;
         unmarked.set_acknowledgements(&outcome.acknowledgements);
+        unmarked.set_unroutable(&outcome.unroutable_indexes);
         unmarked.abandon_sent(outcome.suspect_indexes);
         // A row has another position when it is read again.
         self.producer.forget_suspects();

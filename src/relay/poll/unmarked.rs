@@ -33,6 +33,8 @@ struct TableRows {
     delivered: Vec<RowHandle>,
     /// Rows that were in flight when the broker rejected one. They are resent one at a time.
     suspects: RowSet,
+    /// Rows that were withdrawn because no queue receives them, until they are read again.
+    unroutable: RowSet,
     /// The key hashes that [`UnmarkedRows::remember_key`] was given.
     keys: HashMap<RowId, u64>,
 }
@@ -134,6 +136,30 @@ impl UnmarkedRows {
         table.keys.retain(|row, _| table.unmarked.contains(row));
     }
 
+    /// Remembers the rows of the records in flight with these indexes, which no queue receives, in
+    /// place of earlier such rows.
+    pub(super) fn set_unroutable(&mut self, indexes: &[usize]) {
+        for table in self.tables.values_mut() {
+            table.unroutable = RowSet::default();
+        }
+        for index in indexes {
+            if let Some(Some(row)) = self.sent.get(*index) {
+                let table = self.tables.entry(row.table).or_default();
+                table.unroutable.insert(row.handle.id());
+            }
+        }
+    }
+
+    /// Returns whether the row was withdrawn because no queue receives it. This is true only once.
+    pub(super) fn take_unroutable(&mut self, table: RelationId, row: &RowId) -> bool {
+        let rows = &mut self.table(table).unroutable;
+        let is_unroutable = rows.len() > 0 && rows.contains(row);
+        if is_unroutable {
+            rows.remove(row);
+        }
+        is_unroutable
+    }
+
     /// Discards the unacknowledged rows of a closed producer, so that they are read again. The
     /// argument has the indexes of those that the broker may have rejected.
     pub(super) fn abandon_sent(&mut self, suspects: Range<usize>) {
@@ -189,6 +215,17 @@ mod tests {
         assert_eq!(unmarked.take_delivered(table), [row(3), row(5)]);
         unmarked.set_in_flight(0);
         assert_eq!(unmarked.take_delivered(table), [row(1), row(2), row(4)]);
+    }
+
+    #[test]
+    fn only_unroutable_rows_are_recognised_after_a_withdrawal() {
+        let (mut unmarked, table) = (UnmarkedRows::default(), RelationId(1));
+        (1..=4).for_each(|id| unmarked.on_sent(table, row(id), None));
+        unmarked.set_acknowledgements(&[false, true, false]);
+        unmarked.set_unroutable(&[0]);
+        unmarked.abandon_sent(0..0);
+        let marks = [2, 2, 3, 4].map(|id| unmarked.take_unroutable(table, row(id).id()));
+        assert_eq!(marks, [true, false, false, false]);
     }
 
     #[test]

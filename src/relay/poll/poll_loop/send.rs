@@ -64,6 +64,11 @@ impl PollLoop<'_, '_> {
             if is_key_held || table.blocked.is_blocked(row.id(), key.as_deref()) {
                 continue;
             }
+            if self.unmarked.take_unroutable(table.id(), row.id()) {
+                let reason = self.describe_unroutable(table, row)?;
+                (table.blocked).on_unroutable(row.id(), key.map(String::from), reason);
+                continue;
+            }
             let admission = self.admit(table, row)?;
             if admission != Some(false) {
                 self.send(table, row, key.as_deref()).await?;
@@ -92,6 +97,32 @@ impl PollLoop<'_, '_> {
             Err(TranslationFailure::Unresolved(schema)) => Some(schema.topic),
             Ok(None) | Err(_) => None,
         })
+    }
+
+    /// Says where a row that no queue receives was sent.
+    fn describe_unroutable(
+        &mut self,
+        table: &PolledTable,
+        row: &PolledRow,
+    ) -> Result<Problem, Failure> {
+        let event = event_from_row(table.id(), &row.values)?;
+        let (id, outbox) = self.translator.try_identify(&event)?;
+        let mut address = String::new();
+        if let Ok(Some(record)) = self.translator.translate(&event, Position::outside_wal()) {
+            address = format!(" on exchange {:?}", record.topic.as_str());
+            // A record key must not be shown.
+            if let Some(key) = record.routing_key().filter(|it| Some(*it) != record.key) {
+                address += &format!(" with routing key {:?}", String::from_utf8_lossy(key));
+            }
+        }
+        if let PoisonPolicy::DeadLetter(topic) = self.poison {
+            address += &format!(", or its dead letter on exchange {:?}", topic.as_str());
+        }
+        let detail = format!(
+            "no queue receives event {id} from {outbox}{address}; bind a queue, or change \
+             outboxd.rabbitmq.unroutable"
+        );
+        Ok(Problem::new(Cause::Unroutable, detail))
     }
 
     /// Returns `None` unless the row's topic is held, and then whether the row is sent as a trial.
@@ -284,7 +315,20 @@ pub(super) fn topic_to_hold(
     (is_overdue && delivery.is_topic_unavailable(topic)).then(|| topic.to_owned())
 }
 
-/// A wait strategy that gives up with [`SinkError::Full`] if it waits for a topic that can be held.
+/// Returns whether the oldest record must be withdrawn because no queue receives it. Its row is
+/// blocked when it is read again, so that it holds back only its own key.
+pub(super) fn must_withdraw_unroutable(delivery: &Delivery, is_in_the_way: bool) -> bool {
+    let limit = match is_in_the_way {
+        true => MIN_TRIAL_TIME,
+        false => MAX_WAIT_TIME,
+    };
+    let oldest = delivery.oldest_record();
+    oldest.is_some_and(|(_, since)| clock::elapsed(since) >= limit)
+        && delivery.is_oldest_unroutable()
+}
+
+/// A wait strategy that gives up with [`SinkError::Full`] if it waits for a record that can be
+/// withdrawn.
 struct TopicWait<'w, W> {
     wait: W,
     held_topics: &'w HeldTopics,
@@ -293,9 +337,10 @@ struct TopicWait<'w, W> {
 impl<W: WaitStrategy> WaitStrategy for TopicWait<'_, W> {
     async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
         self.wait.wait(delivery).await?;
-        match topic_to_hold(delivery, self.held_topics, true) {
-            Some(_) => Err(SinkError::Full.into()),
-            None => Ok(()),
+        let is_held = topic_to_hold(delivery, self.held_topics, true).is_some();
+        match is_held || must_withdraw_unroutable(delivery, true) {
+            true => Err(SinkError::Full.into()),
+            false => Ok(()),
         }
     }
 }

@@ -1,0 +1,52 @@
+//! Records that the broker returns because no queue receives them.
+
+use super::Delivery;
+use crate::clock;
+use crate::model::{Sequence, UnsentReason};
+
+impl Delivery {
+    /// Accounts for the records that the sink has dropped or dead-lettered (rule R18). Must be
+    /// called after their reports are taken, and before those are applied.
+    pub(super) fn collect_unsent(&mut self) {
+        for (sequence, reason) in self.reports.take_unsent() {
+            self.spans.on_unsent(sequence);
+            let exchange = self.batches.on_unsent(sequence).unwrap_or_default();
+            let outcome = match reason {
+                UnsentReason::DeadLetter => {
+                    self.status.record_dead_letter();
+                    "sent to the dead-letter exchange"
+                }
+                _ => {
+                    self.status.record_unsent(reason, 1);
+                    "dropped"
+                }
+            };
+            self.unsent_count += 1;
+            if let Some(count) = self.unsent_log.check(clock::now()) {
+                tracing::warn!(
+                    "No queue receives an event for exchange {exchange:?}, so it was {outcome}, as \
+                     outboxd.rabbitmq.unroutable specifies (occurrences: {count})."
+                );
+            }
+        }
+    }
+
+    /// Returns the number of this producer's records that the sink has dropped or dead-lettered.
+    pub(crate) fn unsent_count(&self) -> u64 {
+        self.unsent_count
+    }
+
+    /// Returns whether the oldest record in flight waits for a queue to receive it.
+    pub(crate) fn is_oldest_unroutable(&self) -> bool {
+        let oldest = self.window.oldest_unacknowledged();
+        oldest.is_some_and(|oldest| self.reports.is_unroutable(oldest))
+    }
+
+    /// Returns the records that wait for a queue to receive them, as indexes among those in flight.
+    pub(super) fn unroutable_indexes(&self) -> Vec<usize> {
+        let oldest = self.window.oldest_unacknowledged().map_or(0, |it| it.0);
+        let records = (0..self.in_flight()).zip(oldest..);
+        let marked = records.filter(|(_, number)| self.reports.is_unroutable(Sequence(*number)));
+        marked.map(|(index, _)| index).collect()
+    }
+}
