@@ -90,6 +90,8 @@ pub(super) fn to_connector_key(key: &str) -> String {
         (SINK_TYPE, _) => "outboxd.sink.type".to_owned(),
         ("quarkus.http.port", _) => "outboxd.http.port".to_owned(),
         ("quarkus.http.host", _) => "outboxd.http.host".to_owned(),
+        // The Java client also accepts Spring Boot's spelling, such as `ssl.key-store`.
+        _ if key.starts_with("debezium.sink.rabbitmq.connection.ssl.") => key.replace('-', "."),
         (_, Some(name)) => format!("producer.override.{name}"),
         _ => suffix.unwrap_or(key).to_owned(),
     }

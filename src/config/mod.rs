@@ -13,6 +13,7 @@
 //! All problems are reported together, each with its origin and a fix. Loading only reads files; it
 //! never accesses the network.
 
+mod amqp_url;
 mod check;
 mod connector;
 mod dialect;
@@ -45,6 +46,7 @@ pub use crate::compat::config::{
     AnyConfig, Common, Config, CosmosConfig, LoadedConfig, SqlServerConfig, load, load_all,
 };
 pub use crate::source::poll::{Instances, OnRefusal, Polling};
+pub(crate) use amqp_url::AmqpUrl;
 pub(crate) use connector::Settings;
 pub use environment::{EnvFileError, Environment};
 pub use explain::{ExplainedProperty, Explanation, explain, reference};

@@ -51,7 +51,7 @@ use naming::naming;
 
 use read::ResolvedSource;
 use selection::{ChangeContext, outboxes};
-use sink_type::ResolvedSink;
+use sink_type::{ResolvedSink, dead_letter_topic};
 
 const POSITION_HEADERS: &str = "outboxd.position.headers";
 const CONTEXT_HEADERS: &str = "extended.headers.enabled";
@@ -95,7 +95,7 @@ pub(super) fn resolve(
     let message = message::options(reader, transforms.router_alias());
     let trace = tracing::options(reader, transforms);
     let reports_trace_column = tracing::is_undecided(reader, transforms);
-    let sink = sinks::resolve(reader);
+    let sink = sinks::resolve(reader, topic_prefix.as_deref());
     router = router.zip(message).map(|(mut router, mut message)| {
         if sink.as_ref().is_some_and(|it| it.ignores_routed_names) {
             message.naming = Naming::Replaced;
@@ -243,22 +243,12 @@ fn delivery(reader: &mut ConfigReader<'_>) -> Option<DeliveryOptions> {
 }
 
 fn poison(reader: &mut ConfigReader<'_>, topic_prefix: Option<&str>) -> Option<PoisonPolicy> {
-    const TOPIC: &str = "outboxd.poison.topic";
     let policies = [("stop", Ok(false)), ("dead-letter", Ok(true))];
     if !reader.choice("outboxd.poison.policy", &policies)? {
         return Some(PoisonPolicy::Stop);
     }
-    let name = match reader.text(TOPIC) {
-        Some(name) if !name.is_empty() => name.to_owned(),
-        _ => format!("{}.dead-letter", topic_prefix?),
-    };
-    match naming(reader).topic(name) {
-        Ok(topic) => Some(PoisonPolicy::DeadLetter(topic)),
-        Err(error) => {
-            reader.report_invalid(TOPIC, &error, "specify a valid topic name");
-            None
-        }
-    }
+    let naming = naming(reader);
+    dead_letter_topic(reader, naming, topic_prefix).map(PoisonPolicy::DeadLetter)
 }
 
 /// Resolves the Debezium Server logging settings.

@@ -19,6 +19,7 @@ mod message;
 mod mounted;
 mod multiple_connectors;
 pub(super) mod option_matrix;
+mod rabbitmq;
 mod readers;
 mod registration;
 mod released;

@@ -409,6 +409,8 @@ fn read_regex_router(
 /// is optional.
 pub(super) fn is_router_optional(reader: &ConfigReader<'_>) -> bool {
     let names = reader.raw().iter().map(|(name, _)| name);
-    let mut names = names.filter(|name| name.starts_with(MessageOptions::PREFIX));
-    reader.configured_value(MODE).is_some() || names.any(|name| reader.text(name).is_some())
+    let mut names = names.filter(|name| MessageOptions::is_option(name));
+    let mut present = [MODE, MessageOptions::EXCHANGE].into_iter();
+    present.any(|name| reader.configured_value(name).is_some())
+        || names.any(|name| reader.text(name).is_some())
 }

@@ -19,7 +19,11 @@ pub(super) fn read(input: &Input<'_>) -> Result<Document, Diagnostic> {
             .filter(|entry| is_quoted(&entry.value))
             // In a message option, single quotes enclose a template.
             .filter(|entry| {
-                !(entry.key.contains(MessageOptions::PREFIX) && entry.value.starts_with('\''))
+                let name = entry
+                    .key
+                    .find("outboxd.")
+                    .and_then(|it| entry.key.get(it..));
+                !(name.is_some_and(MessageOptions::is_option) && entry.value.starts_with('\''))
             })
             .map(quoted_value_warning),
     );

@@ -6,6 +6,7 @@ use super::container::{Container, ContainerVariable, UnreadEffect};
 use super::document::{Diagnostic, Document, RawProperty, Settings, Worker};
 use super::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER};
 use crate::config::dialect::Notation;
+use crate::config::options::rows::OPTIONS;
 use image::Family;
 
 /// The key prefixes of Debezium Server, as opposed to variables such as `DEBEZIUM_VERSION`.
@@ -37,7 +38,7 @@ pub(super) fn shapes_records(name: &str) -> bool {
 pub(super) fn server_key(name: &str) -> Option<String> {
     let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let key = match name.contains('_') && name.chars().all(is_word) {
-        true => name.to_lowercase().replace('_', "."),
+        true => restore_case(name.to_lowercase().replace('_', ".")),
         false => name.to_owned(),
     };
     let prefixes = ["debezium.", "quarkus."];
@@ -45,6 +46,13 @@ pub(super) fn server_key(name: &str) -> Option<String> {
         .iter()
         .any(|prefix| key.starts_with(prefix))
         .then_some(key)
+}
+
+/// Returns a sink's option with its capital letters, which a variable's name cannot show.
+fn restore_case(key: String) -> String {
+    let mut names = OPTIONS.iter().map(|option| option.key);
+    let name = names.find(|it| it.starts_with("debezium.sink.") && it.eq_ignore_ascii_case(&key));
+    name.map_or(key, str::to_owned)
 }
 
 /// Returns whether the variable configures Debezium Server or a Connect worker.

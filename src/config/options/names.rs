@@ -20,7 +20,7 @@ pub(in crate::config) fn column_advice(key: &str, text: &str) -> String {
     let name = text.split_once("${").and_then(|it| it.1.split_once('}'));
     let is_column = |name: &&str| name.chars().all(|c| c.is_alphanumeric() || c == '_');
     match name.map(|it| it.0).filter(is_column) {
-        Some(name) if key.starts_with("outboxd.message.") => {
+        Some(name) if crate::router::MessageOptions::is_option(key) => {
             format!("to insert a column, write {{{name}}} without the dollar sign; otherwise, ")
         }
         _ => String::new(),

@@ -87,6 +87,9 @@ const ALLOWED: [(Section, &str); 6] = [
          outboxd.cosmos.event.type outboxd.cosmos.payload outboxd.cosmos.published.at
          outboxd.cosmos.lease.container outboxd.message.* outboxd.tracing.* outboxd.sink.type
          outboxd.topic.map outboxd.kafka.preset outboxd.kafka.partitioner
+         outboxd.rabbitmq.url outboxd.rabbitmq.username outboxd.rabbitmq.password
+         outboxd.rabbitmq.exchange outboxd.rabbitmq.routing.key outboxd.rabbitmq.unroutable
+         outboxd.rabbitmq.declare outboxd.rabbitmq.ssl.key.password outboxd.rabbitmq.timeout.ms
          outboxd.servicebus.connection.string
          outboxd.servicebus.entity outboxd.servicebus.message.id outboxd.servicebus.timeout.ms
          outboxd.position.* outboxd.exactly.once.* outboxd.poison.* outboxd.gaps.* outboxd.snapshot.*
@@ -116,7 +119,11 @@ const FILES: [(Section, &str); 5] = [
         "ssl.ca.location ssl.certificate.location ssl.key.location ssl.keystore.location
          ssl.truststore.location ssl.crl.location",
     ),
-    (Section::Own, "outboxd.cosmos.certificate"),
+    (
+        Section::Own,
+        "outboxd.cosmos.certificate outboxd.rabbitmq.ssl.ca.location
+         outboxd.rabbitmq.ssl.certificate.location outboxd.rabbitmq.ssl.key.location",
+    ),
 ];
 
 /// Returns what a registration may do with a key. A key without an effect is allowed, so that it

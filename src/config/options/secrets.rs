@@ -2,7 +2,7 @@
 
 /// Returns whether the key's value may be a secret, such as a password, token or key material.
 pub(in crate::config) fn is_secret(key: &str) -> bool {
-    const SECRET_MARKERS: [&str; 17] = [
+    const SECRET_MARKERS: [&str; 19] = [
         "pass",
         "pwd",
         "secret",
@@ -20,6 +20,8 @@ pub(in crate::config) fn is_secret(key: &str) -> bool {
         "login.command",
         "request.header",
         "client-key",
+        "rabbitmq.url",
+        "connection.uri",
     ];
     let key = key.to_ascii_lowercase();
     SECRET_MARKERS.iter().any(|marker| key.contains(marker))

@@ -16,7 +16,7 @@ const OVERRIDE_ALLOW_LIST: &str = "connector.client.config.override.allowlist";
 /// The options that the policy `Principal` allows.
 const PRINCIPAL_OPTIONS: &str = "security.protocol,sasl.mechanism,sasl.jaas.config";
 /// The other sinks would discard events, or write them to the worker's log.
-const BROKER_SINKS: [&str; 2] = ["kafka", "servicebus"];
+const BROKER_SINKS: [&str; 3] = ["kafka", "rabbitmq", "servicebus"];
 const ASK_OPERATOR: &str = "remove it, or have the worker's operator set it with --set";
 
 /// Returns the entries for the options that a registration may set, and reports the others.

@@ -11,10 +11,11 @@ use crate::config::report::ConfigReport;
 
 const KAFKA: &str = "outboxd.kafka.";
 /// The prefixes of each peer's options. The Kafka client's options belong to [`KAFKA`].
-const PEERS: [&[&str]; 7] = [
+const PEERS: [&[&str]; 8] = [
     &[KAFKA],
     &["database.", "driver.", "outboxd.database."],
     &["azure.cosmos.", "outboxd.cosmos."],
+    &["outboxd.rabbitmq.", "debezium.sink.rabbitmq."],
     &["outboxd.servicebus.", "debezium.sink.servicebus."],
     &["key.converter."],
     &["value.converter."],
@@ -57,7 +58,12 @@ impl PeerOption<'_> {
     }
 
     fn is_credential(&self) -> bool {
-        let markers = ["sslkey", "ssl.key.", "keystore.location"];
+        let markers = [
+            "sslkey",
+            "ssl.key.",
+            "keystore.location",
+            "rabbitmq.ssl.certificate",
+        ];
         let is_secret = options::is_secret(self.name)
             || markers.iter().any(|it| self.name.contains(it))
             || options::contains_password(self.entry.text());

@@ -5,13 +5,16 @@ use super::naming::naming;
 use crate::config::raw::RawConfig;
 use crate::model::{Computation, DatabaseKind, Formula, Predicate};
 use crate::router::{
-    ComputedColumn, Expression, ID_HEADER, MessageKey, MessageOptions, Selector, TopicTemplate,
-    TraceOptions,
+    ComputedColumn, Expression, ID_HEADER, MessageKey, MessageOptions, RoutingKey, Selector,
+    TopicTemplate, TraceOptions,
 };
 use crate::source::cosmos::DOCUMENT_COLUMN;
 
 /// The event router's options that outboxd's own options override.
-const OVERRIDDEN: [(&str, &str); 6] = [
+const OVERRIDDEN: [(&str, &str); 9] = [
+    (MessageOptions::EXCHANGE, "route.by.field"),
+    (MessageOptions::EXCHANGE, "route.topic.regex"),
+    (MessageOptions::EXCHANGE, "route.topic.replacement"),
     (MessageOptions::TOPIC, "route.by.field"),
     (MessageOptions::TOPIC, "route.topic.regex"),
     (MessageOptions::TOPIC, "route.topic.replacement"),
@@ -33,21 +36,16 @@ pub(super) fn options(
         reader.warning(&overridden, message, "remove this option");
     }
     let naming = naming(reader);
-    let topic = parse_optional(
-        reader,
-        MessageOptions::TOPIC,
-        "specify a topic name, in which {column} stands for a column's value, such as orders or \
-         shop.{event_type}",
-        |text| TopicTemplate::parse(text, naming),
-    );
+    let topic = topic(reader);
     let mut parts = Parts {
         reader,
         message: MessageOptions::default(),
         is_valid: true,
     };
     if let Some(expression) = topic.iter().flatten().find_map(TopicTemplate::computed) {
-        parts.compute(MessageOptions::TOPIC, expression.clone());
+        parts.compute(expression.option, expression.clone());
     }
+    parts.resolve_routing_key();
     let key = match parts.reader.text(MessageOptions::KEY) {
         Some("none") => Some(MessageKey::None),
         _ => parts
@@ -71,6 +69,45 @@ pub(super) fn options(
         ..message
     };
     is_valid.then_some(message)
+}
+
+/// Resolves the topic's template. Returns `None` on error and `Some(None)` if it is not set.
+fn topic(reader: &mut ConfigReader<'_>) -> Option<Option<TopicTemplate>> {
+    let (option, naming) = (super::sinks::selected(reader).topic_option, naming(reader));
+    if option == MessageOptions::TOPIC || reader.configured_value(option).is_none() {
+        let parse = |text: &str| TopicTemplate::parse(text, naming);
+        return parse_optional(
+            reader,
+            MessageOptions::TOPIC,
+            &name_fix("a topic name"),
+            parse,
+        );
+    }
+    if reader.text(MessageOptions::TOPIC).is_some() {
+        let message = format!("has no effect because {option} is set");
+        reader.warning(MessageOptions::TOPIC, message, "remove this option");
+    }
+    let parse = |text: &str| TopicTemplate::parse_option(option, text, naming);
+    parse_name(reader, option, parse).map(Some)
+}
+
+fn name_fix(what: &str) -> String {
+    format!(
+        "specify {what}, in which {{column}} stands for a column's value, such as orders or \
+         shop.{{event_type}}"
+    )
+}
+
+/// Parses an option that is present, and whose value can be empty.
+fn parse_name<T, E: std::fmt::Display>(
+    reader: &mut ConfigReader<'_>,
+    option: &str,
+    parse: impl FnOnce(&str) -> Result<T, E>,
+) -> Option<T> {
+    match reader.text(option) {
+        Some(_) => reader.parse_with(option, &name_fix("a name"), parse),
+        None => parse("").ok(),
+    }
 }
 
 /// Reads the options that are expressions, and collects their computed columns.
@@ -105,6 +142,40 @@ impl Parts<'_, '_> {
         }
         self.compute(option, expression);
         Some(Selector::column(option, option))
+    }
+
+    fn resolve_routing_key(&mut self) {
+        const OPTION: &str = MessageOptions::ROUTING_KEY;
+        const MAX_BYTES: usize = 255;
+        let Some(default) = super::sinks::selected(self.reader).default_routing_key else {
+            return;
+        };
+        self.message.routing_key = Some(default(self.reader));
+        if self.reader.configured_value(OPTION).is_none() {
+            return;
+        }
+        let parse = |text: &str| {
+            let expression = Expression::parse(OPTION, text).map_err(|it| it.to_string())?;
+            match expression
+                .as_constant()
+                .is_some_and(|it| it.len() > MAX_BYTES)
+            {
+                true => Err(format!(
+                    "a routing key must be at most {MAX_BYTES} bytes long"
+                )),
+                false => Ok(expression),
+            }
+        };
+        let Some(expression) = parse_name(self.reader, OPTION, parse) else {
+            self.is_valid = false;
+            return;
+        };
+        let constant = expression.as_constant().map(str::to_owned);
+        if constant.is_none() {
+            self.compute(OPTION, expression);
+        }
+        let routing_key = constant.map_or(RoutingKey::Computed, RoutingKey::Constant);
+        self.message.routing_key = Some(routing_key);
     }
 
     /// Commands identify an event by a column, so any other id changes only the header.
@@ -161,7 +232,7 @@ pub(super) fn computations(
 ) -> Vec<Computation> {
     let mut computations = Vec::new();
     for ComputedColumn { name, expression } in &message.computed {
-        let groups_rows = [MessageOptions::TOPIC, MessageOptions::KEY].contains(&name.as_str());
+        let groups_rows = [message.topic_option(), MessageOptions::KEY].contains(&name.as_str());
         let formula = match (expression.sql(), database) {
             (Some(_), Some(database)) => reader
                 .parse_with(name, "correct the SQL", |sql| {

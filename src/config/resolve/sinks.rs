@@ -1,6 +1,7 @@
 //! The table of sinks: one row for each value of `outboxd.sink.type`.
 
 mod eventhubs;
+mod rabbitmq;
 mod servicebus;
 
 use super::kafka;
@@ -10,18 +11,19 @@ use crate::config::reader::ConfigReader;
 use crate::sink::{self, Capabilities};
 
 /// The default sink.
-const KAFKA: SinkType = SinkType::new("kafka", &sink::kafka::CAPABILITIES, |reader| {
+const KAFKA: SinkType = SinkType::new("kafka", &sink::kafka::CAPABILITIES, |reader, _| {
     kafka::options(reader, None).map(ResolvedSink::new)
 });
 
 const SINKS: &[SinkType] = &[
     KAFKA,
     eventhubs::SINK,
+    rabbitmq::SINK,
     servicebus::SINK,
-    SinkType::new("stdout", &sink::stdout::CAPABILITIES, |_| {
+    SinkType::new("stdout", &sink::stdout::CAPABILITIES, |_, _| {
         Some(ResolvedSink::new(sink::stdout::Stdout))
     }),
-    SinkType::new("null", &sink::null::CAPABILITIES, |_| {
+    SinkType::new("null", &sink::null::CAPABILITIES, |_, _| {
         Some(ResolvedSink::new(sink::null::Null))
     }),
 ];
@@ -38,13 +40,18 @@ pub(super) fn capabilities(reader: &ConfigReader<'_>) -> &'static Capabilities {
 }
 
 /// Resolves the selected sink, and warns about the options of the others.
-pub(super) fn resolve(reader: &mut ConfigReader<'_>) -> Option<ResolvedSink> {
-    let choices = Vec::from_iter(SINKS.iter().map(|sink| (sink.name, Ok(sink))));
+pub(super) fn resolve(
+    reader: &mut ConfigReader<'_>,
+    topic_prefix: Option<&str>,
+) -> Option<ResolvedSink> {
+    let mut choices = Vec::from_iter(SINKS.iter().map(|sink| (sink.name, Ok(sink))));
+    let instead = "use rabbitmq, with an exchange to which the stream is bound";
+    choices.push(("rabbitmqstream", Err(instead)));
     let selected = reader.choice(SINK_TYPE, &choices)?;
     for other in SINKS.iter().filter(|sink| sink.name != selected.name) {
         other.warn_unused_keys(reader);
     }
-    (selected.resolve)(reader)
+    (selected.resolve)(reader, topic_prefix)
 }
 
 #[cfg(test)]

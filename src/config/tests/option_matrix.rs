@@ -74,6 +74,10 @@ const SCENARIOS: &[&[(&str, &str)]] = &[
     &[("azure.cosmos.auth.type", "ServicePrincipal")],
     &[("outboxd.sink.type", "eventhubs")],
     &[
+        ("outboxd.sink.type", "rabbitmq"),
+        ("outboxd.rabbitmq.url", "amqps://broker"),
+    ],
+    &[
         ("outboxd.kafka.login", "azure"),
         ("outboxd.kafka.login.scope", "s"),
         ("outboxd.azure.client.secret", "s"),
@@ -140,6 +144,8 @@ fn keys_read(source: SourceKind) -> BTreeSet<String> {
         }
     }
     resolve(as_debezium_server(source, "eventhubs"));
+    let tls = "DEBEZIUM_SINK_RABBITMQ_CONNECTION_SSL_ENABLED";
+    resolve(as_debezium_server(source, "rabbitmq").variable(tls, "true"));
     // The resolver finds these options by iterating over the configured keys.
     let is_passthrough =
         |row: &&OptionRow| row.section == Section::Client || row.key.starts_with("driver.");

@@ -64,6 +64,23 @@ fn provider(name: &str, class: &str) -> String {
 }
 
 #[test]
+fn rabbitmq_registration_gets_neither_files_nor_the_login_of_the_worker() {
+    let own = "outboxd.rabbitmq.url=amqps://u:p@mq outboxd.sink.type=rabbitmq";
+    assert_accepted("", &format!("{own} outboxd.rabbitmq.routing.key={{type}}"));
+    for option in [
+        "outboxd.rabbitmq.ssl.ca.location",
+        "outboxd.rabbitmq.ssl.certificate.location",
+        "debezium.sink.rabbitmq.connection.ssl.key.store",
+        "debezium.sink.rabbitmq.connection.uri",
+    ] {
+        assert_refused("", &format!("{option}=file.pem {own}"));
+    }
+    for credential in ["password", "ssl.certificate.location"] {
+        assert_refused(&format!("outboxd.rabbitmq.{credential}={SECRET}"), own);
+    }
+}
+
+#[test]
 fn only_a_config_topic_makes_a_worker() {
     assert!(
         try_worker("BOOTSTRAP_SERVERS=k:1 CONNECT_GROUP_ID=a")

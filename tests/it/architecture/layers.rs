@@ -137,7 +137,7 @@ const CONFIG_LAYERS: [&[&str]; 17] = [
     &["options", "provider", "report"],
     &["origin"],
     &["environment"],
-    &["text"],
+    &["text", "amqp_url"],
     &["limits"],
 ];
 

@@ -9,7 +9,7 @@ pub(super) const SINK: SinkType = SinkType {
     prefixes: &[eventhubs::PREFIX],
     type_option: "debezium.sink.type",
     routes_by_partition_id: eventhubs::routes_by_partition_id,
-    ..SinkType::new("eventhubs", &CAPABILITIES, resolve)
+    ..SinkType::new("eventhubs", &CAPABILITIES, |reader, _| resolve(reader))
 };
 
 fn resolve(reader: &mut ConfigReader<'_>) -> Option<ResolvedSink> {

@@ -43,7 +43,7 @@ enum ServiceBusAuth {
 pub(super) const SINK: SinkType = SinkType {
     prefixes: &["outboxd.servicebus.", "debezium.sink.servicebus."],
     message_id: |reader| message_id(reader).map(Some),
-    ..SinkType::new("servicebus", &CAPABILITIES, resolve)
+    ..SinkType::new("servicebus", &CAPABILITIES, |reader, _| resolve(reader))
 };
 
 fn resolve(reader: &mut ConfigReader<'_>) -> Option<ResolvedSink> {

@@ -1,0 +1,113 @@
+//! Resolves RabbitMQ's TLS options.
+
+use std::path::Path;
+
+use crate::config::reader::ConfigReader;
+use crate::config::resolve::kafka::stores::{self, Store, StoreError};
+use crate::sink::rabbitmq::{Pem, TlsOptions};
+
+/// The prefix of the options that Debezium Server passes to the Java client.
+pub(super) const JAVA_PREFIX: &str = "debezium.sink.rabbitmq.connection.";
+const CA: &str = "outboxd.rabbitmq.ssl.ca.location";
+pub(super) const CERTIFICATE: &str = "outboxd.rabbitmq.ssl.certificate.location";
+const KEY: &str = "outboxd.rabbitmq.ssl.key.location";
+const KEY_PASSWORD: &str = "outboxd.rabbitmq.ssl.key.password";
+
+/// Resolves `outboxd.rabbitmq.ssl.*`. Returns `None` on error and `Some(None)` without TLS.
+pub(super) fn from_own_options(
+    reader: &mut ConfigReader<'_>,
+    is_tls: bool,
+) -> Option<Option<TlsOptions>> {
+    let [ca, certificate, key] = [CA, CERTIFICATE, KEY].map(|key| reader.text(key));
+    let key_password = reader.untrimmed(KEY_PASSWORD).filter(|it| !it.is_empty());
+    if !is_tls {
+        // Whoever names a certificate expects encryption.
+        let mut options = [CA, CERTIFICATE, KEY].into_iter();
+        let Some(option) = options.find(|key| reader.text(key).is_some()) else {
+            return Some(None);
+        };
+        let message = "this option requires TLS, but the connection is not encrypted";
+        reader.problem(option, message, "use a URL that starts with amqps://");
+        return None;
+    }
+    if key.is_some() && certificate.is_none() {
+        reader.required(CERTIFICATE, "specify the certificate of the client's key");
+        return None;
+    }
+    let file = |path: &str| Pem::File(path.into());
+    Some(Some(TlsOptions {
+        ca: ca.map(file),
+        // One file can hold both.
+        identity: certificate.map(|it| (file(it), file(key.unwrap_or(it)))),
+        key_password: key_password.map(Into::into),
+        verifies_certificate: true,
+        verifies_host_name: true,
+    }))
+}
+
+/// Resolves the Java client's `ssl.*`, to which outboxd's own options can add.
+pub(super) fn from_java_options(
+    reader: &mut ConfigReader<'_>,
+    is_tls: bool,
+) -> Option<Option<TlsOptions>> {
+    let Some(mut tls) = from_own_options(reader, is_tls)? else {
+        return Some(None);
+    };
+    let key = |name: &str| format!("{JAVA_PREFIX}ssl.{name}");
+    let (validate, verify) = (key("validate.server.certificate"), key("verify.hostname"));
+    let (is_validated, is_verified) = (reader.boolean(&validate), reader.boolean(&verify));
+    let trust_store = store(reader, &key("trust.store"));
+    let key_store = store(reader, &key("key.store"));
+    let (trust_store, key_store) = (trust_store?, key_store?);
+    if tls.ca.is_none() {
+        // With a store, the client checks the chain whatever the option says.
+        tls.verifies_certificate = is_validated? || trust_store.is_some() || key_store.is_some();
+        tls.verifies_host_name = is_verified?;
+        tls.ca = trust_store.map(|it| Pem::Text(it.certificates.into()));
+    }
+    if let Some(Store {
+        certificates,
+        key: Some(key),
+    }) = key_store
+    {
+        let identity = (Pem::Text(certificates.into()), Pem::Text(key.into()));
+        tls.identity.get_or_insert(identity);
+    }
+    if !(tls.verifies_certificate && tls.verifies_host_name) {
+        let (option, subject) = match tls.verifies_certificate {
+            true => (&verify, "host name"),
+            false => (&validate, "certificate"),
+        };
+        let message = format!(
+            "as in Debezium Server, the broker's {subject} is not verified, so another server could \
+             pose as it"
+        );
+        reader.warning(
+            option,
+            message,
+            format!("set {validate} and {verify} to true"),
+        );
+    }
+    Some(Some(tls))
+}
+
+/// Reads the store that `key` names. Returns `None` on error and `Some(None)` if it is not set.
+fn store(reader: &mut ConfigReader<'_>, key: &str) -> Option<Option<Store>> {
+    let password = reader.untrimmed(&format!("{key}.password"));
+    let Some(path) = reader.text(key) else {
+        return Some(None);
+    };
+    let error = match stores::read(Path::new(path), password.unwrap_or_default()) {
+        Ok(store) => return Some(Some(store)),
+        Err(error) => error,
+    };
+    let fix = match error {
+        StoreError::Jks => {
+            "convert it with: keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 -deststoretype PKCS12"
+        }
+        StoreError::Undecryptable => "correct the store's password",
+        _ => "specify a PEM or PKCS#12 file that outboxd can read",
+    };
+    reader.problem(key, error.to_string(), fix);
+    None
+}
