@@ -271,6 +271,7 @@ impl Replay {
         progress: &mut dyn FnMut(u64),
         on_rejected: &mut dyn FnMut(&EventError),
     ) -> Result<(), RelayError> {
-        Ok(self.deliver(stop, status, progress, on_rejected).await?)
+        self.deliver(stop, status, progress, on_rejected).await?;
+        Ok(())
     }
 }

@@ -199,7 +199,8 @@ impl Replay {
     /// Resends the events in order, and waits until all are acknowledged.
     ///
     /// `progress` receives the number of events acknowledged so far. `on_rejected` receives each
-    /// event that cannot be sent; such an event does not stop the replay.
+    /// event that cannot be sent; such an event does not stop the replay. Returns the number of
+    /// acknowledged events that the sink has dropped or dead-lettered, because no queue receives them.
     ///
     /// # Errors
     /// Returns the error that ended the replay, or [`Failure::Overdue`] if a stop was requested.
@@ -209,7 +210,7 @@ impl Replay {
         status: &ops::ConnectorStatus,
         progress: &mut dyn FnMut(u64),
         on_rejected: &mut dyn FnMut(&EventError),
-    ) -> Result<(), Failure> {
+    ) -> Result<u64, Failure> {
         let config = &self.config;
         self.reader.release_locks().await?;
         let mut delivery = Delivery::open(&config.sink, &config.delivery, status.clone()).await?;
@@ -236,8 +237,9 @@ impl Replay {
         let result = scan_sender
             .send_all(rows, &mut on_progress, Some(on_rejected))
             .await;
+        let unsent = delivery.unsent_count();
         delivery.close().await;
-        result
+        result.map(|()| unsent)
     }
 }
 

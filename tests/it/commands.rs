@@ -16,6 +16,7 @@ mod message_expressions;
 mod message_options;
 mod peek;
 mod polled;
+mod rabbitmq;
 mod replay;
 mod replay_order;
 mod report;

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::block_on;
 use crate::config::Settings;
-use crate::model::{Header, OutgoingRecord, quantity};
+use crate::model::{Header, OutgoingRecord, ROUTING_KEY_HEADER, quantity};
 use crate::relay::{PeekedRecord, RecordDecoder, readable_text};
 use crate::sink::{DestinationLimit, SinkDriver};
 use crate::spelling::spell;
@@ -122,15 +122,20 @@ impl RecordFormatter {
             Some(bytes) => abbreviate(bytes),
         };
         let [key, value] = self.decode(record);
-        let headers = record.headers.iter();
+        let headers = shown_headers(record);
         let headers = headers.map(|(name, value)| format!("{}={}", escape_line(name), text(value)));
+        let address = match (routing_key(record), self.partition(record)) {
+            (Some(key), _) => {
+                let key = abbreviate(key.as_deref().unwrap_or_default());
+                format!("exchange \"{}\", routing key \"{key}\"", record.topic)
+            }
+            (None, Some(partition)) => format!("{}, partition {partition}", record.topic),
+            (None, None) => format!("{}, partition any", record.topic),
+        };
         let problem = self.size_problem(record);
         let problem = problem.map_or(String::new(), |it| format!("   cannot be sent: {it}\n"));
         format!(
-            "{number}. {}, partition {}{suffix}\n   key     {}\n   headers {}\n   value   {}\n   time    {}\n{problem}",
-            record.topic,
-            self.partition(record)
-                .map_or("any".to_owned(), |value| value.to_string()),
+            "{number}. {address}{suffix}\n   key     {}\n   headers {}\n   value   {}\n   time    {}\n{problem}",
             text(&key),
             headers.collect::<Vec<_>>().join(", "),
             text(&value),
@@ -152,7 +157,11 @@ impl RecordFormatter {
             }
         };
         let [key, body] = self.decode(record);
-        let headers = record.headers.iter();
+        let address = routing_key(record).map(|key| {
+            let exchange = Value::from(record.topic.as_str());
+            [("exchange", exchange), ("routing_key", value(key))]
+        });
+        let headers = shown_headers(record);
         let headers = headers.map(|(name, bytes)| json!({ "name": name, "value": value(bytes) }));
         [
             ("topic", record.topic.as_str().into()),
@@ -163,10 +172,24 @@ impl RecordFormatter {
             ("value", value(&body)),
         ]
         .into_iter()
+        .chain(address.into_iter().flatten())
         .chain(self.size_problem(record).map(|it| ("too_large", it.into())))
         .map(|(name, value)| (name.to_owned(), value))
         .collect()
     }
+}
+
+/// Returns the routing key, if the sink has them.
+fn routing_key(record: &PeekedRecord) -> Option<&Option<Vec<u8>>> {
+    let mut headers = record.headers.iter();
+    let (_, key) = headers.rfind(|(name, _)| name == ROUTING_KEY_HEADER)?;
+    Some(key)
+}
+
+/// Returns the headers other than the one that carries the routing key.
+fn shown_headers(record: &PeekedRecord) -> impl Iterator<Item = &(String, Option<Vec<u8>>)> {
+    let headers = record.headers.iter();
+    headers.filter(|(name, _)| name != ROUTING_KEY_HEADER)
 }
 
 /// Returns the bytes as one line of text. If they are many, it has their start and their number.

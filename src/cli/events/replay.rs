@@ -29,7 +29,7 @@ pub(in crate::cli) struct ReplayArgs {
     filter: EventFilterArgs,
     #[command(flatten)]
     filter_options: FilterOptions,
-    /// Send the events to this topic instead of their original topic.
+    /// Send the events to this topic or exchange instead of their original one.
     #[arg(long, value_name = "TOPIC", value_parser = parse_topic)]
     to_topic: Option<TopicName>,
     /// Give the events new Service Bus message ids, so that duplicate detection does not drop them.
@@ -51,7 +51,7 @@ pub(in crate::cli) struct ReplayArgs {
 fn parse_topic(text: &str) -> Result<TopicName, String> {
     // The sink is not known yet. `execute` applies its rules.
     let topic = Naming::ServiceBus.topic(text);
-    let topic = topic.or_else(|_| TopicName::new(text));
+    let topic = topic.or_else(|_| Naming::RabbitMq.topic(text));
     topic.map_err(|error| error.to_string())
 }
 
@@ -144,7 +144,8 @@ pub(in crate::cli) async fn send(
     };
     let send_future = replay.deliver(&stop, &connector, &mut progress, &mut on_rejected);
     let sent = Box::pin(send_future).await;
-    let acknowledged = bar.position();
+    let unroutable = *sent.as_ref().unwrap_or(&0);
+    let acknowledged = bar.position().saturating_sub(unroutable);
     bar.finish_and_clear();
     let summary = format!(
         "{} of {} were {verb} and acknowledged",
@@ -152,14 +153,21 @@ pub(in crate::cli) async fn send(
         format_event_count(total)
     );
     match sent {
-        Ok(()) if rejected_count > 0 => Ok(print_error(
+        Ok(1..) => Ok(print_error(
+            &format_args!(
+                "{summary}; no queue received {} (see outboxd.rabbitmq.unroutable)",
+                format_event_count(unroutable)
+            ),
+            Exit::Failed,
+        )),
+        Ok(0) if rejected_count > 0 => Ok(print_error(
             &format_args!(
                 "{summary}; {} cannot be sent (see the errors above)",
                 format_event_count(rejected_count)
             ),
             Exit::Failed,
         )),
-        Ok(()) => {
+        Ok(0) => {
             print_line(&format_args!(
                 "{} {verb} and acknowledged. Nothing else was changed.",
                 format_event_count(acknowledged)

@@ -137,7 +137,7 @@ const history = (c) => {
     : make("p", "soft text", c.interruptions.length ? "see the interruptions below" : "none since startup");
   const interruptions = c.interruptions.map(({ begin, seconds, now, cause }) =>
     row(time(begin), `${duration(seconds)}${now ? ", ongoing" : ""}`, once(cause, `same cause as at ${time(begin)}`)));
-  const topics = c.topics.map(({ topic, events }) => row(name(topic), count(events)));
+  const topics = c.topics.map(({ topic, events }) => row(name(topic || "(default exchange)"), count(events)));
   return [
     make("div", "block lists",
       countTable(["topic", "events"], topics, c.further_topics),
