@@ -44,12 +44,14 @@ impl BrokerState {
         last_response.is_some_and(|timestamp| timestamp.elapsed() < RESPONSE_TTL)
     }
 
-    /// Records that the destination accepts events.
-    pub(super) fn mark_healthy(&self, destination: &str) {
+    /// Records that the destination has responded, and why it refuses some events, if it does.
+    pub(super) fn mark_responsive(&self, destination: &str, refusal: Option<&TransportError>) {
         let mut state = self.0.lock();
         state.last_response = Some(Instant::now());
-        if state.destinations.get(destination) != Some(&None) {
-            state.destinations.insert(destination.to_owned(), None);
+        if state.destinations.get(destination).map(Option::as_ref) != Some(refusal) {
+            state
+                .destinations
+                .insert(destination.to_owned(), refusal.cloned());
         }
     }
 
@@ -76,14 +78,14 @@ impl BrokerState {
         error.is_some_and(|error| matches!(error.kind, Configuration | Full))
     }
 
-    /// Returns the first configuration or connectivity error of any destination.
+    /// Returns the first configuration, connectivity or routing error of any destination.
     pub(super) fn persistent_error(&self) -> Option<Problem> {
         let state = self.0.lock();
         let mut errors = state.destinations.values().flatten();
         let is_persistent = |error: &&TransportError| {
             matches!(
                 error.kind,
-                ErrorKind::Configuration | ErrorKind::Unreachable
+                ErrorKind::Configuration | ErrorKind::Unreachable | ErrorKind::Unroutable
             )
         };
         errors.find(is_persistent).map(TransportError::to_problem)

@@ -5,11 +5,13 @@
 //! a rewind would duplicate the events of all other keys.
 //!
 //! - `transport` is what a broker implements.
-//! - `pending` groups one destination's messages into batches.
+//! - `pending` groups one destination's messages into batches, and `lanes` schedules them for a
+//!   broker that has none.
 //! - `sender` sends them, with timeouts and backoff, and isolates a rejected message.
 //! - `health` and `probe` record and report errors.
 
 mod health;
+mod lanes;
 mod pending;
 mod probe;
 mod sender;

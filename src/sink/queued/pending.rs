@@ -4,6 +4,7 @@ use std::collections::{HashMap, VecDeque};
 
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::lanes::Lanes;
 use super::{Limits, Message};
 use crate::model::Sequence;
 
@@ -26,6 +27,8 @@ pub(super) type TransferGroup<M> = Vec<PendingMessage<M>>;
 pub(super) struct PendingMessages<M> {
     queue: VecDeque<PendingMessage<M>>,
     mode: BatchMode,
+    /// Takes over the messages if the destination turns out to have no atomic batches.
+    pub(super) lanes: Lanes<M>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +40,8 @@ enum BatchMode {
     ByKey,
     /// The given number of messages are sent individually to isolate the rejected one.
     Individual(usize),
+    /// Each transfer is one message from the lanes.
+    Unbatched,
 }
 
 /// A transfer that is being filled.
@@ -77,24 +82,34 @@ impl<M: Message> PendingMessages<M> {
         Self {
             queue: VecDeque::new(),
             mode: BatchMode::Combined,
+            lanes: Lanes::new(),
         }
     }
 
     pub(super) fn push(&mut self, message: PendingMessage<M>) {
-        self.queue.push_back(message);
+        match self.mode {
+            BatchMode::Unbatched => self.lanes.push(message),
+            _ => self.queue.push_back(message),
+        }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+    /// Returns whether a message can be sent now.
+    pub(super) fn has_ready(&self) -> bool {
+        !self.queue.is_empty() || self.lanes.has_ready()
     }
 
     /// Removes and returns the transfers that can be in flight together, each within the size
     /// limit.
     pub(super) fn take_transfers(&mut self, limits: Limits) -> Vec<TransferGroup<M>> {
+        if limits.max_batch_messages == 1 {
+            self.mode = BatchMode::Unbatched;
+            self.queue.drain(..).for_each(|it| self.lanes.push(it));
+        }
         match self.mode {
-            BatchMode::Combined if limits.max_batch_messages > 1 => {
-                vec![self.take_combined(limits)]
+            BatchMode::Unbatched => {
+                Vec::from_iter(self.lanes.take_round().into_iter().map(|it| vec![it]))
             }
+            BatchMode::Combined => vec![self.take_combined(limits)],
             BatchMode::Individual(remaining) => {
                 self.mode = match remaining {
                     0 | 1 => BatchMode::ByKey,
@@ -106,7 +121,7 @@ impl<M: Message> PendingMessages<M> {
                     .into_iter()
                     .collect()
             }
-            BatchMode::Combined | BatchMode::ByKey => self.take_groups_by_key(limits),
+            BatchMode::ByKey => self.take_groups_by_key(limits),
         }
     }
 
@@ -150,7 +165,10 @@ impl<M: Message> PendingMessages<M> {
     /// Returns unaccepted messages to the front of the queue so that they are resent first.
     pub(super) fn requeue(&mut self, groups: Vec<TransferGroup<M>>) {
         for message in groups.into_iter().flatten().rev() {
-            self.queue.push_front(message);
+            match self.mode {
+                BatchMode::Unbatched => self.lanes.requeue(message),
+                _ => self.queue.push_front(message),
+            }
         }
     }
 
@@ -160,6 +178,7 @@ impl<M: Message> PendingMessages<M> {
         self.mode = match self.mode {
             BatchMode::Combined => BatchMode::ByKey,
             BatchMode::ByKey | BatchMode::Individual(_) => BatchMode::Individual(rejected_count),
+            BatchMode::Unbatched => BatchMode::Unbatched,
         };
     }
 }
@@ -226,7 +245,7 @@ mod tests {
             "a transfer always contains at least one message"
         );
         assert_eq!(sequences(&pending.take_transfers(max_bytes)), [[4]]);
-        assert!(pending.is_empty());
+        assert!(!pending.has_ready());
     }
 
     #[test]
@@ -239,7 +258,7 @@ mod tests {
             sequences(&pending.take_transfers(LARGE_LIMIT)),
             [vec![0, 1, 5], vec![2], vec![3], vec![4], vec![6, 7]]
         );
-        assert!(pending.is_empty());
+        assert!(!pending.has_ready());
     }
 
     #[test]
@@ -261,7 +280,7 @@ mod tests {
             let groups = pending.take_transfers(limits(1024 * 1024));
             assert_eq!(sequences(&groups), [of_key(0), of_key(1)]);
         }
-        assert!(pending.is_empty());
+        assert!(!pending.has_ready());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::mpsc::Receiver;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::health::BrokerState;
 use super::pending::{PendingMessage, PendingMessages, TransferGroup};
@@ -13,6 +13,9 @@ use super::transport::Request;
 use super::{ErrorKind, Limits, MAX_BACKOFF, Message, Transport, TransportError};
 use crate::model::ExponentialBackoff;
 use crate::sink::{DeliveryFailure, DeliveryReport, Reports};
+
+/// The interval at which a wait looks for a pause, so that a request has the full timeout after one.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The sender task for one destination. Preserves the order of each key's messages.
 pub(super) struct DestinationSender<T: Transport> {
@@ -42,7 +45,8 @@ impl<T: Transport> DestinationSender<T> {
         while self.wait_for_messages(&mut pending, &mut link).await && !self.reports.is_finished() {
             let Err(error) = self.send(&mut pending, &mut link).await else {
                 errors = 0;
-                self.health.mark_healthy(&self.destination);
+                self.health
+                    .mark_responsive(&self.destination, pending.lanes.refusal());
                 continue;
             };
             tracing::debug!(entity = self.destination, "{}", error.message);
@@ -53,16 +57,21 @@ impl<T: Transport> DestinationSender<T> {
         }
     }
 
-    /// Waits until at least one message is pending. Returns `false` if the channel is closed.
+    /// Waits until a message can be sent. Returns `false` if the channel is closed.
     async fn wait_for_messages(
         &mut self,
         pending: &mut PendingMessages<T::Message>,
         slot: &mut Option<(T::Link, Limits)>,
     ) -> bool {
-        while pending.is_empty() {
-            let received = match slot {
-                None => self.incoming.recv().await,
-                Some((link, _)) => tokio::select! {
+        while !pending.has_ready() {
+            let received = match (pending.lanes.next_retry(), &mut *slot) {
+                (Some(retry_at), _) => tokio::select! {
+                    biased;
+                    received = self.incoming.recv() => received,
+                    () = sleep_until(retry_at) => continue,
+                },
+                (None, None) => self.incoming.recv().await,
+                (None, Some((link, _))) => tokio::select! {
                     biased;
                     received = self.incoming.recv() => received,
                     // The next message attaches a new link.
@@ -125,6 +134,9 @@ impl<T: Transport> DestinationSender<T> {
             can_continue = matches!(receipt, Some(Ok(_)));
             transfers.push((group, receipt));
         }
+        // Each batch has an outcome of its own, whatever this returns.
+        self.wait(self.transport.settle(link), &mut deadline).await;
+        let has_lanes = limits.max_batch_messages == 1;
         let mut first_error = None;
         let mut to_retry = Vec::new();
         for (group, receipt) in transfers {
@@ -137,7 +149,32 @@ impl<T: Transport> DestinationSender<T> {
                 }
             };
             match outcome {
-                Ok(()) => self.report(group, &Ok(())),
+                Ok(()) => {
+                    group.iter().for_each(|it| pending.lanes.finish(it));
+                    self.report(group, &Ok(()));
+                }
+                Err(TransportError {
+                    kind: ErrorKind::Omitted(reason),
+                    ..
+                }) => {
+                    for omitted in group {
+                        pending.lanes.finish(&omitted);
+                        self.reports.put_unsent(omitted.sequence, reason);
+                    }
+                }
+                Err(error) if has_lanes && error.kind == ErrorKind::Ambiguous => {
+                    group.into_iter().for_each(|it| pending.lanes.isolate(it));
+                }
+                Err(error) if has_lanes && error.is_for_one_message => {
+                    // A message that breaks its link would duplicate all that are sent with it.
+                    let is_alone = self.transport.is_broken(link);
+                    for refused in group {
+                        if error.kind == ErrorKind::Unroutable {
+                            self.reports.mark_unroutable(refused.sequence);
+                        }
+                        pending.lanes.park(refused, error.clone(), is_alone);
+                    }
+                }
                 Err(error) if !error.kind.is_rejection() => {
                     first_error.get_or_insert(error);
                     to_retry.push(group);
@@ -202,14 +239,16 @@ impl<T: Transport> DestinationSender<T> {
     ) -> Option<Result<R, TransportError>> {
         let mut request = Box::pin(request);
         loop {
-            if let Ok(outcome) = timeout_at(deadline.at, &mut request).await {
+            let next_check = deadline.at.min(Instant::now() + PAUSE_CHECK_INTERVAL);
+            if let Ok(outcome) = timeout_at(next_check, &mut request).await {
                 return Some(outcome);
             }
-            if deadline.has_expired || self.transport.pause_reason().is_none() {
+            if !deadline.has_expired && self.transport.pause_reason().is_some() {
+                deadline.at = Instant::now() + PAUSE_CHECK_INTERVAL + self.transport.timeout();
+            } else if next_check == deadline.at {
                 deadline.has_expired = true;
                 return None;
             }
-            deadline.at = Instant::now() + self.transport.timeout();
         }
     }
 
@@ -228,9 +267,11 @@ fn backoff(kind: ErrorKind, earlier_errors: u32) -> Duration {
     use ErrorKind::*;
     let initial = match kind {
         // A detach is routine, and a new link can be attached immediately.
-        Closed | InvalidMessage | MessageTooLarge => Duration::from_millis(20),
+        Closed | InvalidMessage | MessageTooLarge | Omitted(_) | Ambiguous => {
+            Duration::from_millis(20)
+        }
         Unreachable => Duration::from_millis(250),
-        Service | Full | Configuration => Duration::from_secs(1),
+        Service | Full | Configuration | Unroutable => Duration::from_secs(1),
     };
     let backoff = ExponentialBackoff::new(initial, MAX_BACKOFF).after(earlier_errors);
     backoff.with_jitter(fastrand::Rng::new()).next_delay()

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::*;
-use crate::model::{Cause, Problem};
+use crate::model::{Cause, Problem, UnsentReason};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_MESSAGE_BYTES: usize = 100;
@@ -70,6 +70,10 @@ enum Fault {
     SendHangs,
     /// The batch is refused for now, but later ones on the link are accepted.
     Busy,
+    /// Only this message is refused for now.
+    Nack,
+    /// The message is stored, but the response may be about another one.
+    Ambiguous,
     LostBeforeStoring,
     LostAfterStoring,
     DetachedAfterStoring,
@@ -82,8 +86,14 @@ struct Broker {
     max_batch_messages: usize,
     rejects_mixed_keys: bool,
     paused_until: Instant,
+    /// The time from the end of the pause to the first response.
+    catch_up: Duration,
     missing_destination: Option<String>,
+    /// A key whose messages get this error.
+    refused_key: Option<(u8, ErrorKind)>,
     stored: Vec<Event>,
+    /// The number of messages in each round.
+    rounds: Vec<usize>,
     faults: BTreeSet<Fault>,
 }
 
@@ -95,8 +105,11 @@ impl Broker {
             max_batch_messages: 1,
             rejects_mixed_keys: false,
             paused_until: Instant::now(),
+            catch_up: Duration::ZERO,
             missing_destination: None,
+            refused_key: None,
             stored: Vec::new(),
+            rounds: Vec::new(),
             faults: BTreeSet::new(),
         }
     }
@@ -110,8 +123,15 @@ impl Broker {
     /// Returns the response to a batch, or `None` if it is lost.
     fn receive(&mut self, batch: &[&Event]) -> Option<Result<(), ErrorKind>> {
         let has_mixed_keys = batch.iter().any(|event| event.key != batch[0].key);
-        if self.draws(Fault::LostBeforeStoring) {
+        let refusal = self
+            .refused_key
+            .filter(|it| batch[0].key == Some(vec![it.0]));
+        if let Some((_, kind)) = refusal {
+            return Some(Err(kind));
+        } else if self.draws(Fault::LostBeforeStoring) {
             return None;
+        } else if self.draws(Fault::Nack) {
+            return Some(Err(ErrorKind::Full));
         } else if self.draws(Fault::Busy) {
             return Some(Err(ErrorKind::Service));
         } else if batch.iter().any(|event| event.size > MAX_MESSAGE_BYTES) {
@@ -121,6 +141,9 @@ impl Broker {
             return Some(Err(ErrorKind::InvalidMessage));
         }
         self.stored.extend(batch.iter().copied().cloned());
+        if self.max_batch_messages == 1 && self.draws(Fault::Ambiguous) {
+            return Some(Err(ErrorKind::Ambiguous));
+        }
         match self.draws(Fault::DetachedAfterStoring) {
             true => Some(Err(ErrorKind::Closed)),
             false => (!self.draws(Fault::LostAfterStoring)).then_some(Ok(())),
@@ -161,10 +184,17 @@ struct Link {
     is_broken: bool,
     /// Whether a request is in progress, or was cancelled.
     is_busy: bool,
+    in_flight: usize,
 }
 
 fn error(kind: ErrorKind) -> TransportError {
-    TransportError::new(kind, format!("{kind:?}"))
+    let error = TransportError::new(kind, format!("{kind:?}"));
+    match kind {
+        ErrorKind::Full | ErrorKind::Unroutable | ErrorKind::Configuration => {
+            error.for_one_message()
+        }
+        _ => error,
+    }
 }
 
 impl Transport for Scripted {
@@ -218,6 +248,7 @@ impl Transport for Scripted {
             std::future::pending::<()>().await;
         }
         link.is_busy = false;
+        link.in_flight += 1;
         link.is_broken = self.draws(Fault::SendFails);
         match link.is_broken {
             true => Err(error(ErrorKind::Closed)),
@@ -225,14 +256,21 @@ impl Transport for Scripted {
         }
     }
 
+    async fn settle(&self, link: &mut Link) -> Result<(), TransportError> {
+        let count = std::mem::take(&mut link.in_flight);
+        self.0.lock().rounds.push(count);
+        Ok(())
+    }
+
     async fn confirm(&self, link: &mut Link, receipt: Self::Receipt) -> Result<(), TransportError> {
         let paused_until = self.0.lock().paused_until;
-        sleep_until(paused_until).await;
+        let catch_up = self.0.lock().catch_up;
+        sleep_until(paused_until + catch_up).await;
         let Some(response) = receipt else {
             link.is_busy = true;
             return std::future::pending().await;
         };
-        link.is_broken |= response == Err(ErrorKind::Closed);
+        link.is_broken |= matches!(response, Err(ErrorKind::Closed | ErrorKind::Configuration));
         response.map_err(error)
     }
 
@@ -352,7 +390,7 @@ async fn random_faults_neither_lose_nor_reorder_events() {
     for seed in SEEDS {
         faults.extend(run(seed).await.1);
     }
-    assert_eq!(faults.len(), 7, "only {faults:?} occurred");
+    assert_eq!(faults.len(), 9, "only {faults:?} occurred");
 }
 
 #[tokio::test(start_paused = true)]
@@ -397,4 +435,92 @@ async fn missing_destination_blocks_only_its_own_events() {
     assert_eq!(transport.stored_numbers(), [1, 0]);
     assert!(!producer.is_topic_unavailable("0"));
     assert_eq!(probe.check_reachable(TIMEOUT).await, Ok(()));
+}
+
+/// Opens a producer whose broker refuses key 0, and enqueues an event for each of the keys.
+fn refuse_first_key(
+    kind: ErrorKind,
+    keys: &[u8],
+) -> (Scripted, Box<dyn SinkProducer>, Arc<Reports>) {
+    let transport = Scripted::new(Broker {
+        refused_key: Some((0, kind)),
+        ..Broker::reliable()
+    });
+    let (mut producer, reports) = transport.open();
+    for (number, key) in (0..).zip(keys) {
+        Event::new(number, 0, Some(*key))
+            .enqueue(&mut *producer)
+            .unwrap();
+    }
+    (transport, producer, reports)
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_message_holds_back_only_its_key() {
+    for kind in [ErrorKind::Unroutable, ErrorKind::Full] {
+        let (transport, mut producer, _reports) = refuse_first_key(kind, &[0, 0, 1]);
+        sleep(TIMEOUT * 2).await;
+        for number in 3..6 {
+            Event::new(number, 0, Some(1))
+                .enqueue(&mut *producer)
+                .unwrap();
+            sleep(Duration::from_millis(100)).await;
+            assert_eq!(transport.stored_numbers(), Vec::from_iter(2..=number));
+        }
+        let (probe, now) = (producer.probe().unwrap(), Instant::now().into_std());
+        let diagnosis = probe.diagnose_delay("0", now, TIMEOUT).await;
+        assert_eq!(diagnosis, Some(error(kind).to_problem()));
+        assert_eq!(producer.is_topic_unavailable("0"), kind == ErrorKind::Full);
+
+        transport.0.lock().refused_key = None;
+        sleep(TIMEOUT).await;
+        assert_eq!(transport.stored_numbers(), [2, 3, 4, 5, 0, 1]);
+        assert_eq!(probe.diagnose_delay("0", now, TIMEOUT).await, None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn message_that_breaks_its_link_is_retried_alone() {
+    let keys = [0].into_iter().chain([1; 100]);
+    let (transport, _producer, _reports) =
+        refuse_first_key(ErrorKind::Configuration, &Vec::from_iter(keys));
+    sleep(TIMEOUT).await;
+    let broker = transport.0.lock();
+    assert_eq!(broker.stored.len(), 100);
+    assert!(broker.rounds[1..].iter().all(|count| *count == 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn omitted_message_lets_its_key_continue() {
+    let kind = ErrorKind::Omitted(UnsentReason::Unroutable);
+    let (transport, producer, reports) = refuse_first_key(kind, &[0, 0, 1]);
+    sleep(Duration::from_millis(200)).await;
+    assert_eq!(take_reports(&reports).len(), 3);
+    assert_eq!(transport.stored_numbers(), [2]);
+    assert_eq!(producer.terminal_failure(), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_without_a_key_are_in_flight_together() {
+    let transport = Scripted::new(Broker::reliable());
+    let (mut producer, _reports) = transport.open();
+    for number in 0..1200 {
+        Event::new(number, 0, None).enqueue(&mut *producer).unwrap();
+    }
+    sleep(TIMEOUT).await;
+    assert_eq!(transport.0.lock().rounds, [1200]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn request_has_the_full_timeout_after_a_pause() {
+    let transport = Scripted::new(Broker {
+        paused_until: Instant::now() + TIMEOUT * 9 / 10,
+        catch_up: TIMEOUT / 2,
+        ..Broker::reliable()
+    });
+    let (mut producer, reports) = transport.open();
+    Event::new(0, 0, Some(0)).enqueue(&mut *producer).unwrap();
+    sleep(TIMEOUT * 2).await;
+    assert_eq!(take_reports(&reports).len(), 1);
+    assert_eq!(transport.stored_numbers(), [0]);
 }

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use crate::model::{Cause, ErrorClass, OutgoingRecord, Problem};
+use crate::model::{Cause, ErrorClass, OutgoingRecord, Problem, UnsentReason};
 use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 
 /// A broker's client, which encodes records and sends each batch once. It never retries.
 ///
-/// The producer limits the time of [`send`](Self::send) and [`confirm`](Self::confirm), and discards
-/// the link if it has to cancel one. The other requests must limit their own time, because only the
-/// transport knows what a late response does to a shared connection.
+/// The producer limits the time of [`send`](Self::send), [`settle`](Self::settle) and
+/// [`confirm`](Self::confirm), and discards the link if it has to cancel one. The other requests must
+/// limit their own time, because only the transport knows what a late response does to a shared
+/// connection.
 pub(crate) trait Transport: Send + Sync + 'static {
     type Message: Message;
     /// A channel to one destination.
@@ -41,6 +42,12 @@ pub(crate) trait Transport: Send + Sync + 'static {
 
     /// Writes messages that the broker stores in order, either all or none.
     fn send(&self, link: &mut Self::Link, batch: &[&Self::Message]) -> impl Request<Self::Receipt>;
+
+    /// Waits for the responses to all batches in flight, if they can only be interpreted together.
+    /// Each batch is then confirmed in the order of sending, even if this failed or was cancelled.
+    fn settle(&self, _link: &mut Self::Link) -> impl Request<()> {
+        async { Ok(()) }
+    }
 
     /// Waits for the response to a batch. Success means that the broker has stored it durably.
     fn confirm(&self, link: &mut Self::Link, receipt: Self::Receipt) -> impl Request<()>;
@@ -120,16 +127,25 @@ pub(crate) struct TransportError {
     pub(crate) kind: ErrorKind,
     cause: Cause,
     pub(crate) message: String,
+    /// Whether the destination may still accept other messages.
+    pub(super) is_for_one_message: bool,
 }
 
 /// The category of an error, which determines how it is handled. An unknown error must not be one
-/// of the first two, which can cause an event to be discarded.
+/// of the first three, which can cause an event to be discarded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ErrorKind {
     /// The message is invalid and will never be accepted, or its batch cannot be.
     InvalidMessage,
     /// The message or its batch is too large.
     MessageTooLarge,
+    /// The message was not stored, and the settings let it pass for this reason (rule R18).
+    Omitted(UnsentReason),
+    /// The response may be about another message, so this one must be sent alone. Only for a
+    /// destination without atomic batches.
+    Ambiguous,
+    /// No queue receives the message.
+    Unroutable,
     /// The link or connection was closed, which is normal when it is idle or the service is
     /// relocated.
     Closed,
@@ -160,15 +176,26 @@ impl TransportError {
         let message = message.into();
         let cause = match kind {
             ErrorKind::InvalidMessage | ErrorKind::MessageTooLarge => Cause::EventRejected,
-            ErrorKind::Closed | ErrorKind::Unreachable | ErrorKind::Service => {
-                Cause::BrokerUnavailable
-            }
+            ErrorKind::Omitted(_) | ErrorKind::Unroutable => Cause::Unroutable,
+            ErrorKind::Ambiguous
+            | ErrorKind::Closed
+            | ErrorKind::Unreachable
+            | ErrorKind::Service => Cause::BrokerUnavailable,
             ErrorKind::Full | ErrorKind::Configuration => Cause::DestinationUnavailable,
         };
         Self {
             kind,
             cause,
             message,
+            is_for_one_message: false,
+        }
+    }
+
+    /// Makes the error hold back only its message's key, if the destination has no atomic batches.
+    pub(crate) fn for_one_message(self) -> Self {
+        Self {
+            is_for_one_message: true,
+            ..self
         }
     }
 
