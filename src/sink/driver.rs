@@ -43,6 +43,11 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
         Ok(())
     }
 
+    /// Returns a replacement for this driver that suits heartbeats, which nobody needs to receive.
+    fn for_heartbeats(&self) -> Option<Arc<dyn SinkDriver>> {
+        None
+    }
+
     /// Returns the source of access tokens, if any.
     fn tokens(&self) -> Option<&Tokens> {
         None
@@ -112,6 +117,8 @@ pub(crate) struct Capabilities {
     pub(crate) deduplicates_by_message_id: bool,
     /// Whether consumers read a correlation ID where others would read the record key.
     pub(crate) has_correlation_id: bool,
+    /// Whether a record has a routing key, which selects the queues behind its destination.
+    pub(crate) has_routing_key: bool,
     /// Whether consumers also expect the trace context in `Diagnostic-Id`.
     pub(crate) has_diagnostic_id: bool,
     /// What the broker uses the key for, if it must be text.
@@ -129,6 +136,7 @@ impl Capabilities {
             is_same_header: |first, second| first == second,
             deduplicates_by_message_id: false,
             has_correlation_id: false,
+            has_routing_key: false,
             has_diagnostic_id: false,
             text_key_use: None,
         }

@@ -1,20 +1,23 @@
-//! Sinks that deliver records to Kafka, Service Bus or standard output.
+//! Sinks that deliver records to Kafka, Service Bus, RabbitMQ or standard output.
 //!
 //! A sink accepts records in order and reports each delivery by the record's sequence number.
 //!
 //! - `driver` describes a configured sink, `producer` an open one, and `probe` its health check.
 //! - `records` and `transactions` are optional features of a driver.
 //! - `queued` is the producer for brokers whose clients do not keep order through failures.
+//! - `headers` maps headers to the properties of an AMQP message.
 
 mod config_topic;
 mod driver;
 mod error;
 mod failure;
+mod headers;
 pub(crate) mod kafka;
 pub(crate) mod null;
 mod probe;
 mod producer;
 pub(crate) mod queued;
+pub(crate) mod rabbitmq;
 mod records;
 mod reports;
 pub(crate) mod servicebus;

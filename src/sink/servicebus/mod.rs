@@ -39,7 +39,7 @@ use namespace::NamespaceClient;
 pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     naming: Naming::ServiceBus,
     has_destinations: true,
-    is_same_header: properties::is_same_property,
+    is_same_header: super::headers::is_same_property,
     deduplicates_by_message_id: true,
     has_correlation_id: true,
     has_diagnostic_id: true,

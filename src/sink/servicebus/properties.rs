@@ -4,11 +4,11 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use fe2o3_amqp::types::messaging::{ApplicationProperties, Properties};
 use fe2o3_amqp::types::primitives::{Binary, SimpleValue, Symbol};
-use serde_json::Value;
 
 use super::namespace::NamespaceClient;
-use crate::model::{MESSAGE_ID_HEADER, OutgoingRecord};
+use crate::model::{ERROR_HEADER_PREFIX, OutgoingRecord};
 use crate::sink::failure::DeliveryFailure;
+use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
 use crate::sink::queued::Transport;
 
 /// The maximum length of a message ID, session ID or partition key, in characters.
@@ -18,11 +18,6 @@ const MAX_ID_CHARS: usize = 128;
 const MAX_PROPERTY_BYTES: usize = 32 * 1024 - 1;
 /// The maximum size of all properties.
 const MAX_TOTAL_BYTES: usize = 64 * 1024;
-/// The maximum number of characters of a header name in an error message.
-const MAX_DISPLAY_CHARS: usize = 80;
-/// The prefix of the headers that describe why an event was dead-lettered.
-const ERROR_HEADER_PREFIX: &str = "__outboxd.error.";
-const JSON_CONTENT_TYPE: &str = "application/json";
 
 /// Returns the system and application properties for a record. The key becomes the group ID.
 ///
@@ -31,37 +26,23 @@ const JSON_CONTENT_TYPE: &str = "application/json";
 pub(super) fn from_record(
     record: &OutgoingRecord<'_>,
 ) -> Result<(Properties, ApplicationProperties), DeliveryFailure> {
-    let mut names = record.headers.iter().map(|header| header.name);
     let mut builder = PropertiesBuilder {
         entity: record.topic,
-        is_dead_letter: names.any(|name| name.starts_with(ERROR_HEADER_PREFIX)),
+        is_dead_letter: headers::is_dead_letter(record),
         system: Properties::default(),
         application: ApplicationProperties::default(),
         total_bytes: 0,
     };
-    let headers: Vec<_> = (record.headers.iter())
-        .map(|header| (header, header.value.and_then(text)))
-        .collect();
-    // Of several headers for one property, the last one sets it, unless outboxd supplied the ID.
-    let mut sources = [None; HeaderTarget::Other as usize];
-    for (index, (header, text)) in headers.iter().enumerate() {
-        let target = classify_header(header.name);
-        if let (Some(source), Some(_)) = (sources.get_mut(target as usize), text) {
-            *source = (*source).max(Some((header.name == MESSAGE_ID_HEADER, index, target)));
-        }
-    }
-    for (index, (header, text)) in headers.into_iter().enumerate() {
-        let source = sources.iter().flatten().find(|source| source.1 == index);
-        let target = source.map_or(HeaderTarget::Other, |source| source.2);
+    for (header, text, target) in headers::map_headers(record) {
         let value = match (text, header.value) {
-            (Some(text), _) => SimpleValue::String(text),
+            (Some(text), _) => SimpleValue::String(text.into_owned()),
             (None, Some(bytes)) => SimpleValue::Binary(Binary::from(bytes)),
             (None, None) => SimpleValue::Null,
         };
         builder.add_header(header.name, target, value)?;
     }
     if let Some(key) = record.key {
-        builder.set_key(text(key).unwrap_or_else(|| STANDARD.encode(key)))?;
+        builder.set_key(headers::text(key).map_or_else(|| STANDARD.encode(key), String::from))?;
     }
     builder.finish()
 }
@@ -89,7 +70,7 @@ impl PropertiesBuilder<'_> {
         };
         let size = value_bytes.max(name.len());
         if size > MAX_PROPERTY_BYTES {
-            let shown: String = name.chars().take(MAX_DISPLAY_CHARS).collect();
+            let shown = headers::display_name(name);
             self.reject(format!(
                 "header {shown:?} has {size} bytes, but the limit is {MAX_PROPERTY_BYTES}"
             ))?;
@@ -105,7 +86,7 @@ impl PropertiesBuilder<'_> {
                 let is_valid = self.check_id("correlation id", &text)?;
                 self.system.correlation_id = is_valid.then(|| text.into());
             }
-            (HeaderTarget::Subject, SimpleValue::String(text)) => self.system.subject = Some(text),
+            (HeaderTarget::Type, SimpleValue::String(text)) => self.system.subject = Some(text),
             (HeaderTarget::ContentType, SimpleValue::String(text)) => {
                 self.system.content_type = Some(Symbol(text));
             }
@@ -154,52 +135,4 @@ impl PropertiesBuilder<'_> {
         content_type.get_or_insert_with(|| JSON_CONTENT_TYPE.into());
         Ok((self.system, self.application))
     }
-}
-
-/// The AMQP property that a record header maps to.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum HeaderTarget {
-    Id,
-    Subject,
-    Correlation,
-    ContentType,
-    Other,
-}
-
-/// Returns whether two headers set the same property, so that one would overwrite the other.
-pub(super) fn is_same_property(first: &str, second: &str) -> bool {
-    let target = classify_header(first);
-    first == second || target != HeaderTarget::Other && target == classify_header(second)
-}
-
-/// Maps a header name to a property, ignoring case, hyphens and underscores.
-fn classify_header(name: &str) -> HeaderTarget {
-    let chars = name.chars().filter(|c| !matches!(c, '-' | '_'));
-    match chars.collect::<String>().to_ascii_lowercase().as_str() {
-        "id" => HeaderTarget::Id,
-        "type" | "eventtype" => HeaderTarget::Subject,
-        "correlationid" => HeaderTarget::Correlation,
-        "contenttype" => HeaderTarget::ContentType,
-        _ if name == MESSAGE_ID_HEADER => HeaderTarget::Id,
-        _ => HeaderTarget::Other,
-    }
-}
-
-/// Decodes a key or header as text, removing the quotes or schema envelope that JsonConverter adds
-/// to a string or number. Returns `None` if the bytes are not valid UTF-8.
-fn text(bytes: &[u8]) -> Option<String> {
-    let text = std::str::from_utf8(bytes).ok()?;
-    let json_value = match text.as_bytes().first() {
-        Some(b'"') => serde_json::from_str(text).ok(),
-        Some(b'{') if text.contains("\"payload\"") && text.contains("\"schema\"") => {
-            let value = serde_json::from_str::<Value>(text).ok();
-            value.and_then(|mut value| value.get_mut("payload").map(Value::take))
-        }
-        _ => None,
-    };
-    Some(match json_value {
-        Some(Value::String(text)) => text,
-        Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string(),
-        _ => text.to_owned(),
-    })
 }

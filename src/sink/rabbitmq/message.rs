@@ -1,0 +1,433 @@
+//! Conversion of records to AMQP 0-9-1 messages, within the protocol's limits.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use bytes::Bytes;
+use lapin::BasicProperties;
+use lapin::types::{AMQPValue, FieldTable, ShortString};
+
+use super::Format;
+use super::connection::MAX_FRAME_BYTES;
+use super::error::short_string;
+use crate::clock;
+use crate::model::{
+    ERROR_HEADER_PREFIX, Header, MESSAGE_ID_HEADER, OutgoingRecord, ROUTING_KEY_HEADER,
+};
+use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
+use crate::sink::queued;
+
+const PERSISTENT: u8 = 2;
+/// The size of a header frame without properties.
+const EMPTY_FRAME_BYTES: usize = 22;
+
+/// A record converted to a message.
+pub(super) struct Message {
+    key: Option<Box<[u8]>>,
+    pub(super) content: Arc<Content>,
+}
+
+/// What is published. It has no `Debug`, because payloads must never be logged.
+#[derive(Clone)]
+pub(super) struct Content {
+    pub(super) routing_key: ShortString,
+    /// Whether the routing key is the event's key, which errors must not show.
+    is_routed_by_key: bool,
+    pub(super) properties: BasicProperties,
+    pub(super) body: Bytes,
+    /// A dead letter must be deliverable, so what exceeds a limit is omitted from it.
+    pub(super) is_dead_letter: bool,
+}
+
+impl queued::Message for Message {
+    fn ordering_key(&self) -> Option<&[u8]> {
+        self.key.as_deref()
+    }
+
+    /// RabbitMQ's size limit applies to the body alone.
+    fn size(&self) -> usize {
+        self.content.body.len()
+    }
+}
+
+impl Message {
+    /// Converts a record to a message.
+    ///
+    /// # Errors
+    /// Returns the reason why no exchange would accept it.
+    pub(super) fn from_record(
+        record: &OutgoingRecord<'_>,
+        format: &Format,
+    ) -> Result<Self, String> {
+        let mut builder = Builder {
+            is_dead_letter: headers::is_dead_letter(record),
+            ..Builder::default()
+        };
+        let (delivery_mode, null_value) = match format {
+            Format::Plain => {
+                for (header, text, target) in headers::map_headers(record) {
+                    builder.add(header, text, target)?;
+                }
+                builder.add_defaults(record.timestamp);
+                (PERSISTENT, "")
+            }
+            Format::Debezium(debezium) => {
+                for header in record.headers {
+                    let (text, target) = match header.name {
+                        MESSAGE_ID_HEADER => {
+                            (header.value.and_then(headers::text), HeaderTarget::Id)
+                        }
+                        _ => (
+                            header.value.map(String::from_utf8_lossy),
+                            HeaderTarget::Other,
+                        ),
+                    };
+                    builder.add(*header, text, target)?;
+                }
+                (debezium.delivery_mode, debezium.null_value.as_str())
+            }
+        };
+        let properties = builder.properties.with_delivery_mode(delivery_mode);
+        let content = Arc::new(Content {
+            is_routed_by_key: record.key == Some(builder.routing_key.as_str().as_bytes()),
+            routing_key: builder.routing_key,
+            properties: properties.with_headers(builder.headers),
+            body: Bytes::copy_from_slice(record.value.unwrap_or(null_value.as_bytes())),
+            is_dead_letter: builder.is_dead_letter,
+        });
+        Ok(Self {
+            key: record.key.map(Box::from),
+            content: content.within_frame(MAX_FRAME_BYTES)?,
+        })
+    }
+}
+
+#[derive(Default)]
+struct Builder {
+    is_dead_letter: bool,
+    routing_key: ShortString,
+    properties: BasicProperties,
+    headers: FieldTable,
+}
+
+impl Builder {
+    fn add(
+        &mut self,
+        header: Header<'_>,
+        text: Option<Cow<'_, str>>,
+        target: HeaderTarget,
+    ) -> Result<(), String> {
+        if header.name == ROUTING_KEY_HEADER {
+            return self.set_routing_key(header.value.unwrap_or_default());
+        }
+        if let Some(text) = &text
+            && self.set_property(target, text)?
+        {
+            return Ok(());
+        }
+        let name = match header.name {
+            // RabbitMQ closes the channel unless these are arrays.
+            name @ ("CC" | "BCC") => Err(format!(
+                "RabbitMQ reserves the header {name} for further routing keys"
+            )),
+            name => short_string("the name of a header", name),
+        };
+        let value = match (text, header.value) {
+            (Some(text), _) => AMQPValue::LongString(text.into_owned().into()),
+            (None, Some(bytes)) => AMQPValue::ByteArray(bytes.into()),
+            (None, None) => AMQPValue::Void,
+        };
+        if let Some(name) = self.tolerate(name)? {
+            self.headers.insert(name, value);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the text has become a property.
+    fn set_property(&mut self, target: HeaderTarget, text: &str) -> Result<bool, String> {
+        type Setter = fn(BasicProperties, ShortString) -> BasicProperties;
+        let (subject, set): (&str, Setter) = match target {
+            HeaderTarget::Id => ("the message id", BasicProperties::with_message_id),
+            HeaderTarget::Type => ("the type", BasicProperties::with_type),
+            HeaderTarget::Correlation => {
+                ("the correlation id", BasicProperties::with_correlation_id)
+            }
+            HeaderTarget::ContentType => ("the content type", BasicProperties::with_content_type),
+            HeaderTarget::Other => return Ok(false),
+        };
+        let Some(value) = self.tolerate(short_string(subject, text))? else {
+            return Ok(false);
+        };
+        self.properties = set(std::mem::take(&mut self.properties), value);
+        Ok(true)
+    }
+
+    fn set_routing_key(&mut self, bytes: &[u8]) -> Result<(), String> {
+        let text = std::str::from_utf8(bytes).map_err(|_| "the routing key is not text".to_owned());
+        match self.tolerate(text.and_then(|text| short_string("the routing key", text)))? {
+            Some(key) => self.routing_key = key,
+            None => {
+                let (name, value) = error_header("routing.key", bytes);
+                self.headers.insert(name, value);
+            }
+        }
+        Ok(())
+    }
+
+    fn add_defaults(&mut self, millis: Option<i64>) {
+        let seconds = match millis {
+            Some(millis) => u64::try_from(millis / 1000).unwrap_or_default(),
+            None => (clock::wall_time().duration_since(UNIX_EPOCH)).map_or(0, |it| it.as_secs()),
+        };
+        let properties = std::mem::take(&mut self.properties).with_timestamp(seconds);
+        self.properties = match properties.content_type() {
+            Some(_) => properties,
+            None => properties.with_content_type(JSON_CONTENT_TYPE.into()),
+        };
+    }
+
+    /// Passes an error on, unless the record is a dead letter.
+    fn tolerate<T>(&self, result: Result<T, String>) -> Result<Option<T>, String> {
+        match self.is_dead_letter {
+            true => Ok(result.ok()),
+            false => result.map(Some),
+        }
+    }
+}
+
+fn error_header(name: &str, value: impl Into<Vec<u8>>) -> (ShortString, AMQPValue) {
+    let name = ShortString::truncated(format!("{ERROR_HEADER_PREFIX}{name}"));
+    (name, AMQPValue::LongString(value.into().into()))
+}
+
+/// Returns the encoded size of a header.
+fn header_bytes((name, value): (&ShortString, &AMQPValue)) -> usize {
+    let value_bytes = match value {
+        AMQPValue::LongString(text) => 4 + text.len(),
+        AMQPValue::ByteArray(bytes) => 4 + bytes.len(),
+        _ => 0,
+    };
+    2 + name.len() + value_bytes
+}
+
+impl Content {
+    /// Returns a noun phrase for the routing key.
+    pub(super) fn describe_routing_key(&self) -> String {
+        match self.is_routed_by_key {
+            true => "the event's key as routing key".to_owned(),
+            false => format!("routing key {:?}", self.routing_key.as_str()),
+        }
+    }
+
+    pub(super) fn headers(&self) -> impl Iterator<Item = (&ShortString, &AMQPValue)> {
+        self.properties.headers().iter().flatten()
+    }
+
+    /// Returns the size of the frame with the properties and headers, which cannot be split.
+    fn frame_bytes(&self) -> usize {
+        let it = &self.properties;
+        let texts = [
+            it.message_id(),
+            it.kind(),
+            it.correlation_id(),
+            it.content_type(),
+        ];
+        let texts: usize = texts.into_iter().flatten().map(|it| 1 + it.len()).sum();
+        let headers = 4 + self.headers().map(header_bytes).sum::<usize>();
+        let (delivery_mode, timestamp) = (1, it.timestamp().map_or(0, |_| 8));
+        EMPTY_FRAME_BYTES + texts + headers + delivery_mode + timestamp
+    }
+
+    /// Checks the size of the header frame, because RabbitMQ closes the whole connection if it is too
+    /// large. A dead letter loses its largest headers instead.
+    pub(super) fn within_frame(mut self: Arc<Self>, limit: usize) -> Result<Arc<Self>, String> {
+        let mut omitted = 0;
+        while self.frame_bytes() > limit {
+            let largest = self.headers().max_by_key(|it| header_bytes(*it));
+            let Some((name, size)) = largest.map(|it| (it.0.clone(), header_bytes(it))) else {
+                return Err(format!("the properties exceed a frame of {limit} bytes"));
+            };
+            if !self.is_dead_letter {
+                return Err(format!(
+                    "the headers need a frame of {} bytes, but the limit is {limit}; the largest is {:?}",
+                    self.frame_bytes(),
+                    headers::display_name(name.as_str())
+                ));
+            }
+            omitted += size;
+            Arc::make_mut(&mut self).edit_headers(|headers| {
+                headers.extend([error_header("header.size", omitted.to_string())]);
+                headers.remove(&name);
+            });
+        }
+        Ok(self)
+    }
+
+    /// Returns the dead letter that replaces this message if `exchange` cannot route it.
+    pub(super) fn to_dead_letter(&self, exchange: &str) -> Self {
+        let mut letter = self.clone();
+        letter.is_dead_letter = true;
+        letter.edit_headers(|headers| {
+            let reason = "no queue is bound to its exchange with its routing key";
+            headers.extend([
+                error_header("topic", exchange),
+                error_header("reason", reason),
+            ]);
+        });
+        letter
+    }
+
+    fn edit_headers(&mut self, edit: impl FnOnce(&mut BTreeMap<ShortString, AMQPValue>)) {
+        let headers = self.properties.headers().as_ref();
+        let mut headers = headers.map(|it| it.inner().clone()).unwrap_or_default();
+        edit(&mut headers);
+        self.properties = std::mem::take(&mut self.properties).with_headers(headers.into());
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+    use crate::sink::rabbitmq::DebeziumFormat;
+
+    const REASON: (&str, &str) = ("__outboxd.error.reason", "r");
+
+    fn encode_as(
+        format: &Format,
+        value: Option<&str>,
+        headers: &[(&str, &str)],
+    ) -> Result<Arc<Content>, String> {
+        let headers = Vec::from_iter(headers.iter().map(|(name, value)| Header {
+            name,
+            value: Some(value.as_bytes()),
+        }));
+        let record = OutgoingRecord {
+            topic: "orders",
+            partition: None,
+            timestamp: Some(1_800_000_000_999),
+            key: Some(b"k"),
+            value: value.map(str::as_bytes),
+            headers: &headers,
+        };
+        Message::from_record(&record, format).map(|it| it.content)
+    }
+
+    fn encode(headers: &[(&str, &str)]) -> Result<Arc<Content>, String> {
+        encode_as(&Format::Plain, Some("{}"), headers)
+    }
+
+    pub(in crate::sink::rabbitmq) fn content(routing_key: &str, body: &str) -> Arc<Content> {
+        let headers = [(ROUTING_KEY_HEADER, routing_key)];
+        encode_as(&Format::Plain, Some(body), &headers).unwrap()
+    }
+
+    fn header_texts(content: &Content) -> Vec<String> {
+        let text = |(name, value): (&ShortString, &AMQPValue)| {
+            format!("{name}={}", value.as_long_string().unwrap())
+        };
+        content.headers().map(text).collect()
+    }
+
+    const HEADERS: [(&str, &str); 5] = [
+        ("id", "\"7\""),
+        ("eventType", "\"Placed\""),
+        ("correlation-id", "c"),
+        ("tenant", "\"north\""),
+        (ROUTING_KEY_HEADER, "\"eu\""),
+    ];
+
+    #[test]
+    fn plain_message_has_properties_and_unquoted_headers() {
+        let content = encode(&HEADERS).unwrap();
+        let mut headers = FieldTable::default();
+        headers.insert("tenant".into(), AMQPValue::LongString("north".into()));
+        let expected = BasicProperties::default()
+            .with_message_id("7".into())
+            .with_type("Placed".into())
+            .with_correlation_id("c".into())
+            .with_content_type("application/json".into())
+            .with_timestamp(1_800_000_000)
+            .with_delivery_mode(2)
+            .with_headers(headers);
+        assert_eq!(content.properties, expected);
+        assert_eq!(content.routing_key.as_str(), "\"eu\"");
+    }
+
+    #[test]
+    fn debezium_message_has_only_verbatim_headers() {
+        let format = Format::Debezium(DebeziumFormat {
+            null_value: "default".to_owned(),
+            delivery_mode: 1,
+            declared_queue: None,
+        });
+        let content = encode_as(&format, None, &HEADERS).unwrap();
+        assert_eq!(
+            header_texts(&content).join(" "),
+            r#"correlation-id=c eventType="Placed" id="7" tenant="north""#
+        );
+        let headers = content.properties.headers().clone().unwrap();
+        let expected = BasicProperties::default().with_headers(headers);
+        assert_eq!(content.properties, expected.with_delivery_mode(1));
+        assert_eq!(content.body, "default");
+    }
+
+    #[test]
+    fn what_amqp_cannot_carry_is_rejected_except_for_dead_letters() {
+        let (longest, long) = ("x".repeat(255), "x".repeat(256));
+        for name in [
+            ROUTING_KEY_HEADER,
+            "id",
+            "type",
+            "correlationId",
+            "contentType",
+        ] {
+            assert!(encode(&[(name, &longest)]).is_ok(), "{name}");
+            for value in [long.as_str(), "a\0b"] {
+                assert!(encode(&[(name, value)]).is_err(), "{name}");
+                let letter = encode(&[(name, value), REASON]).unwrap();
+                assert!(header_texts(&letter).iter().any(|it| it.ends_with(value)));
+            }
+        }
+        for name in ["CC", "BCC", &long] {
+            assert!(encode(&[(name, "v")]).is_err(), "{name}");
+            let letter = encode(&[(name, "v"), REASON]).unwrap();
+            assert_eq!(header_texts(&letter), ["__outboxd.error.reason=r"]);
+        }
+    }
+
+    #[test]
+    fn routing_key_is_not_shown_if_it_is_the_key() {
+        assert_eq!(content("a", "").describe_routing_key(), "routing key \"a\"");
+        assert!(!content("k", "").describe_routing_key().contains("\"k\""));
+    }
+
+    #[test]
+    fn frame_size_matches_the_encoding() {
+        let mut content = Content::clone(&encode(&HEADERS).unwrap());
+        content.edit_headers(|headers| {
+            headers.insert("null".into(), AMQPValue::Void);
+            headers.insert("binary".into(), AMQPValue::ByteArray(vec![255].into()));
+        });
+        let generate = lapin::protocol::basic::gen_properties(&content.properties);
+        let encoded: Vec<u8> = generate(Vec::new().into()).unwrap().into_inner().0;
+        // The frame adds 8 bytes, and the class, weight and body size 12.
+        assert_eq!(content.frame_bytes(), encoded.len() + 20);
+    }
+
+    #[test]
+    fn headers_must_fit_into_one_frame_except_for_dead_letters() {
+        let room = MAX_FRAME_BYTES - encode(&[("trace", "")]).unwrap().frame_bytes();
+        assert!(encode(&[("trace", &"x".repeat(room))]).is_ok());
+        let oversized = "x".repeat(room + 1);
+        let reason = encode(&[("trace", &oversized)]).err().unwrap();
+        assert!(reason.contains("131073 bytes") && reason.contains("trace"));
+        let letter = encode(&[("trace", &oversized), ("tenant", "t"), REASON]).unwrap();
+        let size = format!("__outboxd.error.header.size={}", room + 12);
+        assert_eq!(
+            header_texts(&letter),
+            [size.as_str(), "__outboxd.error.reason=r", "tenant=t"]
+        );
+    }
+}
