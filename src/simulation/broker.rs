@@ -1,9 +1,10 @@
 //! The simulated broker, and the network between it and its clients.
 //!
 //! - `kafka` is an idempotent client, and `transactions` adds transactions to it.
-//! - `queue` is a transport for the production queued producer.
+//! - `queue` and `exchange` are transports for the production queued producer.
 //! - `meter` shows the oracle what a producer holds.
 
+mod exchange;
 mod kafka;
 mod meter;
 mod queue;
@@ -56,6 +57,8 @@ pub(super) struct Broker {
     pub(super) quota: Option<(u32, Instant)>,
     /// The time at which each missing topic is created.
     pub(super) missing_until: BTreeMap<String, Instant>,
+    /// The time at which a queue is bound for each key that has none. Only exchanges have bindings.
+    pub(super) unbound_until: BTreeMap<Vec<u8>, Instant>,
     pub(super) has_raised_limit: bool,
     /// What consumers can read, in order.
     pub(super) stored: Vec<(EventNumber, Record)>,
@@ -255,6 +258,10 @@ impl SinkDriver for BrokerAccess {
     fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError> {
         Ok(match self.world().options.sink {
             Sink::Kafka | Sink::ExactlyOnce => Box::new(kafka::Producer::new(self, reports)),
+            Sink::Queued if self.world().options.has_exchanges => {
+                let (transport, runtime) = (exchange::Exchange::new(self), Handle::current());
+                Box::new(QueuedProducer::on_runtime(transport, reports, runtime))
+            }
             Sink::Queued => {
                 let (transport, runtime) = (queue::Queue::new(self), Handle::current());
                 Box::new(QueuedProducer::on_runtime(transport, reports, runtime))

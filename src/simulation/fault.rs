@@ -55,6 +55,8 @@ faults! {
     BrokerOutage: Incident,
     Throttling: Incident,
     MissingTopic: Incident,
+    /// An exchange returns the events of one key.
+    MissingBinding: Incident,
     /// Every database connection of an instance breaks.
     Disconnect: Incident,
     /// The database restarts, and the slot or the stored position moves back.
@@ -80,6 +82,8 @@ faults! {
     RepeatedRequest: Consequence,
     ReorderedRequest: Consequence,
     ReorderedAcknowledgement: Consequence,
+    /// The broker discards a message because another one has closed the channel.
+    ClosedChannel: Consequence,
     /// A delayed commit request commits the producer's next transaction.
     PrematureCommit: Consequence,
     /// The broker refuses a producer that has been replaced, or whose transaction has expired.

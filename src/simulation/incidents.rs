@@ -31,6 +31,10 @@ impl Scenario {
                 let topic = ROUTES[fastrand::usize(..ROUTES.len())].to_owned();
                 self.broker.lock().missing_until.insert(topic, end);
             }
+            Fault::MissingBinding => {
+                let key = format!("k{}", fastrand::u8(..3)).into_bytes();
+                self.broker.lock().unbound_until.insert(key, end);
+            }
             Fault::LostKafkaPosition | Fault::StaleKafkaPosition => {
                 return self.lose_position(fault);
             }

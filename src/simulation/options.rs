@@ -70,6 +70,8 @@ pub(super) enum Sink {
 pub(super) struct Options {
     pub(super) source: Source,
     pub(super) sink: Sink,
+    /// Whether the queued producer's broker behaves like RabbitMQ.
+    pub(super) has_exchanges: bool,
     pub(super) replicas: usize,
     pub(super) has_dead_letters: bool,
     pub(super) exits_on_fatal: bool,
@@ -97,6 +99,7 @@ impl Options {
         Self {
             source,
             sink,
+            has_exchanges: false,
             replicas: 1,
             has_dead_letters: false,
             exits_on_fatal: false,

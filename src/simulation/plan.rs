@@ -54,6 +54,7 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
     Options {
         source,
         sink: pick(rng, sinks),
+        has_exchanges: seed % 2 == 1,
         replicas: rng.usize(1..=2),
         has_dead_letters: rng.u8(..3) == 0,
         exits_on_fatal: rng.u8(..4) == 0,
@@ -77,6 +78,7 @@ fn can_occur(fault: Fault, options: Options) -> bool {
         Fault::LostKafkaPosition | Fault::StaleKafkaPosition => options.sink == Sink::ExactlyOnce,
         Fault::RowUpdate | Fault::RowReset => options.is_polled(),
         Fault::StalePosition | Fault::LostPosition => !options.is_polled(),
+        Fault::MissingBinding => options.sink == Sink::Queued && options.has_exchanges,
         Fault::Failover => options.source == Source::Wal,
         _ => fault.kind() != Kind::Consequence,
     }

@@ -2,6 +2,7 @@
 
 mod blocked_rows;
 mod contract;
+mod missing_bindings;
 mod missing_topics;
 mod outages;
 mod pacing;

@@ -16,7 +16,7 @@ use crate::sink::queued::{ErrorKind, Limits, Message, Transport, TransportError}
 type Result<T> = std::result::Result<T, TransportError>;
 
 pub(super) struct Queue {
-    access: BrokerAccess,
+    pub(super) access: BrokerAccess,
     meter: Meter,
 }
 
@@ -28,7 +28,7 @@ impl Queue {
         }
     }
 
-    fn no_response(&self) -> TransportError {
+    pub(super) fn no_response(&self) -> TransportError {
         let kind = match self.access.is_down() {
             true => ErrorKind::Unreachable,
             false => ErrorKind::Closed,
