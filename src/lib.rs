@@ -2,8 +2,8 @@
 //!
 //! It reads events from PostgreSQL's write-ahead log or SQL Server's change tables, or by polling
 //! PostgreSQL, SQL Server or Azure Cosmos DB. It routes them like Debezium's Outbox Event Router,
-//! sends them to Kafka, Azure Event Hubs or Azure Service Bus, and **confirms an event to the
-//! database only after the broker has acknowledged it**.
+//! sends them to Kafka, RabbitMQ, Azure Event Hubs or Azure Service Bus, and **confirms an event to
+//! the database only after the broker has acknowledged it**.
 //!
 //! # Layout
 //! Modules are listed in data-flow order; acknowledgements flow in the opposite direction.

@@ -59,8 +59,8 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Delivers transactional outboxes from PostgreSQL, SQL Server or Azure Cosmos DB to Kafka, Azure
-/// Event Hubs or Azure Service Bus.
+/// Delivers transactional outboxes from PostgreSQL, SQL Server or Azure Cosmos DB to Kafka, RabbitMQ,
+/// Azure Event Hubs or Azure Service Bus.
 ///
 /// outboxd reads PostgreSQL's WAL or SQL Server's change tables, like Debezium's Outbox Event
 /// Router, or polls a table or container. An event counts as delivered only after the broker has

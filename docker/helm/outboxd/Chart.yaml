@@ -1,8 +1,8 @@
 apiVersion: v2
 name: outboxd
-description: Delivers transactional outboxes from PostgreSQL, SQL Server or Cosmos DB to Kafka, Event Hubs or Service Bus
+description: Delivers transactional outboxes from PostgreSQL, SQL Server or Cosmos DB to Kafka, RabbitMQ, Event Hubs or Service Bus
 type: application
 # Both are the version in Cargo.toml.
 version: 0.1.3
 appVersion: "0.1.3"
-keywords: [outbox, postgresql, kafka, debezium, cdc]
+keywords: [outbox, postgresql, kafka, rabbitmq, debezium, cdc]

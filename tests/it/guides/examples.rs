@@ -12,6 +12,7 @@ use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::database::{OUTBOX_DDL, TestDatabase};
 use crate::support::guide::project_dir;
 use crate::support::outboxd::Outboxd;
+use crate::support::rabbitmq::VirtualHost;
 use crate::support::registry::SchemaRegistry;
 use crate::support::service_bus::MockServiceBus;
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
@@ -42,6 +43,7 @@ examples! {
     sqlserver_example_delivers: "docs/sources/sqlserver.md" => deliver_from_change_table,
     cosmos_example_delivers: "docs/sources/cosmos.md" => deliver_from_cosmos,
     kafka_example_delivers: "docs/sinks/kafka.md" => deliver_with_scram,
+    rabbitmq_example_delivers: "docs/sinks/rabbitmq.md" => deliver_to_rabbitmq,
     servicebus_example_delivers: "docs/sinks/servicebus.md" => deliver_to_service_bus,
     records_example_delivers: "docs/sinks/records.md" => deliver_from_wal,
     avro_example_delivers: "docs/sinks/avro.md" => deliver_as_avro,
@@ -190,6 +192,25 @@ async fn deliver_with_scram(mut example: Example) {
     example.replace("producer.override.ssl.ca.location", ca.display());
     let outboxd = stream_event(example, &database).await;
     assert_is_event(&receive_record(outboxd, &kafka.address(), &database.name).await);
+}
+
+async fn deliver_to_rabbitmq(mut example: Example) {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let (host, exchange) = (VirtualHost::new(), "claims");
+    host.declare_destination(exchange);
+    host.set_password(Example::SECRET);
+    let url = format!("amqp://{}/{}", host.node.address(), host.name);
+    example.replace("outboxd.rabbitmq.url", url);
+    example.replace("outboxd.rabbitmq.username", &host.name);
+    let mut outboxd = stream_event(example, &database).await;
+    let message = host.wait_for(exchange, 1).await.remove(0);
+    assert_eq!(outboxd.stop().await, 0);
+    assert_eq!(
+        message.routing_key,
+        format!("{}.claimsubmitted", database.name)
+    );
+    assert_eq!(message.properties["type"], "ClaimSubmitted");
+    assert_eq!(message.body_text(), PAYLOAD);
 }
 
 async fn deliver_to_service_bus(mut example: Example) {

@@ -10,7 +10,7 @@ use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::{Services, scratch_dir};
 
 /// The options that say where a server is, how to trust it, and who logs in.
-const CONNECTION_OPTIONS: [&str; 12] = [
+const CONNECTION_OPTIONS: [&str; 14] = [
     "azure.cosmos.account.endpoint",
     "azure.cosmos.account.key",
     "bootstrap.servers",
@@ -20,6 +20,8 @@ const CONNECTION_OPTIONS: [&str; 12] = [
     "database.sslrootcert",
     "database.user",
     "driver.trustStore",
+    "outboxd.rabbitmq.url",
+    "outboxd.rabbitmq.username",
     "outboxd.servicebus.connection.string",
     "producer.override.ssl.ca.location",
     "value.converter.schema.registry.url",
