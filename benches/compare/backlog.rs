@@ -21,6 +21,8 @@ pub struct BacklogShape {
     unrelated_rows: u32,
     /// The number of topics, with one partition each, if not the usual eight.
     pub topic_count: Option<usize>,
+    /// The number of record keys, if not the usual 100,000.
+    pub key_count: Option<usize>,
     pub format: Format,
 }
 
@@ -127,6 +129,19 @@ const fn spread(name: &'static str, description: &'static str, topic_count: usiz
     }
 }
 
+/// Returns a backlog with one event per transaction, spread at random over `key_count` keys.
+pub const fn keyed(
+    name: &'static str,
+    description: &'static str,
+    events: u64,
+    key_count: usize,
+) -> BacklogShape {
+    BacklogShape {
+        key_count: Some(key_count),
+        ..shape(name, description, events, "300", 1, 0)
+    }
+}
+
 const fn shape(
     name: &'static str,
     description: &'static str,
@@ -143,6 +158,7 @@ const fn shape(
         per_transaction,
         unrelated_rows,
         topic_count: None,
+        key_count: None,
         format: Format::Text,
     }
 }
@@ -172,6 +188,13 @@ impl<'s> Backlog<'s> {
                  AS $$ SELECT 'type' || i % {count} $$"
             );
             execute(&sql, &kind).await;
+        }
+        if let Some(count) = shape.key_count {
+            let aggregate = format!(
+                "CREATE OR REPLACE FUNCTION aggregate(i bigint) RETURNS text LANGUAGE sql IMMUTABLE
+                 AS $$ SELECT md5((i % {count})::text)::uuid::text $$"
+            );
+            execute(&sql, &aggregate).await;
         }
         execute(
             &sql,
@@ -217,7 +240,7 @@ impl<'s> Backlog<'s> {
         run
     }
 
-    async fn copy_slot(&self, slot: &str) {
+    pub async fn copy_slot(&self, slot: &str) {
         let sql = format!(
             "SELECT pg_copy_logical_replication_slot('{}', '{slot}')",
             self.database

@@ -1,4 +1,4 @@
-//! Baselines that only read the slot or only produce to Kafka.
+//! Baselines that only read the slot or only send to the broker.
 //!
 //! Each runs as a separate process, so that its CPU time can be measured.
 
@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::contender::{Contender, Relay, RelaySpec};
 use crate::support::WAIT_TIMEOUT;
 use crate::testbed::{client_config, open_session};
-use crate::{machine, sql_reader};
+use crate::{machine, rabbitmq, sql_reader};
 
 #[derive(Debug, Subcommand)]
 pub enum Baseline {
@@ -46,6 +46,15 @@ pub enum Baseline {
         kafka: String,
         prefix: String,
         rows: u64,
+    },
+    /// Publishes all rows of a table to a RabbitMQ exchange.
+    #[command(hide = true)]
+    Publish {
+        connection: String,
+        url: String,
+        exchange: String,
+        /// The maximum number of unconfirmed messages.
+        window: usize,
     },
 }
 
@@ -126,6 +135,12 @@ impl Baseline {
                 prefix,
                 rows,
             } => send(&connection, &kafka, &prefix, rows).await,
+            Self::Publish {
+                connection,
+                url,
+                exchange,
+                window,
+            } => report_timing(&rabbitmq::publish(&connection, &url, &exchange, window).await),
         }
     }
 }
@@ -263,6 +278,6 @@ async fn send(connection: &str, kafka: &str, prefix: &str, rows: u64) {
     });
 }
 
-fn own_cpu() -> f64 {
+pub fn own_cpu() -> f64 {
     machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time")
 }

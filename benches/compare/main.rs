@@ -33,6 +33,7 @@ mod machine;
 mod mapped;
 mod network;
 mod polling;
+mod rabbitmq;
 mod ratios;
 mod report;
 mod run;
@@ -67,12 +68,12 @@ struct BenchOptions {
     #[arg(long, visible_alias = "turns", default_value_t = 3)]
     runs: usize,
     /// Benchmarks to run: drain, polling-drain, polling-latency, polling-idle, mapped-bare,
-    /// mapped-large, mapped-history, changes, audit, latency, crash, idle. `polling` and `mapped`
-    /// select all three with that prefix. Default: all.
+    /// mapped-large, mapped-history, changes, audit, rabbitmq, latency, crash, idle. `polling` and
+    /// `mapped` select all three with that prefix. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-5m, topics-50, topics-500,
-    /// avro, avro-expanded. Default: all.
+    /// avro, avro-expanded; for rabbitmq: keys, hot-key. Default: all.
     #[arg(long, value_delimiter = ',')]
     backlog: Vec<String>,
     /// Rates at which to measure latency, in events per second. Default: 100, 1000 and, except for
@@ -180,6 +181,9 @@ async fn measure(options: &BenchOptions) {
     }
     if options.includes_benchmark("audit") {
         audit::measure(&testbed, options).await;
+    }
+    if options.includes_benchmark("rabbitmq") {
+        rabbitmq::measure(&testbed, options, &mut report).await;
     }
     testbed.move_server().await;
     if options.includes_benchmark("latency") {

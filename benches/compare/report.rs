@@ -13,6 +13,7 @@ use crate::backlog::{BacklogShape, SHAPES};
 use crate::contender::Contender;
 use crate::mapped::{self, MappedResult};
 use crate::polling::{self, IdleQueries};
+use crate::rabbitmq::{self, RabbitMqResult};
 use crate::testbed::Testbed;
 use crate::{exactly_once, machine, ratios};
 
@@ -39,6 +40,7 @@ pub struct Report {
     pub polled: Vec<PollingResult>,
     pub idle_queries: Vec<IdleQueries>,
     pub mapped: Vec<MappedResult>,
+    pub rabbitmq: Vec<RabbitMqResult>,
 }
 
 /// The result of delivering, reading or sending one backlog. CPU is in seconds per million events.
@@ -251,6 +253,7 @@ impl Report {
             polled: Vec::new(),
             idle_queries: Vec::new(),
             mapped: Vec::new(),
+            rabbitmq: Vec::new(),
         }
     }
 
@@ -264,6 +267,7 @@ impl Report {
         self.polled_table(&mut text);
         polling::write_idle_table(&mut text, &self.idle_queries);
         mapped::write_tables(&mut text, &self.mapped);
+        rabbitmq::write_tables(&mut text, &self.rabbitmq);
         self.latency_table(&mut text);
         ratios::write_tables(&mut text, self);
         exactly_once::write_table(&mut text, self);
