@@ -240,6 +240,10 @@ impl Pipeline<'_> {
     }
 
     async fn handle_change(&mut self, change: XLogData<'_>) -> Result<(), Failure> {
+        if let Some(Position { begin, .. }) = self.transaction {
+            self.upstream
+                .on_message(change.send_time, begin.commit_time);
+        }
         match pgoutput::decode(change.data).map_err(SourceError::from)? {
             Message::Begin(begin) => {
                 self.begin(begin, &[])?;

@@ -1,7 +1,11 @@
 //! The PostgreSQL side of the pipeline: reading the stream and sending status updates.
 
+mod backlog;
 mod feedback;
+mod pacing;
 mod read_pause;
+mod throttle;
+mod volume;
 
 use std::future::Future;
 use std::time::Duration;
@@ -12,16 +16,17 @@ use crate::model::{ConfirmedLsn, Lsn};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
+use crate::source::postgres::pgoutput::Timestamp;
 use crate::source::postgres::{Inbound, ReplicationStream, SourceError, StreamEvent};
 use feedback::Feedback;
 pub(crate) use feedback::FeedbackTimeouts;
-use read_pause::ReadPause;
+use pacing::Pacing;
 
 /// A replication stream together with the status updates that it requires.
 pub(crate) struct Upstream {
     stream: ReplicationStream,
     feedback: Feedback,
-    read_pause: ReadPause,
+    pacing: Pacing,
     status: ConnectorStatus,
 }
 
@@ -32,14 +37,10 @@ impl Upstream {
         status: ConnectorStatus,
     ) -> Self {
         let now = Instant::now();
-        let max_pause = match stream.is_local() {
-            true => ReadPause::MAX_LOCAL_PAUSE,
-            false => ReadPause::MAX_REMOTE_PAUSE,
-        };
         Self {
             stream,
             feedback: Feedback::new(timeouts, now),
-            read_pause: ReadPause::new(max_pause, now.into_std()),
+            pacing: Pacing::new(now.into_std()),
             status,
         }
     }
@@ -83,21 +84,37 @@ impl Upstream {
         self.feedback.is_response_overdue(Instant::now())
     }
 
-    /// See [`ReplicationStream::receive`]. Cancel-safe.
+    /// See [`ReplicationStream::receive`]. Reads nothing if the pacing forbids it. Cancel-safe.
     pub(crate) async fn receive(&mut self, inbound: &mut Inbound) -> Result<(), SourceError> {
-        let bytes = self.stream.receive(inbound).await?;
+        let bytes = match self.pacing.allowance() {
+            None => self.stream.receive(inbound).await?,
+            Some(0) => {
+                tokio::task::yield_now().await;
+                return Ok(());
+            }
+            Some(max_bytes) => self.stream.receive_at_most(inbound, max_bytes).await?,
+        };
         let now = Instant::now();
-        self.read_pause.record_read(bytes, now.into_std());
+        self.pacing.on_read(bytes, now.into_std());
         self.feedback.reset_idle_timer(now);
         Ok(())
     }
 
-    /// Pauses briefly on a busy stream so that the server can batch its writes. The whole thread
-    /// sleeps, because a runtime that polls its sockets wakes up even if no task is reading them.
+    /// Records when the server sent a message, and when its transaction was committed.
+    pub(crate) fn on_message(&mut self, sent: Timestamp, committed: Timestamp) {
+        let micros = u64::try_from(sent.0.saturating_sub(committed.0)).unwrap_or_default();
+        self.pacing.on_message(Duration::from_micros(micros));
+    }
+
+    /// Returns whether the server is sending a backlog.
+    pub(crate) fn is_backlog(&self) -> bool {
+        self.pacing.is_backlog()
+    }
+
+    /// Pauses briefly on a busy stream so that the server can batch its writes. Must be called
+    /// before each [`Self::receive`].
     pub(crate) fn pause_if_busy(&mut self) {
-        if let Some(pause) = self.read_pause.pause() {
-            std::thread::sleep(pause);
-        }
+        self.pacing.pause(self.stream.receive_buffer());
     }
 
     /// Returns the time at which the next status update is due.

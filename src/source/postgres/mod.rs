@@ -89,6 +89,7 @@ pub use session::standbys::Standbys;
 pub(crate) use slot_server::WaitReporter;
 pub(crate) use slot_server::{NetworkServer, SlotServer, SlotSession};
 pub(crate) use stream::timeline::{TimelineSwitch, timeline_history};
+pub(crate) use stream::window::{Arrivals, ReceiveBuffer};
 pub use stream::{ReplicationStream, SlotCopy, StreamEvent, SystemIdentity};
 #[doc(hidden)] // public for tests, benchmarks and fuzzers
 pub use stream::{pgoutput, walmsg};

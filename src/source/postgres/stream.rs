@@ -3,13 +3,15 @@
 //! - `walmsg` parses the walsender's messages.
 //! - `pgoutput` decodes the plugin messages that they contain.
 //! - `timeline` reads the timeline history.
-//! - `window` limits the TCP receive window.
+//! - `window` observes and sizes the socket's receive buffer.
 
 pub mod pgoutput;
 pub(super) mod timeline;
 pub mod walmsg;
 pub(super) mod window;
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::time::{Duration, SystemTime};
 
 use bytes::BytesMut;
@@ -25,7 +27,7 @@ use super::connect::socket::{Duplex, write_all};
 use super::session::identity::announcement_sql;
 use super::settings::{NO_TIMEOUTS, TEXT_FORMAT};
 use super::stream::walmsg::StatusUpdate;
-use super::stream::window::ReceiveWindowLimit;
+use super::stream::window::ReceiveBuffer;
 use super::{SourceError, SourceOptions};
 use crate::model::{ConfirmedLsn, ConnectorIdentity, Lsn, PublicationName, SlotName};
 
@@ -35,7 +37,8 @@ use crate::model::{ConfirmedLsn, ConnectorIdentity, Lsn, PublicationName, SlotNa
 /// status updates are sent.
 pub struct ReplicationStream {
     io: Box<dyn Duplex>,
-    window: Option<ReceiveWindowLimit>,
+    buffer: Option<ReceiveBuffer>,
+    is_local: bool,
     outbound: BytesMut,
     server: String,
     /// The walsender's process id.
@@ -174,15 +177,13 @@ impl ReplicationStream {
         let (io, inbound, server) = connection
             .into_copy_both("starting the replication stream", &command)
             .await?;
-        let window = io.tcp().map_or(Ok(None), ReceiveWindowLimit::new);
-        let window = window.map_err(|source| SourceError::Io {
-            server: server.clone(),
-            doing: "starting the replication stream",
-            source,
-        })?;
+        let addresses = io
+            .tcp()
+            .and_then(|it| it.peer_addr().ok().zip(it.local_addr().ok()));
         let stream = Self {
+            buffer: io.tcp().and_then(ReceiveBuffer::new),
+            is_local: addresses.is_some_and(|(peer, local)| peer.ip() == local.ip()),
             io,
-            window,
             outbound: BytesMut::new(),
             server,
             backend_pid,
@@ -197,7 +198,8 @@ impl ReplicationStream {
     pub(crate) fn over(io: tokio::io::DuplexStream, options: &SourceOptions, pid: i32) -> Self {
         Self {
             io: Box::new(io),
-            window: None,
+            buffer: None,
+            is_local: false,
             outbound: BytesMut::new(),
             server: "a simulated server".to_owned(),
             backend_pid: pid,
@@ -211,10 +213,14 @@ impl ReplicationStream {
         self.backend_pid
     }
 
-    /// Returns whether the server is on this host, in which case unread data accumulates on the
-    /// server side.
+    /// Returns whether the server is on this host.
     pub const fn is_local(&self) -> bool {
-        self.window.is_some()
+        self.is_local
+    }
+
+    /// Returns the socket's receive buffer, if the system allows control over it.
+    pub(crate) fn receive_buffer(&self) -> Option<&ReceiveBuffer> {
+        self.buffer.as_ref()
     }
 
     /// Reads the available bytes into `inbound`, waiting if there are none, and returns their
@@ -223,10 +229,23 @@ impl ReplicationStream {
     /// # Errors
     /// Fails if the connection is lost.
     pub async fn receive(&mut self, inbound: &mut Inbound) -> Result<usize, SourceError> {
-        let read_future = inbound.fill(&mut *self.io);
-        let outcome = match &self.window {
-            Some(window) => window.limit_during(read_future).await,
-            None => read_future.await,
+        let outcome = inbound.fill(&mut *self.io).await;
+        outcome.map_err(|source| self.io_error(READ_OPERATION, source))
+    }
+
+    /// Like [`Self::receive`], but reads at most `max_bytes`, and does not let the receive buffer grow.
+    pub(crate) async fn receive_at_most(
+        &mut self,
+        inbound: &mut Inbound,
+        max_bytes: usize,
+    ) -> Result<usize, SourceError> {
+        let outcome = {
+            let mut read = pin!(inbound.fill_at_most(&mut *self.io, max_bytes));
+            poll_fn(|context| match &self.buffer {
+                Some(buffer) => buffer.with_fixed_size(|| read.as_mut().poll(context)),
+                None => read.as_mut().poll(context),
+            })
+            .await
         };
         outcome.map_err(|source| self.io_error(READ_OPERATION, source))
     }

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, BufMut, BytesMut};
 use futures_util::FutureExt;
 use postgres_protocol::message::backend::{COPY_DATA_TAG, Header, Message};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -31,20 +31,30 @@ impl Inbound {
         &mut self,
         io: &mut (impl AsyncRead + Unpin + ?Sized),
     ) -> io::Result<usize> {
+        self.fill_at_most(io, usize::MAX).await
+    }
+
+    /// Like [`Self::fill`], with a limit that must not be 0.
+    pub(crate) async fn fill_at_most(
+        &mut self,
+        io: &mut (impl AsyncRead + Unpin + ?Sized),
+        max_bytes: usize,
+    ) -> io::Result<usize> {
         if self.buffer.is_empty() && self.buffer.capacity() > MAX_IDLE_CAPACITY {
             self.buffer = BytesMut::new();
         }
         self.buffer
             .reserve(self.missing_bytes()?.max(READ_BATCH_BYTES));
+        let mut buffer = (&mut self.buffer).limit(max_bytes);
         // Cancel-safe because read_buf only appends what it has read when it completes.
-        let mut count = io.read_buf(&mut self.buffer).await?;
+        let mut count = io.read_buf(&mut buffer).await?;
         if count == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         // A TLS stream yields one record per read. If an EOF or error is ignored here, the next
         // call returns it again, after the preceding data has been processed.
         while count < READ_BATCH_BYTES
-            && let Some(Ok(bytes_read @ 1..)) = io.read_buf(&mut self.buffer).now_or_never()
+            && let Some(Ok(bytes_read @ 1..)) = io.read_buf(&mut buffer).now_or_never()
         {
             count += bytes_read;
         }

@@ -1,123 +1,163 @@
-//! A limit on the TCP receive window for replication from a local server.
+//! The kernel's receive buffer of a replication connection, whose free space is the TCP window.
 
-use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
+use std::time::Duration;
 
 use socket2::{SockRef, Socket};
 use tokio::net::TcpStream;
 
-/// A limiter that keeps the receive window of a local connection at its initial size during reads.
+/// A second handle to a connection's socket, for a reader that keeps the receive buffer full.
 ///
-/// Data that does not fit accumulates on the server, which then sends a few large packets instead
-/// of one per message, minimising its overhead. Over a network, such a small window would cost a
-/// round trip each time it fills.
+/// The kernel would respond by growing the buffer, which opens the window again. With a buffer of
+/// fixed size, however, it drops packets once the reader stops, and the server retransmits with
+/// increasing backoff, so a short broker outage would stall the stream for several more seconds.
+/// The size is therefore locked only while the reader is certain to continue.
 ///
-/// With a fixed-size buffer, packets are dropped once the reader stops, and the server retransmits
-/// with increasing backoff, so a short broker outage would stall the stream for several more
-/// seconds. The size is therefore locked only during reads, when the kernel would grow it for
-/// throughput. Between reads, the kernel grows it only as needed. See benches/README.md for
-/// measurements.
-pub(crate) struct ReceiveWindowLimit(Socket);
+/// Only speed depends on these options, so their errors are ignored.
+pub(crate) struct ReceiveBuffer(Socket);
 
-/// The requested buffer size. The kernel doubles this value, which results in a socket's default
-/// initial size (tcp(7), `tcp_rmem`). The window stays larger than half a loopback packet; a
-/// smaller window would not admit packets that the server has already built.
-const RECV_BUFFER_BYTES: usize = 64 * 1024;
+/// What a connection has received. The counters wrap around.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Arrivals {
+    pub(crate) bytes: u32,
+    /// The number of TCP segments with data.
+    pub(crate) segments: u32,
+    /// The size of a full segment.
+    pub(crate) segment_bytes: u32,
+    /// The shortest round trip so far.
+    pub(crate) round_trip: Duration,
+}
 
-impl ReceiveWindowLimit {
-    /// Returns `None` if the server is on another host or the kernel cannot unlock a buffer's size,
-    /// which requires Linux 5.14 or later.
-    pub(crate) fn new(socket: &TcpStream) -> io::Result<Option<Self>> {
-        let is_local = socket.peer_addr()?.ip() == socket.local_addr()?.ip();
-        if !is_local || unlock_buffer_size(socket).is_err() {
-            return Ok(None);
-        }
-        SockRef::from(socket).try_clone().map(Self).map(Some)
+impl ReceiveBuffer {
+    /// Returns `None` unless the kernel can unlock a buffer's size, as Linux can since 5.14.
+    pub(crate) fn new(socket: &TcpStream) -> Option<Self> {
+        let socket = SockRef::from(socket).try_clone().ok()?;
+        os::lock(&socket, false).ok()?;
+        Some(Self(socket))
     }
 
-    /// Awaits the read future, limiting the buffer size while it is polled.
-    pub(crate) async fn limit_during<T>(
-        &self,
-        read_future: impl Future<Output = io::Result<T>>,
-    ) -> io::Result<T> {
-        let mut read_future = pin!(read_future);
-        poll_fn(|context| {
-            self.0.set_recv_buffer_size(RECV_BUFFER_BYTES)?;
-            let outcome = read_future.as_mut().poll(context);
-            unlock_buffer_size(&self.0)?;
-            outcome
-        })
-        .await
+    pub(crate) fn arrivals(&self) -> Option<Arrivals> {
+        os::arrivals(&self.0).ok()
+    }
+
+    /// Grows the buffer until it holds `bytes`, within the system's limit.
+    pub(crate) fn reserve(&self, bytes: usize) {
+        let _ = os::reserve(&self.0, bytes);
+    }
+
+    /// Keeps the kernel from growing the buffer during `work`.
+    pub(crate) fn with_fixed_size<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _ = os::lock(&self.0, true);
+        let output = work();
+        let _ = os::lock(&self.0, false);
+        output
     }
 }
 
-/// Re-enables automatic tuning of the socket's buffers after an explicit size was set.
 #[cfg(target_os = "linux")]
-fn unlock_buffer_size(socket: &impl std::os::fd::AsFd) -> io::Result<()> {
-    use nix::sys::socket::SetSockOpt;
+mod os {
+    use nix::libc::{self, c_int};
+    use nix::sys::socket::{GetSockOpt, SetSockOpt};
+    use nix::{getsockopt_impl, setsockopt_impl, sockopt_impl};
 
-    Ok(linux::BufferLock.set(socket, &linux::NONE)?)
+    use super::{Arrivals, Duration, Socket, io};
+
+    /// `SOCK_RCVBUF_LOCK` in linux/socket.h.
+    pub(super) const RECEIVE_BUFFER: c_int = 2;
+
+    sockopt_impl!(BufferLock, Both, libc::SOL_SOCKET, libc::SO_BUF_LOCK, c_int);
+    sockopt_impl!(LowWater, Both, libc::SOL_SOCKET, libc::SO_RCVLOWAT, c_int);
+    // The start of `struct tcp_info` in linux/tcp.h, which every kernel with `SO_BUF_LOCK` fills.
+    sockopt_impl!(Info, GetOnly, libc::IPPROTO_TCP, libc::TCP_INFO, [u32; 39]);
+
+    pub(super) fn lock(socket: &Socket, is_locked: bool) -> io::Result<()> {
+        Ok(BufferLock.set(socket, &if is_locked { RECEIVE_BUFFER } else { 0 })?)
+    }
+
+    /// The kernel makes room for a low-water mark. Unlike `SO_RCVBUF`, that is not limited by
+    /// `net.core.rmem_max`, which is often only 208 KB.
+    pub(super) fn reserve(socket: &Socket, bytes: usize) -> io::Result<()> {
+        LowWater.set(socket, &c_int::try_from(bytes).unwrap_or(c_int::MAX))?;
+        Ok(LowWater.set(socket, &1)?)
+    }
+
+    pub(super) fn arrivals(socket: &Socket) -> io::Result<Arrivals> {
+        let info = Info.get(socket)?;
+        Ok(Arrivals {
+            // The low half of `tcpi_bytes_received`
+            bytes: info[32 + usize::from(cfg!(target_endian = "big"))],
+            // `tcpi_data_segs_in`
+            segments: info[38],
+            // `tcpi_snd_mss`
+            segment_bytes: info[4],
+            // `tcpi_min_rtt`
+            round_trip: Duration::from_micros(info[37].into()),
+        })
+    }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn unlock_buffer_size(_: &impl std::os::fd::AsFd) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
+mod os {
+    use super::{Arrivals, Socket, io};
 
-#[cfg(target_os = "linux")]
-mod linux {
-    use nix::{getsockopt_impl, libc, setsockopt_impl, sockopt_impl};
+    pub(super) fn lock(_: &Socket, _: bool) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
-    /// No buffer is locked. `SOCK_RCVBUF_LOCK` is 2 (linux/socket.h).
-    pub(crate) const NONE: libc::c_int = 0;
+    pub(super) fn reserve(_: &Socket, _: usize) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
-    sockopt_impl!(
-        /// The socket option that selects the buffers whose size is locked.
-        BufferLock,
-        Both,
-        libc::SOL_SOCKET,
-        libc::SO_BUF_LOCK,
-        libc::c_int
-    );
+    pub(super) fn arrivals(_: &Socket) -> io::Result<Arrivals> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
-    use std::task::Poll;
-
-    use futures_util::FutureExt;
     use nix::sys::socket::GetSockOpt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 
     use super::*;
 
-    #[tokio::test]
-    async fn buffer_size_is_locked_only_during_reads() {
-        const RECV_BUFFER_LOCK: i32 = 2;
+    /// Returns the client's and the server's end of a connection.
+    async fn connection() -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let socket = TcpStream::connect(address).await.unwrap();
-        let locked_buffers = || linux::BufferLock.get(&socket).unwrap();
-        let window = ReceiveWindowLimit::new(&socket).unwrap().unwrap();
-        let mut polls = 0;
-        let read_future = poll_fn(|context| {
-            assert_eq!(locked_buffers(), RECV_BUFFER_LOCK);
-            assert_eq!(
-                SockRef::from(&socket).recv_buffer_size().unwrap(),
-                2 * RECV_BUFFER_BYTES
-            );
-            polls += 1;
-            context.waker().wake_by_ref();
-            match polls {
-                1 => Poll::Pending,
-                _ => Poll::Ready(Ok(())),
-            }
-        });
-        let mut read_future = pin!(window.limit_during(read_future));
-        assert!(read_future.as_mut().now_or_never().is_none());
-        assert_eq!(locked_buffers(), linux::NONE, "while waiting for data");
-        read_future.await.unwrap();
-        assert_eq!(locked_buffers(), linux::NONE, "after the read");
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await;
+        (client.unwrap(), listener.accept().await.unwrap().0)
+    }
+
+    #[tokio::test]
+    async fn size_is_locked_only_during_the_work() {
+        let (client, _server) = connection().await;
+        let buffer = ReceiveBuffer::new(&client).unwrap();
+        let locks = || os::BufferLock.get(&client).unwrap();
+        assert_eq!(buffer.with_fixed_size(locks), os::RECEIVE_BUFFER);
+        assert_eq!(locks(), 0);
+    }
+
+    #[tokio::test]
+    async fn reserving_grows_the_buffer_without_delaying_small_messages() {
+        let (client, _server) = connection().await;
+        ReceiveBuffer::new(&client).unwrap().reserve(1 << 20);
+        assert!(SockRef::from(&client).recv_buffer_size().unwrap() >= 1 << 20);
+        assert_eq!(os::LowWater.get(&client).unwrap(), 1);
+    }
+
+    #[tokio::test]
+    async fn arrivals_count_bytes_and_segments() {
+        let (mut client, mut server) = connection().await;
+        let buffer = ReceiveBuffer::new(&client).unwrap();
+        for _ in 0..3 {
+            server.write_all(&[0; 100]).await.unwrap();
+            client.read_exact(&mut [0; 100]).await.unwrap();
+        }
+        let arrivals = buffer.arrivals().unwrap();
+        assert_eq!((arrivals.bytes, arrivals.segments), (300, 3));
+        assert_eq!(
+            Some(arrivals.segment_bytes),
+            SockRef::from(&client).tcp_mss().ok()
+        );
     }
 }

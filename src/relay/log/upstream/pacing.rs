@@ -1,0 +1,89 @@
+//! Decides when the stream is read, and how much of it.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use super::backlog::BacklogDetector;
+use super::read_pause::ReadPause;
+use super::throttle::Throttle;
+use crate::source::postgres::ReceiveBuffer;
+
+/// The pacing of one stream: a throttle during a backlog, and otherwise short pauses.
+pub(super) struct Pacing {
+    backlog: BacklogDetector,
+    throttle: Option<Throttle>,
+    read_pause: ReadPause,
+}
+
+impl Pacing {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self {
+            backlog: BacklogDetector::new(now),
+            throttle: None,
+            read_pause: ReadPause::new(now),
+        }
+    }
+
+    /// See [`BacklogDetector::on_message`].
+    pub(super) fn on_message(&mut self, lag: Duration) {
+        self.backlog.on_message(lag);
+    }
+
+    pub(super) fn on_read(&mut self, bytes: usize, now: Instant) {
+        self.backlog.on_read(bytes, now);
+        self.read_pause.record_read(bytes, now);
+        if let Some(throttle) = &mut self.throttle {
+            throttle.on_read(bytes);
+        }
+    }
+
+    pub(super) fn is_backlog(&self) -> bool {
+        self.backlog.is_backlog()
+    }
+
+    /// See [`Throttle::allowance`].
+    pub(super) fn allowance(&self) -> Option<usize> {
+        self.throttle.as_ref()?.allowance()
+    }
+
+    /// Pauses for at most a few milliseconds. The whole thread sleeps, because a runtime that polls
+    /// its sockets wakes up even if no task is reading them.
+    pub(super) fn pause(&mut self, buffer: Option<&ReceiveBuffer>) {
+        match buffer.filter(|_| self.is_backlog()) {
+            Some(buffer) => self.update_throttle(buffer),
+            None => self.throttle = None,
+        }
+        if let Some(pause) = self
+            .read_pause
+            .pause()
+            .filter(|_| self.allowance().is_none())
+        {
+            sleep(pause);
+        }
+    }
+
+    /// Takes the throttle's next sample if it is due, and waits for it if nothing may be read.
+    fn update_throttle(&mut self, buffer: &ReceiveBuffer) {
+        let Some(throttle) = &mut self.throttle else {
+            self.throttle = buffer
+                .arrivals()
+                .map(|it| Throttle::new(it, Instant::now()));
+            if let Some(throttle) = &self.throttle {
+                buffer.reserve(throttle.buffer_bytes());
+            }
+            return;
+        };
+        let remaining = throttle
+            .next_sample()
+            .saturating_duration_since(Instant::now());
+        match throttle.allowance() {
+            _ if remaining.is_zero() => {}
+            Some(0) => buffer.with_fixed_size(|| sleep(remaining)),
+            _ => return,
+        }
+        match buffer.arrivals() {
+            Some(arrivals) => throttle.sample(arrivals, Instant::now()),
+            None => self.throttle = None,
+        }
+    }
+}
