@@ -2,6 +2,7 @@
 //!
 //! - `lifecycle` opens, replaces and closes a delivery, and `stream` follows the source.
 //! - `send` assigns sequence numbers to records and enqueues them.
+//! - `gather` lets batches grow during a backlog.
 //! - `collect` processes delivery reports.
 //! - `ack` determines which `checkpoint` may be confirmed.
 //! - `resume` tracks the transactions sent on earlier connections.
@@ -23,6 +24,7 @@ mod checkpoint;
 mod collect;
 pub(super) mod dead_letter;
 pub(super) mod exactly_once;
+mod gather;
 mod health;
 pub(super) mod heartbeat;
 mod isolation;
@@ -58,6 +60,7 @@ use ack::AckWindow;
 use batches::Batches;
 use broker_health::BrokerHealth;
 use exactly_once::ExactlyOnce;
+use gather::Gathering;
 use isolation::{Isolation, RowPosition};
 use resume::ResumeHistory;
 use schemas::SchemaWait;
@@ -93,6 +96,7 @@ pub(super) struct Delivery {
     resume: ResumeHistory,
     /// A record waiting to be retried because the sink's queue was full.
     pending: Option<DeferredRecord>,
+    gathering: Option<Gathering>,
     /// The wait of the current event for the schema registry.
     schema_wait: Option<SchemaWait>,
     pub(super) schemas: SchemaCache,

@@ -21,6 +21,13 @@ pub(crate) trait SinkProducer: Send + Sync {
     fn enqueue(&mut self, sequence: Sequence, record: &OutgoingRecord<'_>)
     -> Result<(), SinkError>;
 
+    /// Allows the sink to keep the following records until [`Self::send_gathered`] is called, so that
+    /// it can send them in larger batches.
+    fn gather(&mut self) {}
+
+    /// Sends the gathered records, and stops gathering. Never blocks.
+    fn send_gathered(&mut self) {}
+
     /// Polls the client for delivery reports and errors. Never blocks. Must be called regularly,
     /// because some clients report nothing unless they are polled.
     fn poll(&mut self) {}

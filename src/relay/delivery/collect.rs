@@ -54,6 +54,7 @@ impl Delivery {
     /// Waits for a report when no progress is possible without one.
     pub(crate) async fn wait_for_report_eagerly(&mut self) {
         self.hurry();
+        self.send_gathered();
         self.empty_waits = self.empty_waits.saturating_add(1);
         if self.empty_waits > Self::MAX_SHORT_WAITS {
             self.wait_for_report_or(sleep(Self::LONG_WAIT)).await;
@@ -103,6 +104,9 @@ impl Delivery {
     pub(crate) fn collect(&mut self) -> Result<(), Failure> {
         self.last_polled = clock::now();
         self.batches.set_time(self.last_polled);
+        if self.is_gathering_complete() {
+            self.send_gathered();
+        }
         self.sink.poll();
         self.reports.take(&mut self.report_buffer);
         if !self.report_buffer.is_empty() {

@@ -114,6 +114,7 @@ impl Delivery {
             }),
             resume: history.unwrap_or_else(|| ResumeHistory::new(limits.resume_transactions)),
             pending: None,
+            gathering: None,
             schema_wait: None,
             schemas,
             last_polled: clock::now(),

@@ -114,6 +114,9 @@ impl Delivery {
         };
         match outcome {
             Ok(()) => {
+                if let Some(gathering) = &mut self.gathering {
+                    gathering.records += 1;
+                }
                 self.batches.on_enqueued(sequence, record.topic);
                 self.resume.on_enqueued(sequence);
                 self.spans.on_enqueued(sequence);

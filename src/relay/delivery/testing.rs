@@ -65,6 +65,7 @@ impl SinkDriver for ManualSink {
             sink: self.clone(),
             reports,
             in_flight: Vec::new(),
+            gathered: None,
         }))
     }
 }
@@ -74,6 +75,17 @@ struct ManualProducer {
     reports: Arc<Reports>,
     /// The unacknowledged records, with their indexes in the sink.
     in_flight: Vec<(usize, Sequence)>,
+    /// The records that are being gathered, with their `id` headers.
+    gathered: Option<Vec<(Sequence, String)>>,
+}
+
+impl ManualProducer {
+    fn send(&mut self, sequence: Sequence, id: String) {
+        self.sink.0.send_modify(|received| {
+            self.in_flight.push((received.ids.len(), sequence));
+            received.ids.push(id);
+        });
+    }
 }
 
 impl SinkProducer for ManualProducer {
@@ -84,11 +96,21 @@ impl SinkProducer for ManualProducer {
     ) -> Result<(), SinkError> {
         let id = record.headers.iter().find(|header| header.name == "id");
         let id = String::from_utf8_lossy(id.and_then(|header| header.value).unwrap());
-        self.sink.0.send_modify(|received| {
-            self.in_flight.push((received.ids.len(), sequence));
-            received.ids.push(id.into_owned());
-        });
+        match &mut self.gathered {
+            Some(gathered) => gathered.push((sequence, id.into_owned())),
+            None => self.send(sequence, id.into_owned()),
+        }
         Ok(())
+    }
+
+    fn gather(&mut self) {
+        self.gathered.get_or_insert_default();
+    }
+
+    fn send_gathered(&mut self) {
+        for (sequence, id) in self.gathered.take().unwrap_or_default() {
+            self.send(sequence, id);
+        }
     }
 
     fn poll(&mut self) {

@@ -7,7 +7,7 @@ use crate::model::{Begin, Cause, Lsn, OutgoingRecord, Problem, Timestamp, Xid};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::sink::KafkaOptions;
 
-const LIMITS: DeliveryOptions = DeliveryOptions {
+pub(super) const LIMITS: DeliveryOptions = DeliveryOptions {
     max_queue_size: 10,
     max_queue_bytes: 1000,
     resume_transactions: 10,

@@ -82,7 +82,9 @@ impl Pipeline<'_> {
     /// # Errors
     /// Fails if the stream or the producer fails. Unconfirmed events are sent again.
     pub(crate) async fn run(mut self, mut inbound: Inbound) -> Result<(), Failure> {
-        match self.relay(&mut inbound).await {
+        let outcome = self.relay(&mut inbound).await;
+        self.delivery.send_gathered();
+        match outcome {
             Ok(()) => self.finish(inbound).await,
             // An unsent event was abandoned. If the timeout has expired too, this fails at once.
             Err(Failure::Overdue) if self.can_stop() => self.finish(inbound).await,
@@ -135,6 +137,7 @@ impl Pipeline<'_> {
                 StreamEvent::Passed => continue,
                 StreamEvent::Ended => return Err(Failure::StreamEnded),
             }
+            self.delivery.gather(self.upstream.is_backlog());
             self.upstream.pause_if_busy();
             self.delivery.collect()?;
             self.upstream
@@ -165,6 +168,7 @@ impl Pipeline<'_> {
     /// Publishes new outboxes and sends their rows. The stream is not read meanwhile, so their
     /// streamed events follow, and no other instance can take the slot.
     async fn backfill(&mut self) -> Result<(), Failure> {
+        self.delivery.send_gathered();
         if self.delivery.is_transactional() {
             // An open Kafka transaction would block consumers for the whole time.
             self.drain().await?;
@@ -375,6 +379,7 @@ impl Pipeline<'_> {
 
     /// Applies a table's new schema, querying the catalog if necessary.
     async fn handle_relation(&mut self, relation: &Relation) -> Result<(), Failure> {
+        self.delivery.send_gathered();
         let catalog = MonitorCatalog {
             monitor: self.monitor,
             server: self.server,

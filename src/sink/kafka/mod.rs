@@ -76,6 +76,9 @@ pub struct KafkaSink {
     auto_creator: Option<AutoCreator>,
     options: KafkaOptions,
     pending: PendingRecords,
+    /// Whether records are queued even if they could be sent. The client starts a request as soon as
+    /// it has a record, so its batches grow only if it gets a topic's records together.
+    is_gathering: bool,
 }
 
 impl KafkaSink {
@@ -114,7 +117,30 @@ impl KafkaSink {
             auto_creator,
             options: options.clone(),
             pending: PendingRecords::new(max_message_bytes),
+            is_gathering: false,
         })
+    }
+
+    /// Passes the queued records to the client, as far as their order allows.
+    fn release_pending(&mut self) {
+        let (producer, reports) = (&self.producer, &self.reports);
+        let partitions = &producer.context().partitions;
+        self.pending.release(partitions, |outgoing| {
+            // Nothing may follow a record that has failed (rule R3).
+            if reports.is_finished() {
+                return Err(outgoing.headers);
+            }
+            let sequence = from_opaque(outgoing.delivery_opaque);
+            match send(producer, outgoing) {
+                Ok(()) => Ok(()),
+                Err((SinkError::Refused(failure), _)) => {
+                    let outcome = Err(failure);
+                    reports.put(DeliveryReport { sequence, outcome });
+                    Ok(())
+                }
+                Err((_, headers)) => Err(headers),
+            }
+        });
     }
 
     pub(crate) fn blocking_probe(&self) -> KafkaProbe {
@@ -129,6 +155,10 @@ impl SinkProducer for KafkaSink {
         sequence: Sequence,
         record: &OutgoingRecord<'_>,
     ) -> Result<(), SinkError> {
+        let should_gather = self.is_gathering && self.pending.can_gather(record);
+        if self.is_gathering && !should_gather {
+            self.release_pending();
+        }
         if self.reports.is_finished() {
             return Err(SinkError::Full);
         }
@@ -166,10 +196,22 @@ impl SinkProducer for KafkaSink {
             delivery_opaque: to_opaque(sequence),
         };
         let partitions = &self.producer.context().partitions;
-        match self.pending.admit_or_queue(outgoing, partitions)? {
-            Some(outgoing) => send(&self.producer, outgoing),
+        match self
+            .pending
+            .admit_or_queue(outgoing, partitions, should_gather)?
+        {
+            Some(outgoing) => send(&self.producer, outgoing).map_err(|(error, _)| error),
             None => Ok(()),
         }
+    }
+
+    fn gather(&mut self) {
+        self.is_gathering = true;
+    }
+
+    fn send_gathered(&mut self) {
+        self.is_gathering = false;
+        self.release_pending();
     }
 
     fn poll(&mut self) {
@@ -184,21 +226,11 @@ impl SinkProducer for KafkaSink {
         if self.reports.is_finished() {
             return;
         }
-        let (producer, reports) = (&self.producer, &self.reports);
-        let partitions = &producer.context().partitions;
-        self.pending.release(partitions, |outgoing| {
-            let sequence = from_opaque(outgoing.delivery_opaque);
-            match send(producer, outgoing) {
-                Err(SinkError::Refused(failure)) => {
-                    let outcome = Err(failure);
-                    reports.put(DeliveryReport { sequence, outcome });
-                    true
-                }
-                outcome => outcome.is_ok(),
-            }
-        });
+        if !self.is_gathering {
+            self.release_pending();
+        }
         if let Some(auto_creator) = &mut self.auto_creator {
-            auto_creator.poll(producer, &self.client_settings);
+            auto_creator.poll(&self.producer, &self.client_settings);
         }
     }
 
@@ -238,15 +270,18 @@ impl SinkProducer for KafkaSink {
     }
 }
 
-/// Passes an admitted record to the client.
-fn send(producer: &KafkaProducer, record: KafkaRecord<'_>) -> Result<(), SinkError> {
+/// Passes an admitted record to the client. An error returns the record's headers.
+fn send(
+    producer: &KafkaProducer,
+    record: KafkaRecord<'_>,
+) -> Result<(), (SinkError, Option<OwnedHeaders>)> {
     let (topic, partition, key) = (record.topic, record.partition, record.key);
-    producer.send(record).map_err(|(error, _)| {
+    producer.send(record).map_err(|(error, record)| {
         producer
             .context()
             .partitions
             .withdraw(topic, partition, key);
-        match error {
+        let error = match error {
             // After a fatal error, the error callback reports the cause.
             KafkaError::MessageProduction(
                 RDKafkaErrorCode::QueueFull | RDKafkaErrorCode::Fatal,
@@ -258,7 +293,8 @@ fn send(producer: &KafkaProducer, record: KafkaRecord<'_>) -> Result<(), SinkErr
                 SinkError::Refused(DeliveryFailure::from_deleted_topic(topic))
             }
             other => SinkError::Refused(DeliveryFailure::from_record_error(&other, topic)),
-        }
+        };
+        (error, record.headers)
     })
 }
 

@@ -1,12 +1,16 @@
-//! Per-topic queues for records that cannot be passed to the client yet.
+//! Per-topic queues for records that cannot be passed to the client yet, or are being gathered.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
+use foldhash::HashMap;
 use rdkafka::message::OwnedHeaders;
 use rdkafka::producer::BaseRecord;
 
 use super::partitions::OrderedPartitioner;
+use crate::model::OutgoingRecord;
 use crate::sink::SinkError;
+
+const MAX_GATHERED_BYTES: usize = 2048;
 
 /// A record in the form that the client accepts.
 pub(super) type KafkaRecord<'r> = BaseRecord<'r, [u8], [u8], usize>;
@@ -28,14 +32,14 @@ struct QueuedKafkaRecord {
 }
 
 impl QueuedKafkaRecord {
-    fn to_record<'r>(&'r self, topic: &'r str) -> KafkaRecord<'r> {
+    fn to_record<'r>(&'r mut self, topic: &'r str) -> KafkaRecord<'r> {
         BaseRecord {
             topic,
             partition: self.partition,
             payload: self.value.as_deref(),
             key: self.key.as_deref(),
             timestamp: self.timestamp,
-            headers: self.headers.clone(),
+            headers: self.headers.take(),
             delivery_opaque: self.opaque,
         }
     }
@@ -45,12 +49,18 @@ impl PendingRecords {
     /// Creates the queues for a client with the given `message.max.bytes`.
     pub(super) fn new(max_message_bytes: usize) -> Self {
         Self {
-            queues: HashMap::new(),
+            queues: HashMap::default(),
             max_value_bytes: max_message_bytes / 16,
         }
     }
 
-    /// Returns the record if it can be sent now. Otherwise queues a copy.
+    /// Returns whether a record may be gathered. A large one would gain nothing from it, and a
+    /// rejection of its size or partition must be returned synchronously.
+    pub(super) fn can_gather(&self, record: &OutgoingRecord<'_>) -> bool {
+        record.partition.is_none() && record.size() <= MAX_GATHERED_BYTES.min(self.max_value_bytes)
+    }
+
+    /// Returns the record if it can be sent now and should not be gathered. Otherwise queues a copy.
     ///
     /// # Errors
     /// Returns [`SinkError::Full`] instead of queueing a large record. The caller retries later, so
@@ -59,9 +69,13 @@ impl PendingRecords {
         &mut self,
         record: KafkaRecord<'r>,
         partitions: &OrderedPartitioner,
+        should_gather: bool,
     ) -> Result<Option<KafkaRecord<'r>>, SinkError> {
         let queue = self.queues.get_mut(record.topic);
-        if queue.is_none() && partitions.admit(record.topic, record.partition, record.key) {
+        if queue.is_none()
+            && !should_gather
+            && partitions.admit(record.topic, record.partition, record.key)
+        {
             return Ok(Some(record));
         }
         if record
@@ -88,17 +102,21 @@ impl PendingRecords {
         Ok(None)
     }
 
-    /// Passes each record that can now be sent to `send`, which returns `true` on success.
+    /// Passes each record that can now be sent to `send`, which returns the headers of a record that
+    /// must stay queued.
     pub(super) fn release(
         &mut self,
         partitions: &OrderedPartitioner,
-        mut send: impl FnMut(KafkaRecord<'_>) -> bool,
+        mut send: impl FnMut(KafkaRecord<'_>) -> Result<(), Option<OwnedHeaders>>,
     ) {
         self.queues.retain(|topic, queue| {
-            while let Some(pending) = queue.front()
+            while let Some(pending) = queue.front_mut()
                 && partitions.admit(topic, pending.partition, pending.key.as_deref())
-                && send(pending.to_record(topic))
             {
+                if let Err(headers) = send(pending.to_record(topic)) {
+                    pending.headers = headers;
+                    break;
+                }
                 queue.pop_front();
             }
             !queue.is_empty()
@@ -124,7 +142,7 @@ mod tests {
             delivery_opaque: number,
         };
         let is_admitted = |pending: &mut PendingRecords, topic, number| {
-            let result = pending.admit_or_queue(record(topic, number), &partitions);
+            let result = pending.admit_or_queue(record(topic, number), &partitions, false);
             result.unwrap().is_some()
         };
         assert!(is_admitted(&mut pending, "a", 1));
@@ -136,13 +154,13 @@ mod tests {
             payload: Some(&[0; 101][..]),
             ..record("a", 0)
         };
-        let rejected = pending.admit_or_queue(large, &partitions);
+        let rejected = pending.admit_or_queue(large, &partitions, false);
         assert!(matches!(rejected, Err(SinkError::Full)));
 
         let mut sent = Vec::new();
         let mut send = |record: KafkaRecord<'_>| {
             sent.push(record.delivery_opaque);
-            true
+            Ok(())
         };
         pending.release(&partitions, &mut send);
         partitions.on_delivered("a", 0);

@@ -1,7 +1,6 @@
 //! The librdkafka configuration of the producer.
 //!
-//! `linger.ms` defaults to 0: events that are read together are sent together, and lingering does
-//! not drain a backlog faster.
+//! `linger.ms` defaults to 0, because it would also delay events outside a backlog.
 
 use rdkafka::ClientConfig;
 use rdkafka::config::RDKafkaLogLevel;
@@ -25,7 +24,7 @@ const DEFAULTS: [(&str, &str); 5] = [
     // The Java client's max.request.size, so that any record Kafka Connect accepted still fits.
     ("message.max.bytes", "1048576"),
     ("client.id", "outboxd"),
-    // Events are already batched when they are read (`relay/log/upstream/read_pause.rs`).
+    // A backlog is batched before it reaches the client (`relay/delivery/gather.rs`).
     ("linger.ms", "0"),
     ("socket.nagle.disable", "true"),
     ("socket.keepalive.enable", "true"),

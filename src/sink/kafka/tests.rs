@@ -146,6 +146,44 @@ async fn rejected_record_is_reported_as_the_root_cause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn large_record_does_not_overtake_gathered_ones() {
+    let mut fixture = Fixture::new(|_| {});
+    fixture.enqueue(0).unwrap();
+    fixture.reported(1).await;
+    fixture.sink.gather();
+    fixture.enqueue(1).unwrap();
+    fixture.enqueue_value(2, &[0; 100_000]).unwrap();
+    fixture.enqueue(3).unwrap();
+    fixture.reported(3).await;
+    assert_eq!(fixture.reported.len(), 3, "the last record is kept");
+    fixture.sink.send_gathered();
+    fixture.reported(4).await;
+    let reports = fixture.reported.iter();
+    let delivered = reports
+        .filter(|it| it.outcome.is_ok())
+        .map(|it| it.sequence.0);
+    assert_eq!(Vec::from_iter(delivered), [0, 1, 2, 3]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gathered_records_are_not_sent_after_a_failure() {
+    let mut fixture = Fixture::new(|_| {});
+    fixture.sink.gather();
+    fixture.enqueue(0).unwrap();
+    let failure = DeliveryFailure::from_deleted_topic("t");
+    fixture.reports.fail_producer(failure);
+    fixture.sink.send_gathered();
+    let partitions = &fixture.sink.producer.context().partitions;
+    let mut kept = Vec::new();
+    partitions.withdraw("t", None, Some(b"k"));
+    fixture.sink.pending.release(partitions, |record| {
+        kept.push(record.delivery_opaque);
+        Ok(())
+    });
+    assert_eq!(kept, [0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn throttled_producer_backs_off() {
     let mut fixture = Fixture::new(|cluster| {
         cluster.request_errors(

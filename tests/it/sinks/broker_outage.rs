@@ -87,6 +87,52 @@ async fn paused_broker_with_full_queue_loses_neither_connection_nor_events() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
+/// A backlog is read with a throttle, which keeps the socket's receive buffer full, and its records
+/// are gathered. Both are under way when the queue fills up.
+#[tokio::test(flavor = "multi_thread")]
+async fn throttled_backlog_continues_after_an_outage() {
+    const EVENTS: usize = 20_000;
+    let kafka = DedicatedKafka::borrow();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let setup = Setup::new(&database);
+    assert_eq!(setup.start().await.stop().await, 0);
+    database
+        .execute(&format!(
+            "DO $$ BEGIN FOR number IN 1..{EVENTS} LOOP
+                 INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+                 VALUES (lpad(number::text, 32, '0')::uuid, 'claim', 'k', repeat('x', 300), '{{}}');
+                 COMMIT;
+             END LOOP; END $$"
+        ))
+        .await;
+    let is_old = format!(
+        "SELECT (clock_timestamp() > '{}'::timestamptz + '0.5 s')::text",
+        database.query_text("SELECT now()::text").await.unwrap()
+    );
+    eventually("the events are old enough for a backlog", async || {
+        (database.query_text(&is_old).await? == "true").then_some(())
+    })
+    .await;
+
+    kafka.suspend();
+    let mut outboxd = setup.start().await;
+    outboxd.wait_for_in_flight(8192.0).await;
+    let walsender = database.slot_column("active_pid").await;
+    kafka.resume();
+    database.wait_until_confirmed().await;
+
+    assert_eq!(database.slot_column("active_pid").await, walsender);
+    let records = topic::read_all(&kafka.address(), &format!("{}.claim.events", database.name));
+    let numbers = records
+        .iter()
+        .map(|it| it.id().replace('-', "").parse::<usize>().unwrap());
+    assert!(
+        numbers.eq(1..=EVENTS),
+        "each event should be delivered once and in order"
+    );
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
 /// The controller fences a broker that is paused for longer than its session timeout. Until its
 /// next heartbeat the broker returns metadata with no brokers, which the client library accepts and
 /// never refreshes.

@@ -28,6 +28,8 @@ const MIN_TRIAL_TIME: Duration = Duration::from_secs(1);
 /// The time after which a record for an unavailable topic is withdrawn in any case, before the Kafka
 /// client fails it or its row lock expires.
 const MAX_WAIT_TIME: Duration = Duration::from_secs(20);
+/// The size from which a batch is gathered and sent as a whole.
+const MIN_BACKLOG_ROWS: usize = 100;
 
 impl PollLoop<'_, '_> {
     /// Sends the rows in order.
@@ -50,6 +52,7 @@ impl PollLoop<'_, '_> {
             .delivery
             .is_transactional()
             .then(|| CommittedRows::new(table));
+        self.delivery.gather(rows.len() >= MIN_BACKLOG_ROWS);
         for row in &rows {
             let key = table.key(row)?;
             if let Some(committed) = &mut committed {
@@ -78,6 +81,7 @@ impl PollLoop<'_, '_> {
                 held_keys.extend(key.filter(|_| table.blocked.blocks_keys()));
             }
         }
+        self.delivery.send_gathered();
         if let Some(committed) = committed {
             self.on_batch_sent(&committed, table);
         }
