@@ -193,7 +193,7 @@ fn invalid_values_are_rejected() {
         (
             "outboxd.sink.type",
             "file",
-            "use one of: kafka, eventhubs, servicebus, stdout, null",
+            "use one of: kafka, eventhubs, rabbitmq, servicebus, stdout, null",
         ),
         (
             "outboxd.sink.typ",
