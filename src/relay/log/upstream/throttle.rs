@@ -21,8 +21,10 @@ const RATE_PERIOD: Duration = Duration::from_millis(200);
 const QUEUE_BYTES: f64 = 600_000.0;
 const MIN_QUEUE_TIME: Duration = Duration::from_millis(10);
 const MAX_QUEUE_TIME: Duration = Duration::from_millis(30);
-/// A server that has not filled the buffer in this time has little to send, or is not limited by
-/// sending. Its stream is then read freely for as long.
+/// The rate in bytes per second below which a server is not limited by sending. A full buffer would
+/// then only delay its events.
+const MIN_RATE: f64 = 2e6;
+/// If the buffer is not full after this time, the stream is read freely for as long.
 const FILL_TIMEOUT: Duration = Duration::from_millis(300);
 /// The initial ratio of the reading rate to the server's. It grows by 1 each second, so that the
 /// throttle soon follows a server that has become faster.
@@ -92,10 +94,14 @@ impl Throttle {
         let segments = arrivals.segments.wrapping_sub(self.last.segments);
         let elapsed = now - self.sampled_at;
         (self.last, self.sampled_at) = (arrivals, now);
-        let rate = self.average(f64::from(bytes) / elapsed.as_secs_f64(), elapsed);
+        let current_rate = f64::from(bytes) / elapsed.as_secs_f64();
+        let rate = self.average(current_rate, elapsed);
         // Larger segments save little more, and are rarely full.
         let full_bytes = arrivals.segment_bytes.min(1448);
-        let are_small = segments > 8 && bytes / segments < full_bytes * 7 / 10;
+        let are_small = bytes
+            .checked_div(segments)
+            .is_some_and(|it| it < full_bytes * 7 / 10);
+        let should_fill = are_small && current_rate >= MIN_RATE;
         let in_phase = now - self.phase_start;
         let queue_time = Duration::try_from_secs_f64(QUEUE_BYTES / rate).unwrap_or(MAX_QUEUE_TIME);
         let queue_time = queue_time.clamp(MIN_QUEUE_TIME, MAX_QUEUE_TIME);
@@ -110,8 +116,8 @@ impl Throttle {
         };
         let filling = Phase::Filling { last_arrival: now };
         let next = match self.phase {
-            Phase::Free(time) if in_phase < time || !are_small => self.phase,
-            Phase::Metering { min_rate, .. } if !are_small => metering(min_rate, in_phase),
+            Phase::Free(time) if in_phase < time || !should_fill => self.phase,
+            Phase::Metering { min_rate, .. } if !should_fill => metering(min_rate, in_phase),
             Phase::Free(_) | Phase::Metering { .. } => filling,
             Phase::Filling { .. } if in_phase >= FILL_TIMEOUT => Phase::Free(FILL_TIMEOUT),
             Phase::Filling { .. } if bytes > 0 => filling,
