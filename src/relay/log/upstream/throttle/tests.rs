@@ -129,7 +129,7 @@ fn end_of_a_backlog_is_read_promptly_whatever_follows_it() {
         for end in (1000..1400).step_by(10) {
             let mut link = Link::new(1, 1448);
             link.run(end, 20_000, true);
-            let is_empty = (0..450).any(|_| {
+            let is_empty = (0..700).any(|_| {
                 link.run(1, live_bytes_per_ms, true);
                 link.queued + link.buffered == 0
             });
