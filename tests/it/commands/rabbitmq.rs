@@ -61,7 +61,10 @@ async fn peek_and_replay_show_the_address_and_other_commands_say_what_they_lack(
 
     setup.set("outboxd.rabbitmq.unroutable", "drop");
     let output = setup.run_command("replay", &["--all", "--apply"]);
-    output.assert_exit(1, &["1 of 2 events", "no queue received 1 event"]);
+    output.assert_exit(1, &[]);
+    for fragment in ["1 of 2 events", "no queue received 1 event"] {
+        assert!(output.stderr.contains(fragment), "{output}");
+    }
     assert_eq!(host.read("orders").len(), 1);
     host.declare_destination("Shop:again");
     let output = setup.run_command("replay", &["--all", "--to-topic", "Shop:again", "--apply"]);
