@@ -42,7 +42,9 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
         // The request outlives the timeout, because cancelling it could disturb the connection.
         let request = self.runtime.spawn(async move {
             let destination = health.any_healthy_destination();
-            health.observe(transport.ping(destination.as_deref()).await)
+            // A refusal must not count as a recent response, or the next check would pass.
+            transport.ping(destination.as_deref()).await?;
+            health.observe(Ok(()))
         });
         let response = async move { tokio::time::timeout(timeout, request).await };
         match self.runtime.spawn(response).await {

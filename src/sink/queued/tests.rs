@@ -85,6 +85,7 @@ struct Broker {
     fault_rate: f64,
     max_batch_messages: usize,
     rejects_mixed_keys: bool,
+    refuses_login: bool,
     paused_until: Instant,
     /// The time from the end of the pause to the first response.
     catch_up: Duration,
@@ -104,6 +105,7 @@ impl Broker {
             fault_rate: 0.0,
             max_batch_messages: 1,
             rejects_mixed_keys: false,
+            refuses_login: false,
             paused_until: Instant::now(),
             catch_up: Duration::ZERO,
             missing_destination: None,
@@ -283,7 +285,10 @@ impl Transport for Scripted {
     }
 
     async fn ping(&self, _: Option<&str>) -> Result<(), TransportError> {
-        Ok(())
+        match self.0.lock().refuses_login {
+            true => Err(error(ErrorKind::Configuration)),
+            false => Ok(()),
+        }
     }
 
     async fn close(&self) {}
@@ -523,4 +528,19 @@ async fn request_has_the_full_timeout_after_a_pause() {
     sleep(TIMEOUT * 2).await;
     assert_eq!(take_reports(&reports).len(), 1);
     assert_eq!(transport.stored_numbers(), [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refused_login_fails_every_check_of_an_idle_producer() {
+    let transport = Scripted::new(Broker {
+        refuses_login: true,
+        ..Broker::reliable()
+    });
+    let (producer, _reports) = transport.open();
+    let probe = producer.probe().unwrap();
+    for _ in 0..2 {
+        assert!(probe.check_reachable(TIMEOUT).await.is_err());
+    }
+    transport.0.lock().refuses_login = false;
+    assert_eq!(probe.check_reachable(TIMEOUT).await, Ok(()));
 }
