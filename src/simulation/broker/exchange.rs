@@ -63,6 +63,7 @@ fn receive(
         }
         Ok(()) if is_before(broker.unbound_until.get(&record.key).copied()) => {
             world.on_effect("broker", Fault::MissingBinding);
+            world.oracle().on_refused(record);
             Response::Returned
         }
         Ok(()) => {
