@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large gaps fuzz coverage docs lint bench micro image image-test install-test release
+.PHONY: help build demo test stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills gaps fuzz coverage docs lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -8,7 +8,7 @@ build: ## builds target/release/outboxd
 	dev/install build
 	cargo build --release
 
-demo: ## demonstrates the outbox pattern on PostgreSQL and Kafka; other demos: DEMO=polling or sqlserver-polling (to Azure Service Bus), sqlserver-cdc (to Kafka), cosmos (from Azure Cosmos DB)
+demo: ## demonstrates the outbox pattern on PostgreSQL and Kafka; other demos: DEMO=rabbitmq, polling or sqlserver-polling (to Azure Service Bus), sqlserver-cdc (to Kafka), cosmos (from Azure Cosmos DB)
 	@dev/demo $(DEMO)
 
 test: ## runs the unit tests, and the functional tests against real PostgreSQL and Kafka servers; PG=all, PG=16 or PG="14 18" selects the PostgreSQL versions
@@ -87,6 +87,9 @@ exactly-once-large: ## kills a dist build halfway through an INSERT and a COPY o
 	@OUTBOXD_TEST_ROWS=$(or $(ROWS),1000000) OUTBOXD_TEST_RELEASE_BINARY="$(CURDIR)/target/dist/outboxd" \
 	  dev/it exactly_once::large:: --show-output --jobs 1
 
+rabbitmq-kills: ## kills a quorum queue's leader LEADER_KILLS=15 times and the relay RELAY_KILLS=35 times on three RabbitMQ nodes, and checks delivery; SEED=n changes their order
+	@LEADER_KILLS="$(LEADER_KILLS)" RELAY_KILLS="$(RELAY_KILLS)" SEED="$(SEED)" dev/rabbitmq-kills
+
 gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either
 	dev/install
 	@OUTBOXD_TEST_SEED=$(or $(SEED),0) OUTBOXD_TEST_CASES=$(or $(CASES),300) OUTBOXD_TEST_EVENTS=$(or $(EVENTS),50) \
@@ -106,7 +109,7 @@ fuzz: ## fuzzes the parsers for MINUTES=10 each; TARGET=name selects one
 	@dev/fuzz --minutes $(or $(MINUTES),10) $(TARGET)
 
 bench: ## benchmarks throughput, CPU, memory, latency and crash recovery against Debezium (hours); BENCH="--runs 1 --only drain" runs a subset, BENCH=--help lists the options
-	dev/install converter registry network $(or $(OUTBOXD_TEST_PG_VERSION),17)
+	dev/install converter registry network rabbitmq debezium-server $(or $(OUTBOXD_TEST_PG_VERSION),17)
 	cargo bench --bench compare --no-run
 	dev/with-network dev/with-services cargo bench --bench compare -- $(BENCH)
 
