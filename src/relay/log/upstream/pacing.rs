@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use super::backlog::BacklogDetector;
 use super::read_pause::ReadPause;
 use super::throttle::Throttle;
+use crate::clock;
 use crate::source::postgres::ReceiveBuffer;
 
 /// The pacing of one stream: a throttle during a backlog, and otherwise short pauses.
@@ -65,9 +66,7 @@ impl Pacing {
     /// Takes the throttle's next sample if it is due, and waits for it if nothing may be read.
     fn update_throttle(&mut self, buffer: &ReceiveBuffer) {
         let Some(throttle) = &mut self.throttle else {
-            self.throttle = buffer
-                .arrivals()
-                .map(|it| Throttle::new(it, Instant::now()));
+            self.throttle = buffer.arrivals().map(|it| Throttle::new(it, clock::now()));
             if let Some(throttle) = &self.throttle {
                 buffer.reserve(throttle.buffer_bytes());
             }
@@ -75,14 +74,14 @@ impl Pacing {
         };
         let remaining = throttle
             .next_sample()
-            .saturating_duration_since(Instant::now());
+            .saturating_duration_since(clock::now());
         match throttle.allowance() {
             _ if remaining.is_zero() => {}
             Some(0) => buffer.with_fixed_size(|| sleep(remaining)),
             _ => return,
         }
         match buffer.arrivals() {
-            Some(arrivals) => throttle.sample(arrivals, Instant::now()),
+            Some(arrivals) => throttle.sample(arrivals, clock::now()),
             None => self.throttle = None,
         }
     }
