@@ -1,4 +1,4 @@
-//! Delivery to Kafka, Event Hubs, Service Bus and the local sinks.
+//! Delivery to Kafka, Event Hubs, Service Bus, RabbitMQ and the local sinks.
 
 mod amqp_broker;
 mod broker_outage;
@@ -10,6 +10,8 @@ mod local;
 mod message_ids;
 mod missing_topic;
 mod probing;
+mod rabbitmq;
+mod rabbitmq_recordings;
 mod service_bus;
 mod service_bus_entities;
 mod slow_broker;

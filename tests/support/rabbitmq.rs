@@ -145,9 +145,12 @@ impl VirtualHost {
         ));
     }
 
-    /// Has the broker close the user's connections.
-    pub fn close_connections(&self) {
-        self.evaluate(r#"rabbit_networking:close_all_user_connections(Name, "closed by a test")"#);
+    /// Has the broker close the user's connections, and waits until they have ended.
+    pub async fn close_connections(&self) {
+        let close = r#"rabbit_networking:close_all_user_connections(Name, "closed by a test"),
+            length(rabbit_connection_tracking:list_of_user(Name))"#;
+        let has_none = async || (self.evaluate(close) == "0").then_some(());
+        eventually("the user has no connections", has_none).await;
     }
 
     /// Returns the number of exchanges, queues and bindings, as text.

@@ -6,6 +6,7 @@
 mod cases;
 mod kafka;
 mod logs;
+mod rabbitmq;
 mod service_bus;
 
 use crate::support::database::TestDatabase;
