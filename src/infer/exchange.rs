@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | Exchange and routing key | The column | The column |
 //! | Exchange only | The column | Empty |
-//! | Routing key, topic or destination | A made-up name | The column |
+//! | Destination | The column, as a question | Empty |
+//! | Routing key or topic | A made-up name | The column |
 //! | Queue | The default exchange | The column |
 //! | None of these | A made-up name | The event type, or empty |
 //!
@@ -32,10 +33,12 @@ const ROUTING_KEY_QUESTION: &str = "Which routing key do the events have? {COLUM
 
 // The ends of joined names, without a final `name`.
 const EXCHANGE_NAMES: WordList = "exchange";
-const ROUTING_KEY_NAMES: WordList = "routingkey routekey bindingkey routing route";
+const ROUTING_KEY_NAMES: WordList = "routingkey routekey bindingkey";
 const QUEUE_NAMES: WordList = "queue";
+/// A name that workers use for either part, but mostly for the exchange.
+const DESTINATION_NAMES: WordList = "destination";
 /// Names that workers use for either part, but mostly for the routing key.
-const VAGUE_NAMES: WordList = "topic destination subject channel pattern";
+const VAGUE_NAMES: WordList = "topic subject channel pattern routing route eventkey";
 /// Words for a route other than that of the message itself.
 const OTHER_ROUTES: WordList = "reply response source dead dlq dlx alternate retry original";
 /// The number of sampled addresses whose exchanges are offered.
@@ -47,6 +50,7 @@ struct Columns<'t> {
     exchange: Option<&'t Field<'t>>,
     routing_key: Option<&'t Field<'t>>,
     queue: Option<&'t Field<'t>>,
+    destination: Option<&'t Field<'t>>,
     vague: Option<&'t Field<'t>>,
     /// A column of addresses such as `rabbitmq://host/exchange`.
     address: Option<&'t Field<'t>>,
@@ -112,7 +116,10 @@ impl<'t> Columns<'t> {
             })
         };
         let listed = table.framework.and_then(|it| table.named(it.topic?));
-        let vague = listed.or_else(|| named(VAGUE_NAMES));
+        // A path is the route of the request that caused the event.
+        let is_path = |field: &&Field<'_>| field.values().any(|value| value.starts_with('/'));
+        let vague = listed.or_else(|| named(VAGUE_NAMES).filter(|field| !is_path(field)));
+        let destination = named(DESTINATION_NAMES);
         let is_address = |field: &&Field<'_>| {
             field.words.has("address") || field.values().any(|value| value.contains("://"))
         };
@@ -123,7 +130,8 @@ impl<'t> Columns<'t> {
             routing_key: named(ROUTING_KEY_NAMES),
             queue: named(QUEUE_NAMES),
             vague: vague.filter(|field| !is_address(field)),
-            address: vague.filter(is_address),
+            destination: destination.filter(|field| !is_address(field)),
+            address: vague.into_iter().chain(destination).find(is_address),
             event_type: event_type.filter(|field| !field.words.has(EXCHANGE_NAMES)),
             aggregate_type: message.aggregate_type().filter(is_usable),
         }
@@ -151,15 +159,25 @@ impl<'t> Columns<'t> {
                 field.name
             ));
         }
-        let columns = [self.vague, self.aggregate_type, self.event_type];
+        let columns = [
+            self.destination,
+            self.vague,
+            self.aggregate_type,
+            self.event_type,
+        ];
         let columns = columns.into_iter().flatten().map(template);
         let alternatives = [default.clone()].into_iter().chain(columns);
         let framework = self.table.framework;
         let usual = framework.and_then(|it| Some((it.name, it.exchange?)));
-        let (value, reason) = match (usual, self.queue, self.routing_key) {
+        let queue = self.queue.filter(|_| self.routing_key.is_none());
+        let (value, reason) = match (usual, queue, self.destination) {
             (Some((owner, name)), _, _) => (name.to_owned(), format!("This is {owner}'s default.")),
-            (_, Some(queue), None) => (default, format!("{} names a queue.", queue.name)),
-            _ => (
+            (_, Some(queue), _) => (default, format!("{} names a queue.", queue.name)),
+            (_, _, Some(field)) => (
+                template(field),
+                format!("{} names where the event goes.", field.name),
+            ),
+            (None, None, None) => (
                 made_up,
                 "No column names it, so the proposed name is made up.".to_owned(),
             ),
@@ -168,15 +186,23 @@ impl<'t> Columns<'t> {
     }
 
     fn routing_key(&self) -> Setting {
-        let named = [self.routing_key, self.queue, self.vague];
+        // Without an exchange column, a destination is proposed as the exchange instead.
+        let destination = self.exchange.and(self.destination);
+        let named = [self.routing_key, self.queue, self.vague, destination];
         let named = Vec::from_iter(named.into_iter().flatten());
-        let others = [self.event_type, self.aggregate_type].into_iter().flatten();
+        let others = [self.event_type, self.destination, self.aggregate_type]
+            .into_iter()
+            .flatten();
         let mut alternatives = Vec::from_iter(named.iter().copied().chain(others).map(template));
         let both = self.aggregate_type.zip(self.event_type);
         alternatives.extend(both.map(|(a, b)| format!("{}.{}", template(a), template(b))));
         alternatives.push(EMPTY.to_owned());
         // A worker that chooses an exchange for each event rarely routes within it.
-        let has_exchange = self.exchange.or(self.address).is_some();
+        let has_exchange = self
+            .exchange
+            .or(self.address)
+            .or(self.destination)
+            .is_some();
         let (value, reason) = match (named.first(), self.event_type.filter(|_| !has_exchange)) {
             (Some(field), _) if field.has_nulls() => {
                 let fallback = self.event_type.and_then(|it| self.coalesce(field, &it.sql));
@@ -258,7 +284,7 @@ mod tests {
             exchange text, routing_key text, type text | | {exchange} | {routing_key}
             ExchangeName text, RoutingKey text | a b | {ExchangeName} | {RoutingKey}
             exchangename text, event_routing_key text | | {exchangename} | {event_routing_key}
-            dead_letter_exchange text, target_exchange text, route text | | {target_exchange} | {route}
+            dead_letter_exchange text, target_exchange text, route_key text | | {target_exchange} | {route_key}
         ");
     }
 
@@ -273,6 +299,11 @@ mod tests {
             exchange text, type text | | {exchange} | - or {type}
             exchange text, exchange_type text | | {exchange} | - or -
             exchange text, topic text | | {exchange} | {topic} or -
+            destination text, type text | | {destination} or - {type} | - or {type} {destination}
+            exchange text, destination text | | {exchange} | {destination} or -
+            event_key text | | shop.events or - {event_key} | {event_key} or -
+            route text | a.b | shop.events or - {route} | {route} or -
+            route text, type text | /orders Paid | shop.events or - {type} | {type} or -
             exchange_rate numeric | | shop.events or - | - or -
         ");
     }
