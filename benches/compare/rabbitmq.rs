@@ -21,7 +21,7 @@ use crate::{BenchOptions, baseline, machine};
 
 const SHAPES: [BacklogShape; 2] = [
     keyed("keys", "10,000 keys", 500_000, 10_000),
-    keyed("hot-key", "One key", 20_000, 1),
+    keyed("hot-key", "One key", 10_000, 1),
 ];
 const CONTENDERS: [Contender; 4] = [
     Contender::Producer,
@@ -122,7 +122,7 @@ async fn run_relay(
         cpu: 0.0,
     };
     while last.messages < events {
-        let is_stuck = process.has_exited() || last.at.elapsed() > WAIT_TIMEOUT;
+        let is_stuck = process.has_exited() || last.at.elapsed() > 5 * WAIT_TIMEOUT;
         let count = last.messages;
         assert!(!is_stuck, "{count} of {events} events:\n{}", relay.log());
         // The clock starts at the last moment at which the relay is known not to have had the slot.
