@@ -271,7 +271,7 @@ impl Replay {
         progress: &mut dyn FnMut(u64),
         on_rejected: &mut dyn FnMut(&EventError),
     ) -> Result<(), RelayError> {
-        self.deliver(stop, status, progress, on_rejected).await?;
+        Box::pin(self.deliver(stop, status, progress, on_rejected)).await?;
         Ok(())
     }
 }

@@ -32,7 +32,8 @@ struct QueuedKafkaRecord {
 }
 
 impl QueuedKafkaRecord {
-    fn to_record<'r>(&'r mut self, topic: &'r str) -> KafkaRecord<'r> {
+    /// Returns the record, which takes the headers with it.
+    fn lend_record<'r>(&'r mut self, topic: &'r str) -> KafkaRecord<'r> {
         BaseRecord {
             topic,
             partition: self.partition,
@@ -113,7 +114,7 @@ impl PendingRecords {
             while let Some(pending) = queue.front_mut()
                 && partitions.admit(topic, pending.partition, pending.key.as_deref())
             {
-                if let Err(headers) = send(pending.to_record(topic)) {
+                if let Err(headers) = send(pending.lend_record(topic)) {
                     pending.headers = headers;
                     break;
                 }

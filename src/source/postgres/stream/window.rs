@@ -85,7 +85,11 @@ mod os {
         let info = Info.get(socket)?;
         Ok(Arrivals {
             // The low half of `tcpi_bytes_received`
-            bytes: info[32 + usize::from(cfg!(target_endian = "big"))],
+            bytes: if cfg!(target_endian = "big") {
+                info[33]
+            } else {
+                info[32]
+            },
             // `tcpi_data_segs_in`
             segments: info[38],
             // `tcpi_snd_mss`
@@ -113,7 +117,8 @@ mod os {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use nix::sys::socket::GetSockOpt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
