@@ -320,8 +320,9 @@ impl Setup {
 
 /// Returns the WARN and ERROR lines of a log, and any lines that are not log entries.
 ///
-/// Three expected warnings are ignored: slot creation on the first start, apparent standbys caused
-/// by other tests' slots on the same server, and the missing worker file.
+/// Four expected warnings are ignored: slot creation on the first start, apparent standbys caused
+/// by other tests' slots on the same server, the missing worker file, and a busy broker's timeout
+/// when the topics are listed.
 pub fn warnings_and_errors(log: &str) -> Vec<String> {
     let is_unexpected = |line: &&str| {
         let level = line.split_whitespace().nth(1);
@@ -329,6 +330,7 @@ pub fn warnings_and_errors(log: &str) -> Vec<String> {
             && !line.contains("Created replication slot")
             && !line.contains("The server appears to have standbys")
             && !line.contains("pass the worker file with --worker")
+            && !line.contains("because the topics could not be listed")
     };
     log.lines()
         .filter(is_unexpected)
