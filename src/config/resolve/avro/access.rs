@@ -180,14 +180,7 @@ impl ConverterReader<'_, '_> {
     }
 
     fn report_store(&mut self, name: &str, error: &StoreError) {
-        let fix = match error {
-            StoreError::Jks => {
-                "convert it with: keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 -deststoretype PKCS12"
-            }
-            StoreError::Undecryptable => "correct the store's password",
-            _ => "specify a PEM or PKCS#12 file that outboxd can read",
-        };
-        self.problem(name, error.to_string(), fix);
+        self.problem(name, error.to_string(), error.fix());
     }
 }
 

@@ -30,6 +30,19 @@ pub(in crate::config::resolve) enum StoreError {
     Empty,
 }
 
+impl StoreError {
+    /// Returns the advice for a store that must be in PEM or PKCS#12 format.
+    pub(in crate::config::resolve) fn fix(&self) -> &'static str {
+        match self {
+            Self::Jks => {
+                "convert it with: keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 -deststoretype PKCS12"
+            }
+            Self::Undecryptable => "correct the store's password",
+            _ => "specify a PEM or PKCS#12 file that outboxd can read",
+        }
+    }
+}
+
 /// Reads a store, detecting its format from the contents.
 pub(in crate::config::resolve) fn read(file: &Path, password: &str) -> Result<Store, StoreError> {
     let store = read_any(file, password)?;

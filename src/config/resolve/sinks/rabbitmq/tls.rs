@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::config::reader::ConfigReader;
-use crate::config::resolve::kafka::stores::{self, Store, StoreError};
+use crate::config::resolve::kafka::stores::{self, Store};
 use crate::sink::rabbitmq::{Pem, TlsOptions};
 
 /// The prefix of the options that Debezium Server passes to the Java client.
@@ -101,13 +101,6 @@ fn store(reader: &mut ConfigReader<'_>, key: &str) -> Option<Option<Store>> {
         Ok(store) => return Some(Some(store)),
         Err(error) => error,
     };
-    let fix = match error {
-        StoreError::Jks => {
-            "convert it with: keytool -importkeystore -srckeystore FILE -destkeystore FILE.p12 -deststoretype PKCS12"
-        }
-        StoreError::Undecryptable => "correct the store's password",
-        _ => "specify a PEM or PKCS#12 file that outboxd can read",
-    };
-    reader.problem(key, error.to_string(), fix);
+    reader.problem(key, error.to_string(), error.fix());
     None
 }
