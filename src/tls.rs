@@ -1,8 +1,9 @@
-//! Loads the system's trusted CAs for PostgreSQL, Service Bus and HTTPS connections.
+//! Loads the system's trusted CAs for connections to databases, brokers and HTTPS servers.
 //!
 //! `SSL_CERT_FILE` and `SSL_CERT_DIR` override the system store. Certificates are loaded on every
 //! call, so new connections pick up a CA that was installed after startup.
 
+mod client;
 mod files;
 mod pinned;
 mod proxy;
@@ -10,6 +11,7 @@ mod proxy;
 use openssl::x509::X509;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 
+pub(crate) use client::{Handshake, Pem, TlsOptions};
 pub(crate) use files::http_config_from_files;
 pub(crate) use pinned::{PinnedCertificate, is_untrusted};
 pub(crate) use proxy::proxy_for;

@@ -19,10 +19,10 @@ use socket2::{SockRef, Socket};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 
-use super::tls::Handshake;
 use super::{Login, RabbitMqOptions, error};
 use crate::model::HostPort;
 use crate::sink::queued::{ErrorKind, TransportError};
+use crate::tls::Handshake;
 
 /// The largest frame, which is also RabbitMQ's default. A node can ask for smaller ones.
 pub(super) const MAX_FRAME_BYTES: usize = 128 * 1024;

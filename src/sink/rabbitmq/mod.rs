@@ -17,7 +17,6 @@ mod message;
 mod options;
 mod returns;
 mod round;
-mod tls;
 mod transport;
 
 use std::sync::Arc;
@@ -25,8 +24,9 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
+pub(crate) use crate::tls::{Pem, TlsOptions};
 pub(crate) use options::{
-    DebeziumFormat, DeclaredQueue, Format, Login, Pem, RabbitMqOptions, TlsOptions, Unroutable,
+    DebeziumFormat, DeclaredQueue, Format, Login, RabbitMqOptions, Unroutable,
 };
 
 use super::queued::QueuedProducer;

@@ -1,11 +1,11 @@
 //! The options of the RabbitMQ sink.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use secrecy::SecretString;
 
 use crate::model::{Renewal, TopicName};
+use crate::tls::TlsOptions;
 
 /// The options for publishing to one virtual host of a RabbitMQ node or cluster.
 #[derive(Debug, Clone)]
@@ -25,26 +25,6 @@ pub(crate) struct RabbitMqOptions {
     /// The exchange, if it is the same for all events.
     pub(crate) exchange: Option<String>,
     pub(crate) format: Format,
-}
-
-/// The certificates and checks for TLS.
-#[derive(Debug, Clone)]
-pub(crate) struct TlsOptions {
-    /// The CAs to trust instead of the system's.
-    pub(crate) ca: Option<Pem>,
-    /// The client's certificate chain and its key.
-    pub(crate) identity: Option<(Pem, Pem)>,
-    pub(crate) key_password: Option<SecretString>,
-    pub(crate) verifies_certificate: bool,
-    pub(crate) verifies_host_name: bool,
-}
-
-/// Certificates or a key in PEM format.
-#[derive(Debug, Clone)]
-pub(crate) enum Pem {
-    /// A file, which is read before each connection.
-    File(PathBuf),
-    Text(SecretString),
 }
 
 /// How the client proves who it is.
