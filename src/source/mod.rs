@@ -9,6 +9,7 @@ mod heartbeat;
 #[cfg(any(test, feature = "failpoints"))]
 #[doc(hidden)]
 pub mod memory;
+pub(crate) mod mysql;
 mod origin;
 mod peer;
 // Public only for the contract tests.

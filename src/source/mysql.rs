@@ -1,0 +1,12 @@
+//! MySQL's binlog, and polled tables on MySQL and MariaDB.
+
+pub(crate) mod binlog;
+pub(crate) mod catalog;
+pub(crate) mod connection;
+pub(crate) mod error;
+pub(crate) mod gtid;
+mod login;
+pub(crate) mod options;
+pub(crate) mod survey;
+mod tls;
+pub(crate) mod values;

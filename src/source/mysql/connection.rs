@@ -1,0 +1,298 @@
+//! Connects to MySQL or MariaDB and runs statements, in the text protocol.
+
+use std::fmt;
+use std::io;
+use std::ops::ControlFlow;
+use std::str::FromStr;
+use std::time::Duration;
+
+use mysql_async::prelude::Queryable;
+use mysql_async::{Conn, DriverError, IoError, OptsBuilder, Value};
+use secrecy::ExposeSecret;
+use tokio::sync::Mutex;
+
+use super::error::{CONNECTING, MySqlError};
+use super::login::{self, MAX_PACKET_BYTES};
+use super::options::MySqlOptions;
+use super::tls;
+use crate::model::TableName;
+
+/// The initial session settings, which override any that the server gives new sessions. Without
+/// the lock timeout, an abandoned statement would wait for a table's definition for a year.
+const SESSION_SETTINGS_SQL: &str = "SET NAMES utf8mb4; \
+    SET SESSION autocommit = 1, sql_select_limit = 18446744073709551615, lock_wait_timeout = 30; \
+    SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED; SELECT VERSION()";
+
+const KEEPALIVE_IDLE_TIME: Duration = Duration::from_secs(5);
+const RUNNING: &str = "running a statement";
+
+/// A session that runs one statement at a time. Cancelling a statement closes the connection.
+pub(crate) struct Connection {
+    /// `None` while a statement is running and after the connection has been closed.
+    client: Mutex<Option<Conn>>,
+    id: u32,
+    server: Server,
+    /// The longest time without a response, or zero for no limit.
+    timeout: Duration,
+}
+
+/// The server of a connection.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Server {
+    /// `host:port`.
+    pub(crate) address: String,
+    pub(crate) is_mariadb: bool,
+    pub(crate) version: (u16, u16, u16),
+}
+
+/// A row of a result, with each value as the server sent it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct TextRow(pub(crate) Vec<Option<Vec<u8>>>);
+
+impl Connection {
+    /// Connects with the current credentials, and selects the default database if it can.
+    ///
+    /// # Errors
+    /// Fails if the server is unreachable or rejects the login.
+    pub(crate) async fn open(options: &MySqlOptions) -> Result<Self, MySqlError> {
+        let options = login::current_options(options)?;
+        let opening = Box::pin(Self::set_up(&options));
+        let mut connection = login::within_timeout(&options, opening).await?;
+        connection.timeout = options.query_timeout;
+        Ok(connection)
+    }
+
+    async fn set_up(options: &MySqlOptions) -> Result<Self, MySqlError> {
+        let client = log_in(options).await?;
+        let mut connection = Self {
+            id: client.id(),
+            client: Mutex::new(Some(client)),
+            server: Server {
+                address: login::address(options),
+                ..Server::default()
+            },
+            timeout: Duration::ZERO,
+        };
+        let rows = connection.query(SESSION_SETTINGS_SQL).await?;
+        let version = rows.first().and_then(|it| it.text(0)).unwrap_or_default();
+        let mut numbers = version.split(['.', '-']).map(|it| it.parse().unwrap_or(0));
+        let mut number = || numbers.next().unwrap_or(0);
+        connection.server.version = (number(), number(), number());
+        connection.server.is_mariadb = version.contains("MariaDB");
+        if let Some(database) = &options.database {
+            // The checks report a missing database or privilege, with the fix.
+            match connection
+                .execute(&format!("USE {}", quote(database)))
+                .await
+            {
+                Err(error) if error.class().is_transient() => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(connection)
+    }
+
+    /// Returns the session's `CONNECTION_ID()`.
+    pub(crate) const fn id(&self) -> u32 {
+        self.id
+    }
+
+    pub(crate) const fn server(&self) -> &Server {
+        &self.server
+    }
+
+    /// Runs one or more statements, and returns the rows of all their results.
+    ///
+    /// # Errors
+    /// Fails if the server rejects a statement, or the connection is lost or times out.
+    pub(crate) async fn query(&self, sql: &str) -> Result<Vec<TextRow>, MySqlError> {
+        let mut rows = Vec::new();
+        let collect = |row| {
+            rows.push(row);
+            ControlFlow::Continue(())
+        };
+        self.visit(sql, collect).await?;
+        Ok(rows)
+    }
+
+    /// Passes each row to `visitor` as it arrives. After a break, the remaining rows are still
+    /// received, and discarded, so a query that may stop early needs a `LIMIT`.
+    pub(crate) async fn visit(
+        &self,
+        sql: &str,
+        mut visitor: impl FnMut(TextRow) -> ControlFlow<()> + Send,
+    ) -> Result<(), MySqlError> {
+        self.run(sql, &mut visitor).await.map(drop)
+    }
+
+    /// Runs one or more statements, and returns the number of rows that the last one matched,
+    /// whether or not it changed them.
+    pub(crate) async fn execute(&self, sql: &str) -> Result<u64, MySqlError> {
+        self.run(sql, &mut |_| ControlFlow::Break(())).await
+    }
+
+    /// Checks that the session is alive, and restarts its `wait_timeout`.
+    pub(crate) async fn ping(&self) -> Result<(), MySqlError> {
+        self.execute("DO 0").await.map(drop)
+    }
+
+    async fn run(&self, sql: &str, visitor: &mut Visitor<'_>) -> Result<u64, MySqlError> {
+        let mut slot = self.client.lock().await;
+        let Some(mut client) = slot.take() else {
+            let source = io::ErrorKind::NotConnected.into();
+            return Err(MySqlError::from_io(&self.server.address, RUNNING, source));
+        };
+        let outcome = Box::pin(self.exchange(&mut client, sql, visitor)).await;
+        let is_usable = !outcome.as_ref().is_err_and(mysql_async::Error::is_fatal);
+        *slot = is_usable.then_some(client);
+        outcome.map_err(|error| convert(error, &self.server.address, RUNNING))
+    }
+
+    async fn exchange(
+        &self,
+        client: &mut Conn,
+        sql: &str,
+        visitor: &mut Visitor<'_>,
+    ) -> mysql_async::Result<u64> {
+        let mut results = self.limit(client.query_iter(sql)).await?;
+        let mut is_wanted = true;
+        loop {
+            match self.limit(results.next()).await? {
+                Some(row) if is_wanted => is_wanted = visitor(TextRow::from(row)).is_continue(),
+                None if results.is_empty() => break,
+                _ => {}
+            }
+        }
+        // The library holds back the error of a later statement until this call.
+        self.limit(results.next()).await?;
+        Ok(results.affected_rows())
+    }
+
+    async fn limit<T>(
+        &self,
+        response: impl Future<Output = mysql_async::Result<T>>,
+    ) -> mysql_async::Result<T> {
+        if self.timeout.is_zero() {
+            return response.await;
+        }
+        let outcome = tokio::time::timeout(self.timeout, response).await;
+        outcome.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut).into()))
+    }
+}
+
+type Visitor<'a> = dyn FnMut(TextRow) -> ControlFlow<()> + Send + 'a;
+
+async fn log_in(options: &MySqlOptions) -> Result<Conn, MySqlError> {
+    let settings = OptsBuilder::default()
+        .ip_or_hostname(login::host(options))
+        .tcp_port(options.port)
+        .user(Some(&options.user))
+        .pass(Some(options.password.expose_secret()))
+        .prefer_socket(false)
+        .tcp_keepalive(Some(KEEPALIVE_IDLE_TIME))
+        .client_found_rows(true)
+        // With these two, the library does not query the server's values.
+        .max_allowed_packet(Some(MAX_PACKET_BYTES))
+        .wait_timeout(Some(0));
+    let failed = |error| convert(error, &login::address(options), CONNECTING);
+    if let Some(policy) = tls::policy(options) {
+        let tls = tls::library_settings(options, &policy)?;
+        let encrypted = settings.clone().ssl_opts(tls).enable_cleartext_plugin(true);
+        match Conn::new(encrypted).await {
+            Err(mysql_async::Error::Driver(DriverError::NoClientSslFlagFromServer)) => {
+                tls::allow_plain_text(options)?;
+            }
+            outcome => return outcome.map_err(failed),
+        }
+    }
+    Conn::new(settings).await.map_err(failed)
+}
+
+fn convert(error: mysql_async::Error, server: &str, doing: &'static str) -> MySqlError {
+    use mysql_async::Error::{Driver, Io};
+    let source = match error {
+        mysql_async::Error::Server(error) => {
+            return MySqlError::from_server(error.code, &error.message);
+        }
+        Driver(DriverError::UnknownAuthPlugin { name }) => return MySqlError::from_plugin(&name),
+        Driver(DriverError::CleartextPluginDisabled) => {
+            return MySqlError::from_plugin("mysql_clear_password");
+        }
+        Driver(DriverError::MysqlOldPasswordDisabled) => {
+            return MySqlError::from_plugin("mysql_old_password");
+        }
+        Driver(DriverError::ConnectionClosed) => io::ErrorKind::UnexpectedEof.into(),
+        Io(IoError::Io(error)) => error,
+        Io(IoError::Tls(error)) => io::Error::other(error.to_string()),
+        error => return MySqlError::Protocol(error.to_string()),
+    };
+    MySqlError::from_io(server, doing, source)
+}
+
+impl TextRow {
+    /// Returns a value, or `None` if it is NULL or the row has no such column.
+    pub(crate) fn bytes(&self, index: usize) -> Option<&[u8]> {
+        self.0.get(index)?.as_deref()
+    }
+
+    /// Like [`Self::bytes`], and also returns `None` if the value is not UTF-8.
+    pub(crate) fn text(&self, index: usize) -> Option<&str> {
+        str::from_utf8(self.bytes(index)?).ok()
+    }
+
+    /// Like [`Self::text`], and also returns `None` if the value is not a `T`.
+    pub(crate) fn parse<T: FromStr>(&self, index: usize) -> Option<T> {
+        self.text(index)?.parse().ok()
+    }
+}
+
+impl From<mysql_async::Row> for TextRow {
+    fn from(row: mysql_async::Row) -> Self {
+        let cells = row.unwrap_raw().into_iter().map(|value| match value {
+            Some(Value::Bytes(bytes)) => Some(bytes),
+            _ => None,
+        });
+        Self(cells.collect())
+    }
+}
+
+/// The product and its version, such as "MySQL 8.4.2".
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let product = if self.is_mariadb { "MariaDB" } else { "MySQL" };
+        let (major, minor, patch) = self.version;
+        write!(f, "{product} {major}.{minor}.{patch}")
+    }
+}
+
+/// Quotes an identifier.
+pub(crate) fn quote(name: &str) -> String {
+    format!("`{}`", name.replace('`', "``"))
+}
+
+pub(crate) fn quote_table(table: &TableName) -> String {
+    format!("{}.{}", quote(&table.schema), quote(&table.name))
+}
+
+/// Returns a string literal that has the same value under every `sql_mode`.
+pub(crate) fn literal(text: &str) -> String {
+    // NO_BACKSLASH_ESCAPES changes a backslash, and MariaDB's EMPTY_STRING_IS_NULL an empty string.
+    match text.is_empty() || text.contains(|it: char| it == '\\' || it.is_control()) {
+        true => format!("_utf8mb4 X'{}'", hex::encode(text)),
+        false => format!("'{}'", text.replace('\'', "''")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_cannot_end_its_quotes() {
+        assert_eq!(quote("a`b\\"), "`a``b\\`");
+        assert_eq!(literal("it's \"é\""), "'it''s \"é\"'");
+        assert_eq!(literal("\\'"), "_utf8mb4 X'5c27'");
+        assert_eq!(literal("a\0"), "_utf8mb4 X'6100'");
+        assert_eq!(literal(""), "_utf8mb4 X''");
+    }
+}
