@@ -1,0 +1,304 @@
+//! Checks of the server, the account and the tables, for `check` and `run`.
+
+use super::server::{ACCESS_DENIED, LogEnd, Variables, is_replica, try_replication_privilege};
+use super::source::BinlogSource;
+use crate::model::{Finding, TableName, advice, sql};
+use crate::source::changes::ChangeContext;
+use crate::source::mysql::connection::{Connection, Server, literal, quote_table};
+use crate::source::mysql::error::MySqlError;
+
+const USE_POLLING: &str = "poll the table instead, with outboxd.source.mode=poll";
+const NEWEST_TESTED_VERSION: u16 = 9;
+
+/// The settings that decide whether an outbox's inserts reach the binlog as rows.
+pub(super) struct Logging {
+    pub(super) variables: Variables,
+    pub(super) end: LogEnd,
+    /// Whether the server applies another's changes without logging them.
+    is_silent_replica: bool,
+}
+
+impl Logging {
+    pub(super) async fn read(connection: &Connection) -> Result<Self, MySqlError> {
+        let variables = Variables::read(connection).await?;
+        Ok(Self {
+            is_silent_replica: !variables.logs_replicated_changes()
+                && is_replica(connection).await?,
+            end: LogEnd::read(connection).await?,
+            variables,
+        })
+    }
+
+    /// Returns the errors. They can arise at any time, so `run` repeats this.
+    pub(super) fn check(&self, tables: &[TableName], context: &dyn ChangeContext) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for (name, required, effect) in [
+            ("binlog_format", "ROW", "can be logged without their rows"),
+            (
+                "binlog_row_image",
+                "FULL",
+                "can be logged without some columns",
+            ),
+        ] {
+            let value = self.variables.get(name).unwrap_or("unknown");
+            if value != required {
+                findings.push(Finding::error(
+                    format!("The server has {name}={value}, so inserts {effect}."),
+                    sql(format!(
+                        "-- This applies to new sessions, so then reconnect the application.\n\
+                         SET PERSIST {name} = '{required}';"
+                    )),
+                ));
+            }
+        }
+        if self.is_silent_replica {
+            findings.push(not_logged(
+                "The server is a replica with log_replica_updates=OFF, so its binlog lacks the \
+                 changes that it replicates.",
+                "connect to the primary, or restart the replica with log_replica_updates=ON",
+                context,
+            ));
+        }
+        let mut databases = Vec::from_iter(tables.iter().map(|table| &*table.schema));
+        databases.dedup();
+        for database in databases {
+            if let Some(option) = self.excluding_option(database) {
+                findings.push(not_logged(
+                    &format!("The server's {option} keeps database {database} out of the binlog."),
+                    &format!("change {option} in the server's configuration, and restart it"),
+                    context,
+                ));
+            }
+        }
+        findings
+    }
+
+    fn excluding_option(&self, database: &str) -> Option<&'static str> {
+        let ignores_case = self.variables.number("lower_case_table_names") > Some(0);
+        let is_same = |name: &String| match ignores_case {
+            true => name.to_lowercase() == database.to_lowercase(),
+            false => name == database,
+        };
+        let LogEnd {
+            included, ignored, ..
+        } = &self.end;
+        // The server consults the second list only if the first is empty.
+        match included.is_empty() {
+            false => (!included.iter().any(is_same)).then_some("binlog-do-db"),
+            true => ignored.iter().any(is_same).then_some("binlog-ignore-db"),
+        }
+    }
+
+    pub(super) fn warnings(&self, source: &BinlogSource) -> Vec<Finding> {
+        let (variables, mut findings) = (&self.variables, Vec::new());
+        if let Some(id) = source.server_id
+            && variables.number("server_id") == Some(id.into())
+        {
+            findings.push(Finding::warning(
+                format!(
+                    "database.server.id is {id}, which is the server's own id. Each member of a \
+                     replication topology must have another."
+                ),
+                advice("set database.server.id to a number that no server or connector has"),
+            ));
+        }
+        let has_filter = !self.end.included.is_empty() || !self.end.ignored.is_empty();
+        if has_filter && variables.get("binlog_row_metadata") != Some("FULL") {
+            findings.push(Finding::warning(
+                "The binlog has a database filter, which omits an ALTER TABLE from a session with \
+                 another default database. If such a migration reorders columns of the same type, \
+                 outboxd cannot notice it.",
+                sql("SET PERSIST binlog_row_metadata = 'FULL';"),
+            ));
+        }
+        findings
+    }
+}
+
+/// Returns the reason why this account cannot read this server's binlog at all, if there is one.
+pub(super) async fn check_access(
+    connection: &Connection,
+    context: &mut dyn ChangeContext,
+) -> Result<Option<Finding>, MySqlError> {
+    if let Some(refusal) = check_product(connection.server()) {
+        return Ok(Some(refusal));
+    }
+    if Variables::read(connection).await?.get("log_bin") != Some("ON") {
+        return Ok(Some(not_logged(
+            "The server writes no binlog (log_bin=OFF).",
+            &format!(
+                "restart it without skip-log-bin (on RDS, enable automated backups; on Aurora, set \
+                 binlog_format), or {USE_POLLING}"
+            ),
+            context,
+        )));
+    }
+    let (client, replica) = (
+        LogEnd::read(connection).await.map(drop),
+        try_replication_privilege(connection).await,
+    );
+    let mut missing = Vec::new();
+    for (privilege, outcome) in [
+        ("REPLICATION SLAVE", replica),
+        ("REPLICATION CLIENT", client),
+    ] {
+        match outcome {
+            Err(error) if error.code() == Some(ACCESS_DENIED) => missing.push(privilege),
+            outcome => outcome?,
+        }
+    }
+    if missing.is_empty() {
+        return Ok(None);
+    }
+    let account = current_account(connection).await?;
+    Ok(Some(Finding::error(
+        format!(
+            "The account {account} cannot read the binlog without {}.",
+            missing.join(" and ")
+        ),
+        sql(format!("GRANT {} ON *.* TO {account};", missing.join(", "))),
+    )))
+}
+
+fn check_product(server: &Server) -> Option<Finding> {
+    let problem = match server.is_mariadb {
+        true => "outboxd does not read MariaDB's binlog",
+        false if server.version.0 < 8 => "outboxd reads the binlog only of MySQL 8.0 and later",
+        false => return None,
+    };
+    let what = format!(
+        "The server at {} is {server}, and {problem}.",
+        server.address
+    );
+    Some(Finding::error(what, advice(USE_POLLING)))
+}
+
+/// Returns the findings that only `check` prints.
+pub(super) fn check_environment(server: &Server, variables: &Variables) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if server.version.0 > NEWEST_TESTED_VERSION {
+        findings.push(Finding::unknown(
+            format!("outboxd has not been tested with {server}."),
+            advice("delivery stops at any event that it does not know; look for a newer release"),
+        ));
+    }
+    // Aurora's storage makes the binlog durable.
+    if let Some(interval) = variables.number("sync_binlog").filter(|it| *it != 1)
+        && variables.get("aurora_version").is_none()
+    {
+        findings.push(Finding::warning(
+            format!(
+                "The server has sync_binlog={interval}, so a crash of its machine can remove committed \
+                 events from the binlog before they are read."
+            ),
+            sql("SET PERSIST sync_binlog = 1;"),
+        ));
+    }
+    findings
+}
+
+/// Requires SELECT on all columns of a table, because the catalog hides the others.
+pub(super) async fn check_table(
+    connection: &Connection,
+    table: &TableName,
+) -> Result<Option<Finding>, MySqlError> {
+    const DENIED: [u16; 2] = [1142, 1143];
+    let name = quote_table(table);
+    let statement = format!("SELECT * FROM {name} LIMIT 0");
+    match connection.execute(&statement).await {
+        Err(error) if error.code().is_some_and(|code| DENIED.contains(&code)) => {
+            let account = current_account(connection).await?;
+            Ok(Some(Finding::error(
+                format!("The account {account} cannot read all columns of {table}."),
+                sql(format!("GRANT SELECT ON {name} TO {account};")),
+            )))
+        }
+        outcome => outcome.map(|_| None),
+    }
+}
+
+/// Debezium also starts before the application has created its table.
+pub(super) fn no_outbox(source: &BinlogSource) -> Finding {
+    Finding::warning(
+        format!(
+            "No outbox table is visible to {} in {}. A table that is created later is read from its \
+             first row.",
+            source.options.user,
+            source.options.location()
+        ),
+        advice(
+            "if the table exists, check that table.include.list names it as DATABASE.TABLE, and that \
+             the account has SELECT on it",
+        ),
+    )
+}
+
+/// Reports the rows that a start without a snapshot passes over. A deleted position looks like a
+/// first start, so nothing shows that they were delivered.
+pub(super) async fn check_unproven_rows(
+    connection: &Connection,
+    tables: &[TableName],
+    context: &mut dyn ChangeContext,
+) -> Result<Option<Finding>, MySqlError> {
+    let mut names = Vec::new();
+    for table in tables {
+        let statement = format!("SELECT 1 FROM {} LIMIT 1", quote_table(table));
+        if !connection.query(&statement).await?.is_empty() {
+            names.push(table.to_string());
+        }
+    }
+    Ok((!names.is_empty()).then(|| {
+        Finding::warning(
+            format!(
+                "This connector has no stored position and takes no snapshot, so the existing rows of \
+                 {} are not sent. Nothing proves that they were delivered.",
+                names.join(", ")
+            ),
+            advice(format!(
+                "if the connector has run before, check its name, topic.prefix and \
+                 offset.storage.topic; to look for undelivered rows, run `{}`",
+                context.recovery_command(None)
+            )),
+        )
+    }))
+}
+
+fn not_logged(what: &str, remedy: &str, context: &dyn ChangeContext) -> Finding {
+    let command = context.recovery_command(None);
+    let fix = format!("{remedy}; then, for the events that were not logged, run `{command}`");
+    Finding::error(what, advice(fix))
+}
+
+/// Returns the account as `GRANT` names it.
+async fn current_account(connection: &Connection) -> Result<String, MySqlError> {
+    let rows = connection.query("SELECT CURRENT_USER()").await?;
+    let account = rows.first().and_then(|row| row.text(0)).unwrap_or_default();
+    let (user, host) = account.rsplit_once('@').unwrap_or((account, "%"));
+    Ok(format!("{}@{}", literal(user), literal(host)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn server(is_mariadb: bool, major: u16) -> Server {
+        Server {
+            address: String::new(),
+            is_mariadb,
+            version: (major, 0, 0),
+        }
+    }
+
+    #[test]
+    fn only_mysql_8_and_later_is_read() {
+        let is_refused = |is_mariadb, major| check_product(&server(is_mariadb, major)).is_some();
+        assert!(is_refused(true, 11) && is_refused(false, 5));
+        assert!(!is_refused(false, 8) && !is_refused(false, 26));
+    }
+
+    #[test]
+    fn later_version_is_a_doubt() {
+        let check = |major| check_environment(&server(false, major), &Variables::default());
+        assert!(check(9).is_empty() && check(10)[0].is_unknown());
+    }
+}

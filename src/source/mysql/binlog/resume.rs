@@ -1,0 +1,260 @@
+//! Finds a position in the binlog of the server that is connected now, or shows that it is not there.
+//!
+//! The server itself accepts any file and offset that exist, and any GTID set that it can complete,
+//! also after a reset or on an unrelated server (rule R8).
+//!
+//! - `route` decides from the server's files and GTIDs how the position can be found.
+//! - `dump` opens the binlog, and reads the header of a file.
+//! - `gap` describes a position that cannot be found, and selects where to resume.
+
+mod dump;
+mod gap;
+mod route;
+
+use std::sync::Arc;
+
+use dump::Dump;
+use gap::GAP_RUNBOOK;
+pub(super) use route::Gap;
+use route::Route;
+
+use super::columns::KnownTables;
+use super::event::Body;
+use super::position::{BinlogFile, BinlogPosition, FIRST_EVENT};
+use super::server::{LogEnd, LogState};
+use super::source::{BinlogSource, BinlogStart};
+use super::stream::{DumpStart, EventStream};
+use crate::model::{Finding, advice};
+use crate::source::changes::ChangeContext;
+use crate::source::mysql::connection::Connection;
+use crate::source::mysql::error::{DumpRefusal, MySqlError};
+use crate::source::mysql::gtid::GtidSet;
+
+/// How much later than Debezium's last event its transaction may seem to begin, in seconds.
+const CLOCK_TOLERANCE: u32 = 60;
+
+/// The binlog of one server.
+pub(super) struct Log<'s> {
+    source: &'s BinlogSource,
+    connection: &'s Connection,
+    pub(super) state: LogState,
+}
+
+/// A position that has been verified in a [`Log`].
+pub(super) struct Located {
+    pub(super) position: BinlogPosition,
+    pub(super) remarks: Vec<Remark>,
+}
+
+/// A doubt that does not stop delivery.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) enum Remark {
+    /// Transactions were read that this server does not have.
+    Lacks(GtidSet),
+    /// The server has applied transactions without logging them.
+    Unlogged(GtidSet),
+    /// Debezium's offset has nothing by which to recognise the log.
+    Unverified,
+}
+
+impl<'s> Log<'s> {
+    pub(super) async fn read(
+        source: &'s BinlogSource,
+        connection: &'s Connection,
+    ) -> Result<Self, MySqlError> {
+        Ok(Self {
+            source,
+            connection,
+            state: LogState::read(connection).await?,
+        })
+    }
+
+    /// Returns the position of a connector that has none.
+    pub(super) async fn first_position(&self) -> Result<BinlogPosition, MySqlError> {
+        if self.source.start == BinlogStart::Oldest {
+            return self.oldest_position().await;
+        }
+        let (connection, options) = (self.connection, &self.source.options);
+        let tables = KnownTables::read(connection, options).await?;
+        let end = LogEnd::read(connection).await?;
+        let tables = tables.confirm(connection, options).await?;
+        let mut position = self.start_of(&end.file).await?;
+        position.offset = end.offset;
+        position.gtids = position.gtids.union(&end.gtids);
+        position.time = position.time.max(Some(self.state.now));
+        position.is_snapshot_due = self.source.start.takes_snapshot();
+        position.tables = Arc::new(tables);
+        Ok(position)
+    }
+
+    pub(super) async fn oldest_position(&self) -> Result<BinlogPosition, MySqlError> {
+        self.start_of(self.state.oldest()?).await
+    }
+
+    /// Verifies a position. On another server, or in another file, the result has a later epoch.
+    pub(super) async fn locate(
+        &self,
+        position: &BinlogPosition,
+    ) -> Result<Result<Located, Gap>, MySqlError> {
+        let state = &self.state;
+        let mut remarks = Vec::new();
+        let mut found = match route::select(position, state) {
+            Err(gap) => return Ok(Err(gap)),
+            Ok(Route::File) => match self.recognise(position).await? {
+                Some(found) => found,
+                None => return Ok(Err(Gap::Rewritten)),
+            },
+            Ok(Route::Gtids) => {
+                let lacking = position.gtids.difference(&state.executed);
+                remarks.extend((!lacking.is_empty()).then_some(Remark::Lacks(lacking)));
+                self.translate(position).await?
+            }
+        };
+        let unlogged = state.purged.difference(&position.gtids);
+        if position.server.is_some() && !unlogged.is_empty() {
+            remarks.push(Remark::Unlogged(unlogged));
+        }
+        if position.server.is_none() && !position.has_complete_gtids {
+            remarks.extend(position.interrupted.is_none().then_some(Remark::Unverified));
+        }
+        found.gtids = found.gtids.union(&state.purged);
+        found.interrupted = None;
+        if found.server.as_ref() != Some(&state.server) {
+            found.epoch = position.epoch.saturating_add(1);
+            found.server = Some(Arc::clone(&state.server));
+        }
+        Ok(Ok(Located {
+            position: found,
+            remarks,
+        }))
+    }
+
+    /// Opens the binlog at a located position, and checks that this connection has reached the same
+    /// server and file. With a replica id, the stream waits for new events.
+    pub(super) async fn open(
+        &self,
+        position: &BinlogPosition,
+        server_id: Option<u32>,
+    ) -> Result<EventStream, MySqlError> {
+        let start = at(&position.file, position.offset);
+        let dump = Dump::open(&self.source.options, &self.state.server, start, server_id).await?;
+        if position.file_created != Some(dump.created) {
+            let message = format!("{} was replaced while it was being opened", position.file);
+            return Err(MySqlError::NotYet(message));
+        }
+        Ok(dump.stream)
+    }
+
+    async fn probe(&self, start: DumpStart) -> Result<Dump, MySqlError> {
+        Dump::open(&self.source.options, &self.state.server, start, None).await
+    }
+
+    /// Returns the position before a file's first transaction.
+    async fn start_of(&self, file: &BinlogFile) -> Result<BinlogPosition, MySqlError> {
+        self.read_header(at(file, FIRST_EVENT)).await
+    }
+
+    async fn read_header(&self, start: DumpStart) -> Result<BinlogPosition, MySqlError> {
+        let mut dump = self.probe(start).await?;
+        let mut position = BinlogPosition::new(dump.file.clone(), FIRST_EVENT);
+        position.on_format_description(dump.created);
+        position.gtids = dump.previous_gtids().await?.union(&self.state.purged);
+        position.has_complete_gtids = self.state.has_gtids;
+        position.server = Some(Arc::clone(&self.state.server));
+        Ok(position)
+    }
+
+    /// Returns the position with its file's creation time, if the file is the one that was read.
+    async fn recognise(
+        &self,
+        position: &BinlogPosition,
+    ) -> Result<Option<BinlogPosition>, MySqlError> {
+        let compare = async {
+            let offset = position.last.map_or(position.offset, |last| last.start);
+            let mut dump = self.probe(at(&position.file, offset)).await?;
+            if position.file_created.is_some_and(|it| it != dump.created) {
+                return Ok(None);
+            }
+            let event = dump.stream.next().await?;
+            let is_same = match (position.last, position.interrupted) {
+                (Some(last), _) => event.is_some_and(|it| it.checksum == last.checksum),
+                (None, Some(server_id)) => event.is_some_and(|it| {
+                    let latest = position.time.map(|it| it.saturating_add(CLOCK_TOLERANCE));
+                    matches!(it.body, Body::Query { .. } | Body::Gtid { .. })
+                        && it.server_id == server_id
+                        && latest.is_none_or(|latest| it.timestamp <= latest)
+                }),
+                (None, None) => true,
+            };
+            Ok::<_, MySqlError>(is_same.then_some(dump.created))
+        };
+        match compare.await {
+            Ok(created) => Ok(created.map(|created| BinlogPosition {
+                file_created: Some(created),
+                ..position.clone()
+            })),
+            Err(error) => match error.refusal() {
+                Some(DumpRefusal::PastEnd | DumpRefusal::Unreadable) => Ok(None),
+                _ => Err(error),
+            },
+        }
+    }
+
+    /// Returns the start of the first file that can have an unread transaction. The reader passes
+    /// over the others by their GTIDs.
+    async fn translate(&self, position: &BinlogPosition) -> Result<BinlogPosition, MySqlError> {
+        let read = position.gtids.union(&self.state.purged);
+        let common = read.difference(&read.difference(&self.state.executed));
+        let mut found = self.read_header(DumpStart::Gtids(common)).await?;
+        if !found.gtids.is_subset(&read) {
+            let problem = format!("unread transactions precede {}", found.file);
+            return Err(MySqlError::Protocol(problem));
+        }
+        found.epoch = position.epoch.saturating_add(1);
+        (found.gtids, found.time) = (read, position.time.or(found.time));
+        found.is_snapshot_due = position.is_snapshot_due;
+        found.tables = Arc::clone(&position.tables);
+        Ok(found)
+    }
+}
+
+impl Remark {
+    pub(super) fn to_finding(&self, server: &str, context: &dyn ChangeContext) -> Finding {
+        let audit = context.recovery_command(None);
+        let compare = format!("to compare the tables with the destination, run `{audit}`");
+        let finding = match self {
+            Self::Lacks(gtids) => Finding::warning(
+                format!(
+                    "The server at {server} lacks the transactions {gtids}, which this connector has \
+                     already read, so consumers may have received events whose rows do not exist there. \
+                     Delivery continues with the transactions that it has."
+                ),
+                advice(format!(
+                    "if the server is a replica that is catching up, do nothing; if it was promoted, \
+                     recover those transactions from the former primary; {compare}"
+                )),
+            ),
+            Self::Unlogged(gtids) => Finding::warning(
+                format!(
+                    "The server at {server} has applied the transactions {gtids} without writing them \
+                     to its binlog, as when a dump is loaded. Any events in them are not sent."
+                ),
+                advice(compare),
+            ),
+            Self::Unverified => {
+                let what = format!(
+                    "Debezium's offset exists in the binlog at {server}, but does not show whether it \
+                     was stored for this binlog."
+                );
+                let fix = format!("if the server was replaced or reset since then: {compare}");
+                return Finding::unknown(what, advice(fix));
+            }
+        };
+        finding.with_runbook(GAP_RUNBOOK)
+    }
+}
+
+fn at(file: &BinlogFile, offset: u64) -> DumpStart {
+    let name = file.name().to_owned();
+    DumpStart::File { name, offset }
+}
