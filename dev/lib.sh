@@ -35,6 +35,7 @@ KUSTOMIZE_VERSION=5.8.1
 ACTIONLINT_VERSION=1.7.12
 DEFAULT_POSTGRES=17
 ALL_POSTGRES=(14 15 16 17 18)
+DEFAULT_MYSQL=8.4
 
 DEV="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 
@@ -47,6 +48,7 @@ KAFKA_HEAD_START="$KAFKA_JARS-head-start"
 KAFKA_BOOTSTRAP=00000000000000000000-0000000000.checkpoint
 CONNECT_JARS="$CACHE/connect-$KAFKA_VERSION"
 DEBEZIUM_PLUGINS="$CACHE/debezium-$DEBEZIUM_VERSION"
+DEBEZIUM_MYSQL="$CACHE/debezium-mysql-$DEBEZIUM_VERSION"
 DEBEZIUM_SQLSERVER="$CACHE/debezium-sqlserver-$DEBEZIUM_VERSION"
 DEBEZIUM_SERVER="$CACHE/debezium-server-$DEBEZIUM_VERSION"
 CYCLONEDX="$CACHE/cyclonedx-$CYCLONEDX_VERSION"
@@ -89,6 +91,17 @@ postgres_release() {
     17) echo 17.11.0 ;;
     18) echo 18.6.0 ;;
     *) die "unsupported PostgreSQL version '$1'; supported versions: ${ALL_POSTGRES[*]}" ;;
+  esac
+}
+
+# mysql_home 8.0|8.4|9|mariadb: the folder of that server. dev/mysql-packages pins MySQL's releases.
+mysql_home() {
+  case "$1" in
+    8.0) echo "$CACHE/mysql-8.0.33" ;;
+    8.4) echo "$CACHE/mysql-8.4.2" ;;
+    9) echo "$CACHE/mysql-9.6.0" ;;
+    mariadb) echo "$CACHE/mariadb" ;;
+    *) die "unsupported MySQL version '$1'; supported versions: 8.0 8.4 9 mariadb" ;;
   esac
 }
 

@@ -186,7 +186,7 @@ def run_test(binary: str, name: str, plan: Plan, timeout: float) -> Result:
         failure = f"timed out after {timeout:.0f} s"
     elif process.returncode != 0:
         failure = f"exit status {process.returncode}"
-    elif "test result: ok. 1 passed" not in output:
+    elif not re.search(r"test result: ok\. 1 passed|^SKIPPED: ", output, re.MULTILINE):
         failure = "the process ended without a test result"
     skipped = None if failure else re.search(r"^SKIPPED: (.+)", output, re.MULTILINE)
     return Result(name, failure, skipped[1] if skipped else None, seconds, usage.ru_utime + usage.ru_stime, output)

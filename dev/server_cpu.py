@@ -43,7 +43,7 @@ class ServerCpu:
     def sample(self, running: Collection[str]) -> None:
         """Charges the time since the previous sample."""
         for name in os.listdir(self.directory) if self.directory else []:
-            if not name.startswith(("artemis", "connect", "kafka", "pg-", "postgres", "rabbitmq", "registry")):
+            if not name.startswith(("artemis", "connect", "kafka", "mysql", "pg-", "postgres", "rabbitmq", "registry")):
                 continue
             server = f"{self.directory}/{name}"
             for pid in (word for file in PID_FILES for word in read_words(f"{server}/{file}")[:1]):
