@@ -13,6 +13,7 @@ use super::raw::effect::effect_of;
 use super::report::ConfigReport;
 use super::text::{describe_invisible, is_invisible};
 use super::transforms::Transforms;
+use crate::model::DatabaseKind::MySql;
 use suggest::find_nearest;
 
 /// Reports every key that would not have its expected effect.
@@ -128,7 +129,10 @@ fn report_unknown_key(
             None => format!("did you mean {}?", raw.dialect().spell_key(&suggestion)),
         };
         let status = options::find(&suggestion, layer, alias).map(|option| {
+            let sources = option.sources();
+            let is_for_mysql_only = sources.iter().all(|it| it.database() == MySql);
             match effect_of(raw, option, &suggestion) {
+                _ if is_for_mysql_only && raw.source().database() != MySql => Status::NoEffect(""),
                 Effect::Ignored { .. } if option.is_avro() => Status::NoEffect(""),
                 _ => option.status,
             }

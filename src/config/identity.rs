@@ -2,8 +2,9 @@
 //!
 //! Settings in which replicas may differ, such as credentials and the database's address, are left out.
 
-use super::{PollConfig, PostgresSettings, Settings};
+use super::{MySqlSettings, PollConfig, PostgresSettings, Settings};
 use crate::model::{ConnectorIdentity, NameFilter, TableSelection};
+use crate::source::mysql::binlog::source::BinlogSource;
 
 impl Settings {
     /// Returns a text that differs between configurations which can send an event to different
@@ -26,6 +27,23 @@ impl PostgresSettings {
         let messages = source.messages.as_ref().map(NameFilter::signature);
         let rows = format!("{}\n{}", source.publication, messages.unwrap_or_default());
         self.identity_with(&source.tables, &rows)
+    }
+}
+
+impl MySqlSettings {
+    /// Returns the binlog as this connector's source, with the names that identify the connector.
+    pub(crate) fn binlog_source(&self) -> BinlogSource {
+        let binlog = self.binlog.clone();
+        BinlogSource {
+            options: self.source.options.clone(),
+            connector: self.name.clone(),
+            topic_prefix: self.topic_prefix.clone(),
+            identity: self.identity_with(&self.source.tables, ""),
+            server_id: binlog.server_id,
+            start: binlog.start,
+            position_table: binlog.position_table,
+            column_names: binlog.column_names,
+        }
     }
 }
 

@@ -36,6 +36,31 @@ pub(crate) fn load_connector(
     load_into(connector, worker, overrides, environment, report)
 }
 
+/// Loads the source of a polling connector, for the contract tests of the databases that the
+/// released types cannot describe.
+///
+/// # Errors
+/// Returns all problems together.
+#[cfg(feature = "failpoints")]
+pub fn load_polled(
+    connector: &Path,
+    overrides: &[String],
+) -> Result<
+    Option<(
+        Box<dyn crate::source::poll::PollSource>,
+        crate::source::poll::Polling,
+    )>,
+    ConfigErrors,
+> {
+    let loaded = load_connector(connector, None, overrides, &Environment::default())?;
+    Ok(match loaded.config {
+        Connector::MySql(it) => it
+            .polling
+            .map(|polling| (Box::new(it.source) as _, polling)),
+        _ => None,
+    })
+}
+
 /// Like [`load_connector`], but refuses a value that cannot be verified instead of assuming it.
 ///
 /// # Errors

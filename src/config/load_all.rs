@@ -126,6 +126,18 @@ fn report_conflicts(
         let remedy = "give each connector its own slot; connectors that share a slot would consume each other's events";
         report_conflict("slot.name", &slot.to_string(), remedy);
     }
+    if let Some(id) = shared_server_id(config, other) {
+        let remedy = "give each connector its own ID, or remove this option; the server disconnects a reader when another uses its ID";
+        report_conflict("database.server.id", &id.to_string(), remedy);
+    }
+}
+
+/// Returns the ID with which both connectors read the same server's binlog, if there is one.
+fn shared_server_id(config: &Connector, other: &Connector) -> Option<u32> {
+    let [config, other] = [config.binlog()?, other.binlog()?];
+    let [server, other_server] = [config, other].map(|it| (&it.source.host, it.source.port));
+    let id = config.binlog.server_id?;
+    (server == other_server && other.binlog.server_id == Some(id)).then_some(id)
 }
 
 /// Returns the replication slot that both connectors read, if there is one.

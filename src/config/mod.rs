@@ -56,6 +56,9 @@ pub(crate) use explain::{debezium_options, own_options};
 pub use forms::mentions_connector;
 #[doc(hidden)] // public only for tests/fuzz
 pub use forms::{parse_keys, properties};
+#[cfg(feature = "failpoints")]
+#[doc(hidden)] // public only for the contract tests
+pub use load::load_polled;
 pub(crate) use load::{LoadedConnector, load_connector, load_verified};
 pub(crate) use load_all::{check_conflicts, load_connectors, refuse_connector, shared_slot};
 pub use options::known::{KnownOption, PropertyStatus, Section, Status};
@@ -68,7 +71,8 @@ pub use settings::{
     OnFatal, PoisonPolicy,
 };
 pub(crate) use source::{
-    Connector, CosmosSettings, PollConfig, PostgresSettings, SourceSettings, SqlServerSettings,
+    BinlogSettings, Connector, CosmosSettings, MySqlSettings, PollConfig, PostgresSettings,
+    SourceSettings, SqlServerSettings,
 };
 pub(crate) use worker::{WorkerConfig, is_registrable, mask_secrets};
 // Aliases for the released names.

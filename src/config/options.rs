@@ -4,6 +4,7 @@ pub(super) mod avro;
 pub(super) mod exactly_once;
 pub(super) mod known;
 mod lookup;
+mod mysql;
 pub(super) mod names;
 mod registrable;
 mod row;

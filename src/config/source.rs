@@ -7,8 +7,13 @@ use std::ops::{Deref, DerefMut};
 use std::time::{Duration, SystemTime};
 
 use super::{ChangeTables, Settings};
-use crate::model::{DatabaseKind, GapAuditOptions, MappingOptions, Predicate, SourceKind};
+use crate::model::{
+    DatabaseKind, GapAuditOptions, MappingOptions, Predicate, SourceKind, TableName,
+};
 use crate::source::cosmos::CosmosSource;
+use crate::source::mysql::binlog::columns::ColumnNames;
+use crate::source::mysql::binlog::source::BinlogStart;
+use crate::source::mysql::options::MySqlOptions;
 use crate::source::poll::{MappableSource, Mapped, PollSource, Polling};
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
@@ -21,6 +26,8 @@ pub(crate) enum Connector {
     Postgres(PostgresSettings),
     /// A SQL Server or Azure SQL connector.
     SqlServer(SqlServerSettings),
+    /// A MySQL or MariaDB connector.
+    MySql(MySqlSettings),
     /// A connector that polls a Cosmos DB container.
     Cosmos(CosmosSettings),
 }
@@ -47,6 +54,40 @@ pub(crate) struct SqlServerSettings {
     pub(crate) changes: ChangeTables,
     /// The source-independent settings.
     pub(crate) common: Settings,
+}
+
+/// The configuration of a MySQL or MariaDB connector.
+#[derive(Clone)]
+pub(crate) struct MySqlSettings {
+    /// The source settings.
+    pub(crate) source: Mapped<MySqlOptions>,
+    /// The polling settings, or `None` to read the binlog.
+    pub(crate) polling: Option<Polling>,
+    pub(crate) binlog: BinlogSettings,
+    /// The source-independent settings.
+    pub(crate) common: Settings,
+}
+
+/// The settings for reading MySQL's binlog.
+#[derive(Clone)]
+pub(crate) struct BinlogSettings {
+    /// The reader's ID (`database.server.id`).
+    pub(crate) server_id: Option<u32>,
+    pub(crate) start: BinlogStart,
+    /// The table for the position, or `None` for Kafka Connect's offsets topic.
+    pub(crate) position_table: Option<TableName>,
+    pub(crate) column_names: ColumnNames,
+}
+
+impl Default for BinlogSettings {
+    fn default() -> Self {
+        Self {
+            server_id: None,
+            start: BinlogStart::Snapshot,
+            position_table: None,
+            column_names: ColumnNames::default(),
+        }
+    }
 }
 
 /// The configuration of a PostgreSQL connector.
@@ -112,6 +153,7 @@ impl Connector {
         match self {
             Self::Postgres(config) => config,
             Self::SqlServer(config) => config,
+            Self::MySql(config) => config,
             Self::Cosmos(config) => config,
         }
     }
@@ -120,6 +162,7 @@ impl Connector {
         match self {
             Self::Postgres(config) => &mut config.common,
             Self::SqlServer(config) => &mut config.common,
+            Self::MySql(config) => &mut config.common,
             Self::Cosmos(config) => &mut config.common,
         }
     }
@@ -135,6 +178,14 @@ impl Connector {
     pub(crate) fn wal(&self) -> Option<&PostgresSettings> {
         match self {
             Self::Postgres(config) if config.polling.is_none() => Some(config),
+            _ => None,
+        }
+    }
+
+    /// Returns the settings of a connector that reads MySQL's binlog.
+    pub(crate) fn binlog(&self) -> Option<&MySqlSettings> {
+        match self {
+            Self::MySql(config) if config.polling.is_none() => Some(config),
             _ => None,
         }
     }
@@ -219,6 +270,32 @@ impl SourceSettings for SqlServerSettings {
     }
 }
 
+impl SourceSettings for MySqlSettings {
+    fn common(&self) -> &Settings {
+        &self.common
+    }
+
+    fn kind(&self) -> SourceKind {
+        DatabaseKind::MySql.source(self.polling.is_some())
+    }
+
+    fn location(&self) -> String {
+        self.source.options.location()
+    }
+
+    fn token_expiry(&self) -> Option<SystemTime> {
+        None
+    }
+
+    fn polled(&self) -> Option<PollConfig<'_>> {
+        Some(PollConfig::new(
+            &self.common,
+            self.polling.as_ref()?,
+            &self.source,
+        ))
+    }
+}
+
 impl SourceSettings for CosmosSettings {
     fn common(&self) -> &Settings {
         &self.common
@@ -264,6 +341,14 @@ impl Deref for Connector {
 }
 
 impl Deref for SqlServerSettings {
+    type Target = Settings;
+
+    fn deref(&self) -> &Settings {
+        &self.common
+    }
+}
+
+impl Deref for MySqlSettings {
     type Target = Settings;
 
     fn deref(&self) -> &Settings {

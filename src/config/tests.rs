@@ -18,6 +18,7 @@ mod mapping;
 mod message;
 mod mounted;
 mod multiple_connectors;
+mod mysql;
 pub(super) mod option_matrix;
 mod rabbitmq;
 mod readers;

@@ -11,17 +11,23 @@ pub(crate) enum SourceKind {
     SqlServerCdc,
     /// Polled SQL Server tables.
     SqlServerPoll,
+    /// MySQL's binary log.
+    MySqlBinlog,
+    /// Polled MySQL or MariaDB tables.
+    MySqlPoll,
     /// A polled Cosmos DB container.
     Cosmos,
 }
 
 impl SourceKind {
     /// Every kind, in the order in which the manual lists them.
-    pub(crate) const ALL: [Self; 5] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::PostgresLog,
         Self::PostgresPoll,
         Self::SqlServerCdc,
         Self::SqlServerPoll,
+        Self::MySqlBinlog,
+        Self::MySqlPoll,
         Self::Cosmos,
     ];
 
@@ -30,6 +36,7 @@ impl SourceKind {
         match self {
             Self::PostgresLog | Self::PostgresPoll => DatabaseKind::Postgres,
             Self::SqlServerCdc | Self::SqlServerPoll => DatabaseKind::SqlServer,
+            Self::MySqlBinlog | Self::MySqlPoll => DatabaseKind::MySql,
             Self::Cosmos => DatabaseKind::Cosmos,
         }
     }
@@ -41,6 +48,8 @@ impl SourceKind {
             Self::PostgresPoll => "PostgreSQL polling",
             Self::SqlServerCdc => "SQL Server CDC",
             Self::SqlServerPoll => "SQL Server polling",
+            Self::MySqlBinlog => "MySQL binlog",
+            Self::MySqlPoll => "MySQL polling",
             Self::Cosmos => "Cosmos DB",
         }
     }
@@ -56,6 +65,8 @@ impl SourceKind {
 pub(crate) enum DatabaseKind {
     Postgres,
     SqlServer,
+    /// MySQL or MariaDB.
+    MySql,
     Cosmos,
 }
 
@@ -67,6 +78,8 @@ impl DatabaseKind {
             (Self::Postgres, true) => SourceKind::PostgresPoll,
             (Self::SqlServer, false) => SourceKind::SqlServerCdc,
             (Self::SqlServer, true) => SourceKind::SqlServerPoll,
+            (Self::MySql, false) => SourceKind::MySqlBinlog,
+            (Self::MySql, true) => SourceKind::MySqlPoll,
             (Self::Cosmos, _) => SourceKind::Cosmos,
         }
     }
@@ -76,6 +89,7 @@ impl DatabaseKind {
         match self {
             Self::Postgres => "PostgreSQL",
             Self::SqlServer => "SQL Server",
+            Self::MySql => "MySQL",
             Self::Cosmos => "Cosmos DB",
         }
     }
@@ -85,15 +99,22 @@ impl DatabaseKind {
         match self {
             Self::Postgres => "postgres",
             Self::SqlServer => "sql_server",
+            Self::MySql => "mysql",
             // Debezium has no such connector. The context headers use the same name.
             Self::Cosmos => "cosmosdb",
         }
+    }
+
+    /// Returns whether changes are read from a binlog, which has no capture job.
+    pub(crate) const fn has_binlog(self) -> bool {
+        matches!(self, Self::MySql)
     }
 
     /// Returns the syntax in which the SQL of a mapping is read.
     pub(super) const fn sql_syntax(self) -> SqlSyntax {
         match self {
             Self::Postgres => SqlSyntax::Postgres,
+            Self::MySql => SqlSyntax::MySql,
             // The conditions of Cosmos DB never get here: they have a parser of their own.
             Self::SqlServer | Self::Cosmos => SqlSyntax::Transact,
         }
@@ -104,6 +125,7 @@ impl DatabaseKind {
         match self {
             Self::Postgres => POSTGRES,
             Self::SqlServer => SQL_SERVER,
+            Self::MySql => MYSQL,
             Self::Cosmos => COSMOS,
         }
     }
@@ -114,6 +136,7 @@ impl DatabaseKind {
 pub(super) enum SqlSyntax {
     Postgres,
     Transact,
+    MySql,
 }
 
 /// A Kafka Connect connector that outboxd replaces.
@@ -136,6 +159,16 @@ const SQL_SERVER: ConnectorClass = ConnectorClass {
     task: "io.debezium.connector.sqlserver.SqlServerConnectorTask",
     database: DatabaseKind::SqlServer,
 };
+const MYSQL: ConnectorClass = ConnectorClass {
+    name: "io.debezium.connector.mysql.MySqlConnector",
+    task: "io.debezium.connector.mysql.MySqlConnectorTask",
+    database: DatabaseKind::MySql,
+};
+const MARIADB: ConnectorClass = ConnectorClass {
+    name: "io.debezium.connector.mariadb.MariaDbConnector",
+    task: "io.debezium.connector.mariadb.MariaDbConnectorTask",
+    database: DatabaseKind::MySql,
+};
 const COSMOS: ConnectorClass = ConnectorClass {
     name: "com.azure.cosmos.kafka.connect.CosmosSourceConnector",
     task: "com.azure.cosmos.kafka.connect.implementation.source.CosmosSourceTask",
@@ -151,7 +184,9 @@ const COSMOS_V1: ConnectorClass = ConnectorClass {
 impl ConnectorClass {
     /// The property that selects the class.
     pub(crate) const KEY: &str = "connector.class";
-    pub(crate) const ALL: [Self; 4] = [POSTGRES, SQL_SERVER, COSMOS, COSMOS_V1];
+    /// The class for MariaDB, whose tables can be polled but whose binlog cannot be read.
+    pub(crate) const MARIADB: Self = MARIADB;
+    pub(crate) const ALL: [Self; 6] = [POSTGRES, SQL_SERVER, MYSQL, MARIADB, COSMOS, COSMOS_V1];
 
     /// Finds a class by its name, with or without the package and, like Connect, the final `Connector`.
     pub(crate) fn find(name: &str) -> Option<Self> {

@@ -15,8 +15,8 @@ import java.util.regex.Pattern;
 import org.apache.kafka.common.config.ConfigDef;
 
 /**
- * Prints every option that Debezium's PostgreSQL connector, its event router, Kafka Connect and the
- * Java producer know, for src/config/tests/known.rs. A line has, with tabs between them: where the
+ * Prints every option that Debezium's PostgreSQL and MySQL connectors, its event router, Kafka Connect
+ * and the Java producer know, for src/config/tests/upstream.rs. A line has, with tabs between them: where the
  * option belongs, its key, its default, and further values that are taken: the lowest and the
  * highest number, or all words.
  */
@@ -33,20 +33,20 @@ public class Options {
         "io.debezium.heartbeat.Heartbeat",
         "io.debezium.heartbeat.DatabaseHeartbeatImpl",
     };
+    static final String[] MYSQL = {
+        "io.debezium.relational.HistorizedRelationalDatabaseConnectorConfig",
+        "io.debezium.connector.binlog.BinlogConnectorConfig",
+        "io.debezium.connector.mysql.MySqlConnectorConfig",
+    };
     static final String CONNECT = "org.apache.kafka.connect.runtime.";
 
     final Map<String, String> lines = new TreeMap<>();
 
     public static void main(String[] arguments) throws Exception {
         Options options = new Options();
-        for (String name : DEBEZIUM) {
-            for (java.lang.reflect.Field field : Class.forName(name).getDeclaredFields()) {
-                if (Modifier.isStatic(field.getModifiers()) && field.getType() == Field.class) {
-                    field.setAccessible(true);
-                    options.add((Field) field.get(null));
-                }
-            }
-        }
+        options.addFields("connector", DEBEZIUM);
+        options.addFields("mysql", MYSQL);
+        options.add("mysql", new io.debezium.connector.mysql.MySqlConnector().config());
         options.add("connector", new io.debezium.connector.postgresql.PostgresConnector().config());
         options.add("connector", definition(CONNECT + "SourceConnectorConfig", "configDef"));
         options.add("router", new io.debezium.transforms.outbox.EventRouter<>().config());
@@ -58,6 +58,9 @@ public class Options {
         alone.setAccessible(true);
         options.add("worker", (ConfigDef) alone.get(null));
         options.add("worker", definition(CONNECT + "distributed.DistributedConfig", "config"));
+        // What both connectors say alike is printed once.
+        options.lines.values().removeIf(line -> line.startsWith("mysql\t")
+            && options.lines.containsValue(line.replaceFirst("mysql", "connector")));
         options.lines.values().forEach(System.out::println);
     }
 
@@ -78,14 +81,25 @@ public class Options {
         }
     }
 
-    void add(Field field) {
+    void addFields(String where, String[] classes) throws Exception {
+        for (String name : classes) {
+            for (java.lang.reflect.Field field : Class.forName(name).getDeclaredFields()) {
+                if (Modifier.isStatic(field.getModifiers()) && field.getType() == Field.class) {
+                    field.setAccessible(true);
+                    add(where, (Field) field.get(null));
+                }
+            }
+        }
+    }
+
+    void add(String where, Field field) {
         List<String> taken = new ArrayList<>();
         field.allowedValues().forEach(value -> taken.add(String.valueOf(value).toLowerCase()));
         taken.sort(null);
         String text = field.defaultValueAsString();
-        put("connector", field.name(), text, taken);
+        put(where, field.name(), text, taken);
         for (String old : field.deprecatedAliases()) {
-            put("connector", old, text, taken);
+            put(where, old, text, taken);
         }
     }
 

@@ -127,3 +127,12 @@ fn newer_settings_survive_the_round_trip() {
         assert!(survives_round_trip(connector, &file), "{name}");
     }
 }
+
+#[test]
+fn mysql_connector_is_refused_by_name() {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/mysql-outbox.json");
+    let Err(errors) = to_released(load(&file, &["database.password=x"]).unwrap()) else {
+        panic!("the released types cannot represent MySQL");
+    };
+    assert_eq!(errors.problems()[0].key, "connector.class");
+}

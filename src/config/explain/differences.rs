@@ -2,7 +2,9 @@
 
 use crate::config::raw::RawConfig;
 use crate::config::reader::ConfigReader;
-use crate::config::{Connector, FirstChange, PostgresSettings, Settings, SqlServerSettings};
+use crate::config::{
+    Connector, FirstChange, MySqlSettings, PostgresSettings, Settings, SqlServerSettings,
+};
 use crate::router::Place;
 use crate::source::postgres::{PublicationAutocreate, SnapshotMode, TableKind};
 
@@ -14,7 +16,8 @@ pub(super) fn list_differences(config: &Connector, raw: &RawConfig) -> Vec<Strin
         (Connector::Postgres(config), None) => postgres_differences(config, raw),
         // Polling often replaces a WAL-based connector whose consumers stay the same.
         (Connector::Postgres(config), Some(_)) => record_differences(config).collect(),
-        (Connector::SqlServer(config), None) => sql_server_differences(config),
+        (Connector::SqlServer(config), None) => sql_server_differences(config, raw),
+        (Connector::MySql(config), None) => mysql_differences(config, raw),
         // Debezium does not poll, so there is nothing to compare with.
         (_, Some(_)) => Vec::new(),
         (_, None) => vec![format!(
@@ -24,9 +27,14 @@ pub(super) fn list_differences(config: &Connector, raw: &RawConfig) -> Vec<Strin
     }
 }
 
-fn sql_server_differences(config: &SqlServerSettings) -> Vec<String> {
+fn sql_server_differences(config: &SqlServerSettings, raw: &RawConfig) -> Vec<String> {
+    let has_topic = config.sink.capabilities().stores_records;
+    let condition = match has_topic && raw.get("outboxd.position.table").is_none() {
+        true => ", unless that table does not exist",
+        false => "",
+    };
     let position_message = format!(
-        "The delivered position is stored in the table {}, not in Kafka Connect's offsets.",
+        "The delivered position is stored in the table {}, not in Kafka Connect's offsets{condition}.",
         config.changes.kept_in
     );
     let candidates = [
@@ -42,6 +50,49 @@ fn sql_server_differences(config: &SqlServerSettings) -> Vec<String> {
         (
             true,
             "outboxd does not write a schema change topic or a schema history.",
+        ),
+    ];
+    filter_applicable(candidates)
+        .chain(record_differences(config))
+        .collect()
+}
+
+fn mysql_differences(config: &MySqlSettings, raw: &RawConfig) -> Vec<String> {
+    let position = match &config.binlog.position_table {
+        Some(table) => format!(
+            "The delivered position is stored in the table {table}, not in Kafka Connect's offsets."
+        ),
+        None => format!(
+            "The delivered position is stored in the topic {}, as Debezium's offset with additional fields.",
+            config.offsets.position_topic()
+        ),
+    };
+    let schema_changes = raw.get("include.schema.changes");
+    let schema_topic = format!(
+        "Nothing is sent to the schema change topic {}, to which Debezium sends DDL statements.",
+        config.topic_prefix
+    );
+    let candidates = [
+        (true, position.as_str()),
+        (
+            true,
+            "The schema history is neither read nor written: column names come from the catalog. After a migration, Debezium needs snapshot.mode=recovery to take over again.",
+        ),
+        (
+            !schema_changes.is_some_and(|it| it.text().trim().eq_ignore_ascii_case("false")),
+            schema_topic.as_str(),
+        ),
+        (
+            true,
+            "Unless binlog_row_metadata is FULL, migrations in the backlog of a takeover can stop delivery until a setting names the outbox's columns.",
+        ),
+        (
+            true,
+            "An insert that is logged as a statement stops delivery, whereas Debezium loses it with a warning. Rows of an XA transaction that was rolled back are never sent.",
+        ),
+        (
+            true,
+            "If an event cannot be sent, outboxd stops, and resumes automatically once the cause is fixed.",
         ),
     ];
     filter_applicable(candidates)

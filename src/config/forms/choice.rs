@@ -3,14 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::document::{Diagnostic, RawProperty, Value};
+use crate::model::{ConnectorClass, DatabaseKind};
 
 const CLASS_KEYS: [&str; 2] = ["connector.class", "debezium.source.connector.class"];
 const ROUTER: &str = "io.debezium.transforms.outbox.EventRouter";
 
 /// Unsupported databases, as pairs of connector class substring and display name.
-const DATABASES: [(&str, &str); 10] = [
-    ("mysql", "MySQL"),
-    ("mariadb", "MariaDB"),
+const DATABASES: [(&str, &str); 8] = [
     ("mongodb", "MongoDB"),
     ("oracle", "Oracle"),
     ("db2", "Db2"),
@@ -47,9 +46,10 @@ pub(super) fn select_connector(
         candidates.retain(|connector| matches_selector(connector, selector));
     }
     // A rule is applied only if at least one candidate remains.
-    let rules: [fn(&Vec<RawProperty>) -> bool; 2] = [
+    let rules: [fn(&Vec<RawProperty>) -> bool; 3] = [
         |connector| check_unsupported(connector).is_none(),
-        |connector| connector.iter().any(|item| text(item) == Some(ROUTER)),
+        |connector| is_preferred_to_mysql(connector),
+        |connector| has_router(connector),
     ];
     for rule in rules {
         if candidates.len() > 1 && candidates.iter().any(rule) {
@@ -82,10 +82,30 @@ pub(super) fn select_connector(
     }
 }
 
+fn has_router(connector: &[RawProperty]) -> bool {
+    connector.iter().any(|item| text(item) == Some(ROUTER))
+}
+
+/// Returns whether this is an outbox connector for another database than MySQL. Earlier releases
+/// passed over MySQL's connectors, and a file must go on selecting the same one.
+fn is_preferred_to_mysql(connector: &[RawProperty]) -> bool {
+    let class = find_class(connector).and_then(text);
+    let is_native = connector.iter().any(|it| it.key.contains("outboxd."));
+    match class.and_then(ConnectorClass::find).map(|it| it.database) {
+        Some(DatabaseKind::MySql) => false,
+        Some(DatabaseKind::Cosmos) => true,
+        _ => has_router(connector) || is_native,
+    }
+}
+
+fn find_class(connector: &[RawProperty]) -> Option<&RawProperty> {
+    let mut properties = connector.iter().rev();
+    properties.find(|property| CLASS_KEYS.contains(&property.key.as_str()))
+}
+
 /// Returns an error if the connector's class shows that outboxd does not support it.
 fn check_unsupported(connector: &[RawProperty]) -> Option<Diagnostic> {
-    let mut properties = connector.iter().rev();
-    let class = properties.find(|property| CLASS_KEYS.contains(&property.key.as_str()))?;
+    let class = find_class(connector)?;
     let name = text(class)?.to_ascii_lowercase();
     let database = DATABASES.iter().find(|(word, _)| name.contains(word));
     let message = match database {
@@ -99,7 +119,7 @@ fn check_unsupported(connector: &[RawProperty]) -> Option<Diagnostic> {
         line: class.line,
         key: class.key.clone(),
         message,
-        fix: "specify a PostgreSQL or SQL Server outbox connector".to_owned(),
+        fix: "specify a PostgreSQL, MySQL or SQL Server outbox connector".to_owned(),
     })
 }
 
@@ -176,6 +196,7 @@ mod tests {
                 ROUTER,
                 31,
             ),
+            connector("stock", "x.MongoDbConnector", ROUTER, 36),
         ];
         let select = |all: &Vec<Vec<RawProperty>>, selector| {
             select_connector(all.clone(), &BTreeMap::new(), selector)
@@ -183,6 +204,10 @@ mod tests {
         };
         assert_eq!(select(&all, None).as_deref(), Ok("orders"));
         assert_eq!(select(&all, Some("plain")).as_deref(), Ok("plain"));
+        assert_eq!(select(&all, Some("shop")).as_deref(), Ok("shop"));
+        let mut without_orders = all.clone();
+        without_orders.remove(1);
+        assert_eq!(select(&without_orders, None).as_deref(), Ok("shop"));
         let mut extended = all.clone();
         extended.push(connector("claims", postgres, ROUTER, 41));
         assert_eq!(select(&extended, Some("41")).as_deref(), Ok("claims"));
@@ -192,7 +217,7 @@ mod tests {
                 "multiple connectors: plain (line 1), orders (line 11)",
             ),
             (Some("nobody"), "contains no connector nobody"),
-            (Some("shop"), "for MySQL"),
+            (Some("stock"), "for MongoDB"),
             (Some("search"), "a sink connector"),
         ] {
             let error = select(&extended, selector).unwrap_err();

@@ -31,7 +31,11 @@ const ALLOWED: [(Section, &str); 6] = [
          status.update.interval.ms table.* schema.* column.* skipped.operations message.*
          snapshot.mode* extended.headers.enabled time.precision.mode decimal.handling.mode
          binary.handling.mode hstore.handling.mode interval.handling.mode field.name.* topic.*
-         heartbeat.* max.* poll.* tombstones.on.delete",
+         heartbeat.* max.* poll.* tombstones.on.delete database.include.list database.exclude.list
+         database.server.id database.ssl.mode database.ssl.truststore.password
+         database.ssl.keystore.password
+         database.query.timeout.ms connect.timeout.ms bigint.unsigned.handling.mode
+         enable.time.adjuster",
     ),
     (
         Section::SqlServer,
@@ -94,7 +98,7 @@ const ALLOWED: [(Section, &str); 6] = [
          outboxd.servicebus.entity outboxd.servicebus.message.id outboxd.servicebus.timeout.ms
          outboxd.position.* outboxd.exactly.once.* outboxd.poison.* outboxd.gaps.* outboxd.snapshot.*
          outboxd.tables.* outboxd.trusted.security.policies outboxd.apicurio.converter.version
-         outboxd.ready.max.unacknowledged.ms",
+         outboxd.ready.max.unacknowledged.ms outboxd.binlog.column.names",
     ),
 ];
 
@@ -102,7 +106,8 @@ const ALLOWED: [(Section, &str); 6] = [
 const FILES: [(Section, &str); 5] = [
     (
         Section::Connector,
-        "database.sslrootcert database.sslcert database.sslkey",
+        "database.sslrootcert database.sslcert database.sslkey database.ssl.truststore
+         database.ssl.keystore",
     ),
     (Section::SqlServer, "database.trustStore driver.trustStore"),
     (

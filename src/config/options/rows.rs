@@ -2,10 +2,11 @@
 
 use super::known::KnownOption;
 use super::row::OptionRow;
-use super::{avro, table};
+use super::{avro, mysql, table};
 
-const TABLES: [&[OptionRow]; 4] = [
+const TABLES: [&[OptionRow]; 5] = [
     table::GENERAL_ROWS,
+    mysql::ROWS,
     avro::COMMON_ROWS,
     avro::CONFLUENT_ROWS,
     avro::APICURIO_ROWS,
@@ -14,7 +15,8 @@ const TABLES: [&[OptionRow]; 4] = [
 /// The rows of all tables.
 #[expect(clippy::indexing_slicing, reason = "evaluated at compile time")]
 pub(in crate::config) static ROWS: &[OptionRow] = &{
-    const COUNT: usize = TABLES[0].len() + TABLES[1].len() + TABLES[2].len() + TABLES[3].len();
+    const COUNT: usize =
+        TABLES[0].len() + TABLES[1].len() + TABLES[2].len() + TABLES[3].len() + TABLES[4].len();
     let mut rows = [TABLES[0][0]; COUNT];
     let (mut index, mut table, mut start) = (0, 0, 0);
     while index < COUNT {

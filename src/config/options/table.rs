@@ -6,7 +6,7 @@ use super::Status::{
 use super::row::{OptionRow, REMOVE_OPTION, SourceOverride, SourceSet};
 use super::{KnownOption, Section, Status};
 use crate::model::SourceKind::{
-    self, Cosmos, PostgresLog, PostgresPoll, SqlServerCdc, SqlServerPoll,
+    self, Cosmos, MySqlBinlog, MySqlPoll, PostgresLog, PostgresPoll, SqlServerCdc, SqlServerPoll,
 };
 
 const UNRELATED_FEATURE: &str =
@@ -17,23 +17,25 @@ const WORKER_MODE: &str =
 const OWN_BOUNDARIES: &str =
     "with exactly-once delivery, a transaction is committed as soon as the previous one has ended";
 const DEBEZIUM_SERVER_RUNTIME: &str = "this option configures the Debezium Server runtime";
-const FIXED_SNAPSHOT_METHOD: &str =
+pub(super) const FIXED_SNAPSHOT_METHOD: &str =
     "the snapshot reads all rows once from a single exported snapshot, without locks";
+pub(super) const NO_SNAPSHOTS: &str = "this source does not take snapshots";
+const NO_SCHEMA_HISTORY: &str = "outboxd neither reads nor writes a schema history";
 const SET_BY_ROUTER: &str = "the event router sets the topic and key of every record";
 const RETRIES_INDEFINITELY: &str = "outboxd retries indefinitely";
 const REQUIRED_FOR_DELIVERY: &str = "changing it would risk lost or reordered events";
 const LIMITED_BY_QUEUE_SIZE: &str =
     "max.queue.size and max.queue.size.in.bytes limit the events in flight";
 const UNSUPPORTED: &str = "not implemented in this version";
-const JAVA_ONLY: &str = "outboxd cannot run Java classes";
+pub(super) const JAVA_ONLY: &str = "outboxd cannot run Java classes";
 const NOT_IN_LIBRDKAFKA: &str = "librdkafka has no such setting";
 const TLS_VERSION_NEGOTIATED: &str =
     "OpenSSL negotiates the newest version that the broker supports";
 const TOKENS_AUTO_RENEWED: &str = "outboxd renews tokens automatically before they expire";
 const BROKER_ONLY: &str = "this option applies only to brokers";
-const EVENTS_NEVER_SKIPPED: &str =
+pub(super) const EVENTS_NEVER_SKIPPED: &str =
     "events are never skipped: if an event cannot be sent, the connector stops to avoid losing it";
-const USE_DEAD_LETTER: &str = "set outboxd.poison.policy=dead-letter to dead-letter such events and continue, or remove this option";
+pub(super) const USE_DEAD_LETTER: &str = "set outboxd.poison.policy=dead-letter to dead-letter such events and continue, or remove this option";
 const CONFIRMED_ON_ACK: &str =
     "outboxd resumes from the slot, so it advances as soon as events are acknowledged";
 const NO_CHANGE_FEED: Status = Instead(
@@ -44,13 +46,27 @@ const NO_CHANGE_FEED: Status = Instead(
 type StaticStr = &'static str;
 
 // The sets of sources that rows apply to.
-const ALL: SourceSet = &SourceKind::ALL;
-const WAL: SourceSet = &[PostgresLog];
+pub(super) const ALL: SourceSet = &SourceKind::ALL;
+pub(super) const WAL: SourceSet = &[PostgresLog];
 const CDC: SourceSet = &[SqlServerCdc];
-const LOG_BASED: SourceSet = &[PostgresLog, SqlServerCdc];
-const POLLING: SourceSet = &[PostgresPoll, SqlServerPoll, Cosmos];
-const SQL_POLLING: SourceSet = &[PostgresPoll, SqlServerPoll];
-const SQL: SourceSet = &[PostgresLog, PostgresPoll, SqlServerCdc, SqlServerPoll];
+pub(super) const BINLOG: SourceSet = &[MySqlBinlog];
+const WAL_OR_BINLOG: SourceSet = &[PostgresLog, MySqlBinlog];
+const CHANGE_LOGS: SourceSet = &[SqlServerCdc, MySqlBinlog];
+const LOG_BASED: SourceSet = &[PostgresLog, SqlServerCdc, MySqlBinlog];
+const POLLING: SourceSet = &[PostgresPoll, SqlServerPoll, MySqlPoll, Cosmos];
+const SQL_POLLING: SourceSet = &[PostgresPoll, SqlServerPoll, MySqlPoll];
+const SQL: SourceSet = &[
+    PostgresLog,
+    PostgresPoll,
+    SqlServerCdc,
+    SqlServerPoll,
+    MySqlBinlog,
+    MySqlPoll,
+];
+const POSTGRES_OR_SQL_SERVER: SourceSet = &[PostgresLog, PostgresPoll, SqlServerCdc, SqlServerPoll];
+const POSTGRES_OR_MYSQL: SourceSet = &[PostgresLog, PostgresPoll, MySqlBinlog, MySqlPoll];
+const SQL_SERVER_OR_MYSQL: SourceSet = &[SqlServerCdc, SqlServerPoll, MySqlBinlog, MySqlPoll];
+pub(super) const MYSQL: SourceSet = &[MySqlBinlog, MySqlPoll];
 const POSTGRES: SourceSet = &[PostgresLog, PostgresPoll];
 const SQL_SERVER: SourceSet = &[SqlServerCdc, SqlServerPoll];
 const COSMOS: SourceSet = &[Cosmos];
@@ -61,9 +77,32 @@ const SNAPSHOT_MODE: &[SourceOverride] = &[SourceOverride::ignored(
     "polling sends every pending row, including those written before the first startup",
     "to skip old rows, mark them as delivered or delete them before starting outboxd, and remove this option",
 )];
-const SNAPSHOT_TUNING: &[SourceOverride] = &[SourceOverride::status(
-    ALL,
-    NoEffect("this source does not take snapshots"),
+const SNAPSHOT_TUNING: &[SourceOverride] = &[
+    SourceOverride::status(
+        BINLOG,
+        NoEffect("the snapshot reads each table once, without a global lock"),
+    ),
+    SourceOverride::status(ALL, NoEffect(NO_SNAPSHOTS)),
+];
+const BINLOG_OPERATIONS: &[SourceOverride] = &[SourceOverride::ignored(
+    BINLOG,
+    "inserts, and updates that change the primary key, are always sent, and other changes are skipped without a report",
+    REMOVE_OPTION,
+)];
+const SCHEMA_LISTS: &[SourceOverride] = &[SourceOverride::ignored(
+    MYSQL,
+    "MySQL has databases instead of schemas",
+    "remove this option, which Debezium ignores too, or use database.include.list or database.exclude.list",
+)];
+const CONNECT_TIMEOUT: &[SourceOverride] = &[SourceOverride::ignored(
+    MYSQL,
+    "MySQL uses a different timeout option",
+    "use connect.timeout.ms instead",
+)];
+const DATABASE_LOGIN: &[SourceOverride] = &[SourceOverride::ignored(
+    MYSQL,
+    "outboxd logs in to MySQL only with a password or a client certificate",
+    "remove this option and set database.password, which can be read from a file",
 )];
 const KEEP_DAYS: &[SourceOverride] = &[
     SourceOverride::misleading(
@@ -72,13 +111,13 @@ const KEEP_DAYS: &[SourceOverride] = &[
         "use outboxd.cleanup.after instead (Kafka and Event Hubs), or delete old rows with sql/cleanup.sql",
     ),
     SourceOverride::misleading(
-        CDC,
-        "this option deletes no rows when reading change tables, so the outbox table will keep growing",
+        CHANGE_LOGS,
+        "this option deletes no rows when reading change tables or the binlog, so the outbox table will keep growing",
         "remove this option and schedule a job to delete old rows",
     ),
 ];
 const CLEANUP_AFTER: &[SourceOverride] = &[SourceOverride::ignored(
-    &[SqlServerPoll, Cosmos],
+    &[SqlServerPoll, MySqlPoll, Cosmos],
     "polling deletes rows based on when they were marked as processed",
     "use outboxd.poll.keep.days instead",
 )];
@@ -97,8 +136,8 @@ const HEARTBEAT_INTERVAL: &[SourceOverride] = &[SourceOverride::ignored(
     REMOVE_OPTION,
 )];
 const HEARTBEAT_QUERY: &[SourceOverride] = &[SourceOverride::ignored(
-    SQL_SERVER,
-    "the query is never run on SQL Server (it is used only to exclude the tables it writes to)",
+    SQL_SERVER_OR_MYSQL,
+    "the query is never run on SQL Server or MySQL (it is used only to exclude the tables it writes to)",
     "remove this option, and remove those tables from table.include.list",
 )];
 const DEBEZIUM_POLL_INTERVAL: &[SourceOverride] = &[
@@ -114,7 +153,7 @@ const OUTBOXD_POLL_INTERVAL: &[SourceOverride] = &[SourceOverride::ignored(
     "SQL Server CDC uses a different interval option",
     "use poll.interval.ms instead",
 )];
-const QUERY_TIMEOUT: &[SourceOverride] = &[SourceOverride::status(SQL_SERVER, Honoured)];
+const QUERY_TIMEOUT: &[SourceOverride] = &[SourceOverride::status(SQL_SERVER_OR_MYSQL, Honoured)];
 const TRANSACTION_METADATA: &[SourceOverride] = &[SourceOverride::ignored(
     ALL,
     "transaction boundaries are not sent",
@@ -127,10 +166,10 @@ const DECIMAL_FORMAT: &[SourceOverride] = &[SourceOverride::status(
 )];
 const COLUMN_DEFAULTS: &[SourceOverride] = &[SourceOverride::status(
     ALL,
-    NoEffect("column defaults are read from PostgreSQL only"),
+    NoEffect("column defaults are read from PostgreSQL and MySQL only"),
 )];
 
-const fn connector(
+pub(super) const fn connector(
     key: StaticStr,
     default: StaticStr,
     sources: SourceSet,
@@ -199,7 +238,7 @@ const fn client(
     row(Section::Client, key, default, ALL, status, description)
 }
 
-const fn outboxd_option(
+pub(super) const fn outboxd_option(
     key: StaticStr,
     default: StaticStr,
     sources: SourceSet,
@@ -244,12 +283,12 @@ pub(in crate::config) static MESSAGE_DECODER: OptionRow = connector(
     "Option for the transform that parses logical decoding messages.",
 );
 
-/// All known options except those of the Avro converters.
+/// All known options except those of the Avro converters and of MySQL.
 #[rustfmt::skip] // Keep one row per line, so that the list reads as a table.
 pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     // General connector settings.
     connector("name", "", ALL, Honoured, "Name of the connector. Defaults to the name of the configuration file."),
-    connector("connector.class", "", ALL, Honoured, "Connector class: io.debezium.connector.postgresql.PostgresConnector, io.debezium.connector.sqlserver.SqlServerConnector, or com.azure.cosmos.kafka.connect.CosmosSourceConnector for Azure Cosmos DB."),
+    connector("connector.class", "", ALL, Honoured, "Connector class: io.debezium.connector.postgresql.PostgresConnector, io.debezium.connector.mysql.MySqlConnector, io.debezium.connector.sqlserver.SqlServerConnector, io.debezium.connector.mariadb.MariaDbConnector (only for polling), or com.azure.cosmos.kafka.connect.CosmosSourceConnector for Azure Cosmos DB."),
     connector("connector.plugin.version", "", ALL, NoEffect("outboxd does not load plug-ins, so there is no version to select"), "Version of the connector plug-in that Kafka Connect loads."),
     connector("tasks.max", "1", ALL, NoEffect("a connector always runs as a single task"), "Maximum number of tasks for the connector."),
     connector("tasks.max.enforce", "true", ALL, NoEffect("a connector always runs as a single task"), "Whether Kafka Connect rejects a connector that creates more than tasks.max tasks."),
@@ -260,7 +299,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("exactly.once.support", "requested", ALL, Honoured, "With 'required', events are delivered exactly once, in Kafka transactions. With 'requested', the worker's exactly.once.source.support decides. This needs PostgreSQL and Kafka; otherwise outboxd.exactly.once.fallback applies."),
     connector("transaction.boundary", "poll", ALL, NoEffect(OWN_BOUNDARIES), "Determines how Kafka Connect defines producer transaction boundaries."),
     connector("transaction.boundary.interval.ms", "", ALL, NoEffect(OWN_BOUNDARIES), "Interval between Kafka Connect's producer transaction commits."),
-    connector("offsets.storage.topic", "", ALL, Honoured, "Topic that stores this connector's position for exactly-once delivery, and from which outboxd adopt reads Debezium's offset. Overrides the worker's offset.storage.topic. The position of a polled table can reach 880 kB. outboxd check warns if the topic's segment.bytes is above 100 MiB and its segment.ms above 3 hours. It looks for another connector with the same transactional ID only in the last 1,000 offsets of each partition."),
+    connector("offsets.storage.topic", "", ALL, Honoured, "Topic that stores this connector's position in a binlog or in change tables, or for exactly-once delivery, and from which outboxd adopt reads Debezium's offset. Overrides the worker's offset.storage.topic. The position of a polled table can reach 880 kB. outboxd check warns if the topic's segment.bytes is above 100 MiB and its segment.ms above 3 hours. It looks for another connector with the same transactional ID only in the last 1,000 offsets of each partition."),
     connector("topic.creation.groups", "", ALL, Honoured, "Names of topic groups. Missing topics in a group are created with the same settings."),
     connector("topic.creation.*", "", ALL, Honoured, "Creates a missing topic before its first record is sent. Set default.partitions and default.replication.factor, or define groups with include and exclude. Any topic-level setting is accepted. Not supported on Event Hubs."),
     connector("debezium.api.enabled", "false", ALL, NoEffect(DEBEZIUM_SERVER_RUNTIME), "Whether Debezium Server accepts signals over HTTP."),
@@ -315,10 +354,10 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("errors.retry.delay.initial.ms", "300", ALL, Better(RETRIES_INDEFINITELY), "Initial delay before Debezium Server retries after an error."),
     connector("record.processing.*", "", ALL, NoEffect(DEBEZIUM_SERVER_RUNTIME), "Settings for Debezium Server's record processing threads."),
     connector("task.management.timeout.ms", "180000", ALL, NoEffect(DEBEZIUM_SERVER_RUNTIME), "How long Debezium Server waits for task management operations."),
-    connector("schema.history.internal", "", ALL, NoEffect("no schema history is stored"), "Java class that stores the schema history."),
-    connector("schema.history.internal.*", "", ALL, NoEffect("no schema history is stored"), "Settings for Debezium's schema history store."),
-    connector("database.history", "", ALL, NoEffect("no schema history is stored"), "Former name for schema.history.internal."),
-    connector("database.history.*", "", ALL, NoEffect("no schema history is stored"), "Former name for schema.history.internal.*."),
+    connector("schema.history.internal", "", ALL, NoEffect(NO_SCHEMA_HISTORY), "Java class that stores the schema history."),
+    connector("schema.history.internal.*", "", ALL, NoEffect(NO_SCHEMA_HISTORY), "Settings for Debezium's schema history store."),
+    connector("database.history", "", ALL, NoEffect(NO_SCHEMA_HISTORY), "Former name for schema.history.internal."),
+    connector("database.history.*", "", ALL, NoEffect(NO_SCHEMA_HISTORY), "Former name for schema.history.internal.*."),
 
     // Azure Cosmos DB, using the option names of Microsoft's source connector.
     connector("azure.cosmos.account.endpoint", "", COSMOS, Honoured, "Endpoint URL or connection string of the Cosmos DB account."),
@@ -354,10 +393,10 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
 
     // Database connection.
     connector("database.hostname", "", SQL, Honoured, "Host name or IP address of the database server. For PostgreSQL, this can be a comma-separated list of hosts, which are tried in order until a primary is found."),
-    connector("database.port", "5432", SQL, Honoured, "Port of the database server, or a list with one port per host."),
+    connector("database.port", "5432", SQL, Honoured, "Port of the database server, or for PostgreSQL a list with one port per host. Defaults to 3306 for MySQL and 1433 for SQL Server."),
     connector("database.user", "", SQL, Honoured, "Database user to connect as."),
     connector("database.password", "", SQL, Honoured, "Password of the database user."),
-    connector("database.dbname", "", SQL, Honoured, "Name of the database that contains the outbox."),
+    connector("database.dbname", "", SQL, Honoured, "Name of the database that contains the outbox. For MySQL, it selects no tables, and is only the default database of outboxd's own table."),
     connector("database.sslmode", "prefer", POSTGRES, Honoured, "Determines whether connections use TLS and how the server's certificate is verified."),
     connector("database.sslrootcert", "", POSTGRES, Honoured, "PEM file of trusted CA certificates, or 'system' to use the operating system's trust store."),
     connector("database.sslcert", "", POSTGRES, Honoured, "PEM file that contains the client certificate."),
@@ -366,15 +405,12 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("database.sslfactory", "", POSTGRES, Honoured, "Java class that creates TLS sockets: LibPQFactory (the default), or NonValidatingFactory, which disables certificate verification."),
     connector("database.tcpKeepAlive", "true", POSTGRES, Honoured, "Whether TCP keepalive probes are sent."),
     connector("database.initial.statements", "", ALL, Overruled("outboxd configures its own sessions"), "SQL statements to execute on each new non-replication connection."),
-    connector("database.ssl.mode", "", ALL, NoEffect("this option applies to the MySQL connector; PostgreSQL uses database.sslmode"), "TLS mode for MySQL connections."),
-    connector("database.include.list", "", ALL, NoEffect("only the database specified by database.dbname is read"), "Databases to capture. Used by other Debezium connectors."),
-    connector("database.exclude.list", "", ALL, NoEffect("only the database specified by database.dbname is read"), "Databases to exclude from capture. Used by other Debezium connectors."),
     connector("database.connection.factory.class", "", ALL, Overruled(JAVA_ONLY), "Java class that opens database connections."),
     connector("connection.factory.class", "", ALL, Overruled(JAVA_ONLY), "Alias for database.connection.factory.class."),
-    connector("database.query.timeout.ms", "600000", POSTGRES, NoEffect("outboxd runs only catalog queries"), "Query timeout; 0 disables it. On SQL Server, defaults to driver.queryTimeout.").with_exceptions(QUERY_TIMEOUT),
+    connector("database.query.timeout.ms", "600000", POSTGRES, NoEffect("outboxd runs only catalog queries"), "Query timeout; 0 disables it. On SQL Server, defaults to driver.queryTimeout, and on MySQL to 60000.").with_exceptions(QUERY_TIMEOUT),
     connector("query.fetch.size", "0", ALL, NoEffect("outboxd runs only catalog queries"), "Number of rows that a query fetches at a time."),
     connector("database.server.name", "", ALL, Renamed("topic.prefix"), "Former name for topic.prefix."),
-    connector("driver.connectTimeout", "10", SQL, Honoured, "Timeout for connecting and authenticating to each server, in seconds."),
+    connector("driver.connectTimeout", "10", POSTGRES_OR_SQL_SERVER, Honoured, "Timeout for connecting and authenticating to each server, in seconds.").with_exceptions(CONNECT_TIMEOUT),
     connector("driver.*", "", ALL, Overruled("outboxd does not use the JDBC driver"), "Settings for Debezium's JDBC driver."),
     connector("connection.validation.timeout.ms", "60000", ALL, NoEffect("this option applies only to Kafka Connect's validation request"), "Timeout for validating a connection."),
 
@@ -400,15 +436,15 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("internal.*", "", ALL, NoEffect(UNRELATED_FEATURE), "Internal Debezium settings."),
 
     // Captured tables, columns and operations.
-    connector("table.include.list", "", SQL, Honoured, "Regular expressions that match the outbox tables, in the form schema.table. If not set, tables that have the router's columns are used."),
+    connector("table.include.list", "", SQL, Honoured, "Regular expressions that match the outbox tables, in the form schema.table, or database.table for MySQL. If not set, tables that have the router's columns are used."),
     connector("table.exclude.list", "", SQL, Honoured, "Regular expressions that match tables to exclude."),
     connector("table.whitelist", "", SQL, Renamed("table.include.list"), "Former name for table.include.list."),
     connector("table.blacklist", "", SQL, Renamed("table.exclude.list"), "Former name for table.exclude.list."),
-    connector("table.ignore.builtin", "true", ALL, NoEffect("PostgreSQL never publishes system tables"), "Whether system tables are excluded."),
-    connector("schema.include.list", "", SQL, Honoured, "Regular expressions that match the schemas to capture. Tables must still be specified separately."),
-    connector("schema.exclude.list", "", SQL, Honoured, "Regular expressions that match schemas to exclude."),
-    connector("schema.whitelist", "", SQL, Renamed("schema.include.list"), "Former name for schema.include.list."),
-    connector("schema.blacklist", "", SQL, Renamed("schema.exclude.list"), "Former name for schema.exclude.list."),
+    connector("table.ignore.builtin", "true", ALL, NoEffect("system tables are never outboxes"), "Whether system tables are excluded."),
+    connector("schema.include.list", "", POSTGRES_OR_SQL_SERVER, Honoured, "Regular expressions that match the schemas to capture. Tables must still be specified separately.").with_exceptions(SCHEMA_LISTS),
+    connector("schema.exclude.list", "", POSTGRES_OR_SQL_SERVER, Honoured, "Regular expressions that match schemas to exclude.").with_exceptions(SCHEMA_LISTS),
+    connector("schema.whitelist", "", POSTGRES_OR_SQL_SERVER, Renamed("schema.include.list"), "Former name for schema.include.list.").with_exceptions(SCHEMA_LISTS),
+    connector("schema.blacklist", "", POSTGRES_OR_SQL_SERVER, Renamed("schema.exclude.list"), "Former name for schema.exclude.list.").with_exceptions(SCHEMA_LISTS),
     connector("column.include.list", "", ALL, Honoured, "Regular expressions that match the columns to capture."),
     connector("column.exclude.list", "", ALL, Honoured, "Regular expressions that match columns to exclude."),
     connector("column.whitelist", "", ALL, Renamed("column.include.list"), "Former name for column.include.list."),
@@ -417,7 +453,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("column.truncate.*", "", ALL, OnlyDefault(UNSUPPORTED), "Columns whose values are truncated."),
     connector("column.propagate.source.type", "", ALL, NoEffect("this option affects only schemas, and is rejected if a converter emits schemas"), "Columns whose source type is added to the record schema."),
     connector("datatype.propagate.source.type", "", ALL, NoEffect("this option affects only schemas, and is rejected if a converter emits schemas"), "Data types for which the original database type is added to the record schema."),
-    connector("skipped.operations", "t", WAL, Honoured, "Operations to skip: c, u, d, t or none."),
+    connector("skipped.operations", "t", WAL, Honoured, "Operations to skip: c, u, d, t or none.").with_exceptions(BINLOG_OPERATIONS),
     connector("skip.messages.without.change", "false", ALL, NoEffect("only inserts are sent, and an insert always changes data"), "Whether updates that change no captured column are skipped."),
     connector("tombstones.on.delete", "true", ALL, NoEffect("the event router drops deletes and their tombstones"), "Whether a delete is followed by a tombstone."),
     connector("message.key.columns", "", ALL, NoEffect(SET_BY_ROUTER), "Columns that form the key of a change event."),
@@ -425,10 +461,10 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("message.prefix.exclude.list", "", WAL, Honoured, "Prefixes of logical decoding messages to skip."),
 
     // Snapshots.
-    connector("snapshot.mode", "initial", LOG_BASED, Honoured, "Determines whether existing rows are sent on first startup: no_data, initial, when_needed or configuration_based. A value of 'always' is treated as 'initial'. For SQL Server CDC, determines whether the existing contents of the change tables are sent on first startup.").with_exceptions(SNAPSHOT_MODE),
-    connector("snapshot.mode.configuration.based.snapshot.data", "false", WAL, Honoured, "Whether rows that predate the slot are sent. Applies only with snapshot.mode=configuration_based."),
-    connector("snapshot.mode.configuration.based.start.stream", "false", WAL, Honoured, "Whether events are streamed. Applies only with snapshot.mode=configuration_based."),
-    connector("snapshot.mode.configuration.based.snapshot.on.data.error", "false", WAL, Honoured, "Whether existing rows are sent again if the slot is lost. Applies only with snapshot.mode=configuration_based."),
+    connector("snapshot.mode", "initial", LOG_BASED, Honoured, "Determines whether existing rows are sent on first startup: no_data, initial, when_needed or configuration_based. A value of 'always' is treated as 'initial', and for MySQL, schema_only and recovery as no_data, while never starts at the oldest binlog file. For SQL Server CDC, determines whether the existing contents of the change tables are sent on first startup.").with_exceptions(SNAPSHOT_MODE),
+    connector("snapshot.mode.configuration.based.snapshot.data", "false", WAL_OR_BINLOG, Honoured, "Whether existing rows are sent on first startup. Applies only with snapshot.mode=configuration_based."),
+    connector("snapshot.mode.configuration.based.start.stream", "false", WAL_OR_BINLOG, Honoured, "Whether events are streamed. Applies only with snapshot.mode=configuration_based."),
+    connector("snapshot.mode.configuration.based.snapshot.on.data.error", "false", WAL_OR_BINLOG, Honoured, "Whether existing rows are sent again if the slot or the binlog position is lost. Applies only with snapshot.mode=configuration_based."),
     connector("snapshot.isolation.mode", "serializable", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Transaction isolation level of the snapshot.").with_exceptions(SNAPSHOT_TUNING),
     connector("snapshot.locking.mode", "none", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Determines how tables are locked during a snapshot.").with_exceptions(SNAPSHOT_TUNING),
     connector("snapshot.query.mode", "select_all", WAL, NoEffect(FIXED_SNAPSHOT_METHOD), "Determines how the snapshot query is built.").with_exceptions(SNAPSHOT_TUNING),
@@ -440,7 +476,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
 
     // Value representation.
     connector("extended.headers.enabled", "true", ALL, Honoured, "Whether records include Debezium's context headers."),
-    connector("time.precision.mode", "adaptive", SQL, Honoured, "Representation of date and time values."),
+    connector("time.precision.mode", "adaptive", SQL, Honoured, "Representation of date and time values. For MySQL, adaptive means adaptive_time_microseconds, which is its default."),
     connector("decimal.handling.mode", "precise", SQL, Honoured, "Representation of decimal and numeric values."),
     connector("binary.handling.mode", "bytes", SQL, Honoured, "Representation of binary (bytea) values."),
     connector("hstore.handling.mode", "json", POSTGRES, Honoured, "Representation of hstore values."),
@@ -448,7 +484,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("money.fraction.digits", "2", POSTGRES, OnlyDefault(UNSUPPORTED), "Number of fractional digits in money values."),
     connector("include.unknown.datatypes", "false", ALL, NoEffect("columns of unknown types cannot be sent"), "Whether columns of unknown data types are included."),
     connector("include.schema.comments", "false", ALL, NoEffect("this option affects only schemas, and is rejected if a converter emits schemas"), "Whether column comments are added to the record schema."),
-    connector("include.schema.changes", "true", ALL, NoEffect("outboxd sends only outbox events"), "Whether schema changes are published. Used by connectors other than PostgreSQL."),
+    connector("include.schema.changes", "true", ALL, NoEffect("outboxd sends only outbox events, and nothing to the schema change topic"), "Whether Debezium's MySQL and SQL Server connectors publish schema changes to the topic named by topic.prefix."),
     connector("schema.name.adjustment.mode", "none", ALL, Honoured, "Determines how the topic prefix and table name in the name of an envelope's schema are adjusted for Avro."),
     connector("field.name.adjustment.mode", "none", ALL, Honoured, "Determines how column names are adjusted for Avro. The event router's options can use the adjusted names."),
     connector("unavailable.value.placeholder", "__debezium_unavailable_value", ALL, NoEffect("an insert always includes every value"), "Placeholder for a value that the database did not send."),
@@ -480,7 +516,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("max.queue.size.in.bytes", "0", ALL, Honoured, "Maximum number of bytes in flight. 0 means 64 MiB, or the connector's share of outboxd.memory.budget.bytes if that is less."),
     connector("queue.provider.type", "memory", ALL, NoEffect("events in flight are kept in memory, limited by max.queue.size"), "Storage type of Debezium's event queue."),
     connector("max.batch.size", "2048", ALL, Better("events are forwarded as they arrive"), "Maximum number of events per batch."),
-    connector("poll.interval.ms", "500", WAL, Better("events are forwarded as they arrive"), "Interval between batches, or between reads of SQL Server's change tables.").with_exceptions(DEBEZIUM_POLL_INTERVAL),
+    connector("poll.interval.ms", "500", WAL_OR_BINLOG, Better("events are forwarded as they arrive"), "Interval between batches, or between reads of SQL Server's change tables.").with_exceptions(DEBEZIUM_POLL_INTERVAL),
     connector("poll.dispatch.interval.ms", "", ALL, Better("events are forwarded as they arrive"), "Interval between batches (Debezium 3.7)."),
     connector("errors.max.retries", "-1", ALL, Better(RETRIES_INDEFINITELY), "Maximum number of restarts after an error."),
     connector("retriable.restart.connector.wait.ms", "10000", ALL, Better(RETRIES_INDEFINITELY), "Delay before a restart after a retriable error."),
@@ -525,7 +561,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     router("table.expand.json.payload", "false", ALL, Honoured, "Whether a JSON payload is expanded into a structure."),
     router("table.json.payload.null.behavior", "ignore", ALL, Honoured, "Determines how null values in an expanded payload are handled."),
     router("table.json.payload.empty.array.behavior", "ignore", ALL, Honoured, "Determines how empty arrays in an expanded payload are handled."),
-    router("table.op.invalid.behavior", "warn", WAL, Honoured, "Action to take when an outbox row is updated: warn, error or fatal."),
+    router("table.op.invalid.behavior", "warn", WAL, Honoured, "Action to take when an outbox row is updated: warn, error or fatal.").with_exceptions(BINLOG_OPERATIONS),
     router("route.by.field", "aggregatetype", ALL, Honoured, "Column whose value determines the topic."),
     router("route.topic.regex", "(?<routedByValue>.*)", ALL, Honoured, "Java regular expression that must match the whole value of the route.by.field column."),
     router("route.topic.replacement", "outbox.event.${routedByValue}", ALL, Honoured, "Template for the topic name. It can reference the capture groups of route.topic.regex."),
@@ -542,7 +578,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     converter(".schema.content", "", ALL, NoEffect("this option applies only to JSON deserialisation"), "Schema to use for all JSON input."),
     converter(".plugin.version", "", ALL, NoEffect("outboxd does not load plug-ins, so there is no version to select"), "Version of the converter plug-in that Kafka Connect loads."),
     converter(".decimal.format", "BASE64", SQL, Honoured, "Representation of decimal values in JSON.").with_exceptions(DECIMAL_FORMAT),
-    converter(".replace.null.with.default", "true", POSTGRES, Honoured, "Whether a null value is replaced with the column's default.").with_exceptions(COLUMN_DEFAULTS),
+    converter(".replace.null.with.default", "true", POSTGRES_OR_MYSQL, Honoured, "Whether a null value is replaced with the column's default.").with_exceptions(COLUMN_DEFAULTS),
     converter(".converter.type", "", ALL, NoEffect("the type is implied by the option's prefix"), "Specifies whether the converter handles keys, values or headers."),
     converter(".converter.encoding", "UTF-8", ALL, Honoured, "Character encoding used by StringConverter."),
     converter(".delegate.converter.type", "", ALL, Honoured, "Converter to which a binary converter delegates. This key is also the prefix of that converter's options."),
@@ -709,8 +745,8 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     // The Kafka Connect worker.
     worker("group.id", Honoured, "ID of the Kafka Connect cluster. Exactly-once delivery uses the transactional ID GROUP_ID-NAME-0, where GROUP_ID defaults to outboxd."),
     worker("client.id", NoEffect(CONNECT_RUNTIME), "Client identifier that the worker sends to the brokers."),
-    worker("offset.storage.topic", Honoured, "Topic that stores the position for exactly-once delivery, and from which outboxd adopt reads Debezium's offset. Defaults to connect-offsets."),
-    worker("offset.*", NoEffect("only outboxd adopt reads Debezium's offsets, and only exactly-once delivery stores a position outside the database"), "Offset storage settings."),
+    worker("offset.storage.topic", Honoured, "Topic that stores the position in a binlog or in change tables, or for exactly-once delivery, and from which outboxd adopt reads Debezium's offset. Defaults to connect-offsets."),
+    worker("offset.*", NoEffect("outboxd stores positions only in the database or in the offsets topic, and reads an offsets file only to take over from Debezium"), "Offset storage settings."),
     worker("config.storage.*", NoEffect(WORKER_MODE), "Settings for the topic that stores connector configurations."),
     worker("status.storage.*", NoEffect(CONNECT_RUNTIME), "Settings for the topic that stores connector status."),
     worker("config.providers", NoEffect("a file can always use the built-in providers"), "Names of the config providers that registered connectors can use in worker mode."),
@@ -795,7 +831,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     sql_server("database.sqlserver.agent.status.query", "", NoEffect("this query is used only for Debezium's metrics"), "Query that Debezium uses to check whether SQL Server Agent is running."),
 
     // Options specific to outboxd.
-    outboxd_option("outboxd.source.mode", "log", ALL, Honoured, "Determines how events are read: 'log' reads the WAL or the change tables, and 'poll' queries the outbox tables periodically. If this option is set, the event router and the converters are optional."),
+    outboxd_option("outboxd.source.mode", "log", ALL, Honoured, "Determines how events are read: 'log' reads the WAL, the binlog or the change tables, and 'poll' queries the outbox tables periodically. If this option is set, the event router and the converters are optional."),
     outboxd_option("outboxd.poll.instances", "single", POLLING, Honoured, "Determines how multiple processes share a polled table. With 'single', one process publishes and a standby takes over if it fails. With 'keys', record keys are divided among the processes. With 'any', each process claims unlocked rows, and order is not preserved across processes."),
     outboxd_option("outboxd.poll.lease.table", "", &[PostgresPoll], Honoured, "Table through which instances coordinate instead of advisory locks, in the form schema.table. A pooler in transaction mode requires it, except with outboxd.poll.instances=any, which ignores it. outboxd setup creates it. Stop all instances before you set, change or remove this option."),
     outboxd_option("outboxd.poll.interval.ms", "5000", POLLING, Honoured, "Maximum interval between polls of an idle table. The interval starts at 25 ms and increases while the table remains idle. While there is a backlog, polls run without delay. Cosmos DB is polled at most once a second after events were found.").with_exceptions(OUTBOXD_POLL_INTERVAL),
@@ -869,11 +905,11 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     outboxd_option("outboxd.servicebus.login.file", "", ALL, Honoured, "File that contains a token for the namespace. The file is reread whenever a token is needed."),
     outboxd_option("outboxd.servicebus.management.port", "", ALL, Honoured, "Port that `outboxd check` uses to read queue and topic settings. Defaults to 443, or 5300 for the emulator. There is no default if AMQP uses a non-standard port."),
     outboxd_option("outboxd.servicebus.timeout.ms", "30000", ALL, Honoured, "Timeout for responses from Service Bus. outboxd reconnects when it expires."),
-    outboxd_option("outboxd.database.connection.string", "", SQL_SERVER, Honoured, "ADO.NET or JDBC connection string that specifies the SQL Server address, database and credentials. Individual options take precedence."),
-    outboxd_option("outboxd.database.login", "none", SQL, Honoured, "Source of access tokens for the database, used instead of database.password: azure, aws, command, file or none."),
-    outboxd_option("outboxd.database.login.scope", "", SQL, Honoured, "Scope of Azure tokens for the database. Defaults to the scope of Azure Database for PostgreSQL or Azure SQL."),
-    outboxd_option("outboxd.database.login.command", "", SQL, Honoured, "Command line that prints a token or password for the database."),
-    outboxd_option("outboxd.database.login.file", "", SQL, Honoured, "File that contains a token or password for the database. The file is reread whenever credentials are needed."),
+    outboxd_option("outboxd.database.connection.string", "", SQL_SERVER_OR_MYSQL, Honoured, "Address, database and credentials: an ADO.NET or JDBC connection string for SQL Server, or a URL such as mysql://user:password@host:3306/database?sslMode=REQUIRED, also with mariadb:// or jdbc:. Individual options take precedence."),
+    outboxd_option("outboxd.database.login", "none", POSTGRES_OR_SQL_SERVER, Honoured, "Source of access tokens for the database, used instead of database.password: azure, aws, command, file or none.").with_exceptions(DATABASE_LOGIN),
+    outboxd_option("outboxd.database.login.scope", "", POSTGRES_OR_SQL_SERVER, Honoured, "Scope of Azure tokens for the database. Defaults to the scope of Azure Database for PostgreSQL or Azure SQL.").with_exceptions(DATABASE_LOGIN),
+    outboxd_option("outboxd.database.login.command", "", POSTGRES_OR_SQL_SERVER, Honoured, "Command line that prints a token or password for the database.").with_exceptions(DATABASE_LOGIN),
+    outboxd_option("outboxd.database.login.file", "", POSTGRES_OR_SQL_SERVER, Honoured, "File that contains a token or password for the database. The file is reread whenever credentials are needed.").with_exceptions(DATABASE_LOGIN),
     outboxd_option("outboxd.login.lifetime.ms", "900000", ALL, Honoured, "Assumed lifetime of a token or password if the command does not report an expiry time."),
     outboxd_option("outboxd.azure.tenant.id", "", ALL, Honoured, "Tenant ID of the Microsoft Entra application (AZURE_TENANT_ID)."),
     outboxd_option("outboxd.azure.client.id", "", ALL, Honoured, "Client ID of the application or managed identity (AZURE_CLIENT_ID)."),
@@ -886,7 +922,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     outboxd_option("outboxd.aws.sts.endpoint", "", ALL, Honoured, "AWS STS endpoint that exchanges a web identity token for role credentials. Defaults to the regional endpoint."),
     outboxd_option("outboxd.aws.machine.endpoint", "", ALL, Honoured, "Instance metadata endpoint from which a virtual machine obtains role credentials. Defaults to http://169.254.169.254."),
     outboxd_option("outboxd.on.fatal", "stay", ALL, Honoured, "Action to take after a failure that needs manual intervention. With 'stay', the process keeps running in the failed state and rechecks the cause every 30 s. With 'exit', the process exits with code 1."),
-    outboxd_option("outboxd.position.table", "dbo.outboxd_position", CDC, Honoured, "Table in which outboxd stores its position in SQL Server's change tables, in the form schema.table."),
+    outboxd_option("outboxd.position.table", "dbo.outboxd_position", CHANGE_LOGS, Honoured, "Table in which outboxd stores its position, in the form schema.table. If it is not set and the sink has an offsets topic, the position is stored there, unless SQL Server has the default table. For MySQL, the form is database.table, and the default table is outboxd_position in the outbox's database."),
     outboxd_option("outboxd.position.headers", "false", WAL, Honoured, "Whether each record includes headers with its event's WAL position: the commit LSN, the sequence number within the transaction and the commit time."),
     outboxd_option("outboxd.exactly.once.fallback", "at-least-once", ALL, Honoured, "Action to take if exactly-once delivery is requested but cannot be provided. With 'at-least-once', outboxd warns and delivers at least once. With 'none', it refuses to start. outboxd falls back only when it first becomes active, after waiting up to 60 s for a slow broker to list its topics."),
     outboxd_option("outboxd.exactly.once.commit.interval.ms", "0", ALL, Honoured, "Minimum time between Kafka transactions with exactly-once delivery. It reduces the number of positions in the offsets topic, and delays events by up to this time. A backlog and a clean stop do not wait for it. At most half of outboxd.ready.max.unacknowledged.ms is used."),

@@ -54,12 +54,14 @@ fn peer_options(raw: &RawConfig) -> impl Iterator<Item = PeerOption<'_>> {
 impl PeerOption<'_> {
     fn is_address(&self) -> bool {
         let name = self.name.to_ascii_lowercase();
-        ADDRESS_MARKERS.split(' ').any(|it| name.contains(it))
+        // MySQL's server ID identifies the client.
+        ADDRESS_MARKERS.split(' ').any(|it| name.contains(it)) && name != "database.server.id"
     }
 
     fn is_credential(&self) -> bool {
         let markers = [
             "sslkey",
+            "database.ssl.keystore",
             "ssl.key.",
             "keystore.location",
             "rabbitmq.ssl.certificate",

@@ -6,6 +6,7 @@ use crate::convert::{
     BinaryMode, Converter, ConverterError, DecimalFormat, DecimalMode, HstoreMode, IntervalMode,
     Modes, Options, Role, TimeMode,
 };
+use crate::model::DatabaseKind;
 
 const SIMPLE_HEADER_CONVERTER: &str = "org.apache.kafka.connect.storage.SimpleHeaderConverter";
 
@@ -45,10 +46,15 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, has_messages: bool) -> Opti
 
 /// Resolves the modes that control how certain types are represented before conversion.
 fn modes(reader: &mut ConfigReader<'_>) -> Option<Modes> {
+    // Debezium's MySQL connector has no mode that sends a TIME in milliseconds by default.
+    let adaptive = match reader.raw().source().database() {
+        DatabaseKind::MySql => TimeMode::AdaptiveTimeMicroseconds,
+        _ => TimeMode::Adaptive,
+    };
     let time = reader.choice(
         "time.precision.mode",
         &[
-            ("adaptive", Ok(TimeMode::Adaptive)),
+            ("adaptive", Ok(adaptive)),
             (
                 "adaptive_time_microseconds",
                 Ok(TimeMode::AdaptiveTimeMicroseconds),

@@ -240,7 +240,8 @@ pub(super) fn computations(
                 })
                 .map(Formula::Sql),
             (Some(_), None) => {
-                let message = "SQL can be used only with polled PostgreSQL and SQL Server tables";
+                let message =
+                    "SQL can be used only with polled PostgreSQL, MySQL and SQL Server tables";
                 let fix =
                     "use a template such as '{type}-{id}' or {\"id\":{id},\"data\":{payload}}";
                 reader.problem(name, message, fix);

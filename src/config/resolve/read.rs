@@ -2,15 +2,19 @@
 
 use std::time::Duration;
 
-use super::{ConfigReader, cleanup, cosmos, documents, gaps, mapping, polling, source, sqlserver};
+use super::{
+    ConfigReader, cleanup, cosmos, documents, gaps, mapping, mysql, polling, source, sqlserver,
+};
 use crate::config::{
-    ChangeTables, Connector, CosmosSettings, Polling, PostgresSettings, Settings, SqlServerSettings,
+    BinlogSettings, ChangeTables, Connector, CosmosSettings, MySqlSettings, Polling,
+    PostgresSettings, Settings, SqlServerSettings,
 };
 use crate::model::{
     ConnectorClass, DatabaseKind, GapAuditOptions, Predicate, SourceKind, TableSelection, TopicName,
 };
 use crate::router;
 use crate::source::cosmos::CosmosSource;
+use crate::source::mysql::options::MySqlOptions;
 use crate::source::poll::Mapped;
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
@@ -28,6 +32,11 @@ pub(super) enum ResolvedSource {
         source: Box<Mapped<SqlServerOptions>>,
         polling: Option<Polling>,
         changes: ChangeTables,
+    },
+    MySql {
+        source: Box<Mapped<MySqlOptions>>,
+        polling: Option<Polling>,
+        binlog: BinlogSettings,
     },
     Cosmos {
         source: Box<Mapped<CosmosSource>>,
@@ -107,6 +116,22 @@ impl ResolvedSource {
                     changes: changes?,
                 }
             }
+            DatabaseKind::MySql => {
+                let polling = polling::options(reader);
+                let is_polled = reader.raw().source() == SourceKind::MySqlPoll;
+                let options = mysql::options(reader, is_polled);
+                let binlog = match is_polled {
+                    true => Some(BinlogSettings::default()),
+                    false => mysql::binlog(reader, options.as_ref()),
+                };
+                let mapping = mapping::options(reader, database, polling.iter().flatten().next());
+                let options = options?;
+                Self::MySql {
+                    source: Box::new(Mapped { options, mapping }),
+                    polling: polling?,
+                    binlog: binlog?,
+                }
+            }
             DatabaseKind::Cosmos => {
                 let polling = polling::cosmos_options(reader);
                 let (source, topic) = cosmos::options(reader, polling.as_ref())?;
@@ -124,6 +149,7 @@ impl ResolvedSource {
         match self {
             Self::Postgres { source, .. } => &mut source.tables,
             Self::SqlServer { source, .. } => &mut source.tables,
+            Self::MySql { source, .. } => &mut source.tables,
             Self::Cosmos { source, .. } => &mut source.tables,
         }
     }
@@ -145,6 +171,11 @@ impl ResolvedSource {
                 polling: Some(_),
                 ..
             } => Some(&mut source.mapping),
+            Self::MySql {
+                source,
+                polling: Some(_),
+                ..
+            } => Some(&mut source.mapping),
             Self::Postgres {
                 cleanup_after: Some(_),
                 ..
@@ -156,7 +187,7 @@ impl ResolvedSource {
                 documents::set_columns(reader, source, router);
                 None
             }
-            Self::Postgres { .. } | Self::SqlServer { .. } => None,
+            Self::Postgres { .. } | Self::SqlServer { .. } | Self::MySql { .. } => None,
         };
         let database = mapping.is_some().then(|| reader.raw().source().database());
         let computations = super::message::computations(reader, router.message(), database);
@@ -197,6 +228,16 @@ impl ResolvedSource {
                 source: *source,
                 polling,
                 changes,
+                common,
+            }),
+            Self::MySql {
+                source,
+                polling,
+                binlog,
+            } => Connector::MySql(MySqlSettings {
+                source: *source,
+                polling,
+                binlog,
                 common,
             }),
             Self::Cosmos {

@@ -300,6 +300,14 @@ fn client_certificate(reader: &mut ConfigReader<'_>) -> Option<Option<ClientCert
 /// Resolves the table selection from the include, exclude and ignore lists. Transforms are applied
 /// to the selection later.
 pub(super) fn tables(reader: &mut ConfigReader<'_>) -> Option<TableSelection> {
+    tables_within(reader, ["schema.include.list", "schema.exclude.list"])
+}
+
+/// Like [`tables`], with the options that include and exclude schemas.
+pub(super) fn tables_within(
+    reader: &mut ConfigReader<'_>,
+    schema_keys: [&'static str; 2],
+) -> Option<TableSelection> {
     const INCLUDE: &str = "table.include.list";
     const EXCLUDE: &str = "table.exclude.list";
     const IGNORED: &str = "outboxd.tables.ignored";
@@ -314,7 +322,7 @@ pub(super) fn tables(reader: &mut ConfigReader<'_>) -> Option<TableSelection> {
         (_, None) => IGNORED,
     };
     let (include, exclude) = (reader.text(INCLUDE), reader.text(EXCLUDE));
-    let schemas = name_filter(reader, ["schema.include.list", "schema.exclude.list"]);
+    let schemas = name_filter(reader, schema_keys);
     let ignored_tables = match PatternList::new(reader.text(ignored_key).unwrap_or_default()) {
         Ok(list) => Some(list),
         Err(error) => {
@@ -328,7 +336,7 @@ pub(super) fn tables(reader: &mut ConfigReader<'_>) -> Option<TableSelection> {
     };
     match TableFilter::new(include, exclude) {
         Ok(filter) => Some(
-            TableSelection::new(filter.within(schemas?))
+            TableSelection::new(filter.within_listed(schema_keys[0], schemas?))
                 .without(ignored_tables?)
                 .with_debezium_tables(
                     reader.text("heartbeat.action.query").unwrap_or_default(),
@@ -379,7 +387,7 @@ fn autocreate(reader: &mut ConfigReader<'_>) -> Option<PublicationAutocreate> {
     )
 }
 
-fn snapshot(reader: &mut ConfigReader<'_>) -> Option<SnapshotMode> {
+pub(super) fn snapshot(reader: &mut ConfigReader<'_>) -> Option<SnapshotMode> {
     const KEY: &str = "snapshot.mode";
     const FIX: &str = "use no_data or initial";
     let configured = reader.configured_value(KEY).map(str::to_ascii_lowercase);

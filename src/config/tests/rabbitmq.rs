@@ -172,7 +172,10 @@ fn every_source_takes_templates_and_empty_names() {
         assert_eq!(routing_key, &Some(RoutingKey::Computed), "{source:?}");
 
         let sql = [MessageOptions::EXCHANGE, MessageOptions::ROUTING_KEY].map(|it| (it, "(a)"));
-        let is_polled_sql = matches!(source, SourceKind::PostgresPoll | SourceKind::SqlServerPoll);
+        let is_polled_sql = matches!(
+            source,
+            SourceKind::PostgresPoll | SourceKind::SqlServerPoll | SourceKind::MySqlPoll
+        );
         let loaded = connector(source, &[&base[..], &sql].concat()).load();
         assert_eq!(loaded.is_ok(), is_polled_sql, "{source:?}");
     }

@@ -333,3 +333,19 @@ fn registration_for_debezium_1_gets_no_context_headers() {
         assert_eq!(config.context_headers.is_some(), expected, "{prefix}");
     }
 }
+
+#[test]
+fn mysql_connector_can_be_registered_but_not_take_the_workers_credentials() {
+    const MYSQL: &str = "connector.class=MySqlConnector database.include.list=public \
+                         database.server.id=5 database.ssl.mode=required connect.timeout.ms=1 \
+                         database.query.timeout.ms=1 bigint.unsigned.handling.mode=precise";
+    assert!(assert_accepted("", MYSQL).binlog().is_some());
+    for key in ["database.ssl.keystore", "database.ssl.truststore"] {
+        assert_refused("", &format!("{key}=/etc/hostname {MYSQL}"));
+    }
+    let worker = "database.ssl.keystore=client.p12 database.ssl.mode=disabled";
+    assert_refused(
+        worker,
+        "database.hostname=db connector.class=MySqlConnector",
+    );
+}

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::model::SourceKind::{
-    self, Cosmos, PostgresLog, PostgresPoll, SqlServerCdc, SqlServerPoll,
+    self, Cosmos, MySqlBinlog, MySqlPoll, PostgresLog, PostgresPoll, SqlServerCdc, SqlServerPoll,
 };
 
 /// Returns a minimal connector for the source, with changes.
@@ -12,6 +12,7 @@ pub(super) fn connector(source: SourceKind, changes: &[(&str, &str)]) -> ConfigF
         ("connector.class", "SqlServerConnector"),
         ("database.password", "secret"),
     ];
+    const MYSQL: &[(&str, &str)] = &[("connector.class", "MySqlConnector")];
     const COSMOS: &[(&str, &str)] = &[
         ("connector.class", "CosmosSourceConnector"),
         ("azure.cosmos.account.endpoint", "https://shop.example/"),
@@ -28,6 +29,8 @@ pub(super) fn connector(source: SourceKind, changes: &[(&str, &str)]) -> ConfigF
         PostgresPoll => POLL.to_vec(),
         SqlServerCdc => SQL_SERVER.to_vec(),
         SqlServerPoll => [SQL_SERVER, POLL].concat(),
+        MySqlBinlog => MYSQL.to_vec(),
+        MySqlPoll => [MYSQL, POLL].concat(),
         Cosmos => COSMOS.to_vec(),
     };
     ConfigFixture::minimal(&[&base, changes].concat())
@@ -93,7 +96,7 @@ fn keys_of_another_source_have_no_effect_and_warn_once() {
 
 #[test]
 fn no_data_snapshot_mode_warns_when_polling() {
-    for source in [PostgresPoll, SqlServerPoll, Cosmos] {
+    for source in [PostgresPoll, SqlServerPoll, MySqlPoll, Cosmos] {
         let warning = expect_one_warning(source, "snapshot.mode", "no_data");
         assert!(warning.contains("before the first startup"), "{warning}");
         assert!(warning.contains("mark them as delivered"), "{warning}");
@@ -106,7 +109,11 @@ fn no_data_snapshot_mode_warns_when_polling() {
 fn keep_days_warns_for_log_based_sources() {
     // The default is also misleading, because it suggests that rows are deleted after a week.
     for days in ["3", "7"] {
-        for (source, has_cleanup) in [(PostgresLog, true), (SqlServerCdc, false)] {
+        for (source, has_cleanup) in [
+            (PostgresLog, true),
+            (SqlServerCdc, false),
+            (MySqlBinlog, false),
+        ] {
             let warning = expect_one_warning(source, "outboxd.poll.keep.days", days);
             assert!(warning.contains("deletes no rows"), "{warning}");
             let mentions_cleanup = warning.contains("outboxd.cleanup.after");
@@ -167,7 +174,7 @@ fn explain_describes_no_slot_or_publication_when_polling() {
         ("heartbeat.interval.ms", "1000"),
         ("offsets.storage.topic", "offsets"),
     ];
-    for source in [PostgresPoll, SqlServerPoll, Cosmos] {
+    for source in [PostgresPoll, SqlServerPoll, MySqlPoll, Cosmos] {
         let text = format!("{:?}", explain_fixture(&connector(source, &changes)));
         for word in ["slot", "publication"] {
             assert!(!text.contains(word), "{source:?}: {text}");

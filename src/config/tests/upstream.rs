@@ -4,12 +4,13 @@
 
 use super::super::options;
 use super::*;
+use crate::model::SourceKind;
 
 /// An option defined by Debezium, Kafka Connect or the Java client.
 pub(in crate::config) struct UpstreamOption {
     component: String,
     pub(in crate::config) key: String,
-    default: String,
+    pub(in crate::config) default: String,
     /// Other valid values: the minimum and maximum of a number, or all values of an enumeration.
     values: Vec<String>,
 }
@@ -74,6 +75,8 @@ fn table_covers_all_upstream_options_and_defaults() {
             // If outboxd's default differs, the description must mention the upstream default.
             || row.meaning.contains(&upstream.default)
             || row.key.ends_with(".*")
+            // The table has the PostgreSQL connector's default for an option that both have.
+            || upstream.component == "mysql" && row.sources().contains(&SourceKind::PostgresLog)
             || layer == Layer::Worker;
         if !is_documented {
             undocumented_defaults.push(format!("{}={}", upstream.full_key(), upstream.default));

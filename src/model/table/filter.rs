@@ -12,6 +12,8 @@ use crate::model::{MatchError, NameFilter, PatternList, PatternListError, TableN
 pub struct TableFilter {
     list: NameFilter,
     schemas: NameFilter,
+    /// The option that lists the schemas to include.
+    schemas_key: &'static str,
 }
 
 /// A list entry that matches no existing table.
@@ -55,12 +57,21 @@ impl TableFilter {
         Ok(Self {
             list,
             schemas: NameFilter::All,
+            schemas_key: "schema.include.list",
         })
     }
 
     /// Restricts the filter to these schemas (`schema.include.list`, `schema.exclude.list`).
     pub fn within(self, schemas: NameFilter) -> Self {
         Self { schemas, ..self }
+    }
+
+    /// Like [`Self::within`], for schemas that the option `key` includes.
+    pub(crate) fn within_listed(self, key: &'static str, schemas: NameFilter) -> Self {
+        Self {
+            schemas_key: key,
+            ..self.within(schemas)
+        }
     }
 
     /// Returns whether rows of `table` are captured.
@@ -105,7 +116,7 @@ impl TableFilter {
         let mut unmatched = Vec::new();
         if let NameFilter::Include(patterns) = &self.schemas {
             let names = tables.iter().map(|table| table.schema.clone());
-            unmatched.extend(unmatched_entries("schema.include.list", patterns, names)?);
+            unmatched.extend(unmatched_entries(self.schemas_key, patterns, names)?);
         }
         if let NameFilter::Include(patterns) = &self.list {
             let mut names = Vec::new();

@@ -87,7 +87,9 @@ fn unroutable(reader: &mut ConfigReader<'_>, topic_prefix: Option<&str>) -> Opti
             SourceKind::PostgresLog => {
                 "delivery soon stops behind it, and the database retains WAL"
             }
-            SourceKind::SqlServerCdc => "delivery soon stops behind it, and changes can expire",
+            SourceKind::SqlServerCdc | SourceKind::MySqlBinlog => {
+                "delivery soon stops behind it, and changes can expire"
+            }
             _ => "its row and the later rows with its key stay pending",
         };
         let message = format!(

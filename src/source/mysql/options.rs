@@ -1,0 +1,95 @@
+//! MySQL and MariaDB source options.
+
+use std::time::Duration;
+
+use secrecy::SecretString;
+
+use crate::model::{Renewal, TableSelection};
+pub(crate) use crate::tls::Pem;
+
+/// Connection and table selection options for MySQL or MariaDB.
+#[derive(Debug, Clone)]
+pub(crate) struct MySqlOptions {
+    /// Host name or address (`database.hostname`).
+    pub(crate) host: String,
+    /// TCP port (`database.port`).
+    pub(crate) port: u16,
+    /// The account's name (`database.user`).
+    pub(crate) user: String,
+    /// The account's password, which can be empty (`database.password`).
+    pub(crate) password: SecretString,
+    pub(crate) tls: TlsOptions,
+    /// Reloads the options above if they are read from files.
+    pub(crate) renewal: Option<Renewal<MySqlOptions>>,
+    /// Timeout for connecting and authenticating (`connect.timeout.ms`).
+    pub(crate) connect_timeout: Duration,
+    /// Maximum time without a response during a statement (`database.query.timeout.ms`).
+    pub(crate) query_timeout: Duration,
+    /// The database of table names without one, if the configuration names exactly one.
+    pub(crate) database: Option<String>,
+    /// The selection of outbox tables (`database.include.list`, `table.include.list`, etc.).
+    pub(crate) tables: TableSelection,
+    /// Whether BIGINT UNSIGNED is a decimal instead of a long (`bigint.unsigned.handling.mode`).
+    pub(crate) has_precise_unsigned: bool,
+    /// Whether years below 100 are moved into 1970 to 2069 (`enable.time.adjuster`).
+    pub(crate) adjusts_years: bool,
+}
+
+impl MySqlOptions {
+    pub(crate) const DEFAULT_PORT: u16 = 3306;
+
+    /// Describes the source's location, such as "database claims at db.example.com".
+    pub(crate) fn location(&self) -> String {
+        match &self.database {
+            Some(database) => format!("database {database} at {}", self.host),
+            None => format!("the server at {}", self.host),
+        }
+    }
+}
+
+/// The certificates and checks for TLS.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct TlsOptions {
+    pub(crate) mode: TlsMode,
+    /// The CAs to trust instead of the system's.
+    pub(crate) ca: Option<Pem>,
+    /// The client's certificate chain and its unencrypted key. One file can hold both.
+    pub(crate) identity: Option<(Pem, Pem)>,
+}
+
+/// The value of `database.ssl.mode`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) enum TlsMode {
+    Disabled,
+    /// Encrypt if the server can, and verify nothing.
+    #[default]
+    Preferred,
+    /// Encrypt, and verify nothing.
+    Required,
+    /// Encrypt, and verify the certificate's chain.
+    VerifyCa,
+    /// Encrypt, and verify the certificate's chain and host name.
+    VerifyIdentity,
+}
+
+#[cfg(test)]
+impl MySqlOptions {
+    /// Returns the default options for the table `app.outbox`.
+    pub(crate) fn example() -> Self {
+        let tables = crate::model::TableFilter::new(Some("app.outbox"), None).unwrap();
+        Self {
+            host: "localhost".to_owned(),
+            port: Self::DEFAULT_PORT,
+            user: "outboxd".to_owned(),
+            password: "".into(),
+            tls: TlsOptions::default(),
+            renewal: None,
+            connect_timeout: Duration::from_secs(30),
+            query_timeout: Duration::from_secs(60),
+            database: Some("app".to_owned()),
+            tables: TableSelection::new(tables),
+            has_precise_unsigned: false,
+            adjusts_years: true,
+        }
+    }
+}
