@@ -1,9 +1,9 @@
 //! outboxd delivers transactional outboxes to message brokers.
 //!
-//! It reads events from PostgreSQL's write-ahead log or SQL Server's change tables, or by polling
-//! PostgreSQL, SQL Server or Azure Cosmos DB. It routes them like Debezium's Outbox Event Router,
-//! sends them to Kafka, RabbitMQ, Azure Event Hubs or Azure Service Bus, and **confirms an event to
-//! the database only after the broker has acknowledged it**.
+//! It reads events from PostgreSQL's write-ahead log, MySQL's binlog or SQL Server's change tables,
+//! or by polling those databases, MariaDB or Azure Cosmos DB. It routes them like Debezium's Outbox
+//! Event Router, sends them to Kafka, RabbitMQ, Azure Event Hubs or Azure Service Bus, and
+//! **confirms an event to the database only after the broker has acknowledged it**.
 //!
 //! # Layout
 //! Modules are listed in data-flow order; acknowledgements flow in the opposite direction.

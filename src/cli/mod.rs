@@ -59,12 +59,12 @@ impl From<Exit> for ExitCode {
     }
 }
 
-/// Delivers transactional outboxes from PostgreSQL, SQL Server or Azure Cosmos DB to Kafka, RabbitMQ,
-/// Azure Event Hubs or Azure Service Bus.
+/// Delivers transactional outboxes from PostgreSQL, MySQL, SQL Server or Azure Cosmos DB to Kafka,
+/// RabbitMQ, Azure Event Hubs or Azure Service Bus.
 ///
-/// outboxd reads PostgreSQL's WAL or SQL Server's change tables, like Debezium's Outbox Event
-/// Router, or polls a table or container. An event counts as delivered only after the broker has
-/// acknowledged it.
+/// outboxd reads PostgreSQL's WAL, MySQL's binlog or SQL Server's change tables, like Debezium's
+/// Outbox Event Router, or polls a table or container. An event counts as delivered only after the
+/// broker has acknowledged it.
 #[derive(Debug, Parser)]
 #[command(version = version(), arg_required_else_help = true, after_long_help = ENVIRONMENT_HELP)]
 struct Cli {
@@ -107,7 +107,7 @@ With ...login=aws (same meaning as in the AWS SDKs):
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Generate a configuration for the outbox in a PostgreSQL, SQL Server or Cosmos DB database.
+    /// Generate a configuration for the outbox in PostgreSQL, MySQL, SQL Server or Cosmos DB.
     ///
     /// Finds the table, and infers from its definition and a sample of its rows which rows are
     /// pending, how to mark them and how to build messages. Each inference is written to FILE with
@@ -177,7 +177,7 @@ enum Command {
     /// Check whether outboxd can take over from Debezium or a polling worker, and print takeover and
     /// rollback steps.
     ///
-    /// For the WAL and change tables, reads Debezium's offset and the slot or change tables.
+    /// For the WAL, the binlog and change tables, compares Debezium's offset with the database.
     ///
     /// For a polled outbox, samples up to 400 of the 2,000 newest delivered rows, and finds the
     /// worker's records of them by event id or payload. It shows how outboxd's messages differ in
@@ -222,15 +222,16 @@ enum Command {
     /// The first line is the verdict: ok, info, warn, page or unknown. Only a running instance can
     /// tell that events are being delivered, so the command asks it over HTTP.
     ///
-    /// With --json, a WAL connector has the keys `gaps`, `gaps_stored` and `unverified`. Each
-    /// polled table has `rejected_rows`, `stranded_rows`, `stranded_rows_by_state` and
+    /// With --json, a WAL connector has the keys `gaps`, `gaps_stored` and `unverified`, and a
+    /// binlog connector has `binlog`. Each polled table
+    /// has `rejected_rows`, `stranded_rows`, `stranded_rows_by_state` and
     /// `stranded_rows_partial`, and `open_transactions` lists the transactions that slow polling.
     ///
     /// Exit codes: 0 no problem found, or only a warning; 1 the instance has a problem that pages,
     /// the source is missing or unusable, there are open gaps, polled rows are dead, rejected, late
     /// or stranded in a waiting state, or (with --for-upgrade) some events have not been delivered.
     Status(status::StatusArgs),
-    /// Permanently skip an undeliverable event in PostgreSQL's WAL or a SQL Server change table.
+    /// Permanently skip an undeliverable event in the WAL, the binlog or a change table.
     ///
     /// Run this command in place of the outboxd process that failed on the event. The command
     /// delivers all earlier events, skips the event, and exits once the transaction is confirmed.

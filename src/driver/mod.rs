@@ -5,13 +5,14 @@
 //!
 //! - `interface` defines [`SourceDriver`].
 //! - `wal`, `polled` and `changes` implement it, one for each relay loop.
-//! - `postgres`, `sqlserver` and `cosmos` add what depends on the database, such as its setup SQL.
+//! - `postgres`, `mysql`, `sqlserver` and `cosmos` add what depends on the database, such as its setup SQL.
 //! - `run`, `check`, `setup`, `status` and `takeover` have the parts of those commands that all share.
 
 mod changes;
 mod check;
 mod cosmos;
 mod interface;
+mod mysql;
 mod polled;
 mod postgres;
 mod run;
@@ -42,6 +43,10 @@ pub(crate) fn select(connector: &Connector) -> Box<dyn SourceDriver + '_> {
             None => Box::new(WalDriver(config)),
         },
         Connector::SqlServer(config) => match config.polled() {
+            Some(polled) => Box::new(PolledDriver::new(polled, config)),
+            None => Box::new(ChangeDriver(config)),
+        },
+        Connector::MySql(config) => match config.polled() {
             Some(polled) => Box::new(PolledDriver::new(polled, config)),
             None => Box::new(ChangeDriver(config)),
         },

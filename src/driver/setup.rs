@@ -1,13 +1,16 @@
 //! The parts of `outboxd setup` that do not depend on the database.
 
+mod columns;
 mod similar;
 
+pub(super) use columns::{ColumnTypes, event_columns};
 pub(super) use similar::check_new_table;
 
 use super::{CommandError, Output, select};
 use crate::config::{Connector, PollConfig};
-use crate::model::{Finding, Severity};
-use crate::relay::{PolledOutboxes, TableGuard, findings};
+use crate::model::{Finding, Severity, quantity};
+use crate::relay::{PolledOutboxes, TableGuard, findings, preview_retention};
+use crate::source::poll::Keep;
 
 /// The arguments of `outboxd setup`.
 #[derive(Default)]
@@ -72,6 +75,35 @@ pub(super) async fn admit_polling(
         Err(error) => Err(TableGuard::unknown_peers(&error)),
     };
     admit(peers.unwrap_or_else(|unknown| vec![unknown]), output)
+}
+
+/// Writes the number of old rows that `run` will delete. A failed login is tolerated, because the
+/// database user may not exist yet.
+pub(super) async fn write_deletions(config: PollConfig<'_>, output: &dyn Output) {
+    let Keep::Days(days) = config.polling.queue.keep else {
+        return;
+    };
+    match Box::pin(preview_retention(config)).await {
+        Ok(findings) => {
+            for finding in findings {
+                output.line(&format_args!("\n{}", sql_comment(&format!("{finding}."))));
+            }
+        }
+        Err(_) => output.line(&format_args!(
+            "\n-- outboxd run deletes delivered rows older than {} (outboxd.poll.keep.days). These rows could not be counted;\n-- run outboxd check to count them.",
+            quantity(days, "day", "days")
+        )),
+    }
+}
+
+/// Refuses `--apply`, for a database whose script is only printed.
+pub(super) fn refuse_to_apply(request: &SetupRequest) -> Result<(), CommandError> {
+    match request.should_apply {
+        true => Err(CommandError::usage(
+            "--apply is supported only for PostgreSQL; run the SQL from `outboxd setup` as an administrator",
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Formats text as an SQL comment.

@@ -1,10 +1,9 @@
 //! Idempotent setup scripts for SQL Server outboxes.
 
-use crate::config::{PollConfig, SqlServerSettings};
+use crate::config::SqlServerSettings;
 use crate::driver::Output;
 use crate::driver::setup::{check_new_table, sql_comment};
-use crate::model::{StateOptions, TableName, quantity};
-use crate::relay::preview_retention;
+use crate::model::{StateOptions, TableName};
 use crate::source::poll::Mapped;
 use crate::source::poll::{Keep, QueueOptions};
 use crate::source::sqlserver::{
@@ -113,24 +112,6 @@ fn mapped_privileges(states: &StateOptions, queue: &QueueOptions) -> Vec<String>
     let mut privileges = vec!["SELECT".to_owned()];
     privileges.extend((!columns.is_empty()).then(|| format!("UPDATE ({})", columns.join(", "))));
     privileges
-}
-
-/// Writes the number of old rows that `run` will delete. A failed login is tolerated, because the
-/// database user may not exist yet.
-pub(super) async fn write_deletions(config: PollConfig<'_>, output: &dyn Output) {
-    let Keep::Days(days) = config.polling.queue.keep else {
-        return;
-    };
-    match Box::pin(preview_retention(config)).await { Ok(findings) => {
-            for finding in findings {
-                output.line(&format_args!("\n{}", sql_comment(&format!("{finding}."))));
-            }
-        }
-        Err(_) => output.line(&format_args!(
-            "\n-- outboxd run deletes delivered rows older than {} (outboxd.poll.keep.days). These rows could not be counted;\n-- run outboxd check to count them.",
-            quantity(days, "day", "days")
-        )),
-    }
 }
 
 /// Writes the setup script for change data capture.

@@ -8,6 +8,7 @@ use crate::sqlserver_mock::{DATABASE, PASSWORD, USER};
 use crate::support::cosmos::MockCosmos;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::mysql::Outbox;
 use crate::support::outboxd::{CommandOutput, Setup, list_commands};
 use crate::support::polled::PolledOutbox;
 use crate::support::services::{Services, scratch_dir};
@@ -36,6 +37,38 @@ fn init_arguments(database: &TestDatabase, mode: &str) -> Vec<String> {
         mode,
     ];
     arguments.map(str::to_owned).into()
+}
+
+/// Returns a MySQL source. It has no token login.
+async fn mysql_source(name: &'static str, mode: &str) -> SourceFixture {
+    let mut outbox = Outbox::new().await;
+    if mode == "poll" {
+        let mark = "ALTER TABLE outbox ADD processed_at DATETIME(6), ADD INDEX (processed_at, id)";
+        outbox.execute(mark).await;
+        for (key, value) in [
+            ("outboxd.source.mode", mode),
+            ("database.user", "root"),
+            ("database.password", "root"),
+        ] {
+            outbox.setup.set(key, value);
+        }
+    } else {
+        // Nothing is pending before the first start.
+        assert_eq!(outbox.start().await.stop().await, 0);
+    }
+    let (port, database) = (outbox.server.port(), &outbox.name);
+    SourceFixture {
+        name,
+        event: outbox.insert("CLM-1", "{}").await.to_string(),
+        init: vec![
+            format!("--database=mysql://root:root@127.0.0.1:{port}/{database}"),
+            format!("--brokers={}", outbox.kafka),
+            format!("--mode={mode}"),
+        ],
+        login_option: "",
+        setup: outbox.setup,
+        _servers: Box::new(outbox.database),
+    }
 }
 
 async fn sources() -> [SourceFixture; 5] {
@@ -151,9 +184,10 @@ const CASES: [CommandCase; 16] = [
 impl SourceFixture {
     /// Runs the command and returns whether this source supports it.
     async fn supports(&self, &(command, arguments, codes, expected): &CommandCase) -> bool {
-        let lsn = match self.name.starts_with("SQL Server") {
-            true => "00000000:00000000:0001",
-            false => "0/1",
+        let lsn = match self.name {
+            "MySQL binlog" => "binlog.000001:4",
+            name if name.starts_with("SQL Server") => "00000000:00000000:0001",
+            _ => "0/1",
         };
         let arguments = arguments.replace("$ID", &self.event).replace("$LSN", lsn);
         let arguments: Vec<&str> = arguments.split_whitespace().collect();
@@ -203,9 +237,12 @@ impl SourceFixture {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn manual_lists_supported_commands_per_source() {
-    let sources = sources().await;
-    let names = sources.each_ref().map(|source| source.name).join(" | ");
-    let mut table = format!("| Command | {names} |\n|---|---|---|---|---|---|\n");
+    let mut sources = Vec::from(sources().await);
+    sources.insert(2, mysql_source("MySQL binlog", "log").await);
+    sources.insert(3, mysql_source("MySQL polling", "poll").await);
+    let names = Vec::from_iter(sources.iter().map(|source| source.name)).join(" | ");
+    let rule = "---|".repeat(sources.len() + 1);
+    let mut table = format!("| Command | {names} |\n|{rule}\n");
     for case in &CASES {
         let mut row = format!("| `{}` |", case.0);
         for source in &sources {

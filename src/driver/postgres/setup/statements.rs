@@ -6,7 +6,8 @@ use postgres_protocol::escape::escape_identifier;
 
 use super::slot;
 use crate::config::PostgresSettings;
-use crate::model::{KeySource, TableName};
+use crate::driver::setup::{ColumnTypes, event_columns};
+use crate::model::TableName;
 use crate::relay::findings::{Severity, SlotUse};
 use crate::relay::log::findings::check_slot;
 use crate::router;
@@ -147,68 +148,19 @@ pub(super) fn create_outbox_table_sql(name: &TableName, router: &router::RouterS
     let sql = extract_statement(OUTBOX_SQL, "CREATE TABLE IF NOT EXISTS public.outbox");
     let (_, body) = sql.split_once('(').unwrap_or_default();
     let body = body.trim_end_matches(';').trim_end().trim_end_matches(')');
-    let mut columns = Vec::new();
-    let mut added_columns = BTreeSet::new();
-    let mut add = |column: &str, definition: &str| {
-        if added_columns.insert(column.to_owned()) {
-            columns.push(format!("    {} {definition}", escape_identifier(column)));
-        }
+    let template = body.lines().filter_map(|line| {
+        let (column, definition) = line.trim().trim_end_matches(',').split_once(' ')?;
+        Some((column, definition.trim()))
+    });
+    let types = ColumnTypes {
+        text: "text",
+        json: "jsonb",
+        integer: "integer",
+        timestamp: "timestamp",
     };
-    let message = router.message();
-    for line in body.lines() {
-        let line = line.trim().trim_end_matches(',');
-        let Some((column, definition)) = line.split_once(' ') else {
-            continue;
-        };
-        let column = match column {
-            "aggregate_type" if router.has_fixed_topic() => continue,
-            "aggregate_id" if message.key_source() != KeySource::Column => continue,
-            "id" => &router.id_column,
-            "aggregate_type" => &router.route_column,
-            "aggregate_id" => &router.key_column,
-            "payload" => &router.payload_column,
-            other => other,
-        };
-        if message.expression(column).is_none() {
-            add(column, definition.trim());
-        }
-    }
-    for selector in message
-        .computed
-        .iter()
-        .flat_map(|it| it.expression.selectors())
-    {
-        let is_json = selector.is_field() || selector.column == "payload";
-        add(&selector.column, if is_json { "jsonb" } else { "text" });
-    }
-    let headers = message
-        .headers
-        .iter()
-        .filter(|it| message.expression(&it.column).is_none());
-    for selector in message.key_field().into_iter().chain(headers) {
-        add(&selector.column, "jsonb");
-    }
-    for placement in &router.placements {
-        let definition = match placement.place {
-            router::Place::Header | router::Place::Envelope => "text",
-            router::Place::Partition => "integer",
-        };
-        add(&placement.column, definition);
-    }
-    for selector in message.trace_selectors() {
-        let definition = if selector.is_field() { "jsonb" } else { "text" };
-        add(&selector.column, definition);
-    }
-    if let Some(column) = &router.timestamp_column {
-        add(column, "timestamp");
-    }
-    if let Some(column) = router
-        .version_column
-        .as_ref()
-        .filter(|_| router.has_envelope())
-    {
-        add(column, "integer");
-    }
+    let columns = event_columns(router, template, &types).into_iter();
+    let columns = columns.map(|(name, rest)| format!("    {} {rest}", escape_identifier(&name)));
+    let columns = Vec::from_iter(columns);
     format!(
         "CREATE TABLE IF NOT EXISTS {} (\n{}\n);",
         quoted(name),

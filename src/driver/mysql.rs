@@ -1,0 +1,86 @@
+//! What the commands need from MySQL and MariaDB, for polled tables and for the binlog.
+
+mod adopt;
+mod setup;
+mod status;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use super::changes::{ChangeDatabase, LogDetails, LogName};
+use super::polled::PolledDatabase;
+use super::setup::{NewTablePlan, admit_polling, refuse_to_apply, write_deletions};
+use super::{CommandError, Output, SetupRequest, Takeover};
+use crate::config::{MySqlSettings, PollConfig, Settings};
+use crate::relay::changes::ChangeConfig;
+use crate::source::changes::{ChangeSource, SourcePosition};
+use setup::Script;
+
+impl ChangeConfig for MySqlSettings {
+    fn settings(&self) -> &Settings {
+        self
+    }
+
+    fn change_source(&self) -> Arc<dyn ChangeSource> {
+        Arc::new(self.binlog_source())
+    }
+}
+
+#[async_trait(?Send)]
+impl PolledDatabase for MySqlSettings {
+    async fn set_up(
+        &self,
+        config: PollConfig<'_>,
+        request: &SetupRequest,
+        output: &dyn Output,
+    ) -> Result<(), CommandError> {
+        refuse_to_apply(request)?;
+        let script = Box::pin(Script::inspect(self, output)).await?;
+        let admission = admit_polling(config, output).await;
+        admission.map_err(CommandError::Preflight)?;
+        script.write(output);
+        setup::write_table_changes(config, output).await;
+        write_deletions(config, output).await;
+        Ok(())
+    }
+
+    async fn plan_new_table(&self, _: PollConfig<'_>, output: &dyn Output) -> NewTablePlan {
+        Script::for_new_tables(self).write(output);
+        NewTablePlan::default()
+    }
+}
+
+#[async_trait(?Send)]
+impl ChangeDatabase for MySqlSettings {
+    fn log_name(&self) -> LogName {
+        LogName {
+            database: "MySQL",
+            noun: "binlog files",
+            heading: "Binlog",
+        }
+    }
+
+    async fn set_up(
+        &self,
+        request: &SetupRequest,
+        output: &dyn Output,
+    ) -> Result<(), CommandError> {
+        refuse_to_apply(request)?;
+        Box::pin(Script::inspect(self, output)).await?.write(output);
+        Ok(())
+    }
+
+    fn plan_new_table(&self, output: &dyn Output) -> NewTablePlan {
+        Script::for_new_tables(self).write(output);
+        NewTablePlan::default()
+    }
+
+    async fn adopt(&self) -> Result<Takeover, CommandError> {
+        adopt::adopt(self).await
+    }
+
+    async fn log_details(&self, stored: Option<&SourcePosition>) -> LogDetails {
+        Box::pin(status::describe_binlog(self, stored)).await
+    }
+}
