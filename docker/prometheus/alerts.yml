@@ -512,3 +512,22 @@ groups:
           action: >-
             Run curl http://HOST:8080/health/ready for the reason. To extend the retention:
             EXEC sys.sp_cdc_change_job @job_type = N'cleanup', @retention = 20160;
+
+      - alert: OutboxdBinlogExpires
+        expr: >-
+          outboxd_binlog_lag_seconds > outboxd_binlog_headroom_seconds
+          or outboxd_binlog_lag_seconds > 86400
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          runbook_url: docs/runbooks/behind.md#the-binlog-is-about-to-expire
+          summary: >-
+            Connector {{ $labels.connector }} is {{ $value | humanizeDuration }} behind in MySQL's
+            binlog.
+          meaning: >-
+            The server removes binlog files after the retention period, even if their events have
+            not been delivered. Less than half of that period is left, or the lag exceeds the
+            changes-lag limit (one day by default).
+          action: >-
+            Run curl http://HOST:8080/health/ready for the reason. To extend the retention to 30
+            days: SET PERSIST binlog_expire_logs_seconds = 2592000;

@@ -818,6 +818,43 @@ tests:
       - expr: ALERTS{alertname="OutboxdChangesExpire",alertstate="firing"}
         eval_time: 10m
         exp_samples: []
+  - name: "OutboxdBinlogExpires fires: half of the retention is used"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_binlog_lag_seconds{connector="claims"}'
+        values: '7000+60x20'
+      - series: 'outboxd_binlog_headroom_seconds{connector="claims"}'
+        values: '7400-60x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdBinlogExpires",alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdBinlogExpires",alertstate="firing",severity="page",connector="claims"}'
+            value: 1
+  - name: "OutboxdBinlogExpires fires: a day behind, with unknown retention"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_binlog_lag_seconds{connector="claims"}'
+        values: '86400+60x20'
+      - series: 'outboxd_binlog_headroom_seconds{connector="claims"}'
+        values: '_x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdBinlogExpires",alertstate="firing"}
+        eval_time: 10m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdBinlogExpires",alertstate="firing",severity="page",connector="claims"}'
+            value: 1
+  - name: "OutboxdBinlogExpires does not fire: well within retention"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_binlog_lag_seconds{connector="claims"}'
+        values: '7000+60x20'
+      - series: 'outboxd_binlog_headroom_seconds{connector="claims"}'
+        values: '252200-60x20'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdBinlogExpires",alertstate="firing"}
+        eval_time: 10m
+        exp_samples: []
   - name: "OutboxdGapOpen fires: events are missing"
     interval: 1m
     input_series:

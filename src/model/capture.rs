@@ -20,3 +20,10 @@ pub struct CaptureView {
     #[serde(rename = "retention_seconds")]
     pub retention: Option<u64>,
 }
+
+impl CaptureView {
+    /// Returns the time until the oldest undelivered change can expire, in seconds.
+    pub(crate) fn headroom(self) -> Option<u64> {
+        Some(self.retention?.saturating_sub(self.lag))
+    }
+}

@@ -74,6 +74,11 @@ causes! {
     PositionLost: "position_lost", Page, Some("slot-lost");
     /// Changes were removed from the database's change tables before outboxd read them.
     ChangesExpired: "changes_expired", Page, Some("change-tables");
+    /// MySQL's binlog does not continue from the connector's position: it was purged or reset, or
+    /// belongs to another server.
+    BinlogGap: "binlog_gap", Page, Some("binlog-gap");
+    /// MySQL's binlog has a transaction whose events cannot be read.
+    BinlogStopped: "binlog_stopped", Page, Some("binlog-stops");
     /// The database cannot be reached, is not responding, or is starting or shutting down.
     DatabaseUnavailable: "database_unavailable", Page, Some("database-unavailable");
     /// The database rejects requests because its provisioned throughput is exhausted.
@@ -137,6 +142,8 @@ causes! {
     LogRetention: "log_retention", Page, Some("disk-filling");
     /// Undelivered changes are older than a day, or than half of their retention period.
     ChangesExpiring: "changes_expiring", Page, Some("change-tables");
+    /// The unread part of MySQL's binlog is older than a day, or than half of its retention period.
+    BinlogExpiring: "binlog_expiring", Page, Some("binlog-expiring");
     /// A token expires within two minutes, and has not been renewed.
     TokenExpiring: "token_expiring", Page, Some("credentials");
     /// A polled row has been pending for a minute.

@@ -64,7 +64,7 @@ struct StatusInner {
     spelling: OnceLock<Spelling>,
     /// Held during an event search.
     search_lock: tokio::sync::Mutex<()>,
-    /// Progress of the CDC capture job, if the source is SQL Server change tables.
+    /// The lag behind SQL Server's capture job or MySQL's binlog, if that is the source.
     capture: Arc<Mutex<Option<CaptureView>>>,
 }
 
@@ -469,11 +469,16 @@ impl ConnectorStatus {
             capture,
             ..
         } = &*self.shared;
-        CaptureMetrics::register(registry, &info.name, Arc::clone(capture))
+        let database = self.class().database;
+        CaptureMetrics::register(registry, &info.name, database, Arc::clone(capture))
     }
 
     pub(super) fn capture_view(&self) -> Option<CaptureView> {
-        *self.shared.capture.lock()
+        (*self.shared.capture.lock()).filter(|_| !self.class().database.has_binlog())
+    }
+
+    pub(super) fn binlog_view(&self) -> Option<CaptureView> {
+        (*self.shared.capture.lock()).filter(|_| self.class().database.has_binlog())
     }
 
     /// Returns the backlog of each polled table.

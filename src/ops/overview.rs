@@ -98,6 +98,8 @@ pub(super) struct Overview {
     tables: Vec<TableOverview>,
     /// CDC progress; null for other sources, or if the database is not responding.
     capture: Option<CaptureView>,
+    /// Null for other sources, on a standby, or if the database is not responding.
+    binlog: Option<BinlogOverview>,
     events: u64,
     topics: Vec<TopicOverview>,
     further_topics: usize,
@@ -120,6 +122,14 @@ struct TableOverview {
     waiting: TableBacklog,
     /// Null until the rows have been counted.
     seen_seconds_ago: Option<f64>,
+}
+
+/// The values of the metrics with the same names.
+#[derive(Debug, Serialize)]
+struct BinlogOverview {
+    lag_seconds: u64,
+    retention_seconds: Option<u64>,
+    headroom_seconds: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -268,6 +278,11 @@ impl ConnectorStatus {
                 })
                 .collect(),
             capture: self.capture_view(),
+            binlog: self.binlog_view().map(|view| BinlogOverview {
+                lag_seconds: view.lag,
+                retention_seconds: view.retention,
+                headroom_seconds: view.headroom(),
+            }),
             events: self.counters().events(),
             topics: topics
                 .into_iter()

@@ -32,6 +32,8 @@ const VERIFICATION: &str = "verification";
 /// the `runbook` field of JSON responses. Deployed alerts link to `NAME.md` in a copy of
 /// docs/runbooks, so each section also keeps a file there that contains only its link.
 const FORMER_NAMES: &[(&str, &str)] = &[
+    ("binlog-expiring", "behind.md#the-binlog-is-about-to-expire"),
+    ("binlog-stops", "binlog-gap.md#a-transaction-cannot-be-read"),
     ("change-tables", "behind.md#change-tables-are-lagging"),
     ("dead-rows", "poison-event.md#dead-rows"),
     ("debezium", "../start/from-debezium.md"),

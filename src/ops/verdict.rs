@@ -140,6 +140,7 @@ impl ConnectorStatus {
             problems.extend(slot::problem(&self.info().slot, observation.view, &state));
         }
         problems.extend(self.capture_view().into_iter().flat_map(risks::of_capture));
+        problems.extend(self.binlog_view().and_then(risks::of_binlog));
         problems.extend(risks::of_tables(&self.tables()));
         problems
     }

@@ -80,7 +80,7 @@ const LIMITS: [Limit; 15] = [
     limit(
         "changes-lag",
         "86400",
-        "backlog of undelivered captured changes, in seconds",
+        "backlog in change tables or in a binlog, in seconds",
     ),
 ];
 /// Default runbook location, relative to the repository root.

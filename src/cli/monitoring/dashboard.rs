@@ -109,6 +109,10 @@ const PANELS: &[Panel] = &[
     graph("Brokers connected", "none", &[("outboxd_broker_up{@}", "{{broker}}")]),
     graph("catalog_xmin age", "none", &[("outboxd_slot_catalog_xmin_age{@}", "{{connector}}")]),
     graph("Remaining token lifetime", "s", &[("outboxd_token_expiry_timestamp_seconds{@} - time()", "{{connector}}, {{for}}")]),
+    graph("MySQL binlog", "s", &[
+        ("outboxd_binlog_lag_seconds{@}", "lag, {{connector}}"),
+        ("outboxd_binlog_headroom_seconds{@}", "time until expiry, {{connector}}"),
+    ]),
     graph("Memory", "bytes", &[("process_resident_memory_bytes * on (instance, job) group_left () outboxd_build_info", "{{instance}}")]),
     graph("CPU", "none", &[("rate(process_cpu_seconds_total[$__rate_interval]) * on (instance, job) group_left () outboxd_build_info", "{{instance}}")]),
 ];

@@ -24,6 +24,10 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
     if cause == Cause::PausedRetainingLog {
         info.names.insert("SLOT", "claims".to_owned());
     }
+    if cause == Cause::BinlogExpiring {
+        info.settings
+            .insert("connector.class".to_owned(), "MySql".to_owned());
+    }
     let status = monitor.connector(info);
     status.report_streaming(None);
     let table = || status.queue_metrics("public.outbox");
@@ -52,7 +56,7 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
     match cause {
         Cause::Paused | Cause::PausedRetainingLog => status.set_paused(),
         Cause::CaptureStopped => capture(901, 0),
-        Cause::ChangesExpiring => capture(0, 1801),
+        Cause::ChangesExpiring | Cause::BinlogExpiring => capture(0, 1801),
         Cause::GapOpen => gap(GapState::Missing),
         Cause::GapUnverified => gap(GapState::Unverified),
         Cause::LogRetention => status.record_slot(Some(&SlotView {

@@ -252,7 +252,7 @@ slot: SlotMetrics::register(name),
             DeadLetter => self.handles.dead_letters.increment(events),
             Operator => self.handles.skipped_events.increment(events),
             OtherTable | IgnoredTable | OtherMessage | Update | Transform | NullValue
-            | NotInSnapshot | Unroutable => {}
+            | NotInSnapshot | Unroutable | AcceptedGap => {}
         }
     }
 

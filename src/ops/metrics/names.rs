@@ -250,6 +250,17 @@ metrics! {
         }
     }
 
+    /// These metrics are exported only for the binlog, and are refreshed every 5 s. They are NaN on a standby.
+    section "MySQL binlog" {
+        names {
+            BINLOG_LAG = gauge("outboxd_binlog_lag_seconds", Unit::Seconds, "Age of the oldest transaction after the stored position; 0 if there is none");
+            /// NaN if it is unlimited or unknown.
+            BINLOG_RETENTION = gauge("outboxd_binlog_retention_seconds", Unit::Seconds, "Time for which the server keeps binlog files");
+            /// `PURGE BINARY LOGS`, or a provider that is short of disk space, can remove it sooner.
+            BINLOG_HEADROOM = gauge("outboxd_binlog_headroom_seconds", Unit::Seconds, "Time until that transaction can expire");
+        }
+    }
+
     section "Cosmos DB" {
         handles {
             request_units = counter("outboxd_request_units_total", Unit::Count, "Request units charged by Cosmos DB");

@@ -74,6 +74,13 @@ const captureValues = (capture) => factList([
   ["kept", "change retention", duration(capture.retention_seconds)],
 ]);
 
+/** @type {(binlog: NonNullable<Connector["binlog"]>) => HTMLElement} */
+const binlogValues = (binlog) => factList([
+  ["lag", "binlog not delivered", binlog.lag_seconds ? duration(binlog.lag_seconds) : "none"],
+  ["kept", "binlog retention", duration(binlog.retention_seconds)],
+  ["safe", "time until expiry", duration(binlog.headroom_seconds)],
+]);
+
 /** @type {(table: PolledTable) => HTMLElement} */
 const tableRow = (table) => {
   const age = table.seen_seconds_ago;
@@ -182,6 +189,7 @@ const values = (c, now) => make("div", "values",
   factList(deliveryFacts(c)),
   ...(c.slot_name ? slotValues(c) : []),
   c.capture ? captureValues(c.capture) : "",
+  c.binlog ? binlogValues(c.binlog) : "",
   c.tables.length ? tableValues(c.tables) : "",
   charts(c, now),
   ...history(c));

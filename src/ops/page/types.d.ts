@@ -38,6 +38,7 @@ interface Connector {
   gaps: unknown[];
   tables: PolledTable[];
   capture: { age_seconds: number; lag_seconds: number; retention_seconds: Optional } | null;
+  binlog: { lag_seconds: number; retention_seconds: Optional; headroom_seconds: Optional } | null;
   events: number;
   topics: { topic: string; events: number }[];
   further_topics: number;

@@ -1,4 +1,4 @@
-//! The problems of polled tables, change tables and tokens. The limits are the defaults of
+//! The problems of polled tables, change logs and tokens. The limits are the defaults of
 //! `outboxd alerts`.
 
 use std::collections::BTreeMap;
@@ -34,8 +34,7 @@ pub(super) fn of_capture(capture: CaptureView) -> impl Iterator<Item = Problem> 
         );
         Problem::new(Cause::CaptureStopped, detail)
     });
-    let limit = capture.retention.map_or(u64::MAX, |seconds| seconds / 2);
-    let expiring = (capture.lag > limit.min(MAX_CHANGES_LAG_SECONDS)).then(|| {
+    let expiring = is_expiring(capture).then(|| {
         let detail = format!(
             "Changes have been pending for {}. The cleanup job deletes them after its retention period, \
              even if they have not been delivered.",
@@ -44,6 +43,22 @@ pub(super) fn of_capture(capture: CaptureView) -> impl Iterator<Item = Problem> 
         Problem::new(Cause::ChangesExpiring, detail)
     });
     stopped.into_iter().chain(expiring)
+}
+
+pub(super) fn of_binlog(binlog: CaptureView) -> Option<Problem> {
+    is_expiring(binlog).then(|| {
+        let detail = format!(
+            "The binlog has been unread for {}. The server removes its files after their retention period, \
+             even if their events have not been delivered.",
+            format_age(Duration::from_secs(binlog.lag))
+        );
+        Problem::new(Cause::BinlogExpiring, detail)
+    })
+}
+
+fn is_expiring(log: CaptureView) -> bool {
+    let limit = log.retention.map_or(u64::MAX, |seconds| seconds / 2);
+    log.lag > limit.min(MAX_CHANGES_LAG_SECONDS)
 }
 
 pub(super) fn expiring_tokens(

@@ -14,6 +14,7 @@ use crate::sqlserver::cdc::CdcFixture;
 use crate::support::competing_reader::CompetingReader;
 use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::database::TestDatabase;
+use crate::support::mysql::{Outbox, Server};
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::polled::PolledOutbox;
 use crate::support::prometheus::Prometheus;
@@ -428,6 +429,28 @@ async fn late_and_stopped_cdc_capture_fire_alerts() {
         "OutboxdCaptureStopped",
     ];
     wait_for_alerts(&prometheus, &alerts).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expiring_binlog_fires_alert_until_its_runbook_is_followed() {
+    // The server removes files only when it starts a new one.
+    let server = Server::dedicated().option("--binlog-expire-logs-seconds=4");
+    let outbox = Outbox::on(&server.start()).await;
+    let outboxd = outbox.start().await;
+    let rules = shortened_rules(&[]);
+    let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
+    outboxd.send_control("pause").await;
+    prometheus.wait_for_series("outboxd_paused == 1").await;
+    let id = outbox.insert("A-1", "{}").await;
+    wait_for_alerts(&prometheus, &["OutboxdBinlogExpires"]).await;
+
+    let runbook = include_str!("../../../docs/runbooks/behind.md").lines();
+    let mut statements = runbook.filter(|line| line.trim().starts_with("SET PERSIST"));
+    outbox.execute(statements.next().expect("the fix")).await;
+    let is_safe = "outboxd_binlog_headroom_seconds > 86400 and outboxd_binlog_lag_seconds > 0";
+    prometheus.wait_for_series(is_safe).await;
+    outboxd.send_control("resume").await;
+    outbox.wait_for_id(id).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -67,6 +67,8 @@ async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
             let filled = query.replace("$__rate_interval", "30s");
             filled.replace("$connector", ".*")
         })
+        // The test of the binlog's alert runs these.
+        .filter(|query| !query.starts_with("outboxd_binlog"))
         .collect();
     let query_count = missing.len();
     eventually("every query returns data", async || {

@@ -2,6 +2,7 @@
 //!
 //! The runbook `debezium` is a guide, which `guides::debezium` follows.
 
+mod binlog;
 mod brokers;
 mod change_outbox;
 mod gaps;
