@@ -1,0 +1,240 @@
+//! Reads ahead of the connector on a second connection, without decoding any row.
+//!
+//! It answers two questions that the events up to a row cannot: what becomes of the row's
+//! transaction, and which migrations lie between the row and the catalog.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::columns::{Lineage, Outboxes};
+use super::event::{Body, Event};
+use super::position::{BinlogPosition, TransactionMark};
+use super::statement::Statement;
+use super::stream::{DumpRequest, DumpStart, EventStream};
+use super::transaction::{Ending, Outcome, Transaction, is_boundary, to_statement};
+use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::options::MySqlOptions;
+
+/// The time for which a prepared XA transaction may stay undecided before that is reported.
+const XA_PATIENCE: Duration = Duration::from_secs(30);
+/// The shortest and the longest pause before the log is searched again for an XA decision.
+const XA_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
+
+/// A reader of the log from the start of a transaction. At the end of the log it disconnects, and
+/// can later go on from there.
+pub(super) struct Lookahead {
+    stream: Option<EventStream>,
+    /// The transaction that must come first, which proves that this is the connector's log.
+    first: Option<TransactionMark>,
+    file: String,
+    /// The end of the latest event.
+    offset: u64,
+}
+
+/// How far [`Lookahead::read`] has come.
+pub(super) enum Progress<T> {
+    Found(T),
+    OutOfTime,
+    /// Everything that was in the log when the connection was opened has been read.
+    EndOfLog,
+}
+
+impl Lookahead {
+    /// Starts at a transaction in the position's file.
+    pub(super) fn new(position: &BinlogPosition, first: TransactionMark) -> Self {
+        Self {
+            stream: None,
+            first: Some(first),
+            file: position.file().name().to_owned(),
+            offset: first.start,
+        }
+    }
+
+    /// Passes events to `visit` until it returns something.
+    pub(super) async fn read<T>(
+        &mut self,
+        options: &MySqlOptions,
+        deadline: Instant,
+        mut visit: impl FnMut(&Event<'_>) -> Option<T> + Send,
+    ) -> Result<Progress<T>, MySqlError> {
+        let stream = match &mut self.stream {
+            Some(stream) => stream,
+            None => {
+                let (name, offset) = (self.file.clone(), self.offset);
+                let request = DumpRequest {
+                    start: DumpStart::File { name, offset },
+                    server_id: 0,
+                    follows: false,
+                };
+                let stream = Box::pin(EventStream::open(options, request)).await?;
+                self.stream.insert(stream)
+            }
+        };
+        loop {
+            while let Some(event) = stream.try_next()? {
+                match event.body {
+                    Body::Rotate { file, offset } => {
+                        (self.file, self.offset) = (file.to_owned(), offset);
+                    }
+                    _ if event.start != event.end => self.offset = event.end,
+                    _ => {}
+                }
+                if event.start == event.end {
+                    continue;
+                }
+                if (self.first.take()).is_some_and(|first| first != Transaction::new(&event).mark) {
+                    return Err(MySqlError::NotYet(format!(
+                        "a second connection to {} has reached a server with another binlog",
+                        options.host
+                    )));
+                }
+                if let Some(found) = visit(&event) {
+                    return Ok(Progress::Found(found));
+                }
+            }
+            if stream.is_at_end() {
+                self.stream = None;
+                return match self.first {
+                    Some(_) => Err(MySqlError::NotYet(format!(
+                        "a second connection to {} has reached a server with a shorter binlog",
+                        options.host
+                    ))),
+                    None => Ok(Progress::EndOfLog),
+                };
+            }
+            match timeout_at(deadline, stream.readable()).await {
+                Ok(readable) => readable?,
+                Err(_) => return Ok(Progress::OutOfTime),
+            }
+            if Instant::now() >= deadline {
+                return Ok(Progress::OutOfTime);
+            }
+        }
+    }
+}
+
+/// Finds the outcome of the first transaction in a sequence of events.
+#[derive(Default)]
+pub(super) struct OutcomeFinder {
+    transaction: Option<Transaction>,
+    is_prepared: bool,
+}
+
+impl OutcomeFinder {
+    pub(super) fn visit(&mut self, event: &Event<'_>) -> Option<Outcome> {
+        let statement = to_statement(&event.body);
+        if !self.is_prepared && self.transaction.is_some() && is_boundary(&event.body) {
+            return Some(Outcome::Unfinished);
+        }
+        let transaction = self
+            .transaction
+            .get_or_insert_with(|| Transaction::new(event));
+        if !self.is_prepared {
+            match transaction.advance(event, statement.as_ref())? {
+                Ending::Decided(outcome) => return Some(outcome),
+                Ending::Prepared => self.is_prepared = true,
+            }
+        }
+        match statement? {
+            Statement::XaDecision { id, is_committed }
+                if transaction.xa_id.as_ref() == Some(&id) =>
+            {
+                Some(match is_committed {
+                    true => transaction.commit(),
+                    false => Outcome::RolledBack,
+                })
+            }
+            // The identifier is free again, so the decision was not logged.
+            Statement::XaStart(id) if transaction.xa_id.as_ref() == Some(&id) => {
+                Some(Outcome::Unfinished)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The search for a transaction's outcome, which for a prepared one can be still to come.
+pub(super) struct OutcomeSearch {
+    lookahead: Lookahead,
+    finder: OutcomeFinder,
+    /// The transaction's position, for messages.
+    place: String,
+    /// The time at which the end of the log was first reached.
+    waiting_since: Option<Instant>,
+    next_read: Instant,
+}
+
+impl OutcomeSearch {
+    pub(super) fn new(position: &BinlogPosition, transaction: TransactionMark) -> Self {
+        Self {
+            lookahead: Lookahead::new(position, transaction),
+            finder: OutcomeFinder::default(),
+            place: position.transaction_at(transaction.start).to_string(),
+            waiting_since: None,
+            next_read: Instant::now(),
+        }
+    }
+
+    /// Searches until the deadline.
+    pub(super) async fn advance(
+        &mut self,
+        options: &MySqlOptions,
+        deadline: Instant,
+    ) -> Result<Option<Outcome>, MySqlError> {
+        if self.next_read > Instant::now() {
+            sleep_until(self.next_read.min(deadline)).await;
+            return Ok(None);
+        }
+        let visit = |event: &Event<'_>| self.finder.visit(event);
+        match self.lookahead.read(options, deadline, visit).await? {
+            Progress::Found(outcome) => return Ok(Some(outcome)),
+            Progress::OutOfTime => return Ok(None),
+            Progress::EndOfLog => {}
+        }
+        let now = Instant::now();
+        let waited = now - *self.waiting_since.get_or_insert(now);
+        if waited >= XA_PATIENCE {
+            return Err(MySqlError::NotYet(format!(
+                "the XA transaction at {} has outbox rows, and is prepared but neither committed \
+                 nor rolled back, so later events must wait; have its transaction manager finish \
+                 it, or find it with XA RECOVER and run XA COMMIT or XA ROLLBACK",
+                self.place
+            )));
+        }
+        self.next_read = now + (waited / 2).clamp(XA_PAUSES.0, XA_PAUSES.1);
+        Ok(None)
+    }
+}
+
+/// Follows a table through the statements after the first transaction in a sequence of events.
+pub(super) struct MigrationFinder {
+    pub(super) lineage: Lineage,
+    /// Whether a statement has concerned the table since this was last cleared.
+    pub(super) has_found_change: bool,
+    boundaries: u64,
+}
+
+impl MigrationFinder {
+    pub(super) const fn new(lineage: Lineage) -> Self {
+        Self {
+            lineage,
+            has_found_change: false,
+            boundaries: 0,
+        }
+    }
+
+    /// Returns `Some` once further events can make no difference.
+    pub(super) fn visit(&mut self, event: &Event<'_>, outboxes: &Outboxes) -> Option<()> {
+        // A statement in the row's own transaction is the CREATE TABLE that precedes it.
+        self.boundaries += u64::from(self.boundaries == 0 || is_boundary(&event.body));
+        if self.boundaries > 1
+            && let Some(Statement::Ddl { changes, .. }) = to_statement(&event.body)
+        {
+            for change in changes {
+                self.has_found_change |= self.lineage.apply(&outboxes.fold_change(change));
+            }
+        }
+        self.lineage.is_lost().then_some(())
+    }
+}

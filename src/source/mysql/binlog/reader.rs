@@ -1,0 +1,130 @@
+//! Turns the binlog's events into changes.
+//!
+//! - `assembler` is the state machine. It is a function of the events, and asks for what they lack.
+//! - `maps` remembers what each table ID stands for.
+//! - `naming` answers its questions about columns, from the catalog and the log ahead.
+//! - `reports` words the stops and the warnings.
+
+mod assembler;
+mod maps;
+mod naming;
+mod reports;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout};
+
+use super::columns::Outboxes;
+use super::lookahead::OutcomeSearch;
+use super::position::BinlogPosition;
+use super::source::BinlogSource;
+use super::stream::EventStream;
+use crate::source::DatabaseError;
+use crate::source::changes::{Batch, ChangeContext, Result};
+use crate::source::mysql::connection::Connection;
+use assembler::{Assembler, Need};
+use naming::Naming;
+
+/// The time after which a read that waits for the server returns, so that the loop can attend to
+/// acknowledgements and to its claim.
+const TIME_SLICE: Duration = Duration::from_millis(50);
+
+/// Reads the changes after a position from a stream that starts there.
+pub(crate) struct BinlogReader {
+    stream: EventStream,
+    assembler: Assembler,
+    naming: Naming,
+    search: Option<Box<OutcomeSearch>>,
+    /// Whether the stream can be read without waiting.
+    is_ready: bool,
+    /// The error that follows the changes that were returned last.
+    error: Option<DatabaseError>,
+}
+
+impl BinlogReader {
+    /// Takes over a stream. `connection` is to the same server, and serves for the catalog.
+    pub(crate) async fn open(
+        source: &BinlogSource,
+        connection: Arc<Connection>,
+        after: &BinlogPosition,
+        stream: EventStream,
+        max_bytes: usize,
+    ) -> Result<Self> {
+        let (outboxes, _) = Outboxes::read(&connection, &source.options).await?;
+        let (table, names) = (source.position_table.as_ref(), source.column_names.clone());
+        Ok(Self {
+            stream,
+            assembler: Assembler::new(after.clone(), outboxes, table, names, max_bytes),
+            naming: Naming::new(source.options.clone(), connection),
+            search: None,
+            is_ready: false,
+            error: None,
+        })
+    }
+
+    /// Waits until [`Self::read`] may have something to do. Cancel-safe.
+    pub(crate) async fn readable(&mut self) {
+        if self.is_ready || self.error.is_some() || self.assembler.need().is_some() {
+            return;
+        }
+        self.error = self.stream.readable().await.err().map(Into::into);
+        self.is_ready = true;
+    }
+
+    /// Returns the next changes. An error comes only after all changes that precede it (rule R6).
+    pub(crate) async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
+        // Without a prior wait, a command that reads to the end would spin.
+        if !self.is_ready {
+            timeout(TIME_SLICE, self.readable()).await.ok();
+        }
+        if let Some(error) = self.error.take() {
+            return Err(error);
+        }
+        // A need is met only here, when all earlier changes have been returned. They may depend on
+        // the definition that it replaces, and should not wait for it.
+        if let Some(need) = self.assembler.need() {
+            Box::pin(self.meet(need, context)).await?;
+        }
+        self.error = self.pass_events().err();
+        let mut batch = self.assembler.take_batch();
+        batch.has_more =
+            !self.stream.is_at_end() || self.error.is_some() || self.assembler.need().is_some();
+        Ok(batch)
+    }
+
+    /// Passes the events that have arrived. The stream limits their size, and so the time.
+    fn pass_events(&mut self) -> Result<()> {
+        while self.assembler.wants_events() {
+            let Some(event) = self.stream.try_next()? else {
+                self.is_ready = false;
+                break;
+            };
+            self.assembler.on_event(&event)?;
+        }
+        Ok(())
+    }
+
+    /// Works on the assembler's question for one slice of time.
+    async fn meet(&mut self, need: Need, context: &mut dyn ChangeContext) -> Result<()> {
+        let deadline = Instant::now() + TIME_SLICE;
+        match need {
+            Need::Columns => {
+                let assembler = &mut self.assembler;
+                self.naming.advance(assembler, context, deadline).await
+            }
+            Need::Outcome(transaction) => {
+                let position = self.assembler.position();
+                let start = || Box::new(OutcomeSearch::new(position, transaction));
+                let search = self.search.get_or_insert_with(start);
+                if let Some(outcome) = search.advance(self.naming.options(), deadline).await? {
+                    self.search = None;
+                    self.assembler.on_outcome(outcome);
+                }
+                Ok(())
+            }
+        }
+    }
+}

@@ -1,0 +1,473 @@
+//! The state machine that turns events into changes, without I/O.
+//!
+//! Outbox rows are held until their transaction ends, so that rolled-back ones are never returned.
+//! If they outgrow the budget, or the transaction is only prepared, the assembler asks for its
+//! outcome, and then streams the rest (rule R5). The position moves only when a transaction ends.
+
+use std::sync::Arc;
+
+use super::maps::{Handling, MappedTable, TableMaps};
+use super::reports::{Blockage, Suspicion, Warnings};
+use crate::model::{RelationId, TableName};
+use crate::source::changes::{Batch, Change, SourcePosition};
+use crate::source::mysql::binlog::columns::{ColumnNames, KnownColumn, Outboxes};
+use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
+use crate::source::mysql::binlog::position::{BinlogPosition, TransactionMark};
+use crate::source::mysql::binlog::statement::{Statement, TableChange};
+use crate::source::mysql::binlog::transaction::{
+    Ending, Outcome, Transaction, is_boundary, to_statement,
+};
+use crate::source::mysql::catalog::TableDefinition;
+use crate::source::mysql::error::MySqlError;
+use crate::source::table::StoredRow;
+
+/// An estimate of the memory that a row takes besides its values.
+const ROW_OVERHEAD_BYTES: usize = 320;
+
+/// What the assembler must be told before it can take another event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Need {
+    /// How to handle a table's rows; see [`Assembler::question`].
+    Columns,
+    /// The outcome of the transaction that starts with this event.
+    Outcome(TransactionMark),
+}
+
+/// The table whose columns are needed, and what the events so far say about them.
+pub(super) struct Question<'a> {
+    pub(super) table: &'a MappedTable,
+    pub(super) transaction: TransactionMark,
+    pub(super) earlier: Option<&'a [KnownColumn]>,
+    pub(super) setting: Option<&'a [KnownColumn]>,
+}
+
+/// How to handle the rows of a [`Question`]'s table.
+pub(super) enum Answer {
+    /// The handling, and the definition to store if it is certain.
+    Handle(Handling, Option<TableDefinition>),
+    /// It cannot be established whether the table is an outbox.
+    Unidentified,
+}
+
+pub(super) struct Assembler {
+    /// The end of the last complete transaction.
+    position: BinlogPosition,
+    /// Whether the position has moved since it was returned, other than by its own storage.
+    has_moved: bool,
+    open: Option<Open>,
+    /// The rows of the open transaction, each with the number of its event.
+    held: Vec<(u64, RelationId, StoredRow)>,
+    held_bytes: usize,
+    /// The rows event that waits for [`Need::Columns`].
+    waiting: Option<(u64, RowsKind, Vec<u8>)>,
+    batch: Batch,
+    batch_bytes: usize,
+    max_bytes: usize,
+    maps: TableMaps,
+    outboxes: Outboxes,
+    position_table: Option<TableName>,
+    column_names: ColumnNames,
+    warnings: Warnings,
+}
+
+/// The open transaction.
+struct Open {
+    transaction: Transaction,
+    /// Whether it was read on another server before a failover.
+    is_repeated: bool,
+    /// The outcome, once it has been found ahead.
+    outcome: Option<Outcome>,
+    /// Whether all its events have been read, and only the outcome is missing.
+    is_prepared: bool,
+    has_returned_begin: bool,
+    is_blocked: bool,
+    changes_position_table: bool,
+    changes_others: bool,
+}
+
+impl Assembler {
+    pub(super) fn new(
+        position: BinlogPosition,
+        mut outboxes: Outboxes,
+        position_table: Option<&TableName>,
+        column_names: ColumnNames,
+        max_bytes: usize,
+    ) -> Self {
+        outboxes.recognise(position.tables.outbox_names(&outboxes));
+        Self {
+            position,
+            has_moved: false,
+            open: None,
+            held: Vec::new(),
+            held_bytes: 0,
+            waiting: None,
+            batch: Batch::default(),
+            batch_bytes: 0,
+            max_bytes,
+            maps: TableMaps::default(),
+            position_table: position_table.map(|name| outboxes.fold(name)),
+            outboxes,
+            column_names,
+            warnings: Warnings::default(),
+        }
+    }
+
+    pub(super) const fn position(&self) -> &BinlogPosition {
+        &self.position
+    }
+
+    pub(super) const fn outboxes(&self) -> &Outboxes {
+        &self.outboxes
+    }
+
+    pub(super) fn need(&self) -> Option<Need> {
+        let open = self.open.as_ref()?;
+        if self.waiting.is_some() {
+            return Some(Need::Columns);
+        }
+        (open.is_prepared || self.held_bytes >= self.max_bytes)
+            .then_some(Need::Outcome(open.transaction.mark))
+    }
+
+    /// Returns whether there is neither a need nor a full batch.
+    pub(super) fn wants_events(&self) -> bool {
+        let is_full = self.batch_bytes > 0 && self.batch_bytes + self.held_bytes >= self.max_bytes;
+        !is_full && self.need().is_none()
+    }
+
+    pub(super) fn take_batch(&mut self) -> Batch {
+        self.return_position();
+        self.batch_bytes = 0;
+        std::mem::take(&mut self.batch)
+    }
+
+    /// Passes the next event. There must be no need.
+    pub(super) fn on_event(&mut self, event: &Event<'_>) -> Result<(), MySqlError> {
+        if self.open.is_some() && is_boundary(&event.body) {
+            self.finish(&Outcome::Unfinished);
+        }
+        match &event.body {
+            Body::Heartbeat => {}
+            Body::Harmless if self.open.is_none() => {}
+            Body::Rotate { file, .. } => {
+                if !self.position.rotate(file) {
+                    let current = self.position.file();
+                    let message = format!("binlog file {file} cannot follow {current}");
+                    return Err(MySqlError::Protocol(message));
+                }
+            }
+            Body::FormatDescription => self.position.on_format_description(event.timestamp),
+            Body::PreviousGtids(gtids) => {
+                self.position.on_previous_gtids(gtids, event.end);
+                self.has_moved = true;
+            }
+            _ => self.on_transaction_event(event),
+        }
+        Ok(())
+    }
+
+    fn on_transaction_event(&mut self, event: &Event<'_>) {
+        let open = self.open.get_or_insert_with(|| {
+            let transaction = Transaction::new(event);
+            Open {
+                is_repeated: (transaction.gtid).is_some_and(|it| self.position.has_read(&it)),
+                transaction,
+                outcome: None,
+                is_prepared: false,
+                has_returned_begin: false,
+                is_blocked: false,
+                changes_position_table: false,
+                changes_others: false,
+            }
+        });
+        let statement = to_statement(&event.body);
+        let ending = open.transaction.advance(event, statement.as_ref());
+        match (&event.body, statement) {
+            _ if open.is_repeated => {}
+            (_, Some(statement)) => self.on_statement(statement),
+            (
+                &Body::TableMap {
+                    table_id,
+                    database,
+                    table,
+                    rest,
+                },
+                _,
+            ) => self.on_table_map(table_id, database, table, rest),
+            (Body::Rows(rows), _) => self.on_rows(*rows),
+            (Body::Incident, _) => self.block(&Blockage::Incident),
+            (Body::Unknown(kind), _) => self.block(&Blockage::UnknownEvent(*kind)),
+            _ => {}
+        }
+        match (ending, &mut self.open) {
+            (Some(Ending::Decided(outcome)), _) => self.finish(&outcome),
+            (Some(Ending::Prepared), Some(open)) if !self.held.is_empty() => {
+                open.is_prepared = true
+            }
+            // There are no outbox rows, or they have been returned already.
+            (Some(Ending::Prepared), _) => self.finish(&Outcome::RolledBack),
+            (None, _) => {}
+        }
+    }
+
+    fn on_statement(&mut self, statement: Statement) {
+        match statement {
+            Statement::Insert(None) => self.block(&Blockage::StatementInsert(None)),
+            Statement::Insert(Some(table)) => self.on_statement_insert(table),
+            Statement::Write(table) => self.on_statement_write(table),
+            Statement::Ddl { changes, filled } => {
+                for change in changes {
+                    self.on_table_change(&self.outboxes.fold_change(change));
+                }
+                if let Some(table) = filled {
+                    self.on_statement_insert(table);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn on_statement_insert(&mut self, table: TableName) {
+        let key = self.outboxes.fold(&table);
+        match self.outboxes.contains(&key) && self.position_table.as_ref() != Some(&key) {
+            true => self.block(&Blockage::StatementInsert(Some(table))),
+            false => self.on_statement_write(Some(table)),
+        }
+    }
+
+    fn on_statement_write(&mut self, table: Option<TableName>) {
+        let table = table.map(|table| self.outboxes.fold(&table));
+        if table.is_some() && table == self.position_table {
+            if let Some(open) = &mut self.open {
+                open.changes_position_table = true;
+            }
+        } else if !table.as_ref().is_some_and(Outboxes::is_system_table) {
+            self.warn(&Suspicion::StatementWrite(table));
+        }
+    }
+
+    fn on_table_change(&mut self, change: &TableChange) {
+        self.maps.forget(change);
+        Arc::make_mut(&mut self.position.tables).apply(change, &self.outboxes);
+        let names = self.position.tables.outbox_names(&self.outboxes);
+        self.outboxes.recognise(names);
+    }
+
+    fn on_table_map(&mut self, id: u64, database: &str, table: &str, columns: &[u8]) {
+        if (self.maps.get(id)).is_some_and(|known| known.is_same(database, table, columns)) {
+            return;
+        }
+        let (schema, name) = (database.to_owned(), table.to_owned());
+        let name = TableName { schema, name };
+        let key = self.outboxes.fold(&name);
+        let (handling, columns) = if self.position_table.as_ref() == Some(&key) {
+            (Handling::Position, None)
+        } else if self.outboxes.is_candidate(&name) {
+            (Handling::Undecided, Some(columns.to_vec()))
+        } else {
+            (Handling::Ignore, None)
+        };
+        let table = MappedTable {
+            name,
+            key,
+            columns,
+            handling,
+        };
+        self.maps.insert(id, table);
+    }
+
+    fn on_rows(&mut self, rows: Rows<'_>) {
+        let Some(open) = &mut self.open else { return };
+        let Some(table) = self.maps.get_mut(rows.table_id) else {
+            return self.block(&Blockage::UnmappedRows);
+        };
+        match table.handling {
+            Handling::Position => open.changes_position_table = true,
+            _ => open.changes_others = true,
+        }
+        let number = open.transaction.event_number;
+        if rows.kind == RowsKind::Delete
+            || open.outcome.as_ref().is_some_and(|it| !it.keeps(number))
+        {
+            return;
+        }
+        match &mut table.handling {
+            Handling::Ignore | Handling::Position => {}
+            Handling::Decode(relation, decoder) => {
+                let decoded = decoder.decode(rows.kind, rows.rest, |row| {
+                    self.held_bytes += row.size() + ROW_OVERHEAD_BYTES;
+                    self.held.push((number, *relation, row));
+                });
+                let blockage = decoded
+                    .err()
+                    .map(|it| Blockage::from_row_error(&table.name, it));
+                let is_decided = open.outcome.is_some();
+                if let Some(blockage) = blockage {
+                    self.block(&blockage);
+                }
+                if is_decided {
+                    self.release(|_| true);
+                }
+            }
+            Handling::Undecided => {
+                self.waiting = Some((rows.table_id, rows.kind, rows.rest.to_vec()));
+            }
+            Handling::Block(blockage) => {
+                let blockage = Blockage::clone(blockage);
+                self.on_blocked_rows(rows, &blockage);
+            }
+        }
+    }
+
+    /// Stops at a table's rows again, unless the operator has named their columns here.
+    fn on_blocked_rows(&mut self, rows: Rows<'_>, blockage: &Blockage) {
+        let is_blocked = self.open.as_ref().is_some_and(|open| open.is_blocked);
+        let table = self.maps.get(rows.table_id).filter(|_| !is_blocked);
+        match table.and_then(|table| self.find_setting(table)) {
+            Some(_) => self.waiting = Some((rows.table_id, rows.kind, rows.rest.to_vec())),
+            None => self.block(blockage),
+        }
+    }
+
+    fn find_setting(&self, table: &MappedTable) -> Option<&[KnownColumn]> {
+        let mark = self.open.as_ref()?.transaction.mark;
+        let place = self.position.transaction_at(mark.start).to_string();
+        let transaction = ColumnNames::name_transaction(&place, mark.checksum);
+        self.column_names.find(&transaction, &table.name)
+    }
+
+    /// Returns the details of [`Need::Columns`].
+    pub(super) fn question(&self) -> Option<Question<'_>> {
+        let table = self.maps.get(self.waiting.as_ref()?.0)?;
+        Some(Question {
+            table,
+            transaction: self.open.as_ref()?.transaction.mark,
+            earlier: self.position.tables.columns(&table.key),
+            setting: self.find_setting(table),
+        })
+    }
+
+    /// Meets [`Need::Columns`].
+    pub(super) fn on_answer(&mut self, answer: Answer) {
+        let Some((table_id, kind, rest)) = self.waiting.take() else {
+            return;
+        };
+        let Some(table) = self.maps.get_mut(table_id) else {
+            return;
+        };
+        let Answer::Handle(handling, definition) = answer else {
+            table.handling = Handling::Ignore;
+            let suspicion = Suspicion::UnknownTable(table.name.clone());
+            return self.warn(&suspicion);
+        };
+        table.handling = handling;
+        if let Some(definition) = definition {
+            Arc::make_mut(&mut self.position.tables).define(&table.key, &definition);
+            self.outboxes.recognise([table.key.clone()]);
+        }
+        if let Handling::Block(blockage) = &table.handling {
+            let blockage = Blockage::clone(blockage);
+            return self.block(&blockage);
+        }
+        self.on_rows(Rows {
+            kind,
+            table_id,
+            ends_statement: false,
+            rest: &rest,
+        });
+    }
+
+    /// Meets [`Need::Outcome`].
+    pub(super) fn on_outcome(&mut self, outcome: Outcome) {
+        if self.open.as_ref().is_some_and(|open| open.is_prepared) {
+            return self.finish(&outcome);
+        }
+        self.apply(&outcome);
+        if let Some(open) = &mut self.open {
+            open.outcome = Some(outcome);
+        }
+    }
+
+    /// Returns the held rows that were committed, and discards the others.
+    fn apply(&mut self, outcome: &Outcome) {
+        match outcome {
+            Outcome::Unfinished => self.block(&Blockage::Unfinished),
+            Outcome::Uncertain if !self.held.is_empty() => {
+                self.block(&Blockage::UncertainSavepoint)
+            }
+            _ => {}
+        }
+        self.release(|number| outcome.keeps(number));
+    }
+
+    fn release(&mut self, keeps: impl Fn(u64) -> bool) {
+        let Some(open) = &mut self.open else { return };
+        for (_, relation, row) in self.held.drain(..).filter(|row| keeps(row.0)) {
+            if !std::mem::replace(&mut open.has_returned_begin, true) {
+                let position = self.position.transaction_at(open.transaction.mark.start);
+                self.batch.changes.push(Change::Begin {
+                    position: SourcePosition::new(position),
+                    committed: open.transaction.committed,
+                });
+                self.has_moved = false;
+            }
+            self.batch.changes.push(Change::Insert(relation, row));
+        }
+        self.batch_bytes += std::mem::take(&mut self.held_bytes);
+    }
+
+    /// Ends the open transaction.
+    fn finish(&mut self, outcome: &Outcome) {
+        self.apply(outcome);
+        let Some(open) = self.open.take() else { return };
+        let Transaction {
+            mark,
+            gtid,
+            committed,
+            end,
+            ..
+        } = open.transaction;
+        let seconds = u32::try_from(committed.unix_micros() / 1_000_000).unwrap_or(u32::MAX);
+        self.position.commit(mark, gtid.as_ref(), seconds, end);
+        // Otherwise each stored position would be a reason to store another.
+        self.has_moved |= open.changes_others || open.is_blocked || !open.changes_position_table;
+        if open.has_returned_begin || open.is_blocked {
+            self.return_position();
+        }
+        self.maps.trim();
+    }
+
+    fn return_position(&mut self) {
+        if std::mem::take(&mut self.has_moved) {
+            let position = SourcePosition::new(self.position.clone());
+            self.batch.changes.push(Change::End(position));
+        }
+    }
+
+    /// Returns an obstacle, unless the open transaction has one already. It precedes the held rows,
+    /// so that delivery stops before the whole transaction.
+    fn block(&mut self, blockage: &Blockage) {
+        let Some(open) = self.open.as_mut().filter(|open| !open.is_blocked) else {
+            return;
+        };
+        open.is_blocked = true;
+        let place = self.position.transaction_at(open.transaction.mark.start);
+        let obstacle = blockage.to_obstacle(place.to_string(), &open.transaction);
+        self.return_position();
+        self.batch
+            .changes
+            .push(Change::Obstacle(Box::new(obstacle)));
+    }
+
+    fn warn(&mut self, suspicion: &Suspicion) {
+        let Some(Open { transaction, .. }) = &self.open else {
+            return;
+        };
+        if self.warnings.is_due(suspicion, transaction.committed) {
+            let place = self.position.transaction_at(transaction.mark.start);
+            self.batch
+                .findings
+                .push(suspicion.to_finding(&place.to_string()));
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Establishes the columns of a table's rows, and registers them with the connector.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::assembler::{Answer, Assembler, Question};
+use super::maps::Handling;
+use super::reports::Blockage;
+use crate::model::{RelationId, TableName};
+use crate::source::changes::{ChangeContext, Result};
+use crate::source::mysql::binlog::columns::{Doubt, Evidence, Lineage, describe_settled};
+use crate::source::mysql::binlog::event::Event;
+use crate::source::mysql::binlog::lookahead::{Lookahead, MigrationFinder, Progress};
+use crate::source::mysql::binlog::rows::RowDecoder;
+use crate::source::mysql::binlog::table_map::TableMap;
+use crate::source::mysql::catalog::TableDefinition;
+use crate::source::mysql::connection::Connection;
+use crate::source::mysql::options::MySqlOptions;
+
+/// The first ID of the reader's tables, above those under which others register the current ones.
+const FIRST_RELATION: u32 = 1 << 31;
+
+type Resolution = std::result::Result<TableDefinition, Doubt>;
+
+/// Answers the assembler's questions about columns.
+pub(super) struct Naming {
+    options: MySqlOptions,
+    connection: Arc<Connection>,
+    registrar: Registrar,
+    scan: Option<Box<Scan>>,
+    /// For each table, the catalog's definition at the last scan, and what that scan established.
+    /// The server reloads tables for many reasons, and a backlog is not scanned again for each.
+    scanned: HashMap<TableName, (Option<TableDefinition>, TableDefinition)>,
+}
+
+/// The search for the migrations between a row and the catalog.
+///
+/// The catalog and the log cannot be read atomically. If a migration turns up, the catalog may
+/// have been read before it, so it is read again and the search goes on. If none turns up after a
+/// reading, that reading reflects exactly the migrations that were found.
+struct Scan {
+    lookahead: Lookahead,
+    finder: MigrationFinder,
+    /// The first reading of the row's own table.
+    current: Option<TableDefinition>,
+    /// The latest reading of the lineage's tables.
+    definitions: Vec<Option<TableDefinition>>,
+}
+
+impl Naming {
+    pub(super) fn new(options: MySqlOptions, connection: Arc<Connection>) -> Self {
+        Self {
+            options,
+            connection,
+            registrar: Registrar::default(),
+            scan: None,
+            scanned: HashMap::new(),
+        }
+    }
+
+    pub(super) const fn options(&self) -> &MySqlOptions {
+        &self.options
+    }
+
+    /// Works on the question until it is answered or the deadline has passed.
+    pub(super) async fn advance(
+        &mut self,
+        assembler: &mut Assembler,
+        context: &mut dyn ChangeContext,
+        deadline: Instant,
+    ) -> Result<()> {
+        if let Some(answer) = self.answer(assembler, context, deadline).await? {
+            self.scan = None;
+            assembler.on_answer(answer);
+        }
+        Ok(())
+    }
+
+    async fn answer(
+        &mut self,
+        assembler: &Assembler,
+        context: &mut dyn ChangeContext,
+        deadline: Instant,
+    ) -> Result<Option<Answer>> {
+        let (outboxes, Some(question)) = (assembler.outboxes(), assembler.question()) else {
+            return Ok(Some(Answer::Unidentified));
+        };
+        let (name, key) = (&question.table.name, &question.table.key);
+        let mut current = None;
+        if self.scan.is_none() {
+            current = describe_settled(&self.connection, name).await?;
+            let is_outbox = match (question.earlier, &current) {
+                _ if outboxes.contains(key) => true,
+                (_, Some(current)) => outboxes.is_defined_as_outbox(current),
+                (Some(earlier), None) => outboxes.is_outbox(key, earlier),
+                (None, None) => true,
+            };
+            if !is_outbox {
+                return Ok(Some(Answer::Handle(Handling::Ignore, None)));
+            }
+        }
+        let map = match TableMap::parse(question.table.columns.as_deref().unwrap_or_default()) {
+            Ok(map) => map,
+            Err(error) => return Ok(Some(block(Blockage::from_row_error(name, error)))),
+        };
+        let evidence = question.to_evidence(&map);
+        let scan = match &mut self.scan {
+            Some(scan) => scan,
+            None => {
+                let scanned = self.scanned.get(key).filter(|it| it.0 == current);
+                let established = scanned.map(|it| &it.1).or(current.as_ref());
+                if let Some(definition) = evidence.resolve_at_once(established) {
+                    let registrar = &mut self.registrar;
+                    let answer = registrar.register(&map, definition, &self.options, context);
+                    return answer.map(Some);
+                }
+                self.scan.insert(Box::new(Scan {
+                    lookahead: Lookahead::new(assembler.position(), question.transaction),
+                    finder: MigrationFinder::new(Lineage::new(key.clone())),
+                    definitions: vec![current.clone()],
+                    current,
+                }))
+            }
+        };
+        let visit = |event: &Event<'_>| scan.finder.visit(event, outboxes);
+        match scan.lookahead.read(&self.options, deadline, visit).await? {
+            Progress::OutOfTime => return Ok(None),
+            Progress::EndOfLog if std::mem::take(&mut scan.finder.has_found_change) => {
+                scan.definitions.clear();
+                for name in scan.finder.lineage.names() {
+                    let definition = describe_settled(&self.connection, &name).await?;
+                    scan.definitions.push(definition);
+                }
+                return Ok(None);
+            }
+            Progress::EndOfLog | Progress::Found(()) => {}
+        }
+        let later = scan.finder.lineage.trace_back(&scan.definitions);
+        let later = later.as_deref();
+        let resolution = Evidence { later, ..evidence }.resolve();
+        match &resolution {
+            Ok(definition) => {
+                let scanned = (scan.current.take(), definition.clone());
+                self.scanned.insert(key.clone(), scanned);
+            }
+            Err(_) if !outboxes.contains(key) && scan.current.is_none() => {
+                return Ok(Some(Answer::Unidentified));
+            }
+            Err(_) => {}
+        }
+        let answer = (self.registrar).answer(name, &map, resolution, &self.options, context);
+        answer.map(Some)
+    }
+}
+
+impl<'a> Question<'a> {
+    /// Returns the evidence that needs no look ahead.
+    pub(super) fn to_evidence(&self, map: &'a TableMap) -> Evidence<'a> {
+        Evidence {
+            name: &self.table.name,
+            map,
+            earlier: self.earlier,
+            later: None,
+            setting: self.setting,
+        }
+    }
+}
+
+/// Registers definitions with the connector, each under one ID for its table's name.
+#[derive(Default)]
+pub(super) struct Registrar(HashMap<TableName, RelationId>);
+
+impl Registrar {
+    pub(super) fn answer(
+        &mut self,
+        name: &TableName,
+        map: &TableMap,
+        resolution: Resolution,
+        options: &MySqlOptions,
+        context: &mut dyn ChangeContext,
+    ) -> Result<Answer> {
+        match resolution {
+            Ok(definition) => self.register(map, definition, options, context),
+            Err(doubt) => Ok(block_by_doubt(name, map, doubt)),
+        }
+    }
+
+    fn register(
+        &mut self,
+        map: &TableMap,
+        definition: TableDefinition,
+        options: &MySqlOptions,
+        context: &mut dyn ChangeContext,
+    ) -> Result<Answer> {
+        let name = &definition.name;
+        let next = RelationId(FIRST_RELATION | self.0.len() as u32);
+        let relation = *self.0.entry(name.clone()).or_insert(next);
+        let used = match context.register(&definition.to_table(relation, options)) {
+            Ok(Some(used)) => used,
+            Ok(None) => return Ok(Answer::Handle(Handling::Ignore, None)),
+            Err(error) if error.class().is_transient() => return Err(error),
+            Err(error) => return Ok(block(Blockage::Unusable(name.clone(), error.to_string()))),
+        };
+        let mut columns = definition.columns.iter().zip(&used);
+        if let Some((column, _)) =
+            columns.find(|(column, is_used)| **is_used && column.lacks_labels())
+        {
+            return Ok(block_by_doubt(
+                name,
+                map,
+                Doubt::Labels(column.name.clone()),
+            ));
+        }
+        Ok(match RowDecoder::new(&definition, map, &used) {
+            Ok(decoder) => {
+                let handling = Handling::Decode(relation, Box::new(decoder));
+                Answer::Handle(handling, Some(definition))
+            }
+            Err(error) => block(Blockage::from_row_error(name, error)),
+        })
+    }
+}
+
+fn block(blockage: Blockage) -> Answer {
+    Answer::Handle(Handling::Block(Box::new(blockage)), None)
+}
+
+fn block_by_doubt(table: &TableName, map: &TableMap, doubt: Doubt) -> Answer {
+    let unnamed = map.named_definition(table, &vec![String::new(); map.len()], None);
+    let columns = unnamed.into_iter().flat_map(|it| it.columns);
+    block(Blockage::UnknownColumns {
+        table: table.clone(),
+        doubt,
+        types: columns.map(|it| it.sql_type.replace("()", "")).collect(),
+    })
+}

@@ -1,0 +1,203 @@
+//! The stops and warnings of the reader (rule R8). None of them quotes a statement or a value.
+
+use std::collections::HashMap;
+
+use crate::model::{Finding, TableName, Timestamp, advice};
+use crate::source::changes::Obstacle;
+use crate::source::mysql::binlog::columns::{ColumnNames, Doubt};
+use crate::source::mysql::binlog::rows::RowError;
+use crate::source::mysql::binlog::transaction::Transaction;
+
+const RUNBOOK: &str = "binlog-stops";
+/// The time in the log after which a warning about the same table is repeated.
+const WARNING_INTERVAL_MICROS: i64 = 3_600_000_000;
+/// The number of tables that can have a warning within that time.
+const MAX_WARNED_TABLES: usize = 64;
+
+/// The reason why a transaction's events cannot be read, or cannot be shown to be complete.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Blockage {
+    StatementInsert(Option<TableName>),
+    Incident,
+    UnknownEvent(u8),
+    Unfinished,
+    UncertainSavepoint,
+    UnmappedRows,
+    UnknownColumns {
+        table: TableName,
+        doubt: Doubt,
+        /// The types of the row's columns.
+        types: Vec<String>,
+    },
+    MissingColumn(TableName, String),
+    /// The table's rows are damaged, or its columns do not suit the connector.
+    Unusable(TableName, String),
+}
+
+impl Blockage {
+    pub(super) fn from_row_error(table: &TableName, error: RowError) -> Self {
+        match error {
+            RowError::MissingColumn(column) => Self::MissingColumn(table.clone(), column),
+            error => Self::Unusable(table.clone(), error.to_string()),
+        }
+    }
+
+    /// Describes the stop at a transaction, which starts at `place`.
+    pub(super) fn to_obstacle(&self, place: String, transaction: &Transaction) -> Obstacle {
+        let (problem, remedy) = match self {
+            Self::StatementInsert(table) => (
+                format!(
+                    "The transaction at {place} adds rows to {} in statement format, so the binlog \
+                     does not contain them.",
+                    table.as_ref().map_or(
+                        "a table whose name is not in UTF-8".into(),
+                        ToString::to_string
+                    )
+                ),
+                Some("set binlog_format=ROW in every session that writes events".to_owned()),
+            ),
+            Self::Incident => (
+                format!(
+                    "The server recorded an incident at {place}: it has changed tables without \
+                     logging the changes. Its error log gives the reason."
+                ),
+                None,
+            ),
+            Self::UnknownEvent(kind) => (
+                format!(
+                    "The transaction at {place} has an event of type {kind}, which outboxd does \
+                     not know and which may contain outbox rows."
+                ),
+                Some(
+                    "upgrade outboxd, or switch off the server's feature that writes it".to_owned(),
+                ),
+            ),
+            Self::Unfinished => (
+                format!(
+                    "The binlog has neither a commit nor a rollback for the transaction at \
+                     {place}, so its outbox rows cannot be sent."
+                ),
+                None,
+            ),
+            Self::UncertainSavepoint => (
+                format!(
+                    "The transaction at {place} rolls back to a savepoint that cannot be \
+                     identified, so it is unknown which of its outbox rows were committed."
+                ),
+                Some("give savepoints ASCII names".to_owned()),
+            ),
+            Self::UnmappedRows => (
+                format!(
+                    "The transaction at {place} changes rows of a table that it does not name."
+                ),
+                None,
+            ),
+            Self::UnknownColumns {
+                table,
+                doubt,
+                types,
+            } => {
+                let name = ColumnNames::name_transaction(&place, transaction.mark.checksum);
+                (
+                    format!(
+                        "The columns that {table} had in the transaction at {place} cannot be \
+                         established: {}. Its rows have {} columns, of the types {}.",
+                        describe_doubt(doubt),
+                        types.len(),
+                        types.join(", "),
+                    ),
+                    Some(format!(
+                        "to lose nothing, set \"{}\" with all columns in the order that they had \
+                         then, and an ENUM or SET with its labels, as in kind ENUM('a','b'); the \
+                         server setting binlog_row_metadata=FULL prevents such stops",
+                        ColumnNames::template(&name, table),
+                    )),
+                )
+            }
+            Self::MissingColumn(table, column) => (
+                format!(
+                    "The transaction at {place} has a row of {table} without column {column}, \
+                     which events need."
+                ),
+                Some("set binlog_row_image=FULL in every session that writes events".to_owned()),
+            ),
+            Self::Unusable(table, why) => (
+                format!(
+                    "The rows of {table} in the transaction at {place} cannot be read: {}.",
+                    why.trim_end_matches('.')
+                ),
+                None,
+            ),
+        };
+        // An incident is logged some time after the changes that it stands for.
+        let period = (transaction.committed, transaction.committed);
+        Obstacle {
+            place,
+            problem,
+            remedy,
+            period: (*self != Self::Incident).then_some(period),
+            runbook: Some(RUNBOOK),
+        }
+    }
+}
+
+fn describe_doubt(doubt: &Doubt) -> String {
+    match doubt {
+        Doubt::Unknown => "the binlog has no column names, and the table has changed since".into(),
+        Doubt::Conflict => "a migration that is not in the binlog has changed them".into(),
+        Doubt::Labels(column) => format!("the labels that column {column} had are unknown"),
+        Doubt::WrongCount(count) => format!("{} lists {count} columns", ColumnNames::OPTION),
+    }
+}
+
+/// A way in which events may have bypassed the connector, and which is too common to stop at.
+pub(super) enum Suspicion {
+    /// A write in statement format, to this table if it is known.
+    StatementWrite(Option<TableName>),
+    /// Rows of a table that is not listed, and whose columns are unknown.
+    UnknownTable(TableName),
+}
+
+/// Limits the warnings, because some tools write in statement format all the time.
+#[derive(Default)]
+pub(super) struct Warnings(HashMap<Option<TableName>, Timestamp>);
+
+impl Warnings {
+    /// Returns whether a suspicion at this time in the log is to be reported.
+    pub(super) fn is_due(&mut self, suspicion: &Suspicion, time: Timestamp) -> bool {
+        let table = match suspicion {
+            Suspicion::StatementWrite(table) => table.clone(),
+            Suspicion::UnknownTable(table) => Some(table.clone()),
+        };
+        (self.0).retain(|_, last| time.0.saturating_sub(last.0) < WARNING_INTERVAL_MICROS);
+        let is_due = self.0.len() < MAX_WARNED_TABLES && !self.0.contains_key(&table);
+        is_due && self.0.insert(table, time).is_none()
+    }
+}
+
+impl Suspicion {
+    pub(super) fn to_finding(&self, place: &str) -> Finding {
+        let finding = match self {
+            Self::StatementWrite(table) => Finding::warning(
+                format!(
+                    "The transaction at {place} writes to {} in statement format. If that adds \
+                     outbox rows, through a trigger, a view or a function, they are not in the \
+                     binlog and are not sent. This is reported once an hour at most",
+                    table.as_ref().map_or("a table".into(), ToString::to_string)
+                ),
+                advice(
+                    "set binlog_format=ROW in that session, or look for missing events with \
+                     `outboxd audit FILE`",
+                ),
+            ),
+            Self::UnknownTable(table) => Finding::warning(
+                format!(
+                    "The rows of {table} at {place} are not sent. The table has been dropped or \
+                     is not visible, so nothing shows whether it was an outbox"
+                ),
+                advice("list the outboxes in table.include.list"),
+            ),
+        };
+        finding.with_runbook(RUNBOOK)
+    }
+}

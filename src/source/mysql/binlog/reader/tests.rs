@@ -1,0 +1,338 @@
+//! Tests of the state machine, with events that are built by hand.
+
+use super::assembler::{Assembler, Need};
+use super::naming::Registrar;
+use crate::model::{TableFilter, TableSelection};
+use crate::source::changes::{Change, ChangeContext, Result};
+use crate::source::mysql::binlog::columns::tests::{define, encode_map, table};
+use crate::source::mysql::binlog::columns::{ColumnNames, KnownTables, Outboxes};
+use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
+use crate::source::mysql::binlog::lookahead::OutcomeFinder;
+use crate::source::mysql::binlog::position::{BinlogFile, BinlogPosition};
+use crate::source::mysql::binlog::table_map::TableMap;
+use crate::source::mysql::gtid::{Gtid, GtidSet, Origin};
+use crate::source::mysql::options::MySqlOptions;
+use crate::source::table::Table;
+
+const SMALL_BUDGET: usize = 600;
+
+fn gtid(number: u8) -> Gtid {
+    let origin = Origin::new(uuid::Uuid::max(), b"").unwrap();
+    Gtid::new(origin, number.into()).unwrap()
+}
+
+/// A connector that uses every column.
+struct Connector;
+
+impl ChangeContext for Connector {
+    fn register(&mut self, table: &Table) -> Result<Option<Vec<bool>>> {
+        Ok(Some(vec![true; table.relation.columns.len()]))
+    }
+
+    fn recovery_command(&self, _: Option<(&str, &str)>) -> String {
+        String::new()
+    }
+}
+
+/// Reads a log whose entries are separated by `|`. Entry N, from 1, has the offset 10 N.
+///
+/// `G` is a GTID event, `X` a commit, `+a` a table map and an insert into the outbox, and `@t` the
+/// same for another table. Anything that [`with_events`] does not list is a statement.
+struct Run {
+    assembler: Assembler,
+    output: Vec<String>,
+    largest_batch: usize,
+    lookaheads: usize,
+}
+
+fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&Event<'_>)) {
+    let mut emit = |body| {
+        visit(&Event {
+            timestamp: 1,
+            server_id: 1,
+            start,
+            end: start + 10,
+            checksum: 7,
+            body,
+        });
+    };
+    let (head, tail) = entry.split_at(1);
+    let map = encode_map("id");
+    let image = match head {
+        "+" if tail.is_empty() => vec![1, 0],
+        "+" => [&[1, 1, 0, tail.len() as u8], tail.as_bytes()].concat(),
+        _ => b"never decoded".to_vec(),
+    };
+    let rows = |table_id, kind| {
+        Body::Rows(Rows {
+            kind,
+            table_id,
+            ends_statement: true,
+            rest: &image,
+        })
+    };
+    match (head, tail) {
+        ("G", number) => emit(Body::Gtid {
+            gtid: number.parse().ok().map(gtid),
+            commit_micros: Some(start),
+        }),
+        ("X", "") => emit(Body::Xid),
+        ("P", phases) => emit(Body::XaPrepare {
+            is_one_phase: phases == "1",
+        }),
+        ("!", _) => emit(Body::Incident),
+        ("?", _) => emit(Body::Unknown(99)),
+        ("*", _) => emit(rows(99, RowsKind::Insert)),
+        ("~", _) => emit(Body::Heartbeat),
+        (">", file) => {
+            emit(Body::Rotate { file, offset: 4 });
+            emit(Body::FormatDescription);
+            emit(Body::PreviousGtids(GtidSet::default()));
+        }
+        ("+" | "-" | "@", _) => {
+            let table = if head == "@" { tail } else { "outbox" };
+            let table_id = table.len() as u64;
+            emit(Body::TableMap {
+                table_id,
+                database: "app",
+                table,
+                rest: &map,
+            });
+            let kind = if head == "-" {
+                RowsKind::Delete
+            } else {
+                RowsKind::Insert
+            };
+            emit(rows(table_id, kind));
+        }
+        _ => emit(Body::Query {
+            database: "app",
+            sql: entry.as_bytes(),
+            sql_mode: 0,
+            charset: None,
+        }),
+    }
+}
+
+fn for_each_event(log: &str, first: u64, visit: &mut dyn FnMut(&Event<'_>)) {
+    let entries = (10..).step_by(10).zip(log.split('|'));
+    for (start, entry) in entries.filter(|(start, _)| *start >= first) {
+        with_events(entry, start, visit);
+    }
+}
+
+impl Run {
+    fn new(max_bytes: usize, column_names: &str, ignores_case: bool) -> Self {
+        let mut position = BinlogPosition::new(BinlogFile::parse("b.1").unwrap(), 10);
+        let mut tables = KnownTables::default();
+        tables.define(&table("outbox"), &define("id"));
+        position.tables = tables.into();
+        let lists = TableFilter::new(Some("app.outbox"), None).unwrap();
+        let outboxes = Outboxes::new(TableSelection::new(lists), ignores_case);
+        let (own, names) = (table("position"), ColumnNames::parse(column_names).unwrap());
+        Self {
+            assembler: Assembler::new(position, outboxes, Some(&own), names, max_bytes),
+            output: Vec::new(),
+            largest_batch: 0,
+            lookaheads: 0,
+        }
+    }
+
+    /// Returns the changes, in short.
+    fn read(&mut self, log: &str) -> String {
+        for_each_event(log, 0, &mut |event| {
+            self.assembler.on_event(event).unwrap();
+            while !self.assembler.wants_events() {
+                self.take_batch();
+                if let Some(need) = self.assembler.need() {
+                    self.meet(need, log);
+                }
+            }
+        });
+        self.take_batch();
+        std::mem::take(&mut self.output).join(" ")
+    }
+
+    fn meet(&mut self, need: Need, log: &str) {
+        if let Need::Outcome(mark) = need {
+            let (mut finder, mut outcome) = (OutcomeFinder::default(), None);
+            for_each_event(log, mark.start, &mut |event| {
+                outcome = outcome.take().or_else(|| finder.visit(event));
+            });
+            self.lookaheads += 1;
+            return self.assembler.on_outcome(outcome.unwrap());
+        }
+        let question = self.assembler.question().unwrap();
+        let map = TableMap::parse(question.table.columns.as_ref().unwrap()).unwrap();
+        let (name, resolution) = (&question.table.name, question.to_evidence(&map).resolve());
+        let options = MySqlOptions::example();
+        let answer = Registrar::default().answer(name, &map, resolution, &options, &mut Connector);
+        self.assembler.on_answer(answer.unwrap());
+    }
+
+    fn take_batch(&mut self) {
+        let batch = self.assembler.take_batch();
+        self.largest_batch = self.largest_batch.max(batch.changes.len());
+        (self.output).extend(batch.findings.iter().map(|_| "warning".to_owned()));
+        self.output
+            .extend(batch.changes.iter().map(|change| match change {
+                Change::Begin { position, .. } => format!("begin:{position}").replace("b.1:", ""),
+                Change::Insert(_, row) => row.get(0).unwrap().unwrap().to_owned(),
+                Change::Obstacle(obstacle) => {
+                    format!("stop:{}", obstacle.place).replace("b.1:", "")
+                }
+                Change::End(position) => format!("end:{position}").replace("b.1:", ""),
+            }));
+    }
+}
+
+fn read(log: &str) -> String {
+    Run::new(1 << 20, "", false).read(log)
+}
+
+/// Returns the delivered rows, which must not depend on whether they fit in the budget.
+#[track_caller]
+fn rows(log: &str) -> String {
+    let outputs = [1, SMALL_BUDGET, 1 << 20].map(|budget| {
+        let output = Run::new(budget, "", false).read(log);
+        let words = output
+            .split(' ')
+            .filter(|it| !it.starts_with("begin:") && !it.starts_with("end:"));
+        Vec::from_iter(words).join(" ")
+    });
+    assert!(outputs.iter().all(|it| *it == outputs[0]), "{outputs:?}");
+    outputs[0].clone()
+}
+
+#[test]
+fn position_moves_only_at_commits() {
+    assert_eq!(read("G|BEGIN|+a|@t|-|+b|X"), "begin:10 a b end:80");
+    assert_eq!(read("BEGIN|+a|COMMIT"), "begin:10 a end:40");
+    assert_eq!(read("G|BEGIN|@t|X|G|CREATE USER u|~|G|BEGIN|+a"), "end:70");
+    assert_eq!(read("G|BEGIN|+a|~"), "");
+    assert_eq!(read(">b.2"), "end:b.2:20");
+}
+
+#[test]
+fn gtid_is_added_at_its_commit_and_never_read_twice() {
+    let mut run = Run::new(1 << 20, "", false);
+    run.read("G1|BEGIN|+a|X|G3|DROP TABLE t|G2|BEGIN|+b");
+    let has_read = |number| run.assembler.position().has_read(&gtid(number));
+    assert_eq!([1, 2, 3].map(has_read), [true, false, true]);
+    let log = "G1|BEGIN|+a|X|G2|DO 1|G1|BEGIN|+a|X|G2|DROP TABLE outbox|G3|BEGIN|+b|X";
+    assert_eq!(rows(log).replace("warning ", ""), "a b");
+}
+
+#[test]
+fn own_position_causes_no_further_position() {
+    assert_eq!(read("G|BEGIN|@position|X|~"), "");
+    assert_eq!(read("G|BEGIN|UPDATE position SET a=1|X"), "");
+    assert_eq!(read("G|BEGIN|@position|@t|X"), "end:60");
+}
+
+#[test]
+fn large_transaction_streams_after_one_look_ahead() {
+    let mut run = Run::new(SMALL_BUDGET, "", false);
+    let output = run.read(&format!("G|BEGIN|{}X|G|BEGIN|+b|X", "+a|".repeat(50)));
+    let rows = "a ".repeat(50);
+    assert_eq!(
+        output,
+        format!("begin:10 {rows}end:540 begin:540 b end:580")
+    );
+    assert!(run.largest_batch <= 4, "{}", run.largest_batch);
+    assert_eq!(run.lookaheads, 1);
+}
+
+#[test]
+fn rolled_back_rows_are_never_returned() {
+    for (events, expected) in [
+        ("+a|+b|+c|ROLLBACK", ""),
+        ("+a|SAVEPOINT `s`|+b|+c|X", "a b c"),
+        (
+            "+a|SAVEPOINT `S`|+b|ROLLBACK TO \"s\"|+c|ROLLBACK TO s|+d|X",
+            "a d",
+        ),
+        ("SAVEPOINT s|+a|SAVEPOINT s|+b|ROLLBACK TO s|X", "a"),
+        (
+            "+a|SAVEPOINT s|+b|SAVEPOINT t|+c|ROLLBACK TO t|+d|ROLLBACK TO s|+e|X",
+            "a e",
+        ),
+        (
+            "SAVEPOINT s|+a|ROLLBACK TO s|+b|SAVEPOINT t|+c|ROLLBACK TO t|X",
+            "b",
+        ),
+        ("+a|SAVEPOINT t|+b|ROLLBACK TO unlogged|+c|X", "c"),
+        ("+a|SAVEPOINT `é`|+b|X", "a b"),
+        ("+a|SAVEPOINT `é`|+b|ROLLBACK TO e|X", "stop:10"),
+    ] {
+        assert_eq!(rows(&format!("G|BEGIN|{events}")), expected, "{events}");
+    }
+}
+
+#[test]
+fn xa_rows_are_returned_only_once_committed() {
+    let prepared = "G|XA START X'78',X'',1|+a|+b|+c|XA END X'78',X'',1";
+    let other = "G|XA COMMIT X'79',X'',1|G|BEGIN|+d|X";
+    for (rest, expected) in [
+        ("P1".to_owned(), "a b c"),
+        (
+            format!("P2|{other}|>b.2|G|XA COMMIT X'78',X'',1"),
+            "a b c d",
+        ),
+        (format!("P2|{other}|G|XA ROLLBACK X'78',X'',1"), "d"),
+        ("P2|G|XA START X'78',X'',1|P1".to_owned(), "stop:10"),
+    ] {
+        assert_eq!(rows(&format!("{prepared}|{rest}")), expected, "{rest}");
+    }
+    assert_eq!(read("G|XA START X'78',X'',1|@t|P2"), "end:50");
+}
+
+#[test]
+fn obstacle_comes_after_earlier_events_and_is_passed() {
+    for (events, expected) in [
+        (
+            "BEGIN|+b|INSERT INTO outbox VALUES (1)|X",
+            "stop:70 begin:70 b end:120",
+        ),
+        ("CREATE TABLE outbox SELECT 1", "stop:70 end:90"),
+        ("!", "stop:70 end:90"),
+        ("BEGIN|?|?|X", "stop:70 end:120"),
+        ("BEGIN|*|X", "stop:70 end:110"),
+        ("BEGIN|+|X", "stop:70 end:110"),
+        ("BEGIN|+b|G", "stop:70 end:100"),
+    ] {
+        let output = read(&format!("G|BEGIN|+a|X|G|DROP USER u|G|{events}"));
+        assert_eq!(
+            output,
+            format!("begin:10 a end:50 end:70 {expected}"),
+            "{events}"
+        );
+    }
+    assert_eq!(rows("G|BEGIN|+a|+b|+c|G|BEGIN|+d|X"), "stop:10 d");
+}
+
+#[test]
+fn other_statement_writes_warn_once_for_each_table() {
+    let log = "G|BEGIN|REPLACE INTO sums SELECT * FROM outbox|UPDATE sums SET a=1|+a|\
+        INSERT INTO mysql.rds_heartbeat2 VALUES (1)|DELETE FROM outbox|X";
+    let output = read(log);
+    assert_eq!(output.matches("warning").count(), 2);
+    assert_eq!(output.replace("warning ", ""), "begin:10 a end:90");
+}
+
+#[test]
+fn named_columns_apply_to_their_transaction_and_then_follow() {
+    let log = "G|ALTER TABLE outbox SHUFFLE|G|BEGIN|-|X|G|BEGIN|+a|X|G|BEGIN|+b|X|G|BEGIN|+c|X";
+    let read = |place| Run::new(1 << 20, &format!("b.1:{place} app.outbox (id)"), false).read(log);
+    let rest = "begin:110 b end:150 begin:150 c end:190";
+    assert_eq!(read("70:7"), format!("end:70 begin:70 a end:110 {rest}"));
+    assert_eq!(read("110:7"), format!("end:70 stop:70 end:110 {rest}"));
+    assert_eq!(read("70:8").matches("stop").count(), 3);
+}
+
+#[test]
+fn case_of_table_names_matters_as_on_the_server() {
+    let log = "G|BEGIN|+a|X|G|ALTER TABLE App.OUTBOX SHUFFLE|G|BEGIN|+b|X";
+    assert!(Run::new(1 << 20, "", true).read(log).contains("stop:70"));
+    assert!(!Run::new(1 << 20, "", false).read(log).contains("stop"));
+}
