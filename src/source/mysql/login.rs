@@ -1,5 +1,8 @@
 //! What every connection needs before it logs in: the current credentials and a time limit.
 
+#[cfg(test)]
+mod tests;
+
 use std::borrow::Cow;
 use std::io;
 

@@ -26,13 +26,15 @@ use crate::source::mysql::gtid::GtidSet;
 use crate::source::mysql::login;
 use crate::source::mysql::options::MySqlOptions;
 use decoder::{Decoder, State};
-use packets::BUFFER_BYTES;
+use packets::{BUFFER_BYTES, Packets};
 use socket::{Exchange, Socket};
 
 /// Asks for checksums, and for a heartbeat after each idle second (in nanoseconds). MySQL 8.0.26
-/// renamed the variables.
+/// renamed these variables. The server must not drop a stream that waits for a long look-ahead on
+/// another one, because each attempt would fail alike.
 const SETTINGS_SQL: &str = "SET @source_binlog_checksum = 'CRC32', @master_binlog_checksum = 'CRC32', \
-    @source_heartbeat_period = 1000000000, @master_heartbeat_period = 1000000000";
+    @source_heartbeat_period = 1000000000, @master_heartbeat_period = 1000000000, \
+    SESSION net_write_timeout = 3600";
 
 /// The time without a byte after which the connection counts as lost. The server sends nothing
 /// while it reads a very large event from its disk.
@@ -66,6 +68,7 @@ pub(crate) enum DumpStart {
 /// The server's binlog from a position on. Dropping it closes the connection.
 pub(crate) struct EventStream {
     socket: Socket,
+    server_uuid: String,
     decoder: Decoder,
     follows: bool,
     /// The bytes that have been read since other tasks last had a turn.
@@ -87,16 +90,16 @@ impl EventStream {
         let options = login::current_options(options)?;
         let opening = Box::pin(async {
             let mut exchange = handshake::log_in(&options).await?;
-            const QUERY: &[u8] = &[0x03];
-            let settings = [QUERY, SETTINGS_SQL.as_bytes()].concat();
-            exchange.send_command(&settings).await?;
-            exchange.receive().await?;
+            exchange.execute(SETTINGS_SQL).await?;
+            let server_uuid = exchange.select("SELECT @@GLOBAL.server_uuid").await?;
             exchange.send_command(&request.encode()).await?;
             exchange.wait().await?;
-            Ok(exchange)
+            Ok(Self {
+                server_uuid,
+                ..Self::new(exchange, &request)
+            })
         });
-        let exchange = login::within_timeout(&options, opening).await?;
-        Ok(Self::new(exchange, &request))
+        login::within_timeout(&options, opening).await
     }
 
     fn new(Exchange { socket, packets }: Exchange, request: &DumpRequest) -> Self {
@@ -106,12 +109,18 @@ impl EventStream {
         };
         Self {
             socket,
+            server_uuid: String::new(),
             decoder,
             follows: request.follows,
             read_in_turn: 0,
             deadline: Box::pin(tokio::time::sleep(SILENCE_LIMIT)),
             is_waiting: false,
         }
+    }
+
+    /// Returns the identity of the server that this connection has reached.
+    pub(crate) fn server_uuid(&self) -> &str {
+        &self.server_uuid
     }
 
     /// Waits until [`Self::try_next`] may have an event, or the stream is at its end. It is
@@ -184,6 +193,28 @@ impl EventStream {
     /// Returns whether a stream that does not follow has returned all its events.
     pub(crate) fn is_at_end(&self) -> bool {
         self.decoder.state == State::Ended && !self.follows
+    }
+}
+
+/// Passes the events in a connection's bytes to `visit`, as if they arrived in pieces.
+pub(super) fn decode_recording(
+    bytes: &[u8],
+    piece: usize,
+    mut visit: impl FnMut(Event<'_>),
+) -> Result<(), MySqlError> {
+    let mut decoder = Decoder::new(Packets::default(), 0, true);
+    let mut pieces = bytes.chunks(piece);
+    loop {
+        while let Some(event) = decoder.try_next()? {
+            visit(event);
+        }
+        if decoder.state != State::Paused {
+            let Some(piece) = pieces.next().filter(|_| decoder.state != State::Ended) else {
+                return Ok(());
+            };
+            decoder.packets.prepare_input().extend_from_slice(piece);
+        }
+        decoder.begin_turn();
     }
 }
 

@@ -110,6 +110,22 @@ impl Exchange {
         })
     }
 
+    /// Runs a statement, and consumes the first packet of the response.
+    pub(super) async fn execute(&mut self, sql: &str) -> Result<(), MySqlError> {
+        const QUERY: &[u8] = &[0x03];
+        self.send_command(&[QUERY, sql.as_bytes()].concat()).await?;
+        self.receive().await.map(drop)
+    }
+
+    /// Runs a query that returns exactly one value.
+    pub(super) async fn select(&mut self, sql: &str) -> Result<String, MySqlError> {
+        self.execute(sql).await?;
+        let (_column, _end_of_columns) = (self.receive().await?, self.receive().await?);
+        let (row, _end_of_rows) = (self.receive().await?, self.receive().await?);
+        let value = Fields(&row).packed_bytes().map(String::from_utf8_lossy);
+        (value.map(String::from)).ok_or_else(|| MySqlError::Protocol("a row is empty".to_owned()))
+    }
+
     /// Sends the first packet of a command.
     pub(super) async fn send_command(&mut self, packet: &[u8]) -> Result<(), MySqlError> {
         self.packets.sequence = 0;

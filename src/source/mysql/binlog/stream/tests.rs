@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use mysql_common::proto::codec::packet_to_chunks;
 use tokio::io::{AsyncWriteExt, DuplexStream};
 
-use super::packets::{MAX_CHUNK_BYTES, Packets};
+use super::packets::MAX_CHUNK_BYTES;
 use super::*;
 use crate::model::ErrorClass;
 use crate::source::mysql::binlog::event::Body;
