@@ -80,6 +80,26 @@ fn run(name: &str, mutations: usize) {
 }
 
 #[test]
+fn binlog() {
+    run("binlog", MUTATIONS / 2);
+}
+
+#[test]
+fn binlog_position() {
+    run("binlog_position", MUTATIONS);
+}
+
+#[test]
+fn binlog_rows() {
+    run("binlog_rows", MUTATIONS);
+}
+
+#[test]
+fn binlog_statement() {
+    run("binlog_statement", MUTATIONS);
+}
+
+#[test]
 fn document() {
     run("document", MUTATIONS);
 }

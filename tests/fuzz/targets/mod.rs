@@ -2,6 +2,10 @@
 //!
 //! Each target panics if one of its invariants is violated.
 
+mod binlog;
+mod binlog_position;
+mod binlog_rows;
+mod binlog_statement;
 mod document;
 mod pgoutput;
 mod placement;
@@ -13,7 +17,11 @@ mod topic;
 pub type Target = fn(&[u8]);
 
 /// The targets by name. Each has a corpus directory of the same name in `tests/fuzz/corpus`.
-pub const TARGETS: [(&str, Target); 6] = [
+pub const TARGETS: [(&str, Target); 10] = [
+    ("binlog", binlog::target),
+    ("binlog_position", binlog_position::target),
+    ("binlog_rows", binlog_rows::target),
+    ("binlog_statement", binlog_statement::target),
     ("document", document::target),
     ("pgoutput", pgoutput::target),
     ("placement", placement::target),
