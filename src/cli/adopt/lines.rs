@@ -23,6 +23,7 @@ pub(super) fn print(config: &Connector, table: &TableHistory) {
     }
     let dialect = match config.source().kind().database() {
         DatabaseKind::SqlServer => Dialect::SqlServer,
+        DatabaseKind::MySql => Dialect::MySql,
         DatabaseKind::Postgres | DatabaseKind::Cosmos => Dialect::Postgres,
     };
     let derived = derive(&table.relation, &table.records, dialect);
