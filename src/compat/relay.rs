@@ -84,8 +84,10 @@ pub async fn peek_changes(
     config: &SqlServerConfig,
     visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
-    let mut visit =
-        |record, commit: &SourcePosition| visit(record, commit.get().copied().unwrap_or_default());
+    let mut visit = |record, commit: Option<&SourcePosition>| {
+        let commit = commit.and_then(|it| it.get().ok().copied());
+        visit(record, commit.unwrap_or_default())
+    };
     Ok(changes::peek_pending_changes(&SqlServerSettings::from(config), &mut visit).await?)
 }
 

@@ -14,6 +14,7 @@ use crate::model::Finding;
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::{self, ChangeConfig};
 use crate::relay::{self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents};
+use crate::source::changes::SourcePosition;
 
 /// The words for a change log in messages.
 pub(super) struct LogName {
@@ -23,6 +24,16 @@ pub(super) struct LogName {
     pub(super) noun: &'static str,
     /// That noun as a heading.
     pub(super) heading: &'static str,
+}
+
+/// What `status` says about a log, besides the connector's progress in it.
+#[derive(Default)]
+pub(super) struct LogDetails {
+    pub(super) lines: Vec<String>,
+    /// The further keys of the JSON form.
+    pub(super) fields: Vec<(&'static str, serde_json::Value)>,
+    /// The number at which the source stops counting pending events.
+    pub(super) max_count: Option<u64>,
 }
 
 /// What the commands need from a database beyond its change source. The provided methods refuse
@@ -44,6 +55,11 @@ pub(super) trait ChangeDatabase: ChangeConfig {
     /// Returns a status in the database's own terms, if it has more to tell than any change log.
     async fn detailed_status(&self) -> Result<Option<Summary>, CommandError> {
         Ok(None)
+    }
+
+    /// Describes the log for a status that is not [detailed](Self::detailed_status).
+    async fn log_details(&self, _stored: Option<&SourcePosition>) -> LogDetails {
+        LogDetails::default()
     }
 
     /// Validates a position from the command line, and returns it as messages show it.
@@ -113,8 +129,10 @@ impl SourceDriver for ChangeDriver<'_> {
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
-        changes::peek_pending_changes(self.0, &mut |record, commit| visit(&record, Some(commit)))
-            .await
+        changes::peek_pending_changes(self.0, &mut |record, commit| {
+            visit(&record, commit.map(|it| it as &dyn std::fmt::Display))
+        })
+        .await
     }
 
     fn stored_events(&self) -> StoredEvents<'_> {

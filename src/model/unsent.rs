@@ -33,11 +33,14 @@ pub(crate) enum UnsentReason {
     Unroutable,
     /// `outboxd skip` has skipped it.
     Operator,
+    /// It may be in a part of the log that cannot be read, and an operator or the settings have
+    /// accepted that. Each such part counts as one event.
+    AcceptedGap,
 }
 
 impl UnsentReason {
     /// Each reason with its label.
-    pub(crate) const LABELS: [(Self, &str); 15] = [
+    pub(crate) const LABELS: [(Self, &str); 16] = [
         (Self::AlreadySent, "already_sent"),
         (Self::KafkaPosition, "kafka_position"),
         (Self::DebeziumOffset, "debezium_offset"),
@@ -53,5 +56,6 @@ impl UnsentReason {
         (Self::DeadLetter, "dead_letter"),
         (Self::Unroutable, "unroutable"),
         (Self::Operator, "operator"),
+        (Self::AcceptedGap, "accepted_gap"),
     ];
 }

@@ -6,32 +6,41 @@
 //! - `reader` manages the connector's lifecycle.
 //! - `read_loop` runs one connection attempt.
 //! - `progress` maps the ack window's checkpoints to the source's positions.
+//! - `store` loads and stores the position, and `recorder` decides when.
+//! - `snapshot` sends the rows that predate the position.
+//! - `obstacle` reports the places at which delivery stops.
 //! - `planner` registers the source's tables with the translator.
 //! - `preflight` runs the source's checks, for `check`, `run` and the other commands.
 //! - `watch` measures lag.
-//! - `status`, `peek` and `undelivered` implement the inspection commands, using `scan`.
-//! - `skip` skips poison events.
+//! - `status`, `peek`, `adopt` and `undelivered` implement the inspection commands, using `scan`.
+//! - `skip` skips poison events and obstacles.
 
+mod adopt;
 mod config;
+mod obstacle;
 mod peek;
 mod planner;
 mod preflight;
 mod progress;
 mod read_loop;
 mod reader;
+mod recorder;
 mod scan;
 mod skip;
+mod snapshot;
 mod status;
+mod store;
 #[cfg(test)]
 mod tests;
 mod undelivered;
 mod watch;
 
+pub(crate) use adopt::ChangeAdoption;
 pub(crate) use config::ChangeConfig;
 pub(crate) use peek::peek_pending_changes;
 pub(super) use preflight::Preflight;
 pub(crate) use preflight::check_changes;
 pub(super) use reader::ChangeReader;
-pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes};
+pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes, skip_obstacle};
 pub(crate) use status::ChangeStatus;
 pub(super) use undelivered::PositionSnapshot;

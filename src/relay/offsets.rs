@@ -92,7 +92,8 @@ pub(super) async fn find_except<O>(
         Ok(offsets) => offsets,
         Err(reason) => return OffsetLookup::Unknown(reason),
     };
-    let Some(text) = select_offset(&offsets, config, matches_source) else {
+    let is_file = matches!(config.offsets, OffsetStore::File(_));
+    let Some(text) = select_offset(&offsets, config, is_file, matches_source) else {
         return OffsetLookup::None;
     };
     let offset = serde_json::from_slice(text).ok();
@@ -102,6 +103,30 @@ pub(super) async fn find_except<O>(
             "the offset was not written by a connector for this type of database".to_owned(),
         ),
     }
+}
+
+/// Searches all partitions of an existing topic for the connector's offset, if the sink can read them.
+pub(super) async fn search_topic(
+    config: &Settings,
+    topic: &str,
+    matches_source: impl Fn(&Value) -> bool,
+) -> Result<Option<Vec<u8>>, String> {
+    if config.sink.records().is_err() {
+        return Ok(None);
+    }
+    let offsets = read_topic(config, topic, None, |_| false).await?;
+    Ok(select_offset(&offsets, config, false, matches_source).map(<[u8]>::to_vec))
+}
+
+/// Returns the connector's offset in a file.
+pub(super) fn search_file(
+    config: &Settings,
+    path: &Path,
+    matches_source: impl Fn(&Value) -> bool,
+) -> Result<Option<Value>, String> {
+    let offsets = read_file(path)?;
+    let offset = select_offset(&offsets, config, true, matches_source).map(serde_json::from_slice);
+    (offset.transpose()).map_err(|_| format!("the offset in {} is not JSON", path.display()))
 }
 
 type StoredOffsets = HashMap<Vec<u8>, Vec<u8>>;
@@ -166,6 +191,7 @@ fn to_bytes(value: &JavaValue) -> Option<Vec<u8>> {
 fn select_offset<'s>(
     offsets: &'s StoredOffsets,
     config: &Settings,
+    is_file: bool,
     matches_source: impl Fn(&Value) -> bool,
 ) -> Option<&'s [u8]> {
     let match_server = |(key, value): (&Vec<u8>, &'s Vec<u8>)| {
@@ -178,9 +204,9 @@ fn select_offset<'s>(
     };
     let candidates: Vec<(String, &[u8])> = offsets.iter().filter_map(match_server).collect();
     let by_name = candidates.iter().find(|(name, _)| *name == config.name);
-    match (by_name, candidates.as_slice(), &config.offsets) {
+    match (by_name, candidates.as_slice(), is_file) {
         (Some((_, value)), _, _) => Some(value),
-        (None, [(_, value)], OffsetStore::File(_)) => Some(value),
+        (None, [(_, value)], true) => Some(value),
         _ => None,
     }
 }

@@ -11,7 +11,10 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
-use super::{DeliveryFailure, RecordStore, Reports, SinkError, SinkProducer, TransactionalSink};
+use super::{
+    DeliveryFailure, OffsetTopic, PositionTopic, RecordStore, Reports, SinkError, SinkProducer,
+    TransactionalSink,
+};
 use crate::model::{Finding, Naming, OutgoingRecord, TopicName};
 use crate::token::Tokens;
 
@@ -81,6 +84,12 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
     /// Returns access to delivered records, or a clause that says why they cannot be read back.
     fn records(&self) -> Result<&dyn RecordStore, &'static str> {
         Err("it does not store records")
+    }
+
+    /// Returns the record in which a connector can store its position, if the broker has one. This
+    /// makes no connection.
+    fn offset_topic(&self, _topic: PositionTopic) -> Option<Arc<dyn OffsetTopic>> {
+        None
     }
 
     /// Returns the transactions that exactly-once delivery needs.

@@ -3,7 +3,7 @@
 //! A sink accepts records in order and reports each delivery by the record's sequence number.
 //!
 //! - `driver` describes a configured sink, `producer` an open one, and `probe` its health check.
-//! - `records` and `transactions` are optional features of a driver.
+//! - `records`, `offset_topic` and `transactions` are optional features of a driver.
 //! - `queued` is the producer for brokers whose clients do not keep order through failures.
 //! - `headers` maps headers to the properties of an AMQP message.
 
@@ -14,6 +14,7 @@ mod failure;
 mod headers;
 pub(crate) mod kafka;
 pub(crate) mod null;
+mod offset_topic;
 mod probe;
 mod producer;
 pub(crate) mod queued;
@@ -37,6 +38,7 @@ pub use kafka::{
     TopicSettings, client_library_version, inspect as inspect_kafka, partition_of,
     validate_setting,
 };
+pub(crate) use offset_topic::OffsetTopic;
 pub(crate) use probe::{Silence, SinkProbe};
 pub(crate) use producer::SinkProducer;
 pub use records::{ConsumedRecord, TimeWindow};

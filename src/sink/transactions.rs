@@ -153,6 +153,24 @@ pub(crate) enum TransactionSetupError {
     Transient(String),
 }
 
+impl TransactionSetupError {
+    /// Returns the reason for which a connector waits, if it has no other store for its position.
+    pub(crate) fn to_finding(&self) -> Finding {
+        let text = self.to_string();
+        let fix = "check the connection to the brokers";
+        let (reason, fix) = text.split_once("; ").unwrap_or((&text, fix));
+        let (fix, runbook) = match self {
+            Self::Transient(_) => (fix.to_owned(), "broker-away"),
+            Self::Denied(_) | Self::Unsupported(_) => (
+                format!("store it in the database instead (outboxd.position.table), or {fix}"),
+                "topic-missing",
+            ),
+        };
+        let reason = format!("The position is unavailable: {reason}.");
+        Finding::wait(reason, advice(fix)).with_runbook(runbook)
+    }
+}
+
 impl From<BrokerError> for TransactionSetupError {
     fn from(error: BrokerError) -> Self {
         Self::Transient(error.to_string())

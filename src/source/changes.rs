@@ -6,17 +6,24 @@
 //! cover the features that a source can omit.
 //!
 //! - `position` defines positions, and the [`PositionStore`] that keeps them.
+//! - `obstacle` describes the places at which delivery stops until an operator skips them.
+//! - `snapshot` is the scan of the rows that predate a position.
 //! - `stored_tables` is the access to the outbox tables themselves.
 
+mod obstacle;
 mod position;
+mod snapshot;
 mod stored_tables;
 
 use std::error::Error;
 use std::time::SystemTime;
 
 use async_trait::async_trait;
+use serde_json::Value;
 
-pub(crate) use position::{LogOrder, PositionStore, SourcePosition};
+pub(crate) use obstacle::{Continuity, LogGap, Obstacle};
+pub(crate) use position::{IDLE_STORE_INTERVAL, LogOrder, PositionStore, SourcePosition};
+pub(crate) use snapshot::SnapshotRows;
 pub(crate) use stored_tables::{RowOrder, StoredTables};
 
 use super::table::{StoredRow, Table};
@@ -45,6 +52,19 @@ pub(crate) trait ChangeSource: Send + Sync {
             self.location()
         );
         Err(DatabaseError::new(ErrorClass::Fatal, message))
+    }
+
+    /// Starts a scan of the outbox tables, for a position at which a snapshot is
+    /// [due](LogOrder::after_snapshot).
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
+        let message = format!("{} does not support snapshots", self.location());
+        Err(DatabaseError::new(ErrorClass::Fatal, message))
+    }
+
+    /// Returns the fields that follow `server` in Debezium's source partition, which is part of the
+    /// connector's key in Kafka Connect's offsets topic.
+    fn offset_partition(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
     }
 
     /// Explains an error of this source, with a fix.
@@ -85,6 +105,10 @@ pub(crate) enum Change {
     },
     /// A row inserted into a registered table.
     Insert(RelationId, StoredRow),
+    /// Something in the log that may hide events, inside or outside a transaction with a `Begin`.
+    /// Delivery stops here, unless an operator skips it. The source simply goes on: the entries that
+    /// follow are delivered after a skip, so they must be right, and an `End` must pass the obstacle.
+    Obstacle(Box<Obstacle>),
     /// The end of the open transaction, if there is one. Everything up to this position has been
     /// returned, so reading can resume after it.
     End(SourcePosition),
@@ -97,7 +121,7 @@ pub(crate) struct Batch {
     /// Whether more entries can be read at once.
     pub(crate) has_more: bool,
     /// The reasons why reading must not continue, such as changes that were removed unread
-    /// (rule R8). The entries of such a batch are not delivered.
+    /// (rule R8). The entries of such a batch are not delivered. Warnings are only logged.
     pub(crate) findings: Vec<Finding>,
 }
 
@@ -115,8 +139,22 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// Discovers the outbox tables and registers them.
     async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection>;
 
-    /// Returns the store in the source's own database.
-    fn position_store(&mut self) -> &mut dyn PositionStore;
+    /// Returns the store in the source's own database, or `None` if the position belongs in Kafka
+    /// Connect's offsets topic. The answer does not change after [`inspect`](Self::inspect).
+    fn position_store(&mut self) -> Option<&mut dyn PositionStore>;
+
+    /// Converts a position to Debezium's offset, with any further fields named `outboxd_*`.
+    fn encode_offset(&mut self, position: &SourcePosition) -> Result<Value>;
+
+    /// Converts an offset that outboxd or Debezium has stored. Fails if it is not one of this
+    /// source's. Only the log's state may make two calls return different positions.
+    async fn decode_offset(&mut self, offset: &Value) -> Result<SourcePosition>;
+
+    /// Returns the offset in a store of the source's database that the settings no longer select.
+    /// The connector continues from it if its own store has none.
+    async fn former_offset(&self) -> Result<Option<Value>> {
+        Ok(None)
+    }
 
     /// Reports why the log cannot be read from the stored position: changes after it are missing,
     /// or it belongs to another log (rule R8). `None` means that this is the first start.
@@ -124,7 +162,7 @@ pub(crate) trait ChangeSession: Send + Sync {
         &self,
         stored: Option<&SourcePosition>,
         context: &mut dyn ChangeContext,
-    ) -> Result<Vec<Finding>>;
+    ) -> Result<Continuity>;
 
     /// Returns the position after which a new connector starts (`snapshot.mode`), or `None` if the
     /// log has no position yet.
@@ -161,8 +199,8 @@ pub(crate) trait ChangeSession: Send + Sync {
 
     // Reading
 
-    /// Starts reading for delivery, which has no end. A batch may exceed `max_bytes` by one row
-    /// per table (rule R5).
+    /// Starts reading for delivery, which has no end. No snapshot is due at `after`. A batch
+    /// may exceed `max_bytes` by one row per table (rule R5).
     async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()>;
 
     /// Starts reading up to the current end of the log, for a command. `None` starts at the oldest
@@ -178,8 +216,9 @@ pub(crate) trait ChangeSession: Send + Sync {
     // Monitoring and audit
 
     /// Measures the delay of the log and the connector's lag. A session that is used for this is
-    /// used for nothing else.
-    async fn measure(&mut self) -> Result<Option<CaptureView>> {
+    /// used for nothing else. `stored` is the position that this instance has last loaded or
+    /// stored, and `None` on a standby.
+    async fn measure(&mut self, _stored: Option<&SourcePosition>) -> Result<Option<CaptureView>> {
         Ok(None)
     }
 

@@ -10,6 +10,7 @@ mod application;
 pub(crate) mod changes;
 mod reader;
 mod session;
+mod snapshot;
 mod state;
 
 use std::error::Error;

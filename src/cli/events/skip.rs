@@ -1,4 +1,4 @@
-//! `outboxd skip`: skips a poison event or transaction in the WAL or a change table.
+//! `outboxd skip`: skips a poison event or transaction in the WAL or a change log.
 
 use std::path::PathBuf;
 
@@ -14,10 +14,11 @@ use crate::driver::{self, SkipTarget};
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct TargetArgs {
-    /// Id of the event to skip, as shown in the error message. Can be repeated for change tables.
+    /// Id of the event to skip, as shown in the error message. Can be repeated for change tables and the binlog.
     #[arg(long = "id", value_name = "ID")]
     events: Vec<String>,
-    /// Skip the whole transaction. Use this option when PostgreSQL cannot stream the transaction.
+    /// Skip a transaction that cannot be read, or a gap in the binlog or the change tables. Use this
+    /// option only with the position from the error message.
     #[arg(long)]
     transaction: bool,
 }
@@ -30,9 +31,9 @@ pub(in crate::cli) struct SkipArgs {
     connector: Option<PathBuf>,
     #[command(flatten)]
     sources: ConfigArgs,
-    /// Commit LSN of the event's transaction, as shown in the error message. For change tables, it is
-    /// needed only if several pending transactions contain the id.
-    #[arg(long, value_name = "LSN")]
+    /// Position of the transaction or gap, as shown in the error message. With --id for change tables
+    /// and the binlog, it is needed only if several pending transactions contain the id.
+    #[arg(long, visible_alias = "position", value_name = "LSN")]
     lsn: Option<String>,
     #[command(flatten)]
     target: TargetArgs,

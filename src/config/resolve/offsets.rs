@@ -5,16 +5,21 @@ use std::path::PathBuf;
 use super::ConfigReader;
 use crate::config::OffsetStore;
 
-/// Returns Debezium's offset store for this configuration, based on the `offset.storage` class or
+/// Returns Debezium's offset store for this connector, and that of its worker.
+pub(super) fn stores(reader: &ConfigReader<'_>, is_server: bool) -> (OffsetStore, OffsetStore) {
+    let worker = worker_store(reader, is_server);
+    // As in Kafka Connect, a connector's own topic takes precedence over the worker's store.
+    let topic = reader.configured_value("offsets.storage.topic");
+    let own = topic.filter(|it| !it.is_empty()).map(str::to_owned);
+    (own.map_or_else(|| worker.clone(), OffsetStore::Topic), worker)
+}
+
+/// Returns the worker's offset store, based on the `offset.storage` class or
 /// inferred from the other settings (`StandaloneConfig`, `DistributedConfig`, `DebeziumServer`).
-pub(super) fn store(reader: &ConfigReader<'_>, is_server: bool) -> OffsetStore {
+fn worker_store(reader: &ConfigReader<'_>, is_server: bool) -> OffsetStore {
     let configured = |key| reader.configured_value(key).filter(|text| !text.is_empty());
     let class = configured("offset.storage").map(|class| class.rsplit('.').next().unwrap_or(class));
     let file = configured("offset.storage.file.filename");
-    // As in Kafka Connect, a connector's own topic takes precedence over the worker's store.
-    if let Some(topic) = configured("offsets.storage.topic") {
-        return OffsetStore::Topic(topic.to_owned());
-    }
     let topic = configured("offset.storage.topic");
     match (class, file) {
         (Some("FileOffsetBackingStore") | None, Some(file)) => {

@@ -1,8 +1,9 @@
-//! Skips poison events in a change log.
+//! Skips poison events and obstacles in a change log.
 
 use super::ChangeDatabase;
 use crate::driver::{CommandError, SkipTarget};
 use crate::ops::ConnectorStatus;
+use crate::relay::changes::skip_obstacle;
 use crate::relay::{self, ChangeSkipError, ChangeSkipRequest, Stop};
 
 pub(super) async fn skip(
@@ -11,11 +12,6 @@ pub(super) async fn skip(
     stop: &Stop,
     status: &ConnectorStatus,
 ) -> Result<String, CommandError> {
-    let Some(events) = target.events else {
-        return Err(CommandError::usage(
-            "--transaction applies only to PostgreSQL's WAL; give --id for each event to skip",
-        ));
-    };
     let commit = target
         .position
         .map(|text| config.normalise_position(&text))
@@ -26,17 +22,27 @@ pub(super) async fn skip(
             "--lsn is not valid: {error}; it is optional for {noun}"
         ))
     })?;
+    let Some(events) = target.events else {
+        let place = commit.ok_or_else(|| {
+            CommandError::usage(
+                "--transaction needs the --position from the error message; to skip events, give --id for each",
+            )
+        })?;
+        let skip = skip_obstacle(config, stop, status, place.clone(), target.reason);
+        let recovery = Box::pin(skip).await.map_err(to_command_error)?;
+        return Ok(format!(
+            "Skipped the log at {place}. All earlier events were delivered, and the stored position has \
+             advanced past it. Now {recovery}."
+        ));
+    };
     let ids = events.join(", ");
     let request = ChangeSkipRequest {
         events,
         commit,
         reason: target.reason,
     };
-    let count = match Box::pin(relay::skip_changes(config, stop, status, request)).await {
-        Ok(count) => count,
-        Err(ChangeSkipError::Run(error)) => return Err(error.into()),
-        Err(error) => return Err(CommandError::failed(error)),
-    };
+    let skip = relay::skip_changes(config, stop, status, request);
+    let count = Box::pin(skip).await.map_err(to_command_error)?;
     let unsent = if count == 1 {
         "event was"
     } else {
@@ -46,4 +52,11 @@ pub(super) async fn skip(
         "Skipped {ids}; {count} {unsent} not sent. All earlier events were delivered, and the \
          stored position has advanced past the transaction."
     ))
+}
+
+fn to_command_error(error: ChangeSkipError) -> CommandError {
+    match error {
+        ChangeSkipError::Run(error) => error.into(),
+        error => CommandError::failed(error),
+    }
 }

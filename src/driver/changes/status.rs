@@ -1,11 +1,14 @@
 //! The status that any change log can report.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
+use super::{ChangeDatabase, LogDetails};
 use crate::driver::CommandError;
 use crate::driver::status::{Summary, causes_of};
 use crate::model::{Finding, Severity, quantity};
-use crate::relay::changes::{ChangeConfig, ChangeStatus};
+use crate::relay::changes::ChangeStatus;
 
 /// Scripts depend on the JSON form: keys may be added but never renamed. Unknown values are null.
 #[derive(Serialize)]
@@ -15,19 +18,29 @@ struct LogStatus {
     /// All events up to this position have been delivered.
     confirmed_position: Option<String>,
     pending_events: Option<u64>,
+    /// Whether `pending_events` is only a lower bound.
+    pending_events_more: bool,
+    /// Whether the rows in the tables are still to be sent, in addition to `pending_events`.
+    snapshot_pending: bool,
     problems: Vec<String>,
+    #[serde(flatten)]
+    details: BTreeMap<&'static str, serde_json::Value>,
 }
 
-pub(super) async fn summarize(config: &dyn ChangeConfig) -> Result<Summary, CommandError> {
-    to_summary(&ChangeStatus::read(config).await?)
+pub(super) async fn summarize(config: &dyn ChangeDatabase) -> Result<Summary, CommandError> {
+    let state = ChangeStatus::read(config).await?;
+    to_summary(&state, config.log_details(state.position.as_ref()).await)
 }
 
-fn to_summary(state: &ChangeStatus) -> Result<Summary, CommandError> {
+fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, CommandError> {
     let status = LogStatus {
         active: state.is_claimed,
         confirmed_position: state.position.as_ref().map(ToString::to_string),
         pending_events: state.pending,
+        pending_events_more: state.pending.is_some() && state.pending == details.max_count,
+        snapshot_pending: state.is_snapshot_due,
         problems: state.problems.iter().map(Finding::to_string).collect(),
+        details: details.fields.into_iter().collect(),
     };
     let reader = if status.active {
         "an outboxd instance"
@@ -35,10 +48,12 @@ fn to_summary(state: &ChangeStatus) -> Result<Summary, CommandError> {
         "none"
     };
     let delivered = match &status.confirmed_position {
+        Some(_) if status.snapshot_pending => "an unfinished snapshot".to_owned(),
         Some(position) => format!("up to {position}"),
         None => "nothing yet".to_owned(),
     };
     let pending = match status.pending_events {
+        Some(count) if status.pending_events_more => format!("{count} events or more"),
         Some(count) => quantity(count, "event", "events"),
         None => "unknown".to_owned(),
     };
@@ -47,6 +62,11 @@ fn to_summary(state: &ChangeStatus) -> Result<Summary, CommandError> {
         format!("delivered       {delivered}"),
         format!("pending         {pending}"),
     ];
+    lines.extend(details.lines);
+    if status.snapshot_pending {
+        lines
+            .push("snapshot        pending: all rows in the outbox tables will be sent".to_owned());
+    }
     lines.extend(status.problems.iter().map(|problem| format!("\n{problem}")));
     let is_healthy = state.problems.iter().all(|it| it.severity < Severity::Wait);
     Summary::new(
@@ -64,16 +84,17 @@ mod tests {
 
     #[test]
     fn unknown_count_is_not_zero_and_errors_are_unhealthy() {
-        let summary = to_summary(&ChangeStatus {
+        let state = ChangeStatus {
             position: None,
             pending: None,
+            is_snapshot_due: false,
             is_claimed: false,
             problems: vec![Finding::error(
                 "Changes were removed.",
                 advice("replay them"),
             )],
-        });
-        let summary = summary.unwrap();
+        };
+        let summary = to_summary(&state, LogDetails::default()).unwrap();
         assert!(!summary.is_healthy);
         assert!(summary.text.contains("pending         unknown"));
         assert_eq!(

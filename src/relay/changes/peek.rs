@@ -2,32 +2,56 @@
 
 use std::ops::ControlFlow;
 
+use super::obstacle;
 use super::preflight::{Preflight, ensure_readable};
-use super::scan::scan;
+use super::scan::{Entry, scan, scan_snapshot};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::PeekedRecord;
 use crate::source::changes::SourcePosition;
-use crate::translate::Position;
+use crate::translate::{Event, EventTranslator, Position};
 
-type Visitor<'v> = dyn FnMut(Result<PeekedRecord, String>, &SourcePosition) -> ControlFlow<()> + 'v;
+type Visitor<'v> =
+    dyn FnMut(Result<PeekedRecord, String>, Option<&SourcePosition>) -> ControlFlow<()> + 'v;
 
 /// Invokes the callback for each pending event, with its record (or the reason it cannot be sent)
-/// and its transaction's position, until the callback returns `Break`. Does not store a position.
+/// and its transaction's position, until the callback returns `Break`. The rows of a snapshot that
+/// is due come first, without a position. Does not store a position.
 ///
 /// # Errors
-/// Fails if the log cannot be read.
+/// Fails if the log cannot be read, and where delivery would stop at an obstacle.
 pub(crate) async fn peek_pending_changes(
     config: &dyn ChangeConfig,
     visit: &mut Visitor<'_>,
 ) -> Result<(), Failure> {
     let (mut session, mut preflight) = Preflight::connect(config).await?;
     ensure_readable(&preflight.findings)?;
-    let (planner, after) = (&mut preflight.planner, preflight.start.as_ref());
-    scan(&mut *session, planner, after, |translator, event, at| {
-        let (position, location) = (Position::outside_wal(), EventLocation::ChangeTable);
-        let record = PeekedRecord::from_event(translator, event, position, location)?;
-        Ok(record.map_or(ControlFlow::Continue(()), |it| visit(it, &at.transaction)))
-    })
+    let mut show = |translator: &mut EventTranslator,
+                    event: &Event<'_>,
+                    commit: Option<&SourcePosition>|
+     -> Result<_, Failure> {
+        let location = commit.map_or(EventLocation::Snapshot, |_| EventLocation::ChangeTable);
+        let record =
+            PeekedRecord::from_event(translator, event, Position::outside_wal(), location)?;
+        Ok(record.map_or(ControlFlow::Continue(()), |it| visit(it, commit)))
+    };
+    let (after, is_snapshot_due) = (preflight.log_start(), preflight.is_snapshot_due());
+    let (source, planner) = (config.change_source(), &mut preflight.planner);
+    if is_snapshot_due {
+        let rows = scan_snapshot(&*source, planner, |it, event| show(it, event, None));
+        if Box::pin(rows).await?.is_break() {
+            return Ok(());
+        }
+    }
+    scan(
+        &mut *session,
+        planner,
+        after.as_ref(),
+        |translator, entry| match entry {
+            Entry::Event(event, at) => show(translator, event, Some(&at.transaction)),
+            Entry::Obstacle(it) => Err(obstacle::to_finding(config.settings(), it).into()),
+            Entry::End(_) => Ok(ControlFlow::Continue(())),
+        },
+    )
     .await
 }

@@ -1,71 +1,137 @@
 //! Preflight checks for a connector that reads a change log.
 
+use super::obstacle;
 use super::planner::{Planner, to_failure};
+use super::store::Positions;
 use crate::config::Settings;
 use crate::model::{Finding, Severity, advice};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::event::translation::build_translator;
-use crate::source::SourceOrigin;
-use crate::source::changes::{ChangeSession, SourcePosition};
+use crate::source::changes::{ChangeSession, ChangeSource, LogGap, SourcePosition};
 use crate::source::table::Table;
 
 /// The result of the checks that precede every use of a session.
 pub(in crate::relay) struct Preflight<'c> {
     pub(in crate::relay) planner: Planner<'c>,
     pub(super) tables: Vec<Table>,
+    /// Whether the server keeps no log at all.
+    pub(super) is_disabled: bool,
     pub(in crate::relay) findings: Vec<Finding>,
     /// The position up to which everything is delivered, or `None` before the first start.
-    pub(super) stored: Option<SourcePosition>,
-    /// The position after which the connector starts or resumes, if the log has one.
+    pub(in crate::relay) stored: Option<SourcePosition>,
+    /// The position after which the connector starts or resumes, if the log has one. A snapshot can
+    /// be due there.
     pub(in crate::relay) start: Option<SourcePosition>,
+    /// The gap after the stored position.
+    pub(in crate::relay) gap: Option<LogGap>,
 }
 
 impl<'c> Preflight<'c> {
     /// Opens a session for a command, and runs the checks.
-    pub(super) async fn connect(
+    pub(in crate::relay) async fn connect(
         config: &'c dyn ChangeConfig,
     ) -> Result<(Box<dyn ChangeSession>, Self), Failure> {
         let source = config.change_source();
         let mut session = source.connect().await?;
-        let preflight = Self::run(config.settings(), source.origin(), &mut *session, "").await?;
+        let preflight = Self::run(config.settings(), &*source, &mut *session).await?;
         Ok((session, preflight))
     }
 
-    /// Runs the checks, without changing anything.
+    /// Runs the checks for a command, without changing anything. A gap is among the findings.
     pub(in crate::relay) async fn run(
         settings: &'c Settings,
-        origin: SourceOrigin<'_>,
+        source: &dyn ChangeSource,
+        session: &mut dyn ChangeSession,
+    ) -> Result<Self, Failure> {
+        let mut preflight = Self::inspect(settings, source, session, "").await?;
+        let mut positions = Positions::for_command(settings, source);
+        preflight.locate(&mut positions, session).await?;
+        preflight.report_gap();
+        Ok(preflight)
+    }
+
+    /// Finds and checks the outboxes.
+    pub(super) async fn inspect(
+        settings: &'c Settings,
+        source: &dyn ChangeSource,
         session: &mut dyn ChangeSession,
         run_id: &str,
     ) -> Result<Self, Failure> {
         let mut planner = Planner {
             settings,
-            translator: build_translator(settings, origin, run_id)?,
+            translator: build_translator(settings, source.origin(), run_id)?,
         };
         let inspection = session.inspect(&mut planner).await.map_err(to_failure)?;
         let (tables, mut findings) = (inspection.tables, inspection.findings);
         findings.extend(planner.check_columns(&tables));
-        let (mut stored, mut start) = (None, None);
-        if !inspection.is_disabled {
-            stored = session.position_store().load(&mut findings).await?;
-            findings.extend(
-                session
-                    .check_position(stored.as_ref(), &mut planner)
-                    .await?,
-            );
-            start = match &stored {
-                Some(position) => Some(position.clone()),
-                None => session.first_position().await?,
-            };
-        }
         Ok(Self {
             planner,
             tables,
+            is_disabled: inspection.is_disabled,
             findings,
-            stored,
-            start,
+            stored: None,
+            start: None,
+            gap: None,
         })
+    }
+
+    /// Loads the position, and checks that the log continues from it.
+    pub(super) async fn locate(
+        &mut self,
+        positions: &mut Positions<'_>,
+        session: &mut dyn ChangeSession,
+    ) -> Result<(), Failure> {
+        if self.is_disabled {
+            return Ok(());
+        }
+        let stored = Box::pin(positions.load(session, &mut self.findings)).await?;
+        self.check_position(stored, session).await
+    }
+
+    pub(super) async fn check_position(
+        &mut self,
+        stored: Option<SourcePosition>,
+        session: &mut dyn ChangeSession,
+    ) -> Result<(), Failure> {
+        let check = session.check_position(stored.as_ref(), &mut self.planner);
+        let continuity = check.await?;
+        self.findings.extend(continuity.findings);
+        self.gap = continuity.gap;
+        self.start = match &stored {
+            Some(position) => Some(position.clone()),
+            None => session.first_position().await?,
+        };
+        self.stored = stored;
+        Ok(())
+    }
+
+    /// Adds the gap to the findings. If the settings accept it, the connector starts after it.
+    pub(super) fn report_gap(&mut self) {
+        let Some(gap) = &self.gap else {
+            return;
+        };
+        let settings = self.planner.settings;
+        self.findings.push(match gap.is_accepted {
+            false => obstacle::to_finding(settings, &gap.obstacle),
+            true => {
+                self.start = Some(gap.resume.clone());
+                let fix =
+                    "the connector will take a snapshot, which lacks the rows that were deleted";
+                Finding::warning(&gap.obstacle.problem, advice(fix))
+            }
+        });
+    }
+
+    /// Returns the position after which the log is read, once any snapshot is complete.
+    pub(super) fn log_start(&self) -> Option<SourcePosition> {
+        let start = self.start.as_ref()?;
+        start.after_snapshot().or_else(|| Some(start.clone()))
+    }
+
+    pub(super) fn is_snapshot_due(&self) -> bool {
+        let start = self.start.as_ref();
+        start.is_some_and(|it| it.after_snapshot().is_some())
     }
 }
 
@@ -76,24 +142,31 @@ pub(super) fn ensure_readable(findings: &[Finding]) -> Result<(), Failure> {
 
 /// Inspects the change log for `outboxd check`, without changing anything.
 pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
-    let source = config.change_source();
+    let (settings, source) = (config.settings(), config.change_source());
     let check = async {
         let mut session = source.connect().await?;
         let missing_privileges = session.check_privileges().await?;
         if !missing_privileges.is_empty() {
             return Ok(missing_privileges);
         }
-        let preflight = Preflight::run(config.settings(), source.origin(), &mut *session, "");
-        let mut results = preflight.await?.findings;
+        let mut preflight = Preflight::inspect(settings, &*source, &mut *session, "").await?;
+        let mut positions = Positions::for_command(settings, &*source);
+        let store_findings = match preflight.locate(&mut positions, &mut *session).await {
+            Ok(()) => positions.check_writable(&mut *session).await?,
+            Err(Failure::Unfit(error)) => error.into_findings(),
+            Err(error) => return Err(error),
+        };
+        preflight.report_gap();
+        let mut results = preflight.findings;
         results.extend(session.warnings());
-        results.extend(session.position_store().check_writable().await?);
+        results.extend(store_findings);
         results.extend(session.check_environment().await?);
         if results.iter().all(|item| item.severity < Severity::Wait) {
             results.insert(0, Finding::ok(session.summary()));
         }
         Ok::<_, Failure>(results)
     };
-    check.await.unwrap_or_else(|error| {
+    Box::pin(check).await.unwrap_or_else(|error| {
         let cause = error.database_error();
         let diagnosis = cause.and_then(|cause| source.diagnose(cause, error.class()));
         let fix = diagnosis.and_then(|finding| finding.mend);

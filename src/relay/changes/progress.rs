@@ -19,6 +19,15 @@ pub(super) struct Progress {
     /// The position up to which everything is acknowledged.
     delivered: SourcePosition,
     stored: SourcePosition,
+    /// The number of transactions up to `stored`, or fewer.
+    stored_count: u64,
+}
+
+/// A position up to which everything is acknowledged.
+pub(super) struct Delivered {
+    pub(super) position: SourcePosition,
+    /// The number of transactions up to it.
+    count: u64,
 }
 
 impl Progress {
@@ -30,6 +39,7 @@ impl Progress {
             in_flight: VecDeque::new(),
             delivered: stored.clone(),
             stored,
+            stored_count: 0,
         }
     }
 
@@ -52,13 +62,14 @@ impl Progress {
         self.in_flight.push_back(end);
     }
 
-    /// Records that there are no more events up to `position`.
-    pub(super) fn advance_to(&mut self, position: SourcePosition) {
+    /// Records that there are no more events up to `position`. Returns whether that is news.
+    pub(super) fn advance_to(&mut self, position: SourcePosition) -> bool {
         if self.read.covers(&position) {
-            return;
+            return false;
         }
         self.read = position.clone();
         *self.in_flight.back_mut().unwrap_or(&mut self.delivered) = position;
+        true
     }
 
     /// Records that the transactions up to a checkpoint are acknowledged (rule R1).
@@ -72,12 +83,30 @@ impl Progress {
     }
 
     /// Returns the position to store, if it has advanced.
-    pub(super) fn position_to_store(&self) -> Option<SourcePosition> {
-        (!self.stored.covers(&self.delivered)).then(|| self.delivered.clone())
+    pub(super) fn position_to_store(&self) -> Option<Delivered> {
+        (!self.stored.covers(&self.delivered)).then(|| Delivered {
+            position: self.delivered.clone(),
+            count: self.delivered_count,
+        })
     }
 
-    pub(super) fn on_stored(&mut self, position: SourcePosition) {
-        self.stored = position;
+    /// Returns whether the stored position would cause duplicates or a gap, and not only rereading.
+    pub(super) fn is_store_urgent(&self) -> bool {
+        self.stored_count < self.delivered_count || self.delivered.supersedes(&self.stored)
+    }
+
+    pub(super) fn on_stored(&mut self, Delivered { position, count }: Delivered) {
+        (self.stored, self.stored_count) = (position, count);
+    }
+
+    /// Takes over a position that was loaded again, if this instance can have written it. A write
+    /// that has failed can have taken effect.
+    pub(super) fn reconcile(&mut self, loaded: &SourcePosition) -> bool {
+        let is_own = loaded.covers(&self.stored) && self.delivered.covers(loaded);
+        if is_own {
+            self.stored = loaded.clone();
+        }
+        is_own
     }
 
     /// Rewinds after the producer is discarded, so that undelivered events are read again.
@@ -99,25 +128,52 @@ mod tests {
         Confirmed::everything_before(checkpoint)
     }
 
+    fn to_store(progress: &Progress) -> Option<SourcePosition> {
+        progress.position_to_store().map(|it| it.position)
+    }
+
+    #[test]
+    fn only_passed_events_make_a_store_urgent() {
+        let mut progress = Progress::new(position(1));
+        progress.advance_to(position(2));
+        let sent = send(&mut progress, 3);
+        let idle = progress.position_to_store().unwrap();
+        assert!(!progress.is_store_urgent());
+        progress.on_acknowledged(sent);
+        progress.on_stored(idle);
+        assert!(progress.is_store_urgent(), "the write preceded the event");
+        progress.on_stored(progress.position_to_store().unwrap());
+        assert!(!progress.is_store_urgent());
+    }
+
+    #[test]
+    fn only_positions_between_the_stored_and_the_delivered_one_are_its_own() {
+        for (loaded, is_own) in [(1, false), (2, true), (4, true), (5, false)] {
+            let mut progress = Progress::new(position(2));
+            progress.advance_to(position(4));
+            assert_eq!(progress.reconcile(&position(loaded)), is_own, "{loaded}");
+        }
+    }
+
     #[test]
     fn only_contiguously_acknowledged_positions_are_stored() {
         let mut progress = Progress::new(position(1));
-        assert_eq!(progress.position_to_store(), None);
+        assert_eq!(to_store(&progress), None);
         progress.advance_to(position(2));
         assert_eq!(
-            progress.position_to_store(),
+            to_store(&progress),
             Some(position(2)),
             "nothing was in flight"
         );
-        progress.on_stored(position(2));
+        progress.on_stored(progress.position_to_store().unwrap());
         let (first, second) = (send(&mut progress, 3), send(&mut progress, 4));
         progress.advance_to(position(6));
         progress.on_acknowledged(Confirmed::default());
-        assert_eq!(progress.position_to_store(), None);
+        assert_eq!(to_store(&progress), None);
         progress.on_acknowledged(first);
-        assert_eq!(progress.position_to_store(), Some(position(3)));
+        assert_eq!(to_store(&progress), Some(position(3)));
         progress.on_acknowledged(second);
-        assert_eq!(progress.position_to_store(), Some(position(6)));
+        assert_eq!(to_store(&progress), Some(position(6)));
     }
 
     #[test]

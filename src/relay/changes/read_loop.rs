@@ -7,25 +7,29 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::obstacle::{record_skip, to_finding};
 use super::planner::{Planner, to_failure};
 use super::preflight::ensure_readable;
 use super::progress::Progress;
+use super::recorder::Recorder;
 use super::scan::EventPosition;
 use super::skip::ChangeSkip;
-use crate::model::{RelationId, Timestamp, UnsentReason, scale_interval};
+use crate::model::{Problem, RelationId, Timestamp, UnsentReason, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth, Transaction};
 use crate::relay::error::{EventLocation, Failure, ProtocolViolation};
 use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::stop::Stop;
-use crate::source::changes::{Change, ChangeSession, SourcePosition};
+use crate::source::changes::{Change, ChangeSession, Obstacle, SourcePosition};
 use crate::source::table::StoredRow;
 use crate::translate::Position;
 
 /// The interval between session checks while waiting for the broker.
-const PING_INTERVAL: Duration = Duration::from_millis(500);
-/// The interval at which the position is stored during delivery.
-const STORE_INTERVAL: Duration = Duration::from_secs(1);
+pub(super) const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// The size from which the records of a batch share their requests, although nothing follows it.
+const MIN_GATHERED_CHANGES: usize = 64;
+/// The interval at which the position is tracked within one batch.
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The read loop of one attempt. Its session holds the connector's claim.
 pub(super) struct ChangeReadLoop<'r, 'c> {
@@ -38,11 +42,13 @@ pub(super) struct ChangeReadLoop<'r, 'c> {
     pub(super) health: DeliveryHealth<'r>,
     pub(super) stop: &'r Stop,
     pub(super) status: &'c ConnectorStatus,
-    pub(super) has_stored: &'r mut bool,
+    pub(super) recorder: Recorder<'r, 'c>,
+    /// The obstacle at which this or the last attempt has stopped, until reading has passed it.
+    pub(super) obstacle: &'r mut Option<Problem>,
     /// The request of `outboxd skip`, which ends the loop.
     pub(super) skip: Option<&'r mut ChangeSkip>,
-    /// The earliest time at which the position is stored again.
-    pub(super) next_store: Instant,
+    /// The time at which a batch is interrupted to track the position.
+    pub(super) next_tick: Instant,
     /// The earliest time at which a wait for the broker checks the session again.
     pub(super) next_ping: std::time::Instant,
 }
@@ -50,7 +56,9 @@ pub(super) struct ChangeReadLoop<'r, 'c> {
 impl ChangeReadLoop<'_, '_> {
     /// Reads until a stop is requested, a skip is complete or an error occurs.
     pub(super) async fn run(mut self) -> Result<(), Failure> {
-        match self.read_until_stopped().await {
+        let outcome = self.read_until_stopped().await;
+        self.delivery.send_gathered();
+        match outcome {
             Ok(()) => self.drain().await,
             Err(Failure::Overdue) if self.stop.is_requested() => self.drain().await,
             Err(error) if error.preserves_producer() => match self.drain().await {
@@ -95,7 +103,7 @@ impl ChangeReadLoop<'_, '_> {
         loop {
             self.tick().await?;
             if self.delivery.in_flight() == 0 {
-                return self.store().await;
+                return self.flush().await;
             }
             if Instant::now() >= next_ping {
                 self.status.alive_during(self.session.ping()).await?;
@@ -104,7 +112,7 @@ impl ChangeReadLoop<'_, '_> {
             tokio::select! {
                 biased;
                 () = self.stop.overdue() => {
-                    self.store().await?;
+                    self.flush().await?;
                     return Err(Failure::Overdue);
                 }
                 () = self.delivery.wait_for_report_eagerly() => {}
@@ -117,12 +125,12 @@ impl ChangeReadLoop<'_, '_> {
         self.status.record_alive();
         self.delivery.tick();
         self.collect()?;
-        let now = Instant::now();
-        if now >= self.next_store {
-            self.store().await?;
-            self.next_store = now + scale_interval(STORE_INTERVAL);
+        self.next_tick = Instant::now() + scale_interval(TICK_INTERVAL);
+        if self.recorder.is_due() {
+            let store = self.recorder.store(&mut *self.session, self.progress);
+            self.status.alive_during(Box::pin(store)).await?;
         }
-        Ok(())
+        self.recorder.collect(self.progress)
     }
 
     /// Collects delivery reports and updates the progress.
@@ -131,7 +139,8 @@ impl ChangeReadLoop<'_, '_> {
         // Record progress even if collecting failed.
         self.progress.on_acknowledged(self.delivery.checkpoint());
         outcome?;
-        self.health.report(self.delivery.stall_reason());
+        let reason = self.delivery.stall_reason();
+        self.health.report(reason.or_else(|| self.obstacle.clone()));
         Ok(())
     }
 
@@ -140,7 +149,12 @@ impl ChangeReadLoop<'_, '_> {
         let read = self.session.read(&mut self.planner);
         let batch = self.status.alive_during(read).await.map_err(to_failure)?;
         ensure_readable(&batch.findings)?;
+        for finding in &batch.findings {
+            tracing::warn!("{finding}.");
+        }
         self.delivery.tick();
+        let is_backlog = batch.has_more || batch.changes.len() >= MIN_GATHERED_CHANGES;
+        self.delivery.gather(is_backlog);
         for change in batch.changes {
             match change {
                 Change::Begin {
@@ -148,17 +162,36 @@ impl ChangeReadLoop<'_, '_> {
                     committed,
                 } => self.begin(position, committed)?,
                 Change::Insert(relation, row) => self.send(relation, &row).await?,
+                Change::Obstacle(obstacle) => self.pass(&obstacle)?,
                 Change::End(position) => {
                     self.end(position)?;
                     // With a slow broker, delivering one batch can take a long time.
-                    if Instant::now() >= self.next_store {
+                    if Instant::now() >= self.next_tick {
                         self.tick().await?;
                     }
                     if self.can_stop() {
                         break;
                     }
+                    self.delivery.gather(is_backlog);
                 }
             }
+        }
+        if !batch.has_more {
+            self.delivery.send_gathered();
+        }
+        Ok(())
+    }
+
+    /// Stops at an obstacle, unless it is the one to skip.
+    fn pass(&mut self, obstacle: &Obstacle) -> Result<(), Failure> {
+        let settings = self.planner.settings;
+        let Some(skip) = self.skip.as_mut().filter(|skip| skip.names(obstacle)) else {
+            let failure = Failure::from(to_finding(settings, obstacle));
+            *self.obstacle = Some(failure.to_problem());
+            return Err(failure);
+        };
+        if skip.on_passed(obstacle) {
+            record_skip(settings, self.status, obstacle, &skip.reason);
         }
         Ok(())
     }
@@ -179,9 +212,10 @@ impl ChangeReadLoop<'_, '_> {
         if self.transaction.take().is_some() {
             self.delivery.commit(self.progress.next_checkpoint())?;
             self.progress.on_sent(position);
-        } else {
-            self.progress.advance_to(position);
+        } else if !self.progress.advance_to(position) {
+            return Ok(());
         }
+        *self.obstacle = None;
         Ok(())
     }
 
@@ -225,15 +259,9 @@ impl ChangeReadLoop<'_, '_> {
         Ok(())
     }
 
-    async fn store(&mut self) -> Result<(), Failure> {
-        let Some(position) = self.progress.position_to_store() else {
-            return Ok(());
-        };
-        let store = self.session.position_store();
-        let write = store.store(self.progress.stored(), &position);
-        self.status.alive_during(write).await?;
-        self.progress.on_stored(position);
-        *self.has_stored = true;
-        Ok(())
+    /// Stores the position now.
+    async fn flush(&mut self) -> Result<(), Failure> {
+        let flush = (self.recorder).flush(&mut *self.session, self.progress, self.stop);
+        self.status.alive_during(Box::pin(flush)).await
     }
 }

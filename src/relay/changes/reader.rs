@@ -5,12 +5,17 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::obstacle::record_skip;
+use super::planner::Planner;
 use super::preflight::{Preflight, ensure_readable};
 use super::progress::Progress;
-use super::read_loop::ChangeReadLoop;
+use super::read_loop::{ChangeReadLoop, PING_INTERVAL};
+use super::recorder::Recorder;
 use super::skip::ChangeSkip;
+use super::snapshot;
+use super::store::Positions;
 use super::watch::CaptureMonitor;
-use crate::model::{Cause, Problem};
+use crate::model::{Cause, Problem, Severity, scale_interval};
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer, standby_check};
 use crate::relay::error::Failure;
 use crate::relay::run_id::new_run_id;
@@ -30,25 +35,30 @@ pub(in crate::relay) struct ChangeReader<'c> {
     run_id: String,
     /// The producer, used only while the session holds the connector's claim.
     producer: Producer,
+    positions: Positions<'c>,
     /// `None` until a position has been loaded.
     progress: Option<Progress>,
+    /// The obstacle that has ended the last attempt. A retry is not healthy until it has passed it.
+    obstacle: Option<Problem>,
     /// Whether a position has been stored since the supervisor last checked.
     has_progressed: bool,
     has_started: bool,
     /// The request of `outboxd skip`, after which the connector is done.
     pub(super) skip: Option<ChangeSkip>,
-    _watch: CaptureMonitor,
+    watch: CaptureMonitor,
 }
 
 impl<'c> ChangeReader<'c> {
     pub(in crate::relay) fn new(source: Arc<dyn ChangeSource>, context: RunContext<'c>) -> Self {
         Self {
-            _watch: CaptureMonitor::start(Arc::clone(&source), context.status),
+            watch: CaptureMonitor::start(Arc::clone(&source), context.status),
+            positions: Positions::for_delivery(context.config, &*source),
             source,
             context,
             run_id: new_run_id().to_string(),
             producer: Producer::new(&context.config.sink),
             progress: None,
+            obstacle: None,
             has_progressed: false,
             has_started: false,
             skip: None,
@@ -62,10 +72,17 @@ impl<'c> ChangeReader<'c> {
         let settings = self.context.config;
         let mut session = self.source.connect().await?;
         self.claim(&mut *session).await?;
-        let origin = self.source.origin();
-        let mut preflight = Preflight::run(settings, origin, &mut *session, &self.run_id).await?;
-        let store = session.position_store();
-        preflight.findings.extend(store.check_writable().await?);
+        let inspection = Preflight::inspect(settings, &*self.source, &mut *session, &self.run_id);
+        let mut preflight = inspection.await?;
+        if !preflight.is_disabled {
+            let position = Box::pin(self.locate(&mut *session, &mut preflight)).await;
+            // The findings so far come first, because they can be the cause.
+            if position.is_err() {
+                ensure_readable(&preflight.findings)?;
+            }
+            position?;
+        }
+        preflight.report_gap();
         ensure_readable(&preflight.findings)?;
         let Some(start) = preflight.start.take() else {
             let location = self.source.location();
@@ -77,13 +94,136 @@ impl<'c> ChangeReader<'c> {
                 "This connector has not delivered any events yet. Starting after {start}."
             );
         }
-        store.initialise(&start).await?;
-        if self.progress.as_ref().map(Progress::stored) != Some(&start) {
-            // This is the first attempt, or another instance has advanced the position since.
-            self.producer.reset().await;
-            self.progress = None;
-        }
+        Box::pin(self.positions.initialise(&mut *session, &start)).await?;
+        self.watch.set_stored(Some(&start));
         Ok((session, preflight, start))
+    }
+
+    /// Loads the position, brings it up to date, and checks that the log continues from it.
+    async fn locate(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        preflight: &mut Preflight<'_>,
+    ) -> Result<(), Failure> {
+        let mut store_findings = Vec::new();
+        let mut stored = self.positions.load(session, &mut store_findings).await?;
+        store_findings.extend(self.positions.check_writable(session).await?);
+        let is_writable = ensure_readable(&store_findings).is_ok();
+        for finding in store_findings.iter().filter(|_| !self.has_started) {
+            if finding.severity < Severity::Wait {
+                tracing::warn!("{finding}.");
+            }
+        }
+        preflight.findings.extend(store_findings);
+        if is_writable {
+            stored = self.catch_up(session, stored).await?;
+        }
+        let checked = preflight.findings.len();
+        preflight.check_position(stored, session).await?;
+        if let Some(resume) = self.pass_gap(session, preflight).await? {
+            preflight.findings.truncate(checked);
+            preflight.check_position(Some(resume), session).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores what earlier attempts have delivered, unless somebody else has changed the position.
+    /// Returns the stored position.
+    async fn catch_up(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        loaded: Option<SourcePosition>,
+    ) -> Result<Option<SourcePosition>, Failure> {
+        let Some(progress) = &mut self.progress else {
+            return Ok(loaded);
+        };
+        match &loaded {
+            Some(loaded) if progress.reconcile(loaded) => {}
+            // The topic has lost the position. A first start could skip events.
+            None if session.position_store().is_none() => {}
+            _ => {
+                self.forget_progress().await;
+                return Ok(loaded);
+            }
+        }
+        if let Some(delivered) = progress.position_to_store() {
+            self.positions
+                .initialise(session, progress.stored())
+                .await?;
+            let (previous, position) = (progress.stored(), &delivered.position);
+            self.positions.store(session, previous, position).await?;
+            progress.on_stored(delivered);
+        }
+        Ok(Some(progress.stored().clone()))
+    }
+
+    /// Stores the position after the gap, if an operator or the settings accept it, and returns it.
+    async fn pass_gap(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        preflight: &Preflight<'_>,
+    ) -> Result<Option<SourcePosition>, Failure> {
+        let (Some(gap), Some(stored)) = (&preflight.gap, &preflight.stored) else {
+            return Ok(None);
+        };
+        let skip = self.skip.as_mut().filter(|skip| skip.names(&gap.obstacle));
+        if skip.is_none() && !gap.is_accepted {
+            return Ok(None);
+        }
+        ensure_readable(&preflight.findings)?;
+        self.positions.initialise(session, stored).await?;
+        self.positions.store(session, stored, &gap.resume).await?;
+        let RunContext { config, status, .. } = self.context;
+        let reason = skip.map_or("snapshot.mode accepts gaps", |skip| {
+            skip.on_passed(&gap.obstacle);
+            &skip.reason
+        });
+        record_skip(config, status, &gap.obstacle, reason);
+        self.forget_progress().await;
+        Ok(Some(gap.resume.clone()))
+    }
+
+    /// Forgets what was sent, because the position is not the one that this instance has reached.
+    async fn forget_progress(&mut self) {
+        self.producer.reset().await;
+        (self.progress, self.obstacle) = (None, None);
+    }
+
+    /// Sends the snapshot that is due at `start`, and then stores `end`.
+    async fn send_snapshot(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        planner: &mut Planner<'_>,
+        (start, end): (&SourcePosition, &SourcePosition),
+        stop: &Stop,
+    ) -> Result<(), Failure> {
+        let RunContext { config, status, .. } = self.context;
+        self.forget_progress().await;
+        tracing::info!(
+            "Snapshot: sending the rows that exist at {end}. If interrupted, the snapshot will restart from the beginning."
+        );
+        let delivery = self.producer.open(&config.delivery, status).await?;
+        let context = RunContext {
+            stop,
+            ..self.context
+        };
+        let rows = Box::pin(snapshot::send(&*self.source, planner, delivery, context));
+        let outcome = while_claimed(session, rows).await;
+        status.set_snapshot_running(false);
+        if outcome.is_err() {
+            // Another instance may have the claim, so nothing more may arrive (rule R3).
+            self.producer.reset().await;
+        }
+        outcome?;
+        // If the write fails, the next attempt repeats it instead of the snapshot.
+        let progress = self.progress.insert(Progress::new(start.clone()));
+        progress.advance_to(end.clone());
+        let write = self.positions.store(session, start, end);
+        status.alive_during(write).await?;
+        self.progress = None;
+        self.watch.set_stored(Some(end));
+        self.has_progressed = true;
+        Ok(())
     }
 
     /// Stands by until the session has the connector's claim.
@@ -96,6 +236,7 @@ impl<'c> ChangeReader<'c> {
             "connector {} is running on another instance; this instance will take over when that one stops",
             config.name
         );
+        self.watch.set_stored(None);
         let _broker_check = standby_check::start(&config.sink, status);
         status.report_standby(Problem::new(Cause::Standby, &reason));
         tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
@@ -117,8 +258,22 @@ impl<'c> ChangeReader<'c> {
     }
 }
 
+/// Awaits work that does not use the session, and abandons it if the session's claim is lost.
+async fn while_claimed(
+    session: &dyn ChangeSession,
+    mut work: impl Future<Output = Result<(), Failure>> + Unpin,
+) -> Result<(), Failure> {
+    loop {
+        tokio::select! {
+            biased;
+            () = sleep(scale_interval(PING_INTERVAL)) => session.ping().await?,
+            outcome = &mut work => return outcome,
+        }
+    }
+}
+
 impl<'c> Relay<'c> for ChangeReader<'c> {
-    const RESUME_POINT: &'static str = "after the position stored in the database";
+    const RESUME_POINT: &'static str = "after the stored position";
 
     fn context(&self) -> RunContext<'c> {
         self.context
@@ -132,23 +287,30 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
     async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
         let RunContext { config, status, .. } = self.context;
         let open_future = Box::pin(self.open());
-        let (mut session, preflight, start) = tokio::select! {
+        let (mut session, mut preflight, mut start) = tokio::select! {
             biased;
             result = status.alive_during(open_future) => result?,
             () = stop.requested() => return Ok(()),
         };
-        let progress = self.progress.get_or_insert_with(|| Progress::new(start));
-        // Another instance may have passed the events to skip.
-        if (self.skip.as_ref()).is_some_and(|skip| skip.ends_by(progress.stored())) {
+        // A gap is passed by now, and another instance may have passed the events to skip.
+        if (self.skip.as_ref()).is_some_and(|skip| skip.ends_by(&start)) {
+            self.progress = Some(Progress::new(start));
             return Ok(());
         }
+        if let Some(end) = start.after_snapshot() {
+            let (session, planner) = (&mut *session, &mut preflight.planner);
+            Box::pin(self.send_snapshot(session, planner, (&start, &end), stop)).await?;
+            start = end;
+        }
+        let progress = self.progress.get_or_insert_with(|| Progress::new(start));
         let follow = session.follow(progress.read(), config.delivery.max_read_bytes());
         status.alive_during(follow).await?;
         let delivery = self.producer.open(&config.delivery, status).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
-        let health = DeliveryHealth::start_stream(status, None, delivery.stall_reason());
+        let reason = delivery.stall_reason().or_else(|| self.obstacle.clone());
+        let health = DeliveryHealth::start_stream(status, None, reason);
         if health.is_start_notable() {
             tracing::info!(
                 connector = %config.name,
@@ -163,6 +325,7 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             }
         }
         let read_loop = ChangeReadLoop {
+            recorder: Recorder::new(&self.positions, &self.watch, &mut self.has_progressed),
             session,
             planner: preflight.planner,
             delivery,
@@ -171,12 +334,12 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             health,
             stop,
             status,
-            has_stored: &mut self.has_progressed,
+            obstacle: &mut self.obstacle,
             skip: self.skip.as_mut(),
-            next_store: Instant::now(),
+            next_tick: Instant::now(),
             next_ping: Instant::now().into(),
         };
-        read_loop.run().await
+        Box::pin(read_loop.run()).await
     }
 
     fn has_started(&self) -> bool {

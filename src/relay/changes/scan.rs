@@ -4,9 +4,10 @@ use std::ops::ControlFlow;
 
 use super::planner::{Planner, to_failure};
 use super::preflight::ensure_readable;
+use super::snapshot::Snapshot;
 use crate::relay::error::{Failure, ProtocolViolation};
 use crate::relay::event::event_from_row;
-use crate::source::changes::{Change, ChangeSession, SourcePosition};
+use crate::source::changes::{Change, ChangeSession, ChangeSource, Obstacle, SourcePosition};
 use crate::translate::{Event, EventTranslator};
 
 /// The location of an event in the log.
@@ -17,44 +18,73 @@ pub(super) struct EventPosition {
     pub(super) index: u64,
 }
 
-/// Visits the events between `after` and the current end of the log, until `visit` breaks.
+/// What a scan meets in the log.
+pub(super) enum Entry<'a, 'e> {
+    Event(&'a Event<'e>, &'a EventPosition),
+    Obstacle(&'a Obstacle),
+    End(&'a SourcePosition),
+}
+
+type Step = Result<ControlFlow<()>, Failure>;
+
+/// Visits the entries between `after` and the current end of the log, until `visit` breaks.
 pub(super) async fn scan(
     session: &mut dyn ChangeSession,
     planner: &mut Planner<'_>,
     after: Option<&SourcePosition>,
-    mut visit: impl FnMut(
-        &mut EventTranslator,
-        &Event<'_>,
-        &EventPosition,
-    ) -> Result<ControlFlow<()>, Failure>,
+    mut visit: impl FnMut(&mut EventTranslator, Entry<'_, '_>) -> Step,
 ) -> Result<(), Failure> {
     session.scan(after).await?;
     let mut next = None;
     loop {
         let batch = session.read(planner).await.map_err(to_failure)?;
         ensure_readable(&batch.findings)?;
+        let translator = &mut planner.translator;
         for change in batch.changes {
-            match change {
+            let step = match change {
                 Change::Begin { position, .. } => {
                     next = Some(EventPosition {
                         transaction: position,
                         index: 0,
                     });
+                    continue;
                 }
                 Change::Insert(relation, row) => {
                     let position = next.as_mut();
                     let position = position.ok_or(ProtocolViolation::EventOutsideTransaction)?;
                     let event = event_from_row(relation, &row)?;
-                    if visit(&mut planner.translator, &event, position)?.is_break() {
-                        return Ok(());
-                    }
+                    let step = visit(translator, Entry::Event(&event, position));
                     position.index += 1;
+                    step
                 }
-                Change::End(_) => next = None,
+                Change::Obstacle(obstacle) => visit(translator, Entry::Obstacle(&obstacle)),
+                Change::End(position) => {
+                    next = None;
+                    visit(translator, Entry::End(&position))
+                }
+            };
+            if step?.is_break() {
+                return Ok(());
             }
         }
         if !batch.has_more {
             return Ok(());
         }
     }
+}
+
+/// Visits the events that a snapshot would send now, until `visit` breaks.
+pub(super) async fn scan_snapshot(
+    source: &dyn ChangeSource,
+    planner: &mut Planner<'_>,
+    mut visit: impl FnMut(&mut EventTranslator, &Event<'_>) -> Step,
+) -> Step {
+    let snapshot = Snapshot::open(source, planner).await?;
+    let mut rows = snapshot.scan(planner);
+    while let Some(row) = rows.next(&mut planner.translator).await? {
+        if visit(&mut planner.translator, &row.event()?)?.is_break() {
+            return Ok(ControlFlow::Break(()));
+        }
+    }
+    Ok(ControlFlow::Continue(()))
 }

@@ -12,6 +12,8 @@ pub(crate) struct ChangeStatus {
     pub(crate) position: Option<SourcePosition>,
     /// The number of undelivered events, if the source can count them.
     pub(crate) pending: Option<u64>,
+    /// Whether the rows in the tables are still to be sent. `pending` does not count them.
+    pub(crate) is_snapshot_due: bool,
     /// Whether an instance is the connector's reader.
     pub(crate) is_claimed: bool,
     /// The findings that affect delivery.
@@ -30,15 +32,17 @@ impl ChangeStatus {
         session: &dyn ChangeSession,
         preflight: Preflight<'_>,
     ) -> Result<Self, Failure> {
-        let pending = match &preflight.start {
-            Some(start) => session.count_pending(start).await?,
+        let pending = match preflight.log_start().filter(|_| preflight.gap.is_none()) {
+            Some(start) => session.count_pending(&start).await?,
             None => None,
         };
+        let is_snapshot_due = preflight.is_snapshot_due();
         let mut problems = preflight.findings;
         problems.retain(|finding| finding.severity > Severity::Ok);
         Ok(Self {
             position: preflight.stored,
             pending,
+            is_snapshot_due,
             is_claimed: session.is_claimed().await?,
             problems,
         })

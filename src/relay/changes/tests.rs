@@ -1,5 +1,9 @@
 //! Tests of the loop and the commands with an in-memory change log.
 
+mod obstacles;
+mod snapshots;
+mod stores;
+
 use std::future::pending;
 use std::io::Write;
 use std::ops::ControlFlow;
@@ -210,9 +214,9 @@ async fn inspection_commands_see_the_pending_events_and_store_nothing() {
     let connector = TestConnector::new(&[&["a"], &["b", "c"]]);
     connector.change(|log| log.stored = Some(1));
     let mut peeked = Vec::new();
-    let mut visit = |record: Result<PeekedRecord, String>, commit: &SourcePosition| {
+    let mut visit = |record: Result<PeekedRecord, String>, commit: Option<&SourcePosition>| {
         let payload = String::from_utf8(record.unwrap().value.unwrap()).unwrap();
-        peeked.push(format!("{payload} at {commit}"));
+        peeked.push(format!("{payload} at {}", commit.unwrap()));
         ControlFlow::Continue(())
     };
     peek_pending_changes(&connector, &mut visit).await.unwrap();

@@ -1,14 +1,15 @@
 //! Identification of the events in a change log that are not yet delivered.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use super::planner::Planner;
 use super::preflight::Preflight;
-use super::scan::scan;
+use super::scan::{Entry, scan, scan_snapshot};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::Failure;
-use crate::source::changes::{ChangeSession, SourcePosition};
+use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
 
 /// A snapshot of a connector's position, used later to determine which events were still pending.
 pub(in crate::relay) struct PositionSnapshot<'c> {
@@ -16,6 +17,8 @@ pub(in crate::relay) struct PositionSnapshot<'c> {
     planner: Planner<'c>,
     /// `None` if the log had no position yet, so that every event is pending.
     position: Option<SourcePosition>,
+    /// The source, if a snapshot is due, so that every row is pending.
+    snapshot: Option<Arc<dyn ChangeSource>>,
 }
 
 impl<'c> PositionSnapshot<'c> {
@@ -23,12 +26,17 @@ impl<'c> PositionSnapshot<'c> {
     pub(in crate::relay) async fn read(
         config: &'c dyn ChangeConfig,
     ) -> Result<Option<Self>, Failure> {
-        let (session, preflight) = Preflight::connect(config).await?;
+        let (session, mut preflight) = Preflight::connect(config).await?;
         if preflight.tables.is_empty() {
             return Ok(None);
         }
-        let position = preflight.start.map(|it| session.position_after_gaps(&it));
+        if let Some(gap) = preflight.gap.take() {
+            preflight.start = Some(gap.resume);
+        }
+        let position = preflight.log_start();
+        let position = position.map(|it| session.position_after_gaps(&it));
         Ok(Some(Self {
+            snapshot: preflight.is_snapshot_due().then(|| config.change_source()),
             position: position.transpose()?,
             session,
             planner: preflight.planner,
@@ -47,8 +55,20 @@ impl<'c> PositionSnapshot<'c> {
         let position = self.position.as_ref();
         let after = position.filter(|_| boundary.is_none());
         let (session, planner) = (&mut *self.session, &mut self.planner);
-        scan(session, planner, after, |translator, event, at| {
-            if let Some(id) = translator.row_id(event) {
+        if let Some(source) = &self.snapshot {
+            let rows = scan_snapshot(&**source, planner, |translator, event| {
+                if let Some(id) = translator.row_id(event) {
+                    visit(id, true);
+                }
+                Ok(ControlFlow::Continue(()))
+            });
+            let _ = Box::pin(rows).await?;
+        }
+        // The events that an obstacle hides will not be sent, so they are not pending.
+        scan(session, planner, after, |translator, entry| {
+            if let Entry::Event(event, at) = entry
+                && let Some(id) = translator.row_id(event)
+            {
                 visit(id, !position.is_some_and(|it| it.covers(&at.transaction)));
             }
             Ok(ControlFlow::Continue(()))

@@ -3,37 +3,51 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::model::{CaptureView, scale_interval};
 use crate::ops::{CaptureMetrics, ConnectorStatus};
 use crate::source::DatabaseError;
-use crate::source::changes::{ChangeSession, ChangeSource};
+use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for one measurement. The session is discarded when it expires.
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
+
+type SharedPosition = Arc<Mutex<Option<SourcePosition>>>;
 
 /// A task that measures the log's delay and the connector's lag in a separate session. It keeps
 /// running while the broker is unavailable, the connector has failed, or another instance is
 /// delivering. Dropping it stops the task.
 pub(super) struct CaptureMonitor {
     _task: JoinSet<()>,
+    stored: SharedPosition,
 }
 
 impl CaptureMonitor {
     pub(super) fn start(source: Arc<dyn ChangeSource>, status: &ConnectorStatus) -> Self {
-        let mut task = JoinSet::new();
-        task.spawn(run(source, status.capture_metrics()));
-        Self { _task: task }
+        let (mut task, stored) = (JoinSet::new(), SharedPosition::default());
+        task.spawn(run(source, Arc::clone(&stored), status.capture_metrics()));
+        Self {
+            _task: task,
+            stored,
+        }
+    }
+
+    /// Records the stored position, or that another instance stores it.
+    pub(super) fn set_stored(&self, position: Option<&SourcePosition>) {
+        *self.stored.lock() = position.cloned();
     }
 }
 
-async fn run(source: Arc<dyn ChangeSource>, metrics: CaptureMetrics) {
+async fn run(source: Arc<dyn ChangeSource>, stored: SharedPosition, metrics: CaptureMetrics) {
     let (mut session, mut latency) = (None, None);
     loop {
-        let result = timeout(POLL_TIMEOUT, measure(&*source, &mut session)).await;
+        let position = stored.lock().clone();
+        let measurement = measure(&*source, position.as_ref(), &mut session);
+        let result = timeout(POLL_TIMEOUT, measurement).await;
         // The relay reports the same errors.
         let view = result.ok().and_then(Result::ok).flatten();
         // The latency is known only when a new commit has arrived.
@@ -46,13 +60,14 @@ async fn run(source: Arc<dyn ChangeSource>, metrics: CaptureMetrics) {
 /// Measures once, and keeps the session only if that succeeds.
 async fn measure(
     source: &dyn ChangeSource,
+    stored: Option<&SourcePosition>,
     kept: &mut Option<Box<dyn ChangeSession>>,
 ) -> Result<Option<CaptureView>, DatabaseError> {
     let mut session = match kept.take() {
         Some(session) => session,
         None => source.connect().await?,
     };
-    let view = session.measure().await?;
+    let view = session.measure(stored).await?;
     *kept = Some(session);
     Ok(view)
 }

@@ -46,7 +46,7 @@ pub enum EventLocation {
     Replay,
     /// In a polled table.
     Table,
-    /// In a SQL Server change table.
+    /// In a change log: SQL Server's change tables, or MySQL's binlog.
     ChangeTable,
 }
 
@@ -91,7 +91,7 @@ impl std::fmt::Display for EventLocation {
             Self::Snapshot => f.write_str("read by the snapshot"),
             Self::Replay => f.write_str("selected for replay"),
             Self::Table => f.write_str("pending in its table"),
-            Self::ChangeTable => f.write_str("pending in its change table"),
+            Self::ChangeTable => f.write_str("pending in the change log"),
         }
     }
 }

@@ -34,6 +34,10 @@ impl PreflightError {
         self.findings.iter().find_map(|finding| finding.runbook)
     }
 
+    pub(crate) fn into_findings(self) -> Vec<Finding> {
+        self.findings
+    }
+
     pub(crate) fn with_default_cause(self, default_cause: Cause) -> Self {
         Self {
             default_cause,

@@ -33,7 +33,8 @@ pub(crate) struct KafkaConfigTopic {
     writer: Mutex<Option<Writer>>,
 }
 
-struct Writer {
+/// A producer of single records, which it places as Kafka Connect does.
+pub(super) struct Writer {
     producer: FutureProducer<QuietContext, Tokio>,
     /// The topics that are known to exist and to keep their records.
     prepared: BTreeSet<String>,
@@ -146,7 +147,7 @@ impl KafkaConfigTopic {
 }
 
 impl Writer {
-    fn open(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
+    pub(super) fn open(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
         let mut config = settings.config.clone();
         config.set("message.timeout.ms", TIMEOUT.as_millis().to_string());
         config.set("partitioner", "murmur2");
@@ -156,7 +157,11 @@ impl Writer {
         })
     }
 
-    async fn send(&self, topic: &str, records: &[ConfigRecord]) -> Result<i64, KafkaError> {
+    pub(super) async fn send(
+        &self,
+        topic: &str,
+        records: &[ConfigRecord],
+    ) -> Result<i64, KafkaError> {
         let enqueue = |record: &ConfigRecord| {
             let mut message = FutureRecord::<String, [u8]>::to(topic);
             (message.key, message.payload) = (Some(&record.key), record.value.as_deref());

@@ -7,14 +7,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
+use super::offset_topic::KafkaOffsetTopic;
 use super::read::KafkaReader;
 use super::transactions::KafkaTransactions;
 use super::{FixedPartition, KafkaOptions, KafkaSink, findings, inspect, settings, size};
 use crate::model::{Finding, HostPort, OutgoingRecord, Partitioner};
 use crate::sink::{
     BrokerError, Capabilities, CheckScope, DeliveryFailure, DestinationLimit, Endpoint,
-    NoTransactions, PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver, SinkError,
-    SinkProducer, SmallerBatches, StoredValue, TopicReader, TransactionEvidence,
+    NoTransactions, OffsetTopic, PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver,
+    SinkError, SinkProducer, SmallerBatches, StoredValue, TopicReader, TransactionEvidence,
     TransactionOptions, TransactionSetupError, TransactionalProducer, TransactionalSink,
 };
 use crate::token::Tokens;
@@ -87,6 +88,10 @@ impl SinkDriver for KafkaOptions {
 
     fn records(&self) -> Result<&dyn RecordStore, &'static str> {
         Ok(self)
+    }
+
+    fn offset_topic(&self, topic: PositionTopic) -> Option<Arc<dyn OffsetTopic>> {
+        Some(Arc::new(KafkaOffsetTopic::new(self, topic)))
     }
 
     fn transactions(&self) -> Result<&dyn TransactionalSink, NoTransactions> {

@@ -14,6 +14,7 @@ mod errors;
 pub(crate) mod findings;
 mod group;
 mod inspect;
+mod offset_topic;
 mod options;
 mod partitions;
 mod pending;

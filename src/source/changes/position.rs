@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 
@@ -10,21 +11,50 @@ use super::Result;
 use crate::model::{ErrorClass, Finding};
 use crate::source::DatabaseError;
 
+/// The interval at which a position that has passed no events is stored, where each write has a
+/// lasting cost. It is Kafka Connect's default for all offsets.
+pub(crate) const IDLE_STORE_INTERVAL: Duration = Duration::from_secs(60);
+
 /// A source's own type of position. Its text appears in messages.
 pub(crate) trait LogOrder: Any + fmt::Display + Send + Sync {
     /// Returns whether every transaction up to `other` is also at or before this position. The
     /// order can be partial, as between sets of transaction IDs.
     fn covers(&self, other: &Self) -> bool;
+
+    /// If a snapshot is due at this position, returns the same position with the snapshot complete.
+    /// That one covers this one, but not the reverse.
+    fn after_snapshot(&self) -> Option<Self>
+    where
+        Self: Sized,
+    {
+        None
+    }
+
+    /// Returns whether this position should replace `stored` soon, although no event lies between
+    /// them: for example, because the part of the log with `stored` could now be removed.
+    fn supersedes(&self, _stored: &Self) -> bool {
+        false
+    }
 }
 
 /// [`LogOrder`] as a trait object.
 trait ErasedOrder: Any + fmt::Display + Send + Sync {
     fn covers_any(&self, other: &dyn Any) -> bool;
+    fn supersedes_any(&self, stored: &dyn Any) -> bool;
+    fn after_any_snapshot(&self) -> Option<SourcePosition>;
 }
 
 impl<P: LogOrder> ErasedOrder for P {
     fn covers_any(&self, other: &dyn Any) -> bool {
         other.downcast_ref().is_some_and(|other| self.covers(other))
+    }
+
+    fn supersedes_any(&self, stored: &dyn Any) -> bool {
+        stored.downcast_ref().is_some_and(|it| self.supersedes(it))
+    }
+
+    fn after_any_snapshot(&self) -> Option<SourcePosition> {
+        self.after_snapshot().map(SourcePosition::new)
     }
 }
 
@@ -40,6 +70,16 @@ impl SourcePosition {
     /// See [`LogOrder::covers`].
     pub(crate) fn covers(&self, other: &Self) -> bool {
         self.0.covers_any(other.as_any())
+    }
+
+    /// See [`LogOrder::supersedes`].
+    pub(crate) fn supersedes(&self, stored: &Self) -> bool {
+        self.0.supersedes_any(stored.as_any())
+    }
+
+    /// See [`LogOrder::after_snapshot`].
+    pub(crate) fn after_snapshot(&self) -> Option<Self> {
+        self.0.after_any_snapshot()
     }
 
     /// Returns the source's own position.
@@ -83,6 +123,17 @@ pub(crate) trait PositionStore: Send + Sync {
     /// Returns the position, or `None` before the first start. A store that is unreadable must
     /// fail, or add an error to `findings`, because a first start can skip events.
     async fn load(&mut self, findings: &mut Vec<Finding>) -> Result<Option<SourcePosition>>;
+
+    /// Returns whether a connector without a position continues from Debezium's offset. It always
+    /// continues from one that outboxd has stored.
+    fn continues_debezium(&self) -> bool {
+        false
+    }
+
+    /// Returns the shortest interval at which a position is stored that has passed no events.
+    fn idle_interval(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Reports why positions cannot be stored, without writing one.
     async fn check_writable(&self) -> Result<Option<Finding>> {

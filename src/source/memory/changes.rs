@@ -1,23 +1,37 @@
 //! An in-memory change log and position store, for testing the loop without servers.
 //!
-//! It implements only what every change source must, so it also serves as an example.
+//! It is small, so it also serves as an example.
 
 use std::fmt;
 
 use async_trait::async_trait;
+use serde_json::{Value, json};
 use tokio::sync::watch;
 
 use super::session::table;
+use super::snapshot::MemorySnapshot;
 use crate::model::{ErrorClass, Finding, TableSelection, Timestamp, advice};
 use crate::source::changes::{
-    Batch, Change, ChangeContext, ChangeSession, ChangeSource, Inspection, LogOrder, PositionStore,
-    Result, SourcePosition,
+    Batch, Change, ChangeContext, ChangeSession, ChangeSource, Continuity, Inspection, LogGap,
+    LogOrder, Obstacle, PositionStore, Result, SnapshotRows, SourcePosition,
 };
 use crate::source::table::StoredRow;
 use crate::source::{DatabaseError, SourceOrigin};
 
-/// The number of transactions before a position.
-struct Offset(usize);
+/// The number of transactions before a position, and whether a snapshot is due there.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) struct Offset(pub(crate) usize, pub(crate) bool);
+
+impl Offset {
+    pub(crate) fn to_json(self) -> Value {
+        json!({"outboxd_number": self.0, "snapshot": self.1})
+    }
+
+    pub(crate) fn from_json(offset: &Value) -> Option<Self> {
+        let number = usize::try_from(offset.get("outboxd_number")?.as_u64()?).ok()?;
+        Some(Self(number, offset.get("snapshot")?.as_bool()?))
+    }
+}
 
 impl fmt::Display for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -27,17 +41,31 @@ impl fmt::Display for Offset {
 
 impl LogOrder for Offset {
     fn covers(&self, other: &Self) -> bool {
-        self.0 >= other.0
+        self.0 >= other.0 && (other.1 || !self.1)
+    }
+
+    fn after_snapshot(&self) -> Option<Self> {
+        self.1.then_some(Self(self.0, false))
     }
 }
 
 /// Returns the position after this many transactions.
 pub(crate) fn position(transactions: usize) -> SourcePosition {
-    SourcePosition::new(Offset(transactions))
+    SourcePosition::new(Offset(transactions, false))
 }
 
 fn offset(position: &SourcePosition) -> Result<usize> {
     Ok(position.get::<Offset>()?.0)
+}
+
+fn obstacle(number: usize) -> Obstacle {
+    Obstacle {
+        place: number.to_string(),
+        problem: "Changes cannot be read.".to_owned(),
+        remedy: None,
+        period: Some((Timestamp(0), Timestamp(0))),
+        runbook: None,
+    }
 }
 
 /// The server's state, which a test reads, changes and waits for.
@@ -49,16 +77,45 @@ pub(crate) struct LogState {
     pub(crate) read_ahead: usize,
     /// The number of transactions that have been removed from the log.
     pub(crate) removed: usize,
+    /// The indexes of the transactions that end with an obstacle.
+    pub(crate) obstacles: Vec<usize>,
+    /// The IDs of the events whose rows have been deleted from the table.
+    pub(crate) deleted: Vec<String>,
+    /// Whether a new connector starts with a snapshot, and whether it takes one after a gap.
+    pub(crate) starts_with_snapshot: bool,
+    pub(crate) accepts_gaps: bool,
+    /// Whether the position belongs in the offsets topic.
+    pub(crate) uses_topic: bool,
     pub(crate) stored: Option<usize>,
+    /// Whether a snapshot is due at `stored`.
+    pub(crate) is_snapshot_due: bool,
     pub(crate) is_claimed: bool,
     pub(crate) refused_claims: usize,
     /// The number of events that have been read for delivery.
     pub(crate) events_read: usize,
     /// The value of `events_read` at which the reader's connection is lost, once.
     pub(crate) disconnect_at: Option<usize>,
+    /// Whether the reader's next ping fails.
+    pub(crate) drops_claim: bool,
 }
 
 impl LogState {
+    pub(crate) fn offset(&self) -> Option<Offset> {
+        self.stored.map(|it| Offset(it, self.is_snapshot_due))
+    }
+
+    pub(crate) fn set_offset(&mut self, Offset(number, is_due): Offset) {
+        (self.stored, self.is_snapshot_due) = (Some(number), is_due);
+    }
+
+    /// Returns the position at which reading starts with a snapshot, or at the oldest change.
+    fn start(&self, has_snapshot: bool) -> SourcePosition {
+        SourcePosition::new(match has_snapshot {
+            true => Offset(self.transactions.len(), true),
+            false => Offset(self.removed, false),
+        })
+    }
+
     /// Adds the event or the end of a transaction at this place, if there is one, and moves on.
     fn read_entry(&self, (number, index): &mut (usize, usize), changes: &mut Vec<Change>) {
         let Some(events) = self.transactions.get(*number) else {
@@ -66,6 +123,9 @@ impl LogState {
         };
         // A removed transaction is passed, as on a server. Only the batch's finding shows that.
         let Some(values) = events.get(*index).filter(|_| *number >= self.removed) else {
+            if self.obstacles.contains(number) {
+                changes.push(Change::Obstacle(Box::new(obstacle(*number))));
+            }
             (*number, *index) = (*number + 1, 0);
             return changes.push(Change::End(position(*number)));
         };
@@ -111,6 +171,13 @@ impl ChangeSource for MemoryLog {
             is_lost: false,
             next: (0, 0),
         }))
+    }
+
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
+        let state = self.state.borrow();
+        let rows = state.transactions.iter().flatten();
+        let rows = Vec::from_iter(rows.filter(|[id, ..]| !state.deleted.contains(id)).cloned());
+        Ok(Box::new(MemorySnapshot(rows.into_iter().into())))
     }
 }
 
@@ -161,21 +228,42 @@ impl ChangeSession for MemoryLogSession {
         })
     }
 
-    fn position_store(&mut self) -> &mut dyn PositionStore {
-        self
+    fn position_store(&mut self) -> Option<&mut dyn PositionStore> {
+        let uses_topic = self.log.state.borrow().uses_topic;
+        (!uses_topic).then_some(self as _)
+    }
+
+    fn encode_offset(&mut self, position: &SourcePosition) -> Result<Value> {
+        Ok(position.get::<Offset>()?.to_json())
+    }
+
+    async fn decode_offset(&mut self, offset: &Value) -> Result<SourcePosition> {
+        let position = Offset::from_json(offset).map(SourcePosition::new);
+        position.ok_or_else(|| DatabaseError::new(ErrorClass::Fatal, "the offset is invalid"))
+    }
+
+    async fn former_offset(&self) -> Result<Option<Value>> {
+        self.execute(|state| state.offset().map(Offset::to_json))
     }
 
     async fn check_position(
         &self,
         stored: Option<&SourcePosition>,
         _: &mut dyn ChangeContext,
-    ) -> Result<Vec<Finding>> {
+    ) -> Result<Continuity> {
         let stored = stored.map(offset).transpose()?;
-        Ok(stored.map_or_else(Vec::new, |it| self.check_retention(it)))
+        self.execute(|state| Continuity {
+            findings: Vec::new(),
+            gap: stored.filter(|it| *it < state.removed).map(|it| LogGap {
+                obstacle: obstacle(it),
+                resume: state.start(state.accepts_gaps),
+                is_accepted: state.accepts_gaps,
+            }),
+        })
     }
 
     async fn first_position(&self) -> Result<Option<SourcePosition>> {
-        self.execute(|state| Some(position(state.removed)))
+        self.execute(|state| Some(state.start(state.starts_with_snapshot)))
     }
 
     fn describe(&self) -> String {
@@ -195,7 +283,10 @@ impl ChangeSession for MemoryLogSession {
     }
 
     async fn ping(&self) -> Result<()> {
-        self.execute(|_| ())
+        match self.execute(|state| std::mem::take(&mut state.drops_claim))? {
+            true => Err(DatabaseError::new(ErrorClass::Retry, "the claim is lost")),
+            false => Ok(()),
+        }
     }
 
     async fn follow(&mut self, after: &SourcePosition, _: usize) -> Result<()> {
@@ -246,19 +337,18 @@ impl ChangeSession for MemoryLogSession {
 #[async_trait]
 impl PositionStore for MemoryLogSession {
     async fn load(&mut self, _: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
-        self.execute(|state| state.stored.map(position))
+        self.execute(|state| state.offset().map(SourcePosition::new))
     }
 
     async fn initialise(&mut self, start: &SourcePosition) -> Result<()> {
-        let start = offset(start)?;
-        self.execute(|state| state.stored = state.stored.or(Some(start)))
+        let start = *start.get()?;
+        self.execute(|state| state.set_offset(state.offset().unwrap_or(start)))
     }
 
     async fn store(&mut self, previous: &SourcePosition, position: &SourcePosition) -> Result<()> {
-        let (previous, position) = (offset(previous)?, offset(position)?);
+        let (previous, position) = (*previous.get()?, *position.get()?);
         let result = self.execute(|state| {
-            let stored = state.stored.as_mut().filter(|it| **it == previous);
-            stored.map(|stored| *stored = position)
+            (state.offset() == Some(previous)).then(|| state.set_offset(position))
         })?;
         result.ok_or_else(|| DatabaseError::new(ErrorClass::Retry, "the position has changed"))
     }

@@ -81,7 +81,7 @@ impl Checker<'_> {
         let name = &topic.name;
         let (denied, may_be_missing) = match topic.read(self.kafka).await {
             Ok(Some(stored)) => return self.probe_existing(reader, topic, &stored).await,
-            Ok(None) => match topic.validate_creation(self.kafka).await {
+            Ok(None) => match topic.create_on_cluster(self.kafka, true).await {
                 Ok(()) => {
                     self.evidence.untested_topic = Some(name.clone());
                     let message = format!("Topic {name} will be created to store the position.");

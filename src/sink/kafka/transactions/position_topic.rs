@@ -42,17 +42,19 @@ impl PositionTopic {
         })
     }
 
-    /// Tests whether the topic can be created, without creating it.
-    pub(in crate::sink::kafka) async fn validate_creation(
+    /// Creates the topic with as many replicas as the cluster allows, or only tests that.
+    pub(in crate::sink::kafka) async fn create_on_cluster(
         &self,
         kafka: &KafkaOptions,
+        is_dry_run: bool,
     ) -> Result<(), TransactionSetupError> {
         let settings = KafkaClientSettings::load(kafka);
         let listing = run_blocking(move |is_cancelled| {
             cancellable_metadata(&settings, LISTING_TIMEOUT, is_cancelled)
         });
         let (metadata, _) = listing.await??;
-        self.create(kafka, metadata.brokers().len(), true).await
+        self.create(kafka, metadata.brokers().len(), is_dry_run)
+            .await
     }
 
     async fn create(

@@ -1,0 +1,353 @@
+//! The connector's position, in the source's own store or in Kafka Connect's offsets topic (rule R7).
+//!
+//! Every stored position follows the acknowledgement of all earlier events. A write that arrives
+//! late, or a position from a former store, can therefore cause duplicates, but no loss.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use serde_json::{Map, Value, json};
+use tokio::time::timeout;
+
+use crate::config::{OffsetStore, Settings};
+use crate::model::{Finding, Severity, advice};
+use crate::relay::error::{Failure, PreflightError};
+use crate::relay::offsets;
+use crate::sink::{OffsetTopic, PositionTopic, TransactionSetupError};
+use crate::source::changes::{ChangeSession, ChangeSource, IDLE_STORE_INTERVAL, SourcePosition};
+
+/// The start of the names of the fields that Debezium does not write.
+const OWN_PREFIX: &str = "outboxd_";
+/// The field that tells two connectors with the same key apart.
+const LOCATION_FIELD: &str = "outboxd_source";
+/// The time for which a command waits for a topic that is only a former store.
+const FORMER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A write to the topic, which completes while delivery continues.
+pub(super) type TopicWrite = BoxFuture<'static, Result<(), TransactionSetupError>>;
+
+/// The access to one connector's position. It outlives the sessions.
+pub(super) struct Positions<'c> {
+    settings: &'c Settings,
+    location: String,
+    /// Debezium's source partition.
+    partition: Value,
+    topic_name: String,
+    /// `None` if the sink has no such topic.
+    topic: Option<Arc<dyn OffsetTopic>>,
+    /// Whether the connector is to run, so that no store may remain unread.
+    is_delivering: bool,
+    /// Whether the topic is known to exist and to be writable.
+    is_prepared: bool,
+    /// Whether the last load has found a position in the topic.
+    is_in_topic: bool,
+}
+
+impl<'c> Positions<'c> {
+    /// Creates the access for a command that stores nothing.
+    pub(super) fn for_command(settings: &'c Settings, source: &dyn ChangeSource) -> Self {
+        let mut partition = Map::from_iter([("server".to_owned(), json!(settings.topic_prefix))]);
+        let fields = source.offset_partition().into_iter();
+        partition.extend(fields.map(|(name, value)| (name.to_owned(), json!(value))));
+        let topic_name = settings.offsets.position_topic().to_owned();
+        let partition = Value::from(partition);
+        let topic = open_topic(settings, &topic_name, &partition);
+        Self {
+            settings,
+            location: source.location(),
+            partition,
+            topic_name,
+            topic,
+            is_delivering: false,
+            is_prepared: false,
+            is_in_topic: false,
+        }
+    }
+
+    pub(super) fn for_delivery(settings: &'c Settings, source: &dyn ChangeSource) -> Self {
+        Self {
+            is_delivering: true,
+            ..Self::for_command(settings, source)
+        }
+    }
+
+    /// Returns the topic that is the connector's store.
+    fn own_topic(&self) -> Result<Arc<dyn OffsetTopic>, Failure> {
+        self.topic.clone().ok_or_else(|| {
+            Failure::from(Finding::error(
+                format!(
+                    "The position cannot be stored, because {} has no offsets topic.",
+                    self.settings.sink.capabilities().name
+                ),
+                advice(
+                    "set outboxd.position.table to a table in the source database, and run `outboxd setup FILE` \
+                     for the statements that create it",
+                ),
+            ))
+        })
+    }
+
+    /// Returns the position, or `None` before the first start. If the selected store has none, the
+    /// connector continues from any other.
+    ///
+    /// # Errors
+    /// Fails if a store is unreadable, because a first start can skip events.
+    pub(super) async fn load(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        findings: &mut Vec<Finding>,
+    ) -> Result<Option<SourcePosition>, Failure> {
+        let offset = match session.position_store() {
+            Some(store) => {
+                if let Some(position) = store.load(findings).await? {
+                    return Ok(Some(position));
+                }
+                if findings.iter().any(|it| it.severity == Severity::Error) {
+                    return Ok(None);
+                }
+                let continues_debezium = store.continues_debezium();
+                match self.read_former_topic(&self.topic_name, findings).await? {
+                    Some(offset) => Some(offset).filter(|it| continues_debezium || is_own(it)),
+                    None if continues_debezium => self.read_worker_store(findings).await?,
+                    None => None,
+                }
+            }
+            None => {
+                let offset = self
+                    .read_topic(&self.topic_name, &*self.own_topic()?)
+                    .await?;
+                self.is_in_topic = offset.is_some();
+                match offset {
+                    Some(offset) => Some(offset),
+                    None => match session.former_offset().await? {
+                        Some(offset) => Some(offset),
+                        None => self.read_worker_store(findings).await?,
+                    },
+                }
+            }
+        };
+        let Some(offset) = offset else {
+            return Ok(None);
+        };
+        findings.extend(self.check_writer(&offset));
+        Ok(Some(session.decode_offset(&offset).await?))
+    }
+
+    async fn read_topic(
+        &self,
+        name: &str,
+        topic: &dyn OffsetTopic,
+    ) -> Result<Option<Value>, TransactionSetupError> {
+        let value = match topic.read().await?.map(|stored| stored.value) {
+            None => None,
+            Some(Some(value)) => Some(value),
+            // The key's partition changes when partitions are added.
+            Some(None) => {
+                let matches = |partition: &Value| self.matches(partition);
+                let search = offsets::search_topic(self.settings, name, matches);
+                search.await.map_err(|reason| {
+                    TransactionSetupError::Transient(format!("cannot read the position: {reason}"))
+                })?
+            }
+        };
+        let offset = value.map(|value| serde_json::from_slice(&value));
+        offset.transpose().map_err(|_| {
+            TransactionSetupError::Unsupported(format!(
+                "the connector's record in topic {name} is not JSON; give the connector its own name"
+            ))
+        })
+    }
+
+    /// Reads a topic for a connector that has another store now.
+    async fn read_former_topic(
+        &self,
+        name: &str,
+        findings: &mut Vec<Finding>,
+    ) -> Result<Option<Value>, Failure> {
+        let Some(topic) = open_topic(self.settings, name, &self.partition) else {
+            return Ok(None);
+        };
+        let read = self.read_topic(name, &*topic);
+        let result = match self.is_delivering {
+            true => Some(read.await),
+            false => timeout(FORMER_TIMEOUT, read).await.ok(),
+        };
+        match result {
+            Some(Ok(offset)) => return Ok(offset),
+            Some(Err(error @ TransactionSetupError::Transient(_))) if self.is_delivering => {
+                return Err(error.into());
+            }
+            // A connector that may not read the topic cannot have started with it.
+            _ => findings.push(Finding::unknown(
+                format!(
+                    "Cannot tell whether topic {name} has an earlier position of this connector."
+                ),
+                advice("if it has, make the topic readable before the first start"),
+            )),
+        }
+        Ok(None)
+    }
+
+    /// Reads the store of Debezium's worker, if that is not the connector's topic.
+    async fn read_worker_store(
+        &self,
+        findings: &mut Vec<Finding>,
+    ) -> Result<Option<Value>, Failure> {
+        let unread = match &self.settings.worker_offsets {
+            OffsetStore::Topic(name) if *name == self.topic_name => return Ok(None),
+            OffsetStore::Topic(name) => return self.read_former_topic(name, findings).await,
+            OffsetStore::File(path) if path.try_exists().is_ok_and(|exists| !exists) => {
+                format!("{}, which does not exist", path.display())
+            }
+            OffsetStore::File(path) => {
+                let offset = offsets::search_file(self.settings, path, |it| self.matches(it));
+                return offset.map_err(|reason| {
+                    Failure::from(Finding::wait(
+                        format!("Cannot read Debezium's offset: {reason}."),
+                        advice("make the file readable, or remove it to start as a new connector"),
+                    ))
+                });
+            }
+            OffsetStore::Elsewhere(name) => name.clone(),
+        };
+        findings.push(Finding::warning(
+            format!(
+                "Debezium's offset cannot be read from {unread}, so the connector starts as snapshot.mode says."
+            ),
+            advice("if Debezium has left events undelivered, find them with `outboxd audit FILE --all`"),
+        ));
+        Ok(None)
+    }
+
+    /// Returns whether a stored source partition is this connector's. Older versions of Debezium
+    /// store fewer fields.
+    fn matches(&self, stored: &Value) -> bool {
+        let mut fields = self.partition.as_object().into_iter().flatten();
+        fields.all(|(name, value)| {
+            let texts = stored.get(name).and_then(Value::as_str).zip(value.as_str());
+            texts.is_none_or(|(stored, own)| stored.eq_ignore_ascii_case(own))
+        })
+    }
+
+    /// Warns about the position of a connector with the same key and another source (rule R17).
+    fn check_writer(&self, offset: &Value) -> Option<Finding> {
+        let location = offset.get(LOCATION_FIELD)?.as_str()?;
+        (location != self.location).then(|| {
+            Finding::warning(
+                format!(
+                    "The position in topic {} was stored by a connector that reads {location}, but this one \
+                     reads {}.",
+                    self.topic_name, self.location
+                ),
+                advice("unless the database has moved, give each connector its own name"),
+            )
+        })
+    }
+
+    /// Reports why positions cannot be stored, without writing one. A command can afford to ask
+    /// the brokers, whereas delivery tests the topic with its first write.
+    pub(super) async fn check_writable(
+        &self,
+        session: &mut dyn ChangeSession,
+    ) -> Result<Vec<Finding>, Failure> {
+        Ok(match (session.position_store(), &self.topic) {
+            (Some(store), _) => Vec::from_iter(store.check_writable().await?),
+            (None, Some(topic)) if !self.is_delivering => topic.check().await,
+            (None, _) => Vec::new(),
+        })
+    }
+
+    /// Records the position at which delivery starts, before any event is sent.
+    pub(super) async fn initialise(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        start: &SourcePosition,
+    ) -> Result<(), Failure> {
+        if let Some(store) = session.position_store() {
+            return Ok(store.initialise(start).await?);
+        }
+        if self.is_prepared && self.is_in_topic {
+            return Ok(());
+        }
+        let topic = self.own_topic()?;
+        if let Some(warning) = topic.prepare().await? {
+            tracing::warn!("{warning}.");
+        }
+        // A broker that has just started can report an existing topic as missing.
+        if !self.is_in_topic && topic.read().await?.is_some_and(|it| it.value.is_some()) {
+            let name = &self.topic_name;
+            let message = format!("topic {name} has a position after all; loading it again");
+            return Err(Failure::NotYet(message));
+        }
+        self.store(session, start, start).await?;
+        tracing::info!("The position is stored in topic {}.", self.topic_name);
+        (self.is_prepared, self.is_in_topic) = (true, true);
+        Ok(())
+    }
+
+    /// Replaces the position, and waits until that is durable.
+    pub(super) async fn store(
+        &self,
+        session: &mut dyn ChangeSession,
+        previous: &SourcePosition,
+        position: &SourcePosition,
+    ) -> Result<(), Failure> {
+        match self.start_store(session, previous, position).await? {
+            Some(write) => Ok(write.await?),
+            None => Ok(()),
+        }
+    }
+
+    /// Replaces the position in the source's store, or returns the write to the topic.
+    pub(super) async fn start_store(
+        &self,
+        session: &mut dyn ChangeSession,
+        previous: &SourcePosition,
+        position: &SourcePosition,
+    ) -> Result<Option<TopicWrite>, Failure> {
+        if let Some(store) = session.position_store() {
+            store.store(previous, position).await?;
+            return Ok(None);
+        }
+        // The topic cannot compare positions, so only the claim keeps writers apart.
+        session.ping().await?;
+        let (topic, mut offset) = (self.own_topic()?, session.encode_offset(position)?);
+        if let Some(fields) = offset.as_object_mut() {
+            fields.insert(LOCATION_FIELD.to_owned(), json!(self.location));
+        }
+        let value = offset.to_string().into_bytes();
+        Ok(Some(Box::pin(async move { topic.write(value).await })))
+    }
+}
+
+/// Returns the interval at which a position is stored that has passed no events.
+pub(super) fn idle_interval(session: &mut dyn ChangeSession) -> Duration {
+    let store = session.position_store();
+    store.map_or(IDLE_STORE_INTERVAL, |store| store.idle_interval())
+}
+
+fn open_topic(settings: &Settings, name: &str, partition: &Value) -> Option<Arc<dyn OffsetTopic>> {
+    settings.sink.offset_topic(PositionTopic {
+        name: name.to_owned(),
+        key: json!([settings.name, partition]).to_string().into_bytes(),
+    })
+}
+
+fn is_own(offset: &Value) -> bool {
+    let mut fields = offset.as_object().into_iter().flatten();
+    fields.any(|(name, _)| name.starts_with(OWN_PREFIX))
+}
+
+impl From<Finding> for Failure {
+    fn from(finding: Finding) -> Self {
+        let error = PreflightError::from_findings(std::slice::from_ref(&finding));
+        error.map_or_else(|| Self::NotYet(finding.to_string()), Self::Unfit)
+    }
+}
+
+impl From<TransactionSetupError> for Failure {
+    fn from(error: TransactionSetupError) -> Self {
+        error.to_finding().into()
+    }
+}

@@ -1,0 +1,94 @@
+//! Tests of the snapshot that precedes the log.
+
+use std::ops::ControlFlow;
+
+use super::{TestConnector, TestRun, event, wait_for};
+use crate::relay::changes::{ChangeStatus, PositionSnapshot, peek_pending_changes};
+
+/// Returns a new connector whose events are only in the table.
+fn with_rows(ids: &[&'static str]) -> TestConnector {
+    let connector = TestConnector::new(&[ids]);
+    connector.change(|log| (log.starts_with_snapshot, log.removed) = (true, 1));
+    connector
+}
+
+impl TestConnector {
+    fn is_snapshot_due(&self) -> bool {
+        self.log.state.borrow().is_snapshot_due
+    }
+
+    async fn wait_for_snapshot(&self) {
+        wait_for(&self.log.state, |it| {
+            it.stored.is_some() && !it.is_snapshot_due
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
+async fn stopped_snapshot_restarts_at_the_same_position() {
+    let connector = with_rows(&["a", "b"]);
+    connector.sink.acknowledge(1);
+    // The stop does not wait for the second acknowledgement.
+    connector.run_until_sent(2).await;
+    assert!(connector.is_snapshot_due());
+
+    connector.change(|log| {
+        log.transactions.push(vec![event("deleted")]);
+        log.deleted.push("deleted".to_owned());
+    });
+    connector.sink.acknowledge(usize::MAX);
+    connector.run_until_sent(5).await;
+    assert_eq!(connector.sink.ids(), ["a", "b", "a", "b", "deleted"]);
+    assert_eq!(
+        (connector.stored(), connector.is_snapshot_due()),
+        (Some(2), false)
+    );
+}
+
+#[tokio::test]
+async fn snapshot_after_a_lost_claim_skips_no_row() {
+    let connector = with_rows(&["a", "b", "c"]);
+    connector.sink.acknowledge(2);
+    let script = async {
+        connector.sink.wait_for_records(3).await;
+        // The second scan has another row at each index.
+        connector.change(|log| (log.deleted, log.drops_claim) = (vec!["a".to_owned()], true));
+        connector.sink.wait_for_records(5).await;
+        assert!(connector.is_snapshot_due());
+        connector.sink.acknowledge(usize::MAX);
+        connector.wait_for_snapshot().await;
+    };
+    connector.run(TestRun::new(), script).await.unwrap();
+    assert_eq!(connector.sink.ids(), ["a", "b", "c", "b", "c"]);
+}
+
+#[tokio::test]
+async fn commands_show_a_due_snapshot_as_pending() {
+    let connector = with_rows(&["a"]);
+    connector.change(|log| {
+        (log.stored, log.is_snapshot_due) = (Some(1), true);
+        log.transactions.push(vec![event("b")]);
+        log.deleted.push("b".to_owned());
+    });
+    let mut peeked = Vec::new();
+    peek_pending_changes(&connector, &mut |record, commit| {
+        peeked.push((record.unwrap().value.unwrap(), commit.is_some()));
+        ControlFlow::Continue(())
+    })
+    .await
+    .unwrap();
+    assert_eq!(peeked, [(b"a".to_vec(), false), (b"b".to_vec(), true)]);
+
+    let position = PositionSnapshot::read(&connector).await.unwrap().unwrap();
+    let mut events = Vec::new();
+    let visit = |id: &[u8], is_pending| events.push((id.to_vec(), is_pending));
+    position.for_each_event(visit).await.unwrap();
+    assert_eq!(events, [(b"a".to_vec(), true), (b"b".to_vec(), true)]);
+    assert!(
+        ChangeStatus::read(&connector)
+            .await
+            .unwrap()
+            .is_snapshot_due
+    );
+}

@@ -1,0 +1,163 @@
+//! A connector's position in Kafka Connect's offsets topic, written without transactions.
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use rdkafka::error::RDKafkaErrorCode;
+
+use super::access::KafkaClientSettings;
+use super::config_topic::Writer;
+use super::inspect::{fetch_topic_setting, wait_for_token};
+use crate::model::{Finding, advice};
+use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
+use crate::sink::driver::CHECK_TIMEOUT;
+use crate::sink::{
+    ConfigRecord, KafkaOptions, OffsetTopic, PositionTopic, StoredValue, TransactionSetupError,
+};
+
+type Result<T> = std::result::Result<T, TransactionSetupError>;
+
+pub(super) struct KafkaOffsetTopic {
+    kafka: KafkaOptions,
+    topic: PositionTopic,
+    /// `None` after a failure, so that the next write reloads the credentials.
+    writer: Mutex<Option<Writer>>,
+}
+
+impl KafkaOffsetTopic {
+    pub(super) fn new(kafka: &KafkaOptions, topic: PositionTopic) -> Self {
+        let (kafka, writer) = (kafka.clone(), Mutex::default());
+        Self {
+            kafka,
+            topic,
+            writer,
+        }
+    }
+
+    /// Returns the topic's `cleanup.policy`, if it can be read.
+    async fn cleanup_policy(&self) -> Option<String> {
+        let settings = KafkaClientSettings::load(&self.kafka);
+        // rdkafka's admin client never serves the token callback.
+        if settings.tokens.is_some() {
+            return None;
+        }
+        fetch_topic_setting(&settings, &self.topic.name, "cleanup.policy", CHECK_TIMEOUT).await
+    }
+
+    fn check_policy(&self, policy: &str) -> Option<Finding> {
+        let name = &self.topic.name;
+        policy.contains("delete").then(|| {
+            Finding::warning(
+                format!(
+                    "Topic {name}, which stores the position, has cleanup.policy={policy}. Its retention can \
+                     delete the position, and the connector would then start like a new one."
+                ),
+                advice(self.kafka.alter_topic_command(name, "cleanup.policy=compact")),
+            )
+        })
+    }
+
+    fn grant_command(&self) -> String {
+        let operations = ["Read", "Write", "Create", "DescribeConfigs"];
+        (self.kafka).grant_command(&operations, "topic", &[&self.topic.name])
+    }
+
+    fn denial(&self, action: &str) -> TransactionSetupError {
+        Denied(format!(
+            "the Kafka client is not authorised to {action} topic {}, which stores the position; run: {}",
+            self.topic.name,
+            self.grant_command()
+        ))
+    }
+
+    /// Adds the command that grants the permissions to a denial.
+    fn explain<T>(&self, action: &str, result: Result<T>) -> Result<T> {
+        result.map_err(|error| match error {
+            Denied(_) => self.denial(action),
+            error => error,
+        })
+    }
+
+    async fn probe(&self) -> Result<Finding> {
+        let name = &self.topic.name;
+        let Some(stored) = self.read().await? else {
+            let creation = self.topic.create_on_cluster(&self.kafka, true).await;
+            self.explain("create", creation)?;
+            return Ok(Finding::ok(format!(
+                "Topic {name} will be created to store the position."
+            )));
+        };
+        let Some(policy) = self.cleanup_policy().await else {
+            return Ok(Finding::unknown(
+                format!(
+                    "Cannot tell whether topic {name}, which stores the position, is compacted and writable."
+                ),
+                advice(
+                    "make sure that its cleanup.policy is compact, and that the client may write to it",
+                ),
+            ));
+        };
+        // Only a compacted topic rejects the record with which the permission is tested.
+        if let Some(warning) = self.check_policy(&policy) {
+            return Ok(warning);
+        }
+        let write = self.topic.probe_write(&self.kafka, stored.partition).await;
+        self.explain("write to", write)?;
+        Ok(Finding::ok(format!("Topic {name} stores the position.")))
+    }
+}
+
+#[async_trait]
+impl OffsetTopic for KafkaOffsetTopic {
+    async fn read(&self) -> Result<Option<StoredValue>> {
+        self.explain("read", self.topic.read(&self.kafka).await)
+    }
+
+    async fn prepare(&self) -> Result<Option<Finding>> {
+        if let Some(policy) = self.cleanup_policy().await {
+            return Ok(self.check_policy(&policy));
+        }
+        if self.read().await?.is_none() {
+            let creation = self.topic.create_on_cluster(&self.kafka, false).await;
+            self.explain("create", creation)?;
+        }
+        Ok(None)
+    }
+
+    async fn write(&self, value: Vec<u8>) -> Result<()> {
+        let name = &self.topic.name;
+        let explain = |error: rdkafka::error::KafkaError| match error.rdkafka_error_code() {
+            Some(RDKafkaErrorCode::TopicAuthorizationFailed) => self.denial("write to"),
+            Some(RDKafkaErrorCode::MessageSizeTooLarge) => Unsupported(format!(
+                "the position is too large for topic {name}; raise its max.message.bytes and the producer's \
+                 max.request.size"
+            )),
+            _ => Transient(format!(
+                "cannot store the position in topic {name}: {error}"
+            )),
+        };
+        let kept = self.writer.lock().take();
+        let writer = match kept {
+            Some(writer) => writer,
+            None => {
+                let settings = KafkaClientSettings::load(&self.kafka);
+                wait_for_token(&settings).await?;
+                Writer::open(&settings).map_err(explain)?
+            }
+        };
+        let record = ConfigRecord {
+            key: String::from_utf8_lossy(&self.topic.key).into_owned(),
+            value: Some(value),
+        };
+        writer.send(name, &[record]).await.map_err(explain)?;
+        *self.writer.lock() = Some(writer);
+        Ok(())
+    }
+
+    async fn check(&self) -> Vec<Finding> {
+        vec![
+            self.probe()
+                .await
+                .unwrap_or_else(|error| error.to_finding()),
+        ]
+    }
+}

@@ -1,0 +1,58 @@
+//! A snapshot of the table behind the in-memory change log.
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+
+use super::session::table;
+use crate::model::ErrorClass;
+use crate::source::DatabaseError;
+use crate::source::changes::{Result, SnapshotRows};
+use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
+
+/// The rows that are still to be returned.
+pub(super) struct MemorySnapshot(pub(super) Mutex<std::vec::IntoIter<[String; 4]>>);
+
+fn unsupported<T>() -> Result<T> {
+    Err(DatabaseError::new(
+        ErrorClass::Fatal,
+        "a snapshot only scans",
+    ))
+}
+
+#[async_trait]
+impl TableReader for MemorySnapshot {
+    fn max_listed_ids(&self) -> usize {
+        0
+    }
+
+    async fn count(&self, _: &Table, _: &RowSelection) -> Result<u64> {
+        unsupported()
+    }
+
+    async fn visit(
+        &self,
+        _: &Table,
+        _: &[&str],
+        _: &RowSelection,
+        _: &mut RowVisitor<'_>,
+    ) -> Result<()> {
+        unsupported()
+    }
+
+    async fn open(&self, _: &Table, _: &RowSelection) -> Result<()> {
+        Ok(())
+    }
+
+    async fn fetch(&self, _: &mut FetchSize) -> Result<Vec<StoredRow>> {
+        let row = self.0.lock().next();
+        Ok(Vec::from_iter(row.map(|values| {
+            StoredRow::from_texts(values.map(Some).into())
+        })))
+    }
+}
+
+impl SnapshotRows for MemorySnapshot {
+    fn tables(&self) -> Vec<(Table, RowSelection)> {
+        vec![(table(), RowSelection::default())]
+    }
+}
