@@ -33,6 +33,8 @@ impl SqlServerSettings {
             options: self.source.options.clone(),
             connector: self.name.clone(),
             position_table: self.changes.kept_in.clone(),
+            may_use_topic: !self.is_set("outboxd.position.table")
+                && self.sink.capabilities().stores_records,
             starts_at_oldest: self.changes.first == FirstChange::Oldest,
             poll_interval: self.changes.pause,
         }
@@ -45,6 +47,6 @@ async fn inspect(
 ) -> Result<(ChangeTableSession, Preflight<'_>), Failure> {
     let source = config.change_tables();
     let mut session = ChangeTableSession::connect(source.clone()).await?;
-    let preflight = Preflight::run(config, source.origin(), &mut session, "").await?;
+    let preflight = Preflight::run(config, &source, &mut session).await?;
     Ok((session, preflight))
 }

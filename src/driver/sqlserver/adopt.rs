@@ -5,14 +5,14 @@ use serde_json::json;
 use crate::config::{FirstChange, OffsetStore, SqlServerSettings};
 use crate::driver::CommandError;
 use crate::driver::takeover::{
-    GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset,
+    GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset, numbered_list,
     set_offset_command, stop_instructions,
 };
 use crate::relay::recovery_command::command;
 use crate::relay::{ChangesAdoption, OffsetLookup};
 
 pub(super) async fn adopt(config: &SqlServerSettings) -> Result<Takeover, CommandError> {
-    let adoption = Box::pin(ChangesAdoption::assess(config)).await?;
+    let (adoption, uses_topic) = Box::pin(ChangesAdoption::assess_with_store(config)).await?;
     let (offset, obstacles) = (&adoption.offset, &adoption.obstacles);
     let mut blockers = common_blockers(offset, |offset| offset.in_snapshot, obstacles);
     let is_offset_unknown = !matches!(offset, OffsetLookup::There(_)) && adoption.stored.is_none();
@@ -26,10 +26,10 @@ pub(super) async fn adopt(config: &SqlServerSettings) -> Result<Takeover, Comman
     }
     let steps = [
         takeover_steps(config, &adoption),
-        rollback_steps(config, &adoption),
+        rollback_steps(config, &adoption, uses_topic),
     ];
     Ok(Takeover {
-        summary: format_summary(config, &adoption),
+        summary: format_summary(config, &adoption, uses_topic),
         blockers,
         warning: "Never run both at the same time: every event would be delivered twice.",
         steps: steps.join("\n"),
@@ -37,14 +37,22 @@ pub(super) async fn adopt(config: &SqlServerSettings) -> Result<Takeover, Comman
 }
 
 /// Summarises both positions and the expected duplicates.
-fn format_summary(config: &SqlServerSettings, adoption: &ChangesAdoption) -> String {
-    let position_table = &config.changes.kept_in;
+fn format_summary(
+    config: &SqlServerSettings,
+    adoption: &ChangesAdoption,
+    uses_topic: bool,
+) -> String {
+    let position_table = match uses_topic {
+        true => "the offsets topic".to_owned(),
+        false => config.changes.kept_in.to_string(),
+    };
     let offset = describe_offset(config, &adoption.offset, |offset| offset.commit.to_string());
     let stored_position = match adoption.stored {
         None => format!("none in {position_table}"),
         Some(stored_position) => format!("{stored_position}, in {position_table}"),
     };
     let duplicates = match (&adoption.taking_over, adoption.stored) {
+        (None, Some(_)) if uses_topic => describe_duplicates(adoption.repeats),
         (None, Some(_)) => "none: outboxd has already advanced past Debezium's offset".to_owned(),
         (None, None) => {
             "all events in the change tables will be sent again, with the same ids".to_owned()
@@ -73,19 +81,27 @@ fn takeover_steps(config: &SqlServerSettings, adoption: &ChangesAdoption) -> Str
     numbered_list("To take over", &steps)
 }
 
-fn rollback_steps(config: &SqlServerSettings, adoption: &ChangesAdoption) -> String {
+fn rollback_steps(
+    config: &SqlServerSettings,
+    adoption: &ChangesAdoption,
+    uses_topic: bool,
+) -> String {
     let (adopt, name) = (command(config, "adopt", ""), &config.name);
     let mut steps = vec![
         "Stop outboxd with SIGTERM so that it saves its position.".to_owned(),
         format!("Run {adopt} again to get the final position."),
     ];
     match (&config.offsets, adoption.stored) {
+        (OffsetStore::Topic(_), _) if uses_topic => {
+            // The position is Debezium's offset already.
+            steps.pop();
+            steps.push(format!(
+                "curl -X PUT http://CONNECT:8083/connectors/{name}/resume"
+            ));
+        }
         (OffsetStore::Topic(_), Some(stored)) => {
             let partition = json!({"server": config.topic_prefix, "database": adoption.database});
-            // Sorts after every change in that commit.
-            let offset = json!({
-                "commit_lsn": stored.to_string(), "change_lsn": "ffffffff:ffffffff:ffff", "event_serial_no": 0
-            });
+            let offset = stored.to_offset();
             steps.push(format!(
                 "Set Debezium's offset to outboxd's position (now {stored}):\n\n{}\n",
                 set_offset_command(name, &partition, &offset)
@@ -104,12 +120,4 @@ fn rollback_steps(config: &SqlServerSettings, adoption: &ChangesAdoption) -> Str
         ),
     }
     numbered_list("To roll back", &steps)
-}
-
-fn numbered_list(title: &str, steps: &[String]) -> String {
-    let mut text = format!("{title}\n");
-    for (number, step) in (1..).zip(steps) {
-        text.push_str(&format!("  {number}. {step}\n"));
-    }
-    text
 }

@@ -49,14 +49,11 @@ impl ChangeOffset {
     }
 
     fn parse(offset: &Value) -> Option<Self> {
-        let position = |key: &str| offset.get(key)?.as_str()?.parse::<LogPosition>().ok();
-        let has_snapshot = offset.get("snapshot").is_some_and(|value| !value.is_null());
+        let (commit, change, in_snapshot) = LogPosition::parse_offset(offset)?;
         Some(Self {
-            commit: position("commit_lsn")?,
-            // Debezium stores "NULL" if there is no change position.
-            change: position("change_lsn"),
-            in_snapshot: has_snapshot
-                && offset.get("snapshot_completed") != Some(&Value::Bool(true)),
+            commit,
+            change,
+            in_snapshot,
         })
     }
 }
@@ -68,6 +65,13 @@ impl ChangesAdoption {
     /// # Errors
     /// Fails if the database cannot be read.
     pub(crate) async fn assess(config: &SqlServerSettings) -> Result<Self, Failure> {
+        Ok(Self::assess_with_store(config).await?.0)
+    }
+
+    /// Like [`Self::assess`], and also returns whether outboxd's position is in the offsets topic.
+    pub(crate) async fn assess_with_store(
+        config: &SqlServerSettings,
+    ) -> Result<(Self, bool), Failure> {
         let (session, mut preflight) = inspect(config).await?;
         let database = session.log().canonical_name().await?;
         let matches_database = |partition: &Value| {
@@ -87,13 +91,14 @@ impl ChangesAdoption {
         };
         let mut findings = preflight.findings;
         if let OffsetLookup::There(offset) = adoption.offset
-            && adoption
-                .stored
-                .is_none_or(|entry| entry < offset.delivered())
+            && (session.uses_topic() || adoption.stored < Some(offset.delivered()))
         {
-            let (position, planner) = (offset.delivered(), &mut preflight.planner);
-            let statements = session.plan_takeover(position, &mut findings, planner);
-            adoption.taking_over = Some(statements.await?);
+            // With the topic, the connector continues from the offset by itself.
+            if !session.uses_topic() {
+                let (position, planner) = (offset.delivered(), &mut preflight.planner);
+                let statements = session.plan_takeover(position, &mut findings, planner);
+                adoption.taking_over = Some(statements.await?);
+            }
             adoption.repeats = Some(match offset.change {
                 Some(last) => session.count_changes(offset.commit, last).await?,
                 None => 0,
@@ -101,7 +106,7 @@ impl ChangesAdoption {
         }
         findings.retain(|finding| finding.severity == Severity::Error);
         adoption.obstacles = findings;
-        Ok(adoption)
+        Ok((adoption, session.uses_topic()))
     }
 }
 

@@ -3,6 +3,7 @@
 //! The change tables are queried directly, which requires no privileges on the source tables.
 //!
 //! - `source`, `session`, `position_store` and `stored_tables` implement `source::changes`.
+//! - `offset` converts the position for the offsets topic, which replaces a missing table.
 //! - `captured` tracks the change tables, and `window` merges their rows.
 //! - `preflight` runs the checks of `findings`, `access_findings` and `gaps`.
 //! - `takeover` continues from Debezium's offset.
@@ -14,6 +15,7 @@ mod captured;
 mod findings;
 mod gaps;
 mod jobs;
+mod offset;
 mod position;
 mod position_store;
 mod position_table;

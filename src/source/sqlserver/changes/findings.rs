@@ -63,9 +63,15 @@ pub(super) fn position_table_missing(position_table: &TableName, user: &str) -> 
 /// Reports a captured table that shares the connector's position, but is not one of its outboxes.
 pub(super) fn table_left_behind(
     connector: &str,
-    position_table: &TableName,
+    position_table: Option<&TableName>,
     instance: &CaptureInstance,
 ) -> Finding {
+    let removal = position_table.map(|table| {
+        let id = instance.source.0;
+        format!(
+            "; or, if the table was removed on purpose, delete its row (table_id {id}) from {table}"
+        )
+    });
     Finding::warning(
         format!(
             "A connector named {connector} has read capture instance {}, which this configuration does not select. \
@@ -73,9 +79,8 @@ pub(super) fn table_left_behind(
             instance.name
         ),
         advice(format!(
-            "give this connector its own name; or, if the table was removed on purpose, delete its row \
-             (table_id {}) from {position_table}",
-            instance.source.0
+            "give this connector its own name{}",
+            removal.unwrap_or_default()
         )),
     )
 }

@@ -3,7 +3,7 @@
 use super::captured::CapturedTables;
 use super::{CaptureInstance, ChangeLog, ChangeTableSource, LogPosition, StoredPosition};
 use crate::model::{Finding, Fix, TableName};
-use crate::source::changes::ChangeContext;
+use crate::source::changes::{ChangeContext, LogGap, Obstacle, SourcePosition};
 use crate::source::sqlserver::{SqlServerError, literal, quoted};
 
 const RUNBOOK: &str = "change-tables";
@@ -56,6 +56,61 @@ pub(super) async fn find_gaps(
     Ok(findings)
 }
 
+/// Returns the gap after a position that is not in a table, so that only `outboxd skip` can move it.
+pub(super) fn describe_gap(
+    tables: &CapturedTables,
+    stored_positions: &[StoredPosition],
+    position: LogPosition,
+    captured: Option<LogPosition>,
+) -> Option<LogGap> {
+    let oldest = instances_with_gap(tables, stored_positions, position).max_by_key(|it| it.start);
+    let (problem, next) = match oldest {
+        Some(oldest) => {
+            let table = oldest.table.as_ref().map(ToString::to_string);
+            let table = table.unwrap_or_else(|| oldest.name.clone());
+            (describe_removal(&table, oldest, position), oldest.start)
+        }
+        None => {
+            let (first, end) = log_range(tables, captured?).filter(|(_, end)| position > *end)?;
+            let problem = format!(
+                "The stored position is {position}, but this database's changes end at {end}. The database \
+                 was restored, or another connector has the same name."
+            );
+            (problem, first)
+        }
+    };
+    Some(LogGap {
+        obstacle: Obstacle {
+            place: position.to_string(),
+            problem,
+            remedy: None,
+            period: None,
+            runbook: Some(RUNBOOK),
+        },
+        resume: SourcePosition::new(next.previous()),
+        is_accepted: false,
+    })
+}
+
+fn describe_removal(
+    table: &dyn std::fmt::Display,
+    oldest: &CaptureInstance,
+    position: LogPosition,
+) -> String {
+    format!(
+        "Events from {table} between {position} and {} were either removed from the change tables by \
+         the cleanup job before outboxd read them, or written while the table was not being captured. \
+         The rows may still exist in {table}.",
+        oldest.start
+    )
+}
+
+/// Returns the first and the last position that this database's changes can have.
+fn log_range(tables: &CapturedTables, captured: LogPosition) -> Option<(LogPosition, LogPosition)> {
+    let starts = || tables.instances.iter().map(|instance| instance.start);
+    Some((starts().min()?, starts().max()?.max(captured)))
+}
+
 fn gap_finding(
     source: &ChangeTableSource,
     table: &TableName,
@@ -64,12 +119,7 @@ fn gap_finding(
     command: &str,
 ) -> Finding {
     Finding::error(
-        format!(
-            "Events from {table} between {position} and {} were either removed from the change tables by \
-             the cleanup job before outboxd read them, or written while the table was not being captured. \
-             The rows may still exist in {table}.",
-            oldest.start
-        ),
+        describe_removal(table, oldest, position),
         Fix::Sql(format!(
             "-- First, send the missing events from the table; the time range includes a one-hour margin at each end:\n-- {}\n-- Then resume delivery after the gap:\n{}",
             command,
@@ -87,8 +137,7 @@ pub(super) fn check_foreign_position(
     position: LogPosition,
     context: &dyn ChangeContext,
 ) -> Option<Finding> {
-    let starts = || tables.instances.iter().map(|instance| instance.start);
-    let (first, end) = (starts().min()?, starts().max()?.max(captured));
+    let (first, end) = log_range(tables, captured)?;
     (position > end).then(|| {
         Finding::error(
             format!(

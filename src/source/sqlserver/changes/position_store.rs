@@ -28,6 +28,12 @@ impl PositionStore for ChangeTableSession {
     }
 
     async fn initialise(&mut self, start: &SourcePosition) -> Result<()> {
+        if self.is_from_offset {
+            for row in self.positions.clone() {
+                self.insert(row).await?;
+            }
+            self.is_from_offset = false;
+        }
         self.register_tables(*start.get()?).await
     }
 
@@ -45,20 +51,26 @@ impl ChangeTableSession {
         self.positions.iter().map(|stored| stored.position).max()
     }
 
-    /// Adds a row for each table whose changes are now being read.
+    /// Returns a row for each table that has none, although its changes are now being read.
+    pub(super) fn unregistered_tables(&self, position: LogPosition) -> Vec<StoredPosition> {
+        let instances = self.tables.oldest();
+        let read = instances.filter(|it| !it.start.is_none() && it.start <= position.next());
+        let tables = read.map(|instance| instance.source);
+        let new = tables.filter(|table| !self.positions.iter().any(|it| it.table == *table));
+        new.map(|table| StoredPosition { table, position })
+            .collect()
+    }
+
     async fn register_tables(&mut self, position: LogPosition) -> Result<()> {
-        let (position_table, connector) = (&self.source.position_table, &self.source.connector);
-        for instance in self.tables.oldest() {
-            let table = instance.source;
-            let is_read = !instance.start.is_none() && instance.start <= position.next();
-            if is_read && !self.positions.iter().any(|entry| entry.table == table) {
-                let row = StoredPosition { table, position };
-                self.log
-                    .insert_position(position_table, connector, row)
-                    .await?;
-                self.positions.push(row);
-            }
+        for row in self.unregistered_tables(position) {
+            self.insert(row).await?;
+            self.positions.push(row);
         }
         Ok(())
+    }
+
+    async fn insert(&self, row: StoredPosition) -> Result<()> {
+        let (table, connector) = (&self.source.position_table, &self.source.connector);
+        Ok(self.log.insert_position(table, connector, row).await?)
     }
 }

@@ -1,9 +1,9 @@
 //! The checks of the change tables, before and while they are read.
 
-use super::gaps::{check_foreign_position, find_gaps};
-use super::{ChangeTableSession, LogPosition, access_findings, findings};
+use super::gaps::{check_foreign_position, describe_gap, find_gaps, instances_with_gap};
+use super::{CaptureInstance, ChangeTableSession, LogPosition, access_findings, findings};
 use crate::model::{Finding, TableName};
-use crate::source::changes::{ChangeContext, Inspection, Result};
+use crate::source::changes::{ChangeContext, Continuity, Inspection, Result};
 use crate::source::sqlserver::SqlServerError;
 
 impl ChangeTableSession {
@@ -19,6 +19,12 @@ impl ChangeTableSession {
                 ..Inspection::default()
             });
         }
+        // A table that the user may not read is an error here, and not missing.
+        self.uses_topic = source.may_use_topic
+            && (log
+                .positions(&source.position_table, &source.connector)
+                .await?)
+                .is_none();
         let user = log.user_name().await?;
         self.all_instances = log.instances().await?;
         let hidden = access_findings::check_visibility(&self.all_instances, source, &user);
@@ -52,16 +58,22 @@ impl ChangeTableSession {
         &self,
         stored: Option<LogPosition>,
         context: &mut dyn ChangeContext,
-    ) -> Result<Vec<Finding>> {
+    ) -> Result<Continuity> {
         // Read this after the position, because a running instance keeps advancing that.
         let captured = self.log.capture_progress().await?;
-        let mut results = Vec::from_iter(findings::check_capture_job(captured));
-        if let Some(position) = stored {
-            results.extend(self.find_gaps(position, context).await?);
-            results.extend(captured.and_then(|it| {
-                check_foreign_position(&self.source, &self.tables, it.position, position, context)
-            }));
+        let mut results = Continuity::from(Vec::from_iter(findings::check_capture_job(captured)));
+        let Some(position) = stored else {
+            return Ok(results);
+        };
+        let captured = captured.map(|it| it.position);
+        if self.is_from_offset || self.uses_topic {
+            results.gap = describe_gap(&self.tables, &self.positions, position, captured);
+            return Ok(results);
         }
+        (results.findings).extend(self.find_gaps(position, context).await?);
+        results.findings.extend(captured.and_then(|captured| {
+            check_foreign_position(&self.source, &self.tables, captured, position, context)
+        }));
         Ok(results)
     }
 
@@ -71,7 +83,22 @@ impl ChangeTableSession {
         context: &mut dyn ChangeContext,
     ) -> Result<Vec<Finding>> {
         let (log, source, tables) = (&self.log, &self.source, &self.tables);
+        if self.uses_topic {
+            return match instances_with_gap(tables, &self.positions, position).next() {
+                Some(_) => Err(discontinuity().into()),
+                None => Ok(Vec::new()),
+            };
+        }
         Ok(find_gaps(log, source, tables, &self.positions, position, context).await?)
+    }
+
+    /// Returns the findings that end the reading. Their SQL needs a position table, so without one
+    /// the next attempt reports a gap instead.
+    pub(super) fn interrupt_for(&self, findings: Vec<Finding>) -> Result<Vec<Finding>> {
+        match self.uses_topic && !findings.is_empty() {
+            true => Err(discontinuity().into()),
+            false => Ok(findings),
+        }
     }
 
     /// Refreshes the change tables, and reports why reading cannot continue after `position`.
@@ -104,20 +131,20 @@ impl ChangeTableSession {
         self.find_gaps(position, context).await
     }
 
-    /// Reports the tables that another configuration with this connector's name has read.
-    pub(super) fn tables_left_behind(&self) -> Vec<Finding> {
-        let (source, tables) = (&self.source, &self.tables);
-        let stored = self
-            .positions
-            .iter()
-            .filter(|it| !tables.is_captured(it.table));
-        let unselected = stored.filter_map(|stored| {
+    /// Returns the captured tables that another configuration with this connector's name has read.
+    pub(super) fn instances_left_behind(&self) -> impl Iterator<Item = &CaptureInstance> {
+        let tables = &self.tables;
+        let stored = (self.positions.iter()).filter(|it| !tables.is_captured(it.table));
+        stored.filter_map(|stored| {
             let mut instances = self.all_instances.iter();
             instances.find(|it| it.source == stored.table && tables.schema(it).is_none())
-        });
-        let report =
-            |it| findings::table_left_behind(&source.connector, &source.position_table, it);
-        unselected.map(report).collect()
+        })
+    }
+
+    pub(super) fn tables_left_behind(&self) -> Vec<Finding> {
+        let table = Some(&self.source.position_table).filter(|_| !self.uses_topic);
+        let report = |it| findings::table_left_behind(&self.source.connector, table, it);
+        self.instances_left_behind().map(report).collect()
     }
 
     /// Checks the captured tables themselves, which delivery does not read.
@@ -133,4 +160,9 @@ impl ChangeTableSession {
         }
         Ok(results)
     }
+}
+
+fn discontinuity() -> SqlServerError {
+    let message = "the change tables do not continue from the position; checking them again";
+    SqlServerError::NotYet(message.to_owned())
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
+use serde_json::Value;
 use tokio::time::{Instant, sleep_until};
 
 use super::captured::CapturedTables;
@@ -13,7 +14,8 @@ use super::{
 };
 use crate::model::{CaptureView, Finding, scale_interval};
 use crate::source::changes::{
-    Batch, ChangeContext, ChangeSession, Inspection, PositionStore, Result, SourcePosition,
+    Batch, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result,
+    SourcePosition,
 };
 use crate::source::table::FetchSize;
 
@@ -26,6 +28,10 @@ pub(crate) struct ChangeTableSession {
     pub(super) tables: CapturedTables,
     /// The rows of the position table as they were loaded or added.
     pub(super) positions: Vec<StoredPosition>,
+    /// Whether those come from an offset, and are not in the table.
+    pub(super) is_from_offset: bool,
+    /// Whether the position belongs in the offsets topic.
+    pub(super) uses_topic: bool,
     /// The range of the log that is being read.
     window: Option<ChangeWindow>,
     /// Present while the session reads for delivery.
@@ -52,6 +58,8 @@ impl ChangeTableSession {
             all_instances: Vec::new(),
             tables: CapturedTables::default(),
             positions: Vec::new(),
+            is_from_offset: false,
+            uses_topic: false,
             window: None,
             follower: None,
             measured: None,
@@ -65,6 +73,11 @@ impl ChangeTableSession {
     /// Returns the capture instances of the outboxes.
     pub(crate) fn instances(&self) -> &[CaptureInstance] {
         &self.tables.instances
+    }
+
+    /// Returns whether the position is in the offsets topic, and not in a table.
+    pub(crate) fn uses_topic(&self) -> bool {
+        self.uses_topic
     }
 
     /// Returns the newest captured commit, if any.
@@ -85,7 +98,7 @@ impl ChangeTableSession {
         };
         if until <= after {
             let foreign = check_foreign_position(&self.source, &self.tables, until, after, context);
-            return Ok(Vec::from_iter(foreign));
+            return self.interrupt_for(Vec::from_iter(foreign));
         }
         let findings = self.refresh(after, context).await?;
         if findings.is_empty() {
@@ -110,15 +123,26 @@ impl ChangeSession for ChangeTableSession {
         self.inspect_tables(context).await
     }
 
-    fn position_store(&mut self) -> &mut dyn PositionStore {
-        self
+    fn position_store(&mut self) -> Option<&mut dyn PositionStore> {
+        match self.uses_topic {
+            true => None,
+            false => Some(self),
+        }
+    }
+
+    fn encode_offset(&mut self, position: &SourcePosition) -> Result<Value> {
+        Ok(self.store_offset(*position.get()?))
+    }
+
+    async fn decode_offset(&mut self, offset: &Value) -> Result<SourcePosition> {
+        self.load_offset(offset).map(SourcePosition::new)
     }
 
     async fn check_position(
         &self,
         stored: Option<&SourcePosition>,
         context: &mut dyn ChangeContext,
-    ) -> Result<Vec<Finding>> {
+    ) -> Result<Continuity> {
         let stored = stored.map(SourcePosition::get).transpose()?;
         self.check_continuity(stored.copied(), context).await
     }
@@ -207,7 +231,7 @@ impl ChangeSession for ChangeTableSession {
         Ok(Batch { findings, ..batch })
     }
 
-    async fn measure(&mut self) -> Result<Option<CaptureView>> {
+    async fn measure(&mut self, stored: Option<&SourcePosition>) -> Result<Option<CaptureView>> {
         let Some(progress) = self.log.capture_progress().await? else {
             return Ok(None);
         };
@@ -217,7 +241,8 @@ impl ChangeSession for ChangeTableSession {
         let (table, connector) = (&self.source.position_table, &self.source.connector);
         let positions = self.log.positions(table, connector).await?;
         self.positions = positions.unwrap_or_default();
-        let lag = match self.stored_position() {
+        let stored = stored.map(SourcePosition::get).transpose()?;
+        let lag = match self.stored_position().or(stored.copied()) {
             Some(position) => self.log.lag(position).await?,
             None => 0,
         };

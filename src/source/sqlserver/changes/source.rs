@@ -20,6 +20,8 @@ pub(crate) struct ChangeTableSource {
     /// The connector's name, which identifies its lock and its position.
     pub(crate) connector: String,
     pub(crate) position_table: TableName,
+    /// Whether the position belongs in the offsets topic if that table does not exist.
+    pub(crate) may_use_topic: bool,
     /// Whether a new connector starts with the oldest change, instead of the next one.
     pub(crate) starts_at_oldest: bool,
     pub(crate) poll_interval: Duration,
@@ -45,6 +47,10 @@ impl ChangeSource for ChangeTableSource {
 
     async fn connect_to_tables(&self) -> Result<Box<dyn StoredTables>> {
         Ok(Box::new(SourceTables::connect(&self.options).await?))
+    }
+
+    fn offset_partition(&self) -> Vec<(&'static str, String)> {
+        vec![("database", self.options.database.clone())]
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Option<Finding> {
