@@ -30,13 +30,13 @@ impl UtcDateTime {
 
     /// Parses a timestamp such as `2020-02-03 04:05:06.789`, with an optional ` BC` suffix.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        let (text, era) = match text.strip_suffix(" BC") {
-            Some(text) => (text, " BC"),
-            None => (text, ""),
-        };
         let (date, time) = text.split_once(' ')?;
+        let (date, time) = match time.strip_suffix(" BC") {
+            Some(time) => (parse_date(&format!("{date} BC"))?, time),
+            None => (parse_date(date)?, time),
+        };
         Some(Self {
-            date: parse_date(&format!("{date}{era}"))?,
+            date,
             nanos_of_day: parse_time(time)?,
         })
     }
@@ -147,11 +147,24 @@ fn parse_date(text: &str) -> Option<Date> {
 
 /// Parses a time such as `04:05:06.789` into nanoseconds since midnight. Accepts `24:00:00`.
 pub(super) fn parse_time(text: &str) -> Option<i64> {
+    parse_hours(text, 24)
+}
+
+/// Parses a duration such as `-838:59:59.5` into nanoseconds.
+pub(super) fn parse_duration(text: &str) -> Option<i64> {
+    const MAX_HOURS: i64 = 1024;
+    match text.strip_prefix('-') {
+        Some(text) => parse_hours(text, MAX_HOURS).map(|nanos| -nanos),
+        None => parse_hours(text, MAX_HOURS),
+    }
+}
+
+fn parse_hours(text: &str, max_hours: i64) -> Option<i64> {
     let mut parts = text.split(':');
     let hours: i64 = parts.next()?.parse().ok()?;
     let minutes: i64 = parts.next()?.parse().ok()?;
     let nanos = parse_seconds(parts.next()?)?;
-    let is_valid = (0..=24).contains(&hours) && (0..60).contains(&minutes) && nanos >= 0;
+    let is_valid = (0..=max_hours).contains(&hours) && (0..60).contains(&minutes) && nanos >= 0;
     (is_valid && parts.next().is_none())
         .then_some((hours * 60 + minutes) * 60 * NANOS_PER_SECOND + nanos)
 }
@@ -162,7 +175,8 @@ fn parse_seconds(text: &str) -> Option<i64> {
     if fraction.len() > 9 || !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
-    let nanos: i64 = format!("{fraction:0<9}").parse().ok()?;
+    let digits = fraction.bytes().chain([b'0'; 9]).take(9);
+    let nanos = digits.fold(0, |nanos, digit| nanos * 10 + i64::from(digit - b'0'));
     let whole: i64 = whole.parse().ok()?;
     whole.checked_mul(NANOS_PER_SECOND)?.checked_add(nanos)
 }

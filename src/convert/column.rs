@@ -8,6 +8,7 @@ mod default;
 mod misc;
 mod modes;
 mod time;
+mod variant;
 
 pub(crate) use default::DefaultExpression;
 pub use modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMode};
@@ -15,7 +16,7 @@ pub use modes::{BinaryMode, DecimalMode, HstoreMode, IntervalMode, Modes, TimeMo
 use super::avro::AvroError;
 use super::bytes::decode_bytea;
 use super::{ConvertError, Converter, Data, Kind, Schema};
-use crate::model::{ColumnType, TypeName, TypeOid, UserType};
+use crate::model::{ColumnType, TypeName, TypeOid, TypeVariant, UserType};
 
 const JSON_SCHEMA_NAME: &str = "io.debezium.data.Json";
 
@@ -48,6 +49,9 @@ pub(super) enum ValueParser {
     Point,
     Hstore(HstoreMode),
     Array(Box<Column>),
+    /// An unsigned 64-bit integer, which wraps.
+    Unsigned,
+    Variant(variant::VariantParser),
 }
 
 /// The error returned for a column type that has no Kafka Connect schema, or whose schema cannot be
@@ -70,6 +74,8 @@ enum TypeProblem {
          or jsonb on insert"
     )]
     NoSchema(String),
+    #[error("columns of type {0} are not supported; store the value as text or JSON")]
+    NoConversion(String),
     #[error(transparent)]
     Avro(AvroError),
     #[error("{option} requires a column of type {types}")]
@@ -112,7 +118,20 @@ impl Column {
         default: Option<&str>,
         modes: &Modes,
     ) -> Result<Self, UnsupportedType> {
+        Self::of_variant((column_type, None), not_null, default, modes)
+    }
+
+    /// Like [`Self::new`], for a type that may differ from PostgreSQL's.
+    pub(crate) fn of_variant(
+        (column_type, variant): (&ColumnType, Option<&TypeVariant>),
+        not_null: bool,
+        default: Option<&str>,
+        modes: &Modes,
+    ) -> Result<Self, UnsupportedType> {
         let mut column = Self::new_optional(column_type, modes)?;
+        if let Some(variant) = variant {
+            column.apply(variant)?;
+        }
         column.schema.optional = !not_null;
         // Like Debezium (`TableSchemaBuilder`), omit a default that cannot be parsed.
         column.schema.default = default
@@ -273,7 +292,7 @@ impl Column {
     pub(crate) fn require_name(&self, option: &'static str) -> Result<(), UnsupportedType> {
         let types = "text, varchar, char, enum, uuid or integer";
         match self.parser {
-            ValueParser::Text | ValueParser::Integer => Ok(()),
+            ValueParser::Text | ValueParser::Integer | ValueParser::Unsigned => Ok(()),
             _ => Err(UnsupportedType(TypeProblem::Unsuitable { option, types })),
         }
     }
@@ -356,6 +375,10 @@ impl Column {
                 .parse()
                 .map(Data::Integer)
                 .map_err(|_| invalid_number()),
+            ValueParser::Unsigned => text
+                .parse()
+                .map(|number: u64| Data::Integer(number.cast_signed()))
+                .map_err(|_| invalid_number()),
             // Rust's parser accepts PostgreSQL's spelling of `NaN` and `Infinity`.
             ValueParser::Float32 => text
                 .parse()
@@ -384,6 +407,7 @@ impl Column {
             ValueParser::Point => misc::parse_point(text),
             ValueParser::Hstore(mode) => misc::parse_hstore(text, *mode),
             ValueParser::Array(element) => array::parse(text, element),
+            ValueParser::Variant(parser) => parser.parse(text),
         }
     }
 }

@@ -20,6 +20,8 @@ pub struct Encoder {
 #[derive(Debug, Clone)]
 enum Encoding {
     Text,
+    /// An unsigned 64-bit integer, as the signed one with the same bits.
+    Unsigned,
     /// `true` or `false`.
     Boolean,
     /// The bytes of a `bytea`.
@@ -65,9 +67,7 @@ pub enum ConvertError {
     #[error("{0} accepts only bytes, but the value has a different type")]
     OnlyBytes(&'static str),
     /// The value is not in the text format of its type.
-    #[error(
-        "the value is not a valid {0} in PostgreSQL's text format, or is outside the supported range"
-    )]
+    #[error("the value is not a valid {0}, or is outside the supported range")]
     NotInForm(&'static str),
     /// The replication stream omitted the value. Inserts always include all values.
     #[error(
@@ -101,6 +101,10 @@ impl Encoder {
                 Converter::Plain | Converter::String | Converter::SimpleHeader,
                 ValueParser::Text | ValueParser::Integer,
             ) => Encoding::Text,
+            (
+                Converter::Plain | Converter::String | Converter::SimpleHeader,
+                ValueParser::Unsigned,
+            ) => Encoding::Unsigned,
             (
                 Converter::Plain | Converter::String | Converter::SimpleHeader,
                 ValueParser::Boolean,
@@ -197,6 +201,10 @@ impl Encoder {
             }
             (_, None) => return Ok(Piece::Null),
             (Encoding::Text, Some(text)) => return Ok(Piece::Borrowed(text)),
+            (Encoding::Unsigned, Some(text)) => match wrap_unsigned(text) {
+                Some(negative) => arena.extend_from_slice(negative.to_string().as_bytes()),
+                None => return Ok(Piece::Borrowed(text)),
+            },
             (Encoding::Boolean, Some(text)) => return convert_boolean(text).map(Piece::Borrowed),
             (Encoding::Bytes, Some(text)) => push_bytes(arena, text)?,
             (Encoding::Base64, Some(text)) => push_base64(arena, text)?,
@@ -250,6 +258,12 @@ impl JsonScalar {
         }
         Ok(())
     }
+}
+
+/// Returns the negative number to which an unsigned integer wraps, if it does.
+fn wrap_unsigned(text: &[u8]) -> Option<i64> {
+    let number: u64 = str::from_utf8(text).ok()?.parse().ok()?;
+    Some(number.cast_signed()).filter(|it| it.is_negative())
 }
 
 /// Converts a boolean from PostgreSQL's text format to Java's.

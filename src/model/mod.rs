@@ -95,6 +95,7 @@ pub(crate) use registration::{
     HIDDEN_VALUE, SubmittedConfig, TargetState, registered_argument, registered_name,
 };
 pub use renewal::Renewal;
+pub(crate) use row::RowDefect;
 pub use row::{Column, Relation, RelationId, Row, TypeOid, Value};
 pub(crate) use schema_metadata::{RecordMetadata, SchemaMetadata};
 pub use shell_word::shell_word;
@@ -103,8 +104,8 @@ pub use slot::{SlotView, WalStatus};
 pub(crate) use source_kind::{ConnectorClass, DatabaseKind, SourceKind};
 pub(crate) use sql_fragment::{Assignment, Predicate, ValueKind};
 pub(crate) use table::{
-    CarriedSettings, MappingOptions, SourceTopics, StateOptions, TypeName, TypeNames, UserType,
-    WorkTable,
+    CarriedSettings, MappingOptions, SourceTopics, StateOptions, TypeName, TypeNames, TypeVariant,
+    UserType, WorkTable,
 };
 pub use table::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
@@ -118,7 +119,7 @@ pub(crate) use trace_context::{
 };
 pub use transaction::{Begin, Timestamp, Xid};
 pub(crate) use unsent::UnsentReason;
-pub(crate) use uuid_text::canonical_uuid;
+pub(crate) use uuid_text::{canonical_uuid, parse_binary_id};
 pub(crate) use worker_record::WorkerRecord;
 
 // Aliases for names from earlier releases.

@@ -52,8 +52,20 @@ pub enum Value<'a> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row<'a> {
     values: smallvec::SmallVec<[Value<'a>; 16]>,
-    /// The payload property, if the row stands for a document that lacks it.
-    missing_payload: Option<&'a str>,
+    defects: &'a [RowDefect],
+}
+
+/// A reason, found while a row was read, why it cannot be sent.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum RowDefect {
+    /// The row stands for a document that lacks this payload property.
+    MissingPayload(Box<str>),
+    /// The row holds a value's bytes in place of its text. That matters only if events use it.
+    Inconvertible {
+        index: usize,
+        column: String,
+        reason: &'static str,
+    },
 }
 
 impl<'a> Row<'a> {
@@ -61,16 +73,16 @@ impl<'a> Row<'a> {
     pub fn new(values: impl IntoIterator<Item = Value<'a>>) -> Self {
         Self {
             values: values.into_iter().collect(),
-            missing_payload: None,
+            defects: &[],
         }
     }
 
-    pub(crate) fn missing_payload(&self) -> Option<&'a str> {
-        self.missing_payload
+    pub(crate) const fn defects(&self) -> &'a [RowDefect] {
+        self.defects
     }
 
-    pub(crate) fn set_missing_payload(&mut self, property: &'a str) {
-        self.missing_payload = Some(property);
+    pub(crate) fn with_defects(self, defects: &'a [RowDefect]) -> Self {
+        Self { defects, ..self }
     }
 
     /// Returns the value of the column at `index`, or `None` if the index is out of bounds.

@@ -8,7 +8,7 @@ mod source_topics;
 mod work_table;
 
 pub use facts::{ColumnFacts, TableFacts};
-pub(crate) use facts::{TypeName, TypeNames, UserType};
+pub(crate) use facts::{TypeName, TypeNames, TypeVariant, UserType};
 pub use filter::{TableFilter, TableFilterError, UnmatchedEntry};
 pub(crate) use mapping::{CarriedSettings, MappingOptions, StateOptions};
 pub use selection::{Disposition, DispositionResolver, IgnoreReason, TableKind, TableSelection};

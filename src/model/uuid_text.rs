@@ -1,5 +1,8 @@
 //! The spellings of a UUID.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+
 /// Returns a UUID as PostgreSQL prints it, or `None` if PostgreSQL would reject the text. It accepts
 /// either case, surrounding braces, and a hyphen after any group of four digits but the last.
 pub(crate) fn canonical_uuid(text: &str) -> Option<String> {
@@ -14,6 +17,23 @@ pub(crate) fn canonical_uuid(text: &str) -> Option<String> {
         return None;
     }
     Some(uuid::Uuid::try_parse(&digits).ok()?.to_string())
+}
+
+/// Returns the 16 bytes of an id that is written as a UUID, as a `bytea`, or as any
+/// `binary.handling.mode` puts it into a header.
+pub(crate) fn parse_binary_id(id: &[u8]) -> Option<[u8; 16]> {
+    match id.len() {
+        16 => id.try_into().ok(),
+        24 if id.ends_with(b"==") => {
+            let bytes = STANDARD.decode(id).or_else(|_| URL_SAFE.decode(id));
+            bytes.ok()?.try_into().ok()
+        }
+        32 | 34 | 36 => {
+            let digits = id.strip_prefix(br"\x").unwrap_or(id);
+            Some(uuid::Uuid::try_parse_ascii(digits).ok()?.into_bytes())
+        }
+        _ => None,
+    }
 }
 
 #[cfg(test)]

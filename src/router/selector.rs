@@ -27,12 +27,36 @@ pub(crate) enum SelectorSyntaxError {
     Subscript,
 }
 
-/// An event whose value does not suit a selector or its filters. The message never includes the value.
+/// An event whose value cannot be read, or does not suit a selector or its filters. The message
+/// never includes the value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}={selector} cannot be applied, because column '{}' {cause}", .selector.option, .selector.column)]
 pub struct SelectorError {
     selector: Box<Selector>,
     cause: ValueProblem,
+}
+
+impl SelectorError {
+    /// Creates the error for a column whose value the source could not convert to text.
+    pub(crate) fn inconvertible(column: &str, reason: &'static str) -> Self {
+        Self {
+            selector: Box::new(Selector::column("", column)),
+            cause: ValueProblem::Inconvertible(reason),
+        }
+    }
+}
+
+impl fmt::Display for SelectorError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { selector, cause } = self;
+        if !matches!(cause, ValueProblem::Inconvertible(_)) {
+            write!(
+                f,
+                "{}={selector} cannot be applied, because ",
+                selector.option
+            )?;
+        }
+        write!(f, "column '{}' {cause}", selector.column)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -49,6 +73,8 @@ pub(crate) enum ValueProblem {
     Null,
     #[error("was not supplied by the database")]
     Unavailable,
+    #[error("cannot be converted exactly, because {0}")]
+    Inconvertible(&'static str),
 }
 
 impl Selector {

@@ -43,7 +43,8 @@ impl<'t> TableColumns<'t> {
         let not_null = current.is_some_and(|current| current.not_null);
         let default = self.facts.default_values.get(&described.name);
         let default = default.map(String::as_str);
-        let column = Column::new(&column_type, not_null, default, self.modes);
+        let variant = self.facts.variants.get(&described.name);
+        let column = Column::of_variant((&column_type, variant), not_null, default, self.modes);
         let column = column.map_err(|why| TableProblem::Type {
             column: described.name.clone(),
             why,

@@ -80,12 +80,8 @@ impl ComputedColumns {
             .into_iter()
             .map(|range| range.and_then(|it| buffer.get(it)));
         let own = (0..self.width).filter_map(|index| -> Option<Value<'a>> { row.get(index) });
-        let mut extended =
-            Row::new(own.chain(computed.map(|it| it.map_or(Value::Null, Value::Text))));
-        if let Some(property) = row.missing_payload() {
-            extended.set_missing_payload(property);
-        }
-        Ok(extended)
+        let values = own.chain(computed.map(|it| it.map_or(Value::Null, Value::Text)));
+        Ok(Row::new(values).with_defects(row.defects()))
     }
 
     /// Returns the expression of the column at `index`, if that is computed.

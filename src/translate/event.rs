@@ -8,6 +8,7 @@ use super::outbox_table::OutboxTable;
 use super::problem::TranslateError;
 use super::record::EventRow;
 use super::{EventTranslator, StreamTable};
+use crate::convert::{BinaryMode, Kind, Schema};
 use crate::model::{KeySource, Outbox, RelationId, TopicName, Value};
 use crate::router::{Expression, RoutingKey};
 
@@ -83,6 +84,23 @@ impl EventTranslator {
             (!result.is_dropped).then(|| Arc::clone(&result.topic))
         });
         destinations.into_iter().flatten().collect()
+    }
+
+    /// Returns whether a record's value depends on whether its row came from a log or from SELECT.
+    pub(crate) fn has_two_texts(&self) -> bool {
+        let mut tables = self.tables.values();
+        tables.any(|table| matches!(table, StreamTable::Outbox(it) if it.has_two_texts))
+    }
+
+    /// Returns whether an `id` header holds the content of a binary id, not a placeholder.
+    pub(crate) fn sends_binary_ids(&self) -> bool {
+        let has_text = self.converters.modes.binary != BinaryMode::Bytes;
+        has_text
+            || (self
+                .converters
+                .header
+                .placeholder(&Schema::required(Kind::Bytes)))
+            .is_none()
     }
 
     /// Returns how a record's key is derived from the key column.

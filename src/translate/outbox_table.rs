@@ -16,7 +16,9 @@ use super::problem::{EventProblem, TableError, TableProblem, TranslateError};
 use super::selected::KeyEncoder;
 use super::transform::TransformCache;
 use crate::convert::{self, Column, Converter, Data, Encoder, Expansion, Field, Kind, Schema};
-use crate::model::{KeySource, Relation, Row, SourceTopics, TableFacts, TableName, Value};
+use crate::model::{
+    KeySource, Relation, Row, SourceTopics, TableFacts, TableName, TypeVariant, Value,
+};
 use crate::router::{Chain, Plan, Router, Selector};
 
 /// An outbox table with the precomputed state that all its events share.
@@ -41,6 +43,8 @@ pub(crate) struct OutboxTable {
     pub(super) is_traced: bool,
     /// The payload column, until a payload shows whether it may refer to large objects.
     pub(super) watched_payload: Option<LargeObjectColumn>,
+    /// Whether the same row can give different values, depending on how it was read.
+    pub(super) has_two_texts: bool,
     old_key: OldKey,
     partition: Option<NumericColumn>,
     timestamp: Option<NumericColumn>,
@@ -165,6 +169,7 @@ impl OutboxTableBuilder<'_> {
             )?,
             without_defaults: None,
             watched_payload: None,
+            has_two_texts: has_two_texts(relation, facts, &plan),
             is_traced: self.chain.is_traced(self.source_topic(&relation.table)),
             old_key: OldKey::new(key_fields.collect(), field_name, &source),
             partition: plan
@@ -273,6 +278,13 @@ impl OutboxTableBuilder<'_> {
         let column = self.columns(relation, facts).column_for(converter, index)?;
         bind(converter, &column, relation, index)
     }
+}
+
+fn has_two_texts(relation: &Relation, facts: &TableFacts, plan: &Plan) -> bool {
+    let mut columns = relation.columns.iter().enumerate();
+    columns.any(|(index, column)| {
+        facts.variants.get(&column.name) == Some(&TypeVariant::TwoTexts) && plan.uses_column(index)
+    })
 }
 
 /// Returns the encoder for values that are taken from the column at `index`.

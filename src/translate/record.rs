@@ -11,8 +11,10 @@ use super::problem::TranslationFailure;
 use super::selected::column_text;
 use super::transform::{HeaderValue, OLD_KEY_HEADER, TransformResult, TransformedHeader};
 use crate::convert::{Converter, Piece};
-use crate::model::{Header, OutgoingRecord, ROUTING_KEY_HEADER, RelationId, Row, TopicName, Value};
-use crate::router::{EventTrace, Router};
+use crate::model::{
+    Header, OutgoingRecord, ROUTING_KEY_HEADER, RelationId, Row, RowDefect, TopicName, Value,
+};
+use crate::router::{EventTrace, Router, SelectorError};
 
 /// A row that represents an event if its table is an outbox.
 pub(crate) struct EventRow<'a> {
@@ -84,8 +86,20 @@ pub(crate) fn encode<'a, 'r: 'a>(
     state: &mut TranslationState,
     arena: &mut Vec<u8>,
 ) -> Result<EncodedRecord<'a>, TranslationFailure> {
-    if let Some(property) = row.missing_payload() {
-        return Err(TranslationFailure::MissingPayload(property.to_owned()));
+    for defect in row.defects() {
+        match defect {
+            RowDefect::MissingPayload(property) => {
+                return Err(TranslationFailure::MissingPayload(property.to_string()));
+            }
+            RowDefect::Inconvertible {
+                index,
+                column,
+                reason,
+            } if table.plan.uses_column(*index) => {
+                return Err(SelectorError::inconvertible(column, reason).into());
+            }
+            RowDefect::Inconvertible { .. } => {}
+        }
     }
     // Borrow only this field, because `transforms` is mutated below.
     let plan = &table.plan;

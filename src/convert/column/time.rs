@@ -60,7 +60,7 @@ impl Unit {
     }
 
     /// Converts a time of day to this unit, rounding down.
-    fn convert_time(self, nanos: i64) -> i64 {
+    pub(super) fn convert_time(self, nanos: i64) -> i64 {
         match self {
             Self::Milliseconds => nanos / 1_000_000,
             Self::Microseconds => nanos / 1000,

@@ -19,6 +19,31 @@ pub struct TableFacts {
     pub(crate) types: HashMap<TypeOid, UserType>,
     /// The values that follow the columns in each row of a polled table.
     pub(crate) computed: Vec<ComputedValue>,
+    /// The columns that are not converted as their PostgreSQL type is, by name.
+    pub(crate) variants: HashMap<String, TypeVariant>,
+}
+
+/// How another database's type differs from the PostgreSQL type whose text format it shares.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum TypeVariant {
+    /// An unsigned 64-bit integer, whose upper half wraps to negative numbers.
+    UnsignedAsLong,
+    /// An unsigned 64-bit integer that is sent as a decimal.
+    UnsignedAsDecimal,
+    /// An integer that is a year.
+    Year,
+    /// An enumeration whose values are comma-separated lists of labels.
+    Set,
+    /// A bit string of this length, which keeps its high zero bytes.
+    PaddedBits(u8),
+    /// A time that can be negative, or longer than a day.
+    Duration,
+    /// A date or timestamp whose years below 100 stand for 1970 to 2069.
+    TwoDigitYears,
+    /// A document or a time whose text in the log differs from the one that SELECT returns.
+    TwoTexts,
+    /// A type with this name, which events cannot use.
+    Unsupported(String),
 }
 
 /// A domain, an enum, an extension's type, or an array of one.
@@ -79,7 +104,9 @@ impl TableFacts {
 
     /// Returns whether both give their columns the same schemas.
     pub(crate) fn has_same_schemas(&self, other: &Self) -> bool {
-        self.columns == other.columns && self.default_values == other.default_values
+        self.columns == other.columns
+            && self.default_values == other.default_values
+            && self.variants == other.variants
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -5,7 +5,7 @@ use std::ops::Range;
 use smallvec::SmallVec;
 use tokio_postgres::SimpleQueryRow;
 
-use crate::model::{ErrorClass, Row, Value};
+use crate::model::{ErrorClass, Row, RowDefect, Value, bytea};
 use crate::source::DatabaseError;
 
 /// The error for a row with a missing value or a value that is not valid UTF-8.
@@ -26,22 +26,29 @@ impl From<InvalidRow> for DatabaseError {
 }
 
 /// A row from any database, with its values in the text format of PostgreSQL's logical replication.
-pub struct StoredRow(RowData);
+pub struct StoredRow(RowData, Option<Box<Annotations>>);
+
+/// What few rows have, and so takes no space in the others.
+#[derive(Default)]
+struct Annotations {
+    defects: Vec<RowDefect>,
+    /// The row before an update of its primary key, with at least that key's values.
+    old_key: Option<StoredRow>,
+}
 
 enum RowData {
     /// A driver row, kept to avoid a copy, and the number of its values that belong to the row.
     Driver(SimpleQueryRow, usize),
-    /// The concatenated values of a driver row, and the range of each.
+    /// The concatenated values, and the range of each.
     Packed(String, Vec<Option<Range<usize>>>),
-    /// Values from another database, in the same format, and the payload property if they are those
-    /// of a document that lacks it.
-    TextValues(Vec<Option<String>>, Option<Box<str>>),
+    /// Values from another database, in the same format.
+    TextValues(Vec<Option<String>>),
 }
 
 impl StoredRow {
     pub(in crate::source) fn new(row: SimpleQueryRow) -> Self {
         let columns = row.len();
-        Self(RowData::Driver(row, columns))
+        Self(RowData::Driver(row, columns), None)
     }
 
     /// Creates a row from another database's values, which must be in PostgreSQL's text format.
@@ -54,14 +61,35 @@ impl StoredRow {
         values: Vec<Option<String>>,
         missing_payload: Option<Box<str>>,
     ) -> Self {
-        Self(RowData::TextValues(values, missing_payload))
+        let defects = missing_payload.map(RowDefect::MissingPayload).into_iter();
+        Self::with_defects(RowData::TextValues(values), defects.collect())
+    }
+
+    fn with_defects(data: RowData, defects: Vec<RowDefect>) -> Self {
+        let annotations = (!defects.is_empty()).then(|| Annotations {
+            defects,
+            old_key: None,
+        });
+        Self(data, annotations.map(Box::new))
+    }
+
+    /// Marks the row as the result of an update that changed the primary key of `before`.
+    pub(in crate::source) fn with_old_key(mut self, before: Self) -> Self {
+        self.1.get_or_insert_default().old_key = Some(before);
+        self
+    }
+
+    /// Returns the row that [`Self::with_old_key`] attached.
+    pub(crate) fn old_key(&self) -> Result<Option<Row<'_>>, InvalidRow> {
+        let before = self.1.as_ref().and_then(|it| it.old_key.as_ref());
+        before.map(Self::to_row).transpose()
     }
 
     /// Copies the row out of the driver's receive buffer, so that it retains no more memory than
     /// its own size. That buffer can be far larger, and is freed only with its last row.
     pub(in crate::source) fn detach(self) -> Self {
         // An invalid row is kept as it is, and fails when it is used.
-        self.pack().map_or(self, Self)
+        self.pack().map_or(self, |data| Self(data, None))
     }
 
     fn pack(&self) -> Option<RowData> {
@@ -86,7 +114,7 @@ impl StoredRow {
         match &self.0 {
             RowData::Driver(_, columns) => *columns,
             RowData::Packed(_, ranges) => ranges.len(),
-            RowData::TextValues(values, _) => values.len(),
+            RowData::TextValues(values) => values.len(),
         }
     }
 
@@ -109,7 +137,7 @@ impl StoredRow {
                     text.truncate(range.start);
                 }
             }
-            RowData::TextValues(values, _) => values.truncate(last),
+            RowData::TextValues(values) => values.truncate(last),
         }
         value
     }
@@ -123,11 +151,11 @@ impl StoredRow {
             let value = self.get(index)?;
             Ok(value.map_or(Value::Null, |text| Value::Text(text.as_bytes())))
         };
-        let mut row: Row<'_> = (0..self.len()).map(value).collect::<Result<_, _>>()?;
-        if let RowData::TextValues(_, Some(property)) = &self.0 {
-            row.set_missing_payload(property);
-        }
-        Ok(row)
+        let row: Row<'_> = (0..self.len()).map(value).collect::<Result<_, _>>()?;
+        Ok(match &self.1 {
+            Some(annotations) => row.with_defects(&annotations.defects),
+            None => row,
+        })
     }
 
     /// Returns the value at `index`, or `None` for NULL.
@@ -145,7 +173,7 @@ impl StoredRow {
                 let range = ranges.get(index).ok_or_else(missing)?;
                 Ok(range.clone().and_then(|range| text.get(range)))
             }
-            RowData::TextValues(values, _) => Ok(values.get(index).ok_or_else(missing)?.as_deref()),
+            RowData::TextValues(values) => Ok(values.get(index).ok_or_else(missing)?.as_deref()),
         }
     }
 
@@ -156,5 +184,63 @@ impl StoredRow {
         }
         let value = |index| self.get(index).ok().flatten();
         (0..self.len()).filter_map(value).map(str::len).sum()
+    }
+}
+
+/// Builds rows value by value. A row takes two allocations, neither with spare capacity.
+#[derive(Default)]
+pub(in crate::source) struct RowBuilder {
+    text: String,
+    ranges: Vec<Option<Range<usize>>>,
+    defects: Vec<RowDefect>,
+}
+
+impl RowBuilder {
+    /// The largest buffer that is kept for the next row.
+    const MAX_RETAINED_BYTES: usize = 64 * 1024;
+
+    pub(in crate::source) fn push_null(&mut self) {
+        self.ranges.push(None);
+    }
+
+    /// Adds the value that `write` appends, or NULL if it returns `false`. After an error, the row
+    /// is unchanged.
+    pub(in crate::source) fn push<E>(
+        &mut self,
+        write: impl FnOnce(&mut String) -> Result<bool, E>,
+    ) -> Result<(), E> {
+        let start = self.text.len();
+        let result = write(&mut self.text).inspect_err(|_| self.text.truncate(start));
+        self.ranges.push(result?.then_some(start..self.text.len()));
+        Ok(())
+    }
+
+    /// Adds a value that has no text. It is kept as a `bytea`, for a dead letter.
+    pub(in crate::source) fn push_inconvertible(
+        &mut self,
+        column: &str,
+        bytes: &[u8],
+        reason: &'static str,
+    ) {
+        self.defects.push(RowDefect::Inconvertible {
+            index: self.ranges.len(),
+            column: column.to_owned(),
+            reason,
+        });
+        let start = self.text.len();
+        bytea::encode_into(&mut self.text, bytes);
+        self.ranges.push(Some(start..self.text.len()));
+    }
+
+    /// Returns the row, and starts the next one.
+    pub(in crate::source) fn finish(&mut self) -> StoredRow {
+        let text = match self.text.capacity() > Self::MAX_RETAINED_BYTES {
+            true => std::mem::take(&mut self.text).into_boxed_str().into(),
+            false => self.text.clone(),
+        };
+        let data = RowData::Packed(text, self.ranges.clone());
+        self.text.clear();
+        self.ranges.clear();
+        StoredRow::with_defects(data, std::mem::take(&mut self.defects))
     }
 }
