@@ -5,12 +5,14 @@
 //! - `trace` starts its span.
 //! - `unsent` handles a rejected event.
 //! - `registry` waits for an event's schema ID, and `decoder` reads Avro records back.
+//! - `neutral_text` makes values comparable whose text depends on how their rows were read.
 //! - `selected` requests the Avro schemas that a comparison of rows with records needs.
 //! - `preview` shows an event without sending it.
 //! - `scan` reads whole tables.
 
 mod decoder;
 pub(super) mod ids;
+mod neutral_text;
 mod preview;
 mod registry;
 pub(super) mod scan;
@@ -20,7 +22,8 @@ mod trace;
 pub(super) mod translation;
 pub(super) mod unsent;
 
-pub(crate) use decoder::RecordDecoder;
+pub(crate) use decoder::{Comparison, RecordDecoder};
+pub(super) use neutral_text::to_neutral_text;
 pub use preview::PeekedRecord;
 pub(super) use sender::EventSender;
 
@@ -39,6 +42,6 @@ pub(crate) fn event_from_row(
     Ok(Event::Row(EventRow {
         relation,
         row: row.to_row()?,
-        old_key_row: None,
+        old_key_row: row.old_key()?.map(Box::new),
     }))
 }

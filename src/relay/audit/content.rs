@@ -13,7 +13,7 @@ use super::search::Search;
 use super::verdict::Assumptions;
 use crate::model::OutgoingRecord;
 use crate::relay::error::Failure;
-use crate::relay::event::RecordDecoder;
+use crate::relay::event::Comparison;
 use crate::relay::replay::{Replay, StoredEvents};
 use crate::sink::{Span, TimeWindow};
 
@@ -73,7 +73,7 @@ impl ContentMatches {
         .await?;
         let whole = |topic: &String| (topic.clone(), Span::Time(TimeWindow::default()));
         let spans = search.survey.topics.iter().map(whole).collect();
-        let decoder = RecordDecoder::new(&rows.translator.avro_in_use());
+        let decoder = Comparison::of(&rows.translator).decoder();
         let read = reader.read(spans, (matches, decoder), |(matches, decoder), record| {
             let evidence = Evidence::of_record(record, "", decoder);
             if !evidence.is_some_and(|it| it.names_row(matches.has_row_ids)) {

@@ -85,8 +85,8 @@ impl<'c> Bookmark<'c> {
     async fn of_change_log(config: &'c dyn ChangeConfig) -> Result<Self, Failure> {
         let Some(snapshot) = PositionSnapshot::read(config).await? else {
             tracing::warn!(
-                "The outbox has no change table, so no events are pending. Create one before you send missing \
-                 events (outboxd check prints the SQL); otherwise the events written in the meantime will be \
+                "The outbox has no change table or binlog, so no events are pending. Enable it before you send \
+                 missing events (outboxd check says how); otherwise the events written in the meantime will be \
                  missing too."
             );
             return Ok(Self::Passed);

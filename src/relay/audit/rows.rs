@@ -13,7 +13,7 @@ use crate::model::{OutgoingRecord, Relation, TypeOid, Value};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::ids::IdHash;
 use crate::relay::event::scan::RowScan;
-use crate::relay::event::{event_from_row, selected, unsent};
+use crate::relay::event::{event_from_row, selected, to_neutral_text, unsent};
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::router::ID_HEADER;
 use crate::source::table::{RowSelection, StoredRow};
@@ -176,10 +176,17 @@ fn with_record<T>(
     event: &Event<'_>,
     visit: impl FnOnce(Option<OutgoingRecord<'_>>) -> T,
 ) -> Result<Result<T, TranslationFailure>, Failure> {
+    let has_two_texts = translator.has_two_texts();
     loop {
         let position = Position::outside_wal();
         let schema = match translator.translate_as(Form::Readable, event, position) {
-            Ok(translated) => return Ok(Ok(visit(translated.as_ref().map(|it| it.record())))),
+            Ok(None) => return Ok(Ok(visit(None))),
+            Ok(Some(translated)) => {
+                let record = translated.record();
+                let neutral = record.value.filter(|_| has_two_texts).map(to_neutral_text);
+                let value = neutral.as_deref().or(record.value);
+                return Ok(Ok(visit(Some(OutgoingRecord { value, ..record }))));
+            }
             Err(TranslationFailure::Unresolved(schema)) => schema,
             Err(error) => return Ok(Err(error)),
         };
@@ -308,12 +315,14 @@ pub(in crate::relay) fn id_column<'t>(
         TypeOid::INT4,
         TypeOid::INT8,
     ];
-    if !comparable_types.contains(&id.type_oid) && !id.type_oid.is_user_defined() {
-        let message = format!(
-            "{} cannot be audited, because its column {} is not a UUID, text or an integer",
-            relation.table, id.name
-        );
-        return Err(Failure::Unusable(message));
-    }
-    Ok(&id.name)
+    let reason = match (id.type_oid, id.type_modifier) {
+        (TypeOid::BYTEA, 16) if translator.sends_binary_ids() => return Ok(&id.name),
+        (TypeOid::BYTEA, 16) => "is binary, and header.converter does not send its content",
+        (oid, _) if comparable_types.contains(&oid) || oid.is_user_defined() => return Ok(&id.name),
+        _ => "is not a UUID, text or an integer",
+    };
+    Err(Failure::Unusable(format!(
+        "{} cannot be audited, because its column {} {reason}",
+        relation.table, id.name
+    )))
 }

@@ -12,9 +12,9 @@ use super::trace::Trace;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, Counts, MAX_ROWS, open_topics, read_error};
 use crate::config::PoisonPolicy;
-use crate::model::{AvroConverters, ErrorChain};
+use crate::model::ErrorChain;
 use crate::relay::error::Failure;
-use crate::relay::event::RecordDecoder;
+use crate::relay::event::{Comparison, RecordDecoder};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader, TopicState};
 
@@ -38,8 +38,7 @@ pub(super) struct Search {
     /// Whether a row's record turned out to be older than its time column allows.
     pub(super) has_early_records: bool,
     pub(super) trace: Option<Trace>,
-    /// The converters whose records must be decoded.
-    avro: AvroConverters,
+    comparison: Comparison,
 }
 
 /// The state of a read, which runs on another thread.
@@ -75,7 +74,7 @@ impl Search {
     ) -> Result<Self, Failure> {
         let mut search = Self {
             trace,
-            avro: rows.translator.avro_in_use(),
+            comparison: Comparison::of(&rows.translator),
             ..Self::default()
         };
         let mut shard = Shard::ALL;
@@ -243,7 +242,7 @@ impl Search {
             ledger,
             connector: connector_name(config),
             has_row_ids: config.router.message().sends_id_column(),
-            decoder: RecordDecoder::new(&self.avro),
+            decoder: self.comparison.decoder(),
             trace: self.trace.take(),
         };
         let spans = self.names.iter();

@@ -6,10 +6,12 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use super::to_neutral_text;
 use crate::convert::avro::{Flavour, ParsedSchema};
 use crate::model::{AvroConverter, AvroConverters};
 use crate::registry::{RegistryClient, RegistryError};
 use crate::relay::error::Failure;
+use crate::translate::EventTranslator;
 use crate::translate::avro::{split_frame, to_readable};
 
 /// The cache of a decoder is cleared when the texts of its schemas exceed this size.
@@ -24,6 +26,8 @@ const ENTRY_BYTES: usize = 128;
 pub(crate) struct RecordDecoder {
     key: Option<PartDecoder>,
     value: Option<PartDecoder>,
+    /// Whether values are compared as [neutral text](to_neutral_text).
+    has_two_texts: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,6 +46,29 @@ struct PartDecoder {
     failure: Option<RegistryError>,
 }
 
+/// What it takes to compare records with the rows of a translator's tables.
+#[derive(Default)]
+pub(crate) struct Comparison {
+    converters: AvroConverters,
+    has_two_texts: bool,
+}
+
+impl Comparison {
+    pub(crate) fn of(translator: &EventTranslator) -> Self {
+        Self {
+            converters: translator.avro_in_use(),
+            has_two_texts: translator.has_two_texts(),
+        }
+    }
+
+    pub(crate) fn decoder(&self) -> RecordDecoder {
+        RecordDecoder {
+            has_two_texts: self.has_two_texts,
+            ..RecordDecoder::new(&self.converters)
+        }
+    }
+}
+
 impl RecordDecoder {
     pub(crate) fn new(converters: &AvroConverters) -> Self {
         let build = |converter: &Arc<_>| PartDecoder {
@@ -54,6 +81,7 @@ impl RecordDecoder {
         Self {
             key: converters.key.as_ref().map(build),
             value: converters.value.as_ref().map(build),
+            has_two_texts: false,
         }
     }
 
@@ -66,7 +94,10 @@ impl RecordDecoder {
     where
         H: Iterator<Item = (&'h str, Option<&'h [u8]>)>,
     {
-        self.decode_for(Purpose::Comparison, parts, headers)
+        match self.decode_for(Purpose::Comparison, parts, headers) {
+            [key, Some(value)] if self.has_two_texts => [key, Some(to_neutral_text(&value).into())],
+            parts => parts,
+        }
     }
 
     /// Like [`Self::decode`], with every field of a selected schema in its place.

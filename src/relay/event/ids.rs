@@ -4,9 +4,8 @@ use std::borrow::Cow;
 use std::hash::BuildHasher;
 
 use foldhash::quality::FixedState;
-use uuid::Uuid;
-use uuid::fmt::Hyphenated;
 
+use crate::model::parse_binary_id;
 use crate::translate::{Event, EventTranslator};
 
 /// A hash of an event ID, for storing large numbers of IDs. Two IDs collide with a probability of
@@ -15,12 +14,18 @@ use crate::translate::{Event, EventTranslator};
 pub(crate) struct IdHash(u64);
 
 impl IdHash {
-    /// Hashes an ID in its database representation. The case of a UUID makes no difference.
+    /// Hashes an ID as a row or a header has it. The spelling of a UUID or of 16 bytes makes no
+    /// difference, and neither does the wrapping of an unsigned 64-bit number.
     pub(crate) fn new(id: &[u8]) -> Self {
-        let is_hyphenated = id.len() == Hyphenated::LENGTH;
-        Self(match Uuid::try_parse_ascii(id) {
-            Ok(uuid) if is_hyphenated => FixedState::default().hash_one(uuid),
-            _ => FixedState::default().hash_one(id),
+        let wrapped = id.starts_with(b"-").then(|| {
+            let number: i64 = str::from_utf8(id).ok()?.parse().ok()?;
+            Some(number.cast_unsigned().to_string())
+        });
+        let wrapped = wrapped.flatten();
+        let id = wrapped.as_ref().map_or(id, |it| it.as_bytes());
+        Self(match parse_binary_id(id) {
+            Some(bytes) => FixedState::default().hash_one(u128::from_be_bytes(bytes)),
+            None => FixedState::default().hash_one(id),
         })
     }
 
@@ -105,6 +110,23 @@ mod tests {
                 assert_eq!(decode_id(header.as_bytes()), id.as_bytes(), "{header}");
             }
         }
+    }
+
+    #[test]
+    fn row_and_header_give_an_id_the_same_hash() {
+        let row = IdHash::new(br"\x0190aabbccdd7eef8001020304050000");
+        for header in [
+            &b"AZCqu8zdfu+AAQIDBAUAAA=="[..],
+            b"AZCqu8zdfu-AAQIDBAUAAA==",
+            b"0190aabbccdd7eef8001020304050000",
+            b"0190AABB-CCDD-7EEF-8001-020304050000",
+            b"\x01\x90\xaa\xbb\xcc\xdd\x7e\xef\x80\x01\x02\x03\x04\x05\0\0",
+        ] {
+            assert_eq!(IdHash::new(header), row);
+        }
+        assert_ne!(IdHash::new(b"AZCqu8zdfu+AAQIDBAUAAQ=="), row);
+        assert_eq!(IdHash::new(b"-1"), IdHash::new(b"18446744073709551615"));
+        assert_ne!(IdHash::new(b"-1"), IdHash::new(b"1"));
     }
 
     #[test]
