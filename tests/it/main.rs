@@ -24,6 +24,7 @@ mod exactly_once;
 mod fixtures;
 mod guides;
 mod log;
+mod mysql;
 mod operations;
 mod peers;
 mod poll;

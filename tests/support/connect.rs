@@ -29,6 +29,11 @@ impl ConnectWorker {
         Self::start_with(kafka, &["exactly-once"])
     }
 
+    /// Starts a worker with Debezium's connector for MySQL instead of PostgreSQL.
+    pub fn start_with_mysql(kafka: &DedicatedKafka) -> Self {
+        Self::start_with(kafka, &["mysql"])
+    }
+
     fn start_with(kafka: &DedicatedKafka, arguments: &[&str]) -> Self {
         let dir = server_dir("connect");
         let start = ["start", dir.to_str().unwrap(), &kafka.address()];

@@ -16,6 +16,7 @@ pub mod guide;
 pub mod http;
 pub mod memory;
 pub mod missing_events;
+pub mod mysql;
 pub mod outboxd;
 pub mod pgbouncer;
 pub mod polled;

@@ -49,6 +49,8 @@ pub enum Framing {
     Postgres,
     /// A length that excludes itself (without TLS).
     Kafka,
+    /// A three-byte length followed by a sequence number (without TLS).
+    MySql,
 }
 
 /// A fault injection proxy. Dropping it stops the listener and resets all connections.
@@ -362,6 +364,7 @@ impl FrameTracker {
         let body = match (self.framing, self.header.as_slice()) {
             (Framing::Postgres, [_, a, b, c, d]) => u32::from_be_bytes([*a, *b, *c, *d]) - 4,
             (Framing::Kafka, [a, b, c, d]) => u32::from_be_bytes([*a, *b, *c, *d]),
+            (Framing::MySql, [a, b, c, _]) => u32::from_le_bytes([*a, *b, *c, 0]),
             _ => return,
         };
         self.body_remaining = body as usize;

@@ -34,6 +34,15 @@ impl Services {
         }
     }
 
+    /// Returns the shared broker, for a test of another database.
+    pub fn without_postgres() -> Self {
+        Self {
+            pg_port: 0,
+            pg_ca: PathBuf::new(),
+            kafka: required_env("OUTBOXD_TEST_KAFKA"),
+        }
+    }
+
     /// Returns whether the broker is the shared one.
     pub fn has_shared_kafka(&self) -> bool {
         self.kafka == required_env("OUTBOXD_TEST_KAFKA")

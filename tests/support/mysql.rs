@@ -1,0 +1,18 @@
+//! Real MySQL and MariaDB servers, on which each test has a database of its own.
+
+mod database;
+mod outbox;
+mod server;
+mod session;
+
+#[allow(unused_imports, reason = "each test binary uses only some")]
+pub use self::{
+    database::Database,
+    outbox::{OUTBOX_DDL, Outbox, insert_sql},
+    server::{Server, ServerBuilder},
+    session::Session,
+};
+
+/// The user with the read-only privileges from Debezium's manual.
+pub const READER: &str = "debezium";
+pub const READER_PASSWORD: &str = "dbz";
