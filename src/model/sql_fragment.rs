@@ -24,7 +24,7 @@ impl Identifier {
     fn from_token(token: &Token<'_>, database: DatabaseKind) -> Option<Self> {
         let (folds_to_lower_case, ignores_case) = match database.sql_syntax() {
             SqlSyntax::Postgres => (true, false),
-            SqlSyntax::Transact => (false, true),
+            SqlSyntax::Transact | SqlSyntax::MySql => (false, true),
         };
         let name = match token.kind {
             TokenKind::Word if folds_to_lower_case => token.text.to_ascii_lowercase(),
@@ -72,7 +72,7 @@ impl Predicate {
             return Err("it is empty");
         }
         // These keywords contain AND, or bind more loosely than it.
-        let is_single_term = ["or", "between", "case"]
+        let is_single_term = ["or", "xor", "between", "case"]
             .iter()
             .any(|word| tokens.iter().any(|token| token.is_top_level(word)));
         let terms = tokens.split(|token| !is_single_term && token.is_top_level("and"));
@@ -214,7 +214,7 @@ fn is_immutable(tokens: &[Token<'_>]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use DatabaseKind::{Postgres, SqlServer};
+    use DatabaseKind::{MySql, Postgres, SqlServer};
 
     #[test]
     fn fragment_that_would_leave_its_clause_is_rejected() {
@@ -251,6 +251,20 @@ mod tests {
         assert_eq!(uses, [true, false, true, false]);
         let sql_server = Predicate::parse("status = N'x' AND [a]];] = 0", SqlServer).unwrap();
         assert!(sql_server.uses_column("Status") && sql_server.uses_column("A];"));
+    }
+
+    #[test]
+    fn mysql_has_its_own_quotes_and_comments() {
+        let sql = "`Se``nt;` = 'it\\'s #1;' # why\nAND b = 5--1 -- why";
+        let predicate = Predicate::parse(sql, MySql).unwrap();
+        assert_eq!(predicate.text(), "`Se``nt;` = 'it\\'s #1;'   AND b = 5--1");
+        assert!(predicate.uses_column("se`nt;") && predicate.uses_column("B"));
+        let assignments = Assignment::parse_list("a = b'1', b = x'00'", MySql).unwrap();
+        assert!(assignments.iter().all(|it| it.kind == ValueKind::Constant));
+
+        for sql in [r"a = 'x\'", "`a = 1", "a = \"x\"", "a /*! = 1 */", "# a"] {
+            assert!(Predicate::parse(sql, MySql).is_err(), "{sql}");
+        }
     }
 
     #[test]

@@ -49,6 +49,11 @@ impl Zone {
     /// Returns the zone in which an SQL expression gives the current time.
     pub(crate) fn of_expression(sql: &str) -> Option<Self> {
         let lower = sql.to_ascii_lowercase();
+        if let Some(start) = lower.find("convert_tz(") {
+            let (arguments, _) = sql.get(start..)?.split_once("')")?;
+            let is_plain = lower.matches("convert_tz(").count() == 1;
+            return is_plain.then_some(Self::from_name(arguments.rsplit_once('\'')?.1));
+        }
         let conversions = ["at time zone", "timezone("].into_iter();
         let mut conversions = conversions.flat_map(|it| lower.match_indices(it));
         if let Some((start, keyword)) = conversions.next() {
@@ -97,7 +102,9 @@ impl ZoneSetting {
         let mut entries: Vec<(Option<String>, Zone)> = Vec::new();
         for entry in text.split(',') {
             let (column, name) = match entry.rsplit_once('=') {
-                Some((column, name)) => (Some(column.trim().trim_matches(['"', '[', ']'])), name),
+                Some((column, name)) => {
+                    (Some(column.trim().trim_matches(['"', '[', ']', '`'])), name)
+                }
                 None => (None, entry),
             };
             let (column, name) = (column.map(str::to_owned), name.trim());
@@ -165,6 +172,13 @@ mod tests {
                 "",
             ),
             ("at", "app_now()", ""),
+            ("at", "utc_timestamp(6)", "UTC"),
+            (
+                "at",
+                "CONVERT_TZ(UTC_TIMESTAMP(6), '+00:00', '+08:00')",
+                "+08:00",
+            ),
+            ("at", "CONVERT_TZ(NOW(), '+00:00', @@time_zone)", ""),
             ("CreatedOnUtc", "now()", "UTC"),
             ("createdutc", "", "UTC"),
             ("UTC_CREATED", "", "UTC"),

@@ -11,6 +11,7 @@ mod facts;
 pub(crate) mod findings;
 mod held;
 mod interface;
+mod listing;
 mod mapped;
 mod mapping;
 pub(crate) mod numbered;
@@ -34,6 +35,7 @@ pub(crate) use digest::{RowDigest, RowHasher};
 pub use facts::{NumberSource, QueueFacts};
 pub use held::HeldRows;
 pub use interface::{EventPlanner, Inspection, PollSession, PollSource, RequestCharge};
+pub(in crate::source) use listing::Listing;
 pub(crate) use mapped::{MappableSource, Mapped};
 pub(crate) use mapping::DoubtfulRow;
 #[cfg(test)]

@@ -15,6 +15,7 @@ mod database;
 pub(in crate::source) mod dead_rows;
 mod dialect;
 mod held_rows;
+pub(in crate::source) mod time_text;
 mod transitions;
 pub(in crate::source) mod validation;
 

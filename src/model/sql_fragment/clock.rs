@@ -8,6 +8,9 @@ use crate::model::source_kind::SqlSyntax;
 const CLOCK_FUNCTIONS: &str = "now clock_timestamp statement_timestamp transaction_timestamp \
     getdate getutcdate sysdatetime sysutcdatetime sysdatetimeoffset";
 const CLOCK_KEYWORDS: &str = "current_timestamp localtimestamp current_date";
+/// MySQL's other clocks, which it also accepts with parentheses.
+const MYSQL_KEYWORDS: &str = "utc_timestamp utc_date localtime";
+const MYSQL_FUNCTIONS: &str = "sysdate curdate unix_timestamp";
 
 /// A condition with its clocks advanced.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,14 +27,20 @@ fn is_one_of(token: &Token<'_>, words: &str) -> bool {
 }
 
 /// Returns the number of tokens of the clock with which these start, if they do.
-fn clock_length(tokens: &[Token<'_>]) -> Option<usize> {
+fn clock_length(tokens: &[Token<'_>], syntax: SqlSyntax) -> Option<usize> {
     let (name, rest) = tokens.split_first()?;
     if is_one_of(name, "pg_catalog") {
-        return Some(2 + clock_length(tokens.get(2..)?)?);
+        return Some(2 + clock_length(tokens.get(2..)?, syntax)?);
     }
-    let is_keyword = is_one_of(name, CLOCK_KEYWORDS);
-    let next = rest.iter().find(|it| it.kind != TokenKind::Space);
-    if next.is_some_and(|it| it.text == "(") && (is_keyword || is_one_of(name, CLOCK_FUNCTIONS)) {
+    let is_mysql = |words| syntax == SqlSyntax::MySql && is_one_of(name, words);
+    let is_keyword = is_one_of(name, CLOCK_KEYWORDS) || is_mysql(MYSQL_KEYWORDS);
+    let is_function = is_one_of(name, CLOCK_FUNCTIONS) || is_mysql(MYSQL_FUNCTIONS);
+    let mut rest = rest.iter().filter(|it| it.kind != TokenKind::Space);
+    if rest.next().is_some_and(|it| it.text == "(") && (is_keyword || is_function) {
+        // With an argument, this function converts a time.
+        if is_one_of(name, "unix_timestamp") && rest.next()?.text != ")" {
+            return None;
+        }
         return Some(1 + tokens.iter().position(|it| it.text == ")")?);
     }
     is_keyword.then_some(1)
@@ -42,17 +51,21 @@ pub(super) fn advance_clocks(mut tokens: &[Token<'_>], database: DatabaseKind) -
     let has_word = |words| tokens.iter().any(|it| is_one_of(it, words));
     let days = match () {
         () if has_word("datediff") && has_word("millisecond ms") => 1,
-        () if has_word("datediff int int4 integer") => 365,
+        () if has_word("datediff int int4 integer unix_timestamp") => 365,
         () => 365_000,
     };
     let (mut sql, mut others) = (String::new(), Vec::new());
     while let Some(first) = tokens.first() {
-        let length = clock_length(tokens);
+        let length = clock_length(tokens, database.sql_syntax());
         let (clock, rest) = tokens.split_at(length.unwrap_or(1));
         let clock = join(clock);
         sql += &match (length, database.sql_syntax()) {
             (None, _) => first.text.to_owned(),
             (_, SqlSyntax::Transact) => format!("DATEADD(day, {days}, {clock})"),
+            (_, SqlSyntax::MySql) if is_one_of(first, "unix_timestamp") => {
+                format!("({clock} + {days} * 86400)")
+            }
+            (_, SqlSyntax::MySql) => format!("({clock} + INTERVAL {days} DAY)"),
             (_, SqlSyntax::Postgres) if is_one_of(first, "current_date") => {
                 format!("({clock} + {days})")
             }
@@ -69,7 +82,7 @@ pub(super) fn advance_clocks(mut tokens: &[Token<'_>], database: DatabaseKind) -
 
 #[cfg(test)]
 mod tests {
-    use crate::model::DatabaseKind::{Postgres, SqlServer};
+    use crate::model::DatabaseKind::{MySql, Postgres, SqlServer};
     use crate::model::Predicate;
 
     #[test]
@@ -99,6 +112,18 @@ mod tests {
                 "a < GETDATE()",
                 "(a < DATEADD(day, 365000, GETDATE()))",
                 true,
+            ),
+            (
+                MySql,
+                "a < UTC_TIMESTAMP(6) AND b < utc_date",
+                "(a < (UTC_TIMESTAMP(6) + INTERVAL 365000 DAY) AND b < (utc_date + INTERVAL 365000 DAY))",
+                true,
+            ),
+            (
+                MySql,
+                "UNIX_TIMESTAMP(a) < UNIX_TIMESTAMP()",
+                "(UNIX_TIMESTAMP(a) < (UNIX_TIMESTAMP() + 365 * 86400))",
+                false,
             ),
         ] {
             let future = Predicate::parse(sql, database).unwrap().future;

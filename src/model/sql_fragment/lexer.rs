@@ -60,6 +60,11 @@ fn next_token(sql: &str, database: DatabaseKind) -> Result<(TokenKind, usize), &
     let span = |matches: fn(char) -> bool| sql.find(|c| !matches(c)).unwrap_or(sql.len());
     let mut characters = sql.chars();
     let first = characters.next().unwrap_or_default();
+    if syntax == SqlSyntax::MySql
+        && let Some(token) = next_mysql_token(sql)?
+    {
+        return Ok(token);
+    }
     Ok(match (first, characters.next()) {
         ('\'', _) => (TokenKind::Literal, quoted_length(sql, 1, b'\'', false)?),
         ('N' | 'n', Some('\'')) => (TokenKind::Literal, quoted_length(sql, 2, b'\'', false)?),
@@ -92,6 +97,32 @@ fn next_token(sql: &str, database: DatabaseKind) -> Result<(TokenKind, usize), &
         _ if is_word_character(first) => (TokenKind::Word, span(is_word_character)),
         _ => (TokenKind::Symbol, first.len_utf8()),
     })
+}
+
+/// Returns the token at the start of `sql` if MySQL reads it differently from other databases.
+fn next_mysql_token(sql: &str) -> Result<Option<(TokenKind, usize)>, &'static str> {
+    Ok(Some(match sql.as_bytes() {
+        [b'\'', ..] => (TokenKind::Literal, quoted_length(sql, 1, b'\'', true)?),
+        [b'N' | b'n' | b'B' | b'b' | b'X' | b'x', b'\'', ..] => {
+            (TokenKind::Literal, quoted_length(sql, 2, b'\'', true)?)
+        }
+        [b'`', ..] => (
+            TokenKind::QuotedIdentifier,
+            quoted_length(sql, 1, b'`', false)?,
+        ),
+        // A name that was read as text would silently match no row.
+        [b'"', ..] => {
+            return Err(
+                "the meaning of double quotes depends on sql_mode; use single quotes for text, and backticks for names",
+            );
+        }
+        [b'/', b'*', b'!', ..] | [b'/', b'*', b'M', b'!', ..] => {
+            return Err("it contains an executable comment");
+        }
+        [b'-', b'-', next, ..] if *next > b' ' => (TokenKind::Symbol, 1),
+        [b'#', ..] => (TokenKind::Space, sql.find('\n').unwrap_or(sql.len())),
+        _ => return Ok(None),
+    }))
 }
 
 fn is_word_character(character: char) -> bool {

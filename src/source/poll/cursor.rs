@@ -1,5 +1,6 @@
 //! The read position of a polled table.
 
+use super::listing::Listing;
 use super::numbered::{Frontier, NumberedRow, QueryResult, QueuedRow, RowQuery};
 use super::ordered::Pass;
 use super::{Batch, ReadRequest, RowId};
@@ -19,6 +20,8 @@ pub struct Cursor {
     row_bytes: usize,
     /// The position in a table whose rows are not numbered.
     pass: Option<Pass>,
+    /// The rows that a source has listed in advance.
+    pub(in crate::source) listing: Option<Listing>,
     /// The number of reads since the source last ended one because of the rows' size.
     uncut_reads: u32,
 }
@@ -37,6 +40,7 @@ impl Cursor {
     pub(crate) fn rewind(&mut self) {
         self.frontier = Frontier::default();
         self.pass = None;
+        self.listing = None;
     }
 
     /// Takes the pass that the next read continues, or `None` if it starts at the beginning.

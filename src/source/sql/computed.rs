@@ -1,6 +1,5 @@
 //! Renders the values that the message options need from the database.
 
-use super::conditions::join;
 use super::validation::{OPERATION, invalid_sql};
 use super::{Dialect, SqlDatabase};
 use crate::model::{
@@ -72,7 +71,6 @@ fn concatenation(dialect: &dyn Dialect, table: &Table, terms: &[Term]) -> String
         }
     });
     // SQL Server needs two arguments, and returns Unicode if one of them is.
-    let empty = dialect.literal("");
-    let terms = join(terms.chain([empty.clone()]), ", ");
-    format!("CONCAT({empty}, {terms})")
+    let empty = || std::iter::once(dialect.literal(""));
+    dialect.concatenate(&Vec::from_iter(empty().chain(terms).chain(empty())))
 }

@@ -72,7 +72,7 @@ impl<'t> QueueSql<'t> {
     pub(in crate::source) fn key_expression(&self) -> Option<String> {
         let column = self.value(&self.mapping.key);
         match &self.mapping.events.key_source {
-            KeySource::Column => Some(self.dialect.text(&column)),
+            KeySource::Column => Some(self.dialect.text(&self.mapping.table, &column)),
             KeySource::Field(path) => Some(self.dialect.json_field(self.mapping, &column, path)),
             KeySource::None => None,
         }

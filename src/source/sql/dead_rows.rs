@@ -99,7 +99,8 @@ fn selection_condition(sql: &QueueSql<'_>, id: &str, selection: &DeadSelection) 
     let condition = match selection {
         DeadSelection::All => sql.dead_condition(),
         DeadSelection::Ids(ids) => (!ids.is_empty()).then(|| {
-            let has_id = sql.dialect.has_id(&sql.dialect.quote(id), ids);
+            let (table, id) = (&sql.mapping.table, sql.dialect.quote(id));
+            let has_id = sql.dialect.has_id(table, &id, ids);
             format!(
                 "{} AND {has_id}",
                 sql.render(&sql.mapping.states.undelivered)
@@ -114,7 +115,7 @@ fn select_list(sql: &QueueSql<'_>, id: &str) -> String {
     let (dialect, mapping) = (sql.dialect, sql.mapping);
     let time = |name: &str| dialect.output_time(&dialect.quote(name), sql.zone_of(name));
     let values = [
-        ("id", Some(dialect.text(&dialect.quote(id)))),
+        ("id", Some(dialect.text(&mapping.table, &dialect.quote(id)))),
         ("key", sql.key_expression()),
         (
             "attempts",

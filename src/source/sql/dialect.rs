@@ -57,11 +57,16 @@ pub(in crate::source) trait Dialect: Sync {
     fn utc_offset(&self, zone: &Zone) -> String;
 
     /// Returns a column in a form that can be compared with a string.
-    fn text(&self, column: &str) -> String {
+    fn text(&self, _table: &Table, column: &str) -> String {
         column.to_owned()
     }
 
     fn cast_to_text(&self, expression: &str) -> String;
+
+    /// Concatenates at least two values, leaving out those that are NULL.
+    fn concatenate(&self, values: &[String]) -> String {
+        format!("CONCAT({})", values.join(", "))
+    }
 
     /// Returns a query that validates an expression without evaluating it. If its result is `bytea`,
     /// the expression's values are read as bytes, and otherwise as text.
@@ -74,7 +79,7 @@ pub(in crate::source) trait Dialect: Sync {
     fn json_field(&self, table: &TableMapping, column: &str, path: &JsonPath) -> String;
 
     /// Returns the condition that a column has one of these IDs, which are user input of any form.
-    fn has_id(&self, column: &str, ids: &[String]) -> String;
+    fn has_id(&self, table: &Table, column: &str, ids: &[String]) -> String;
 
     /// Returns the condition that a row's key is NULL, or not that of any row that `from_where`
     /// selects with the text after `FROM`.

@@ -3,7 +3,7 @@
 //! Debezium does not evaluate the definition (`SqlServerDefaultValueConverter`), but cuts a value out
 //! of its text. The results are recorded in `tests/vectors/sqlserver-defaults.jsonl`.
 
-use super::time_text::{format_time_of_day, parse_time, parse_time_of_day};
+use crate::source::sql::time_text::{format_time_of_day, parse_time, parse_time_of_day};
 
 /// Returns the default of a column of this type, in the text format of its values. `scale` is the
 /// number of decimal places of a numeric type.

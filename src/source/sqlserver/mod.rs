@@ -2,7 +2,7 @@
 //!
 //! - `connection` authenticates and runs statements.
 //! - `values` converts rows to PostgreSQL's text format.
-//! - `defaults` derives schema defaults from the catalog, and `time_text` parses times.
+//! - `defaults` derives schema defaults from the catalog.
 //! - `queue` contains the statements for polled tables.
 //! - `polling` implements the polling interface by using those statements.
 //! - `changes` reads CDC change tables.
@@ -14,7 +14,6 @@ mod error;
 mod options;
 mod polling;
 mod queue;
-mod time_text;
 mod values;
 
 pub use changes::{

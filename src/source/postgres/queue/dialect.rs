@@ -63,7 +63,7 @@ impl Dialect for Postgres {
         )
     }
 
-    fn text(&self, column: &str) -> String {
+    fn text(&self, _: &Table, column: &str) -> String {
         format!("{column}::text")
     }
 
@@ -97,7 +97,7 @@ impl Dialect for Postgres {
         format!("CASE WHEN {is_valid} THEN {text}::json #>> {path} END")
     }
 
-    fn has_id(&self, column: &str, ids: &[String]) -> String {
+    fn has_id(&self, _: &Table, column: &str, ids: &[String]) -> String {
         // Other programs may log UUIDs in upper case.
         let ids = ids.iter().flat_map(|id| [id.clone(), id.to_lowercase()]);
         let ids: Vec<String> = ids.map(|id| escape_literal(&id)).collect();

@@ -121,7 +121,7 @@ impl Dialect for SqlServer {
         )
     }
 
-    fn has_id(&self, column: &str, ids: &[String]) -> String {
+    fn has_id(&self, _: &Table, column: &str, ids: &[String]) -> String {
         let ids: Vec<String> = ids.iter().map(|id| literal(&id.to_uppercase())).collect();
         format!(
             "UPPER(CAST({column} AS nvarchar(4000))) IN ({})",

@@ -9,8 +9,8 @@ use super::parameters::Parameters;
 use super::time_zones::{in_named_zone, offset_of};
 use crate::model::{Relation, TypeOid, Zone};
 use crate::source::poll::TableMapping;
+use crate::source::sql::time_text::{format_utc, parse_time};
 use crate::source::sqlserver::SqlServerError;
-use crate::source::sqlserver::time_text::{format_utc, parse_time};
 use crate::source::table::RowCondition;
 
 /// A lower or upper bound on a column.

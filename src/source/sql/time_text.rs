@@ -1,10 +1,10 @@
-//! Parses times, which the server would interpret according to the login's language.
+//! Parses times, which a server would interpret according to its own settings.
 
 use time::{Date, Duration, Month, OffsetDateTime, PrimitiveDateTime, Time, UtcOffset};
 
 /// Parses a date that starts with the year, an optional time and an optional offset, such as
 /// `2026-03-04 05:06:07.5+02:00`. The default offset is UTC.
-pub(super) fn parse_time(text: &str) -> Option<OffsetDateTime> {
+pub(in crate::source) fn parse_time(text: &str) -> Option<OffsetDateTime> {
     let text = text.trim().to_ascii_uppercase();
     let (date, rest) = text.split_once([' ', 'T']).unwrap_or((&text, ""));
     let zone_start = rest.find(['+', '-', 'Z', 'U']).unwrap_or(rest.len());
@@ -34,7 +34,7 @@ fn parse_date(text: &str) -> Option<Date> {
 }
 
 /// Parses a time such as `05:06` or `05:06:07.5`.
-pub(super) fn parse_time_of_day(text: &str) -> Option<Time> {
+pub(in crate::source) fn parse_time_of_day(text: &str) -> Option<Time> {
     let parts: Vec<&str> = text.split(':').collect();
     let (hour, minute, second) = match parts[..] {
         [hour, minute] => (hour, minute, "0"),
@@ -68,13 +68,13 @@ fn parse_offset(text: &str) -> Option<UtcOffset> {
 }
 
 /// Formats a time of day with the seven fractional digits of `time` and `datetime2`.
-pub(super) fn format_time_of_day(time: Time) -> String {
+pub(in crate::source) fn format_time_of_day(time: Time) -> String {
     let (hour, minute, second, nanos) = time.as_hms_nano();
     format!("{hour:02}:{minute:02}:{second:02}.{:07}", nanos / 100)
 }
 
 /// Formats a time in UTC as ISO 8601, limited to the range of `datetime2`.
-pub(super) fn format_utc(time: OffsetDateTime) -> String {
+pub(in crate::source) fn format_utc(time: OffsetDateTime) -> String {
     let offset = Duration::seconds(time.offset().whole_seconds().into());
     let utc = PrimitiveDateTime::new(time.date(), time.time()).saturating_sub(offset);
     match utc.year() {

@@ -1,0 +1,208 @@
+//! The checks of a polled table.
+
+use super::{indexes, validation};
+use crate::model::{Finding, Severity, TableName, Zone, advice, sql};
+use crate::source::mysql::catalog::DataType;
+use crate::source::mysql::connection::{quote, quote_table};
+use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::queue::{Database, Layout, SessionZone};
+use crate::source::poll::findings::{self, ZoneEvidence};
+use crate::source::poll::{Keep, Polling, QueueProblem, TableMapping};
+use crate::source::sql::SqlDatabase;
+use crate::source::sql::validation::{OPERATION, sample_statuses};
+
+type Result<T> = std::result::Result<T, MySqlError>;
+
+/// The number of pending rows that are searched for times in the future.
+const SAMPLE_ROWS: usize = 1000;
+
+/// Runs all checks for a mapped table, and records their evidence in the mapping.
+pub(super) async fn check(
+    database: &Database,
+    table: &mut TableMapping,
+    layout: &Layout,
+    account: &str,
+    polling: &Polling,
+) -> Result<Vec<Finding>> {
+    let zone = SessionZone::read(&database.connection).await?;
+    let mut results = findings::mapping_findings(table, polling);
+    results.extend(check_engine(layout));
+    results.extend(check_identity(table, layout, &zone));
+    if table.has_default_mark() {
+        results.push(findings::default_mark_in_effect(table));
+    }
+    match check_privileges(database, table, account).await? {
+        Some(finding) => results.push(finding),
+        None => results.extend(validation::check(database, table, layout).await?),
+    }
+    sample_statuses(database, table).await?;
+    results.extend(check_zones(database, table, zone).await?);
+    if results.iter().all(|it| it.severity < Severity::Error) {
+        results.insert(0, findings::pollable_table(table));
+        results.extend(indexes::check(table, layout));
+    }
+
+    let order = layout.column(table.order_column())?;
+    if table.is_ordered_by_integer() && !order.is_auto_increment && order.default.is_none() {
+        results.push(findings::numbered_by_application(table, "AUTO_INCREMENT"));
+    }
+    let add = |columns| format!("ALTER TABLE {} ADD {columns};", quote_table(table.name()));
+    if table.attempts().is_none() && !table.has_sql_states() {
+        let fix = add(match table.error() {
+            Some(_) => "attempts INT NOT NULL DEFAULT 0",
+            None => "attempts INT NOT NULL DEFAULT 0, ADD last_error VARCHAR(500) NULL",
+        });
+        results.push(findings::no_attempts_column(table, polling, fix));
+    }
+    let fix = add("created_at TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)");
+    results.extend(findings::missing_timestamp_columns(table, fix));
+    results.push(findings::latency(table, polling, ""));
+    Ok(results)
+}
+
+/// Returns the SQL that fixes a problem, or `None` if a setting must be corrected instead.
+pub(super) fn suggest_fix(problem: &QueueProblem) -> Option<String> {
+    let (table, change) = match problem {
+        QueueProblem::Column { .. } => return None,
+        QueueProblem::NoOrder { table } => (
+            table,
+            "row_id BIGINT NOT NULL AUTO_INCREMENT UNIQUE;  -- rewrites the table, and numbers the existing rows \
+             in physical order; or create a unique index on existing NOT NULL columns"
+                .to_owned(),
+        ),
+        QueueProblem::NotUnique { table, column } => (table, format!("UNIQUE ({});", quote(column))),
+        QueueProblem::NoProcessed { table } => (
+            table,
+            "processed_on_utc DATETIME(6) NULL;  -- all existing rows will then be sent".to_owned(),
+        ),
+    };
+    Some(format!("ALTER TABLE {} ADD {change}", quote_table(table)))
+}
+
+fn check_engine(layout: &Layout) -> Option<Finding> {
+    let engine = layout.engine().unwrap_or("an unknown engine");
+    (!engine.eq_ignore_ascii_case("InnoDB")).then(|| {
+        Finding::error(
+            format!(
+                "Table {} uses {engine}, but polling needs InnoDB's transactions and row locks. Without them, events \
+                 that were rolled back are sent, and reads block the application's inserts.",
+                layout.name()
+            ),
+            sql(format!(
+                "ALTER TABLE {} ENGINE = InnoDB;  -- rewrites the table",
+                quote_table(layout.name())
+            )),
+        )
+    })
+}
+
+/// Refuses a TIMESTAMP in the identity if some of its values cannot be written as a local time.
+fn check_identity(table: &TableMapping, layout: &Layout, zone: &SessionZone) -> Option<Finding> {
+    let identity = table.identity_columns().into_iter();
+    let mut columns = identity.filter_map(|name| layout.definition.column(name));
+    let column = columns.find(|it| matches!(it.data_type(), DataType::Timestamp(_)))?;
+    (!zone.is_steady).then(|| {
+        Finding::error(
+            format!(
+                "TIMESTAMP column {} identifies the rows of table {}, but an hour occurs twice each year in the \
+                 server's time zone ({}), so its rows could not be marked.",
+                column.name,
+                table.name(),
+                zone.name
+            ),
+            advice(
+                "set outboxd.poll.identity to another unique key, change the column to DATETIME, or give the server \
+                 a time_zone without daylight saving time",
+            ),
+        )
+    })
+}
+
+pub(super) fn is_denied(error: &MySqlError) -> bool {
+    matches!(error.code(), Some(1142 | 1143))
+}
+
+pub(super) fn missing_privileges(table: &TableName, account: &str, missing: &[&str]) -> Finding {
+    let missing = missing.join(", ");
+    Finding::error(
+        format!("Account {account} lacks privileges on table {table}: {missing}."),
+        sql(format!(
+            "GRANT {missing} ON {} TO {account};",
+            quote_table(table)
+        )),
+    )
+}
+
+/// Tries a statement for each privilege, because the catalog does not show those of roles.
+async fn check_privileges(
+    database: &Database,
+    table: &TableMapping,
+    account: &str,
+) -> Result<Option<Finding>> {
+    let name = quote_table(table.name());
+    let written = table.written_columns().into_iter();
+    let list = Vec::from_iter(written.map(|it| format!("{} = NULL", quote(it)))).join(", ");
+    let mut probes = vec![("SELECT", format!("SELECT * FROM {name} LIMIT 0"))];
+    if !list.is_empty() {
+        probes.push((
+            "UPDATE",
+            format!("EXPLAIN UPDATE {name} SET {list} WHERE 1 = 0"),
+        ));
+    }
+    if table.keep() != Keep::Forever {
+        probes.push(("DELETE", format!("EXPLAIN DELETE FROM {name} WHERE 1 = 0")));
+    }
+    // A privilege on single columns does not allow a locking read.
+    probes.push((
+        "UPDATE",
+        format!("SELECT 1 FROM {name} WHERE 1 = 0 FOR UPDATE"),
+    ));
+    let mut missing = Vec::new();
+    for (privilege, probe) in probes {
+        match database.connection.execute(&probe).await {
+            Err(error) if is_denied(&error) && !missing.contains(&privilege) => {
+                missing.push(privilege);
+            }
+            // The server's checks report why it refuses all writes.
+            Err(error) if error.code().is_none() => return Err(error),
+            _ => {}
+        }
+    }
+    Ok((!missing.is_empty()).then(|| missing_privileges(table.name(), account, &missing)))
+}
+
+/// Validates and reports the zones of a table's DATETIME columns.
+async fn check_zones(
+    database: &Database,
+    table: &mut TableMapping,
+    session: SessionZone,
+) -> Result<Vec<Finding>> {
+    for zone in Vec::from_iter(table.zones.columns.iter().map(|it| &it.zone)) {
+        let query = format!("SELECT {}", Database::DIALECT.now(Some(zone)));
+        if matches!(zone, Zone::Named(_)) && database.fetch(OPERATION, &query).await? == [[None]] {
+            let reason = format!(
+                "the server does not know {zone}; load its time zone tables, or use an offset such as +02:00"
+            );
+            return Ok(vec![findings::invalid_zone(table, &reason)]);
+        }
+    }
+    let mut evidence = ZoneEvidence {
+        local_zone: (!session.is_utc).then_some(session.name),
+        other_writers: None,
+        lowest_age: None,
+    };
+    let builder = Database::sql(table);
+    if let Some(age) = table.created_zone().and(builder.age_expression()) {
+        let query = format!(
+            "SELECT MIN(age) / 1000 FROM (SELECT {age} AS age FROM {} WHERE {} ORDER BY {} LIMIT {SAMPLE_ROWS}) AS sampled",
+            builder.table(),
+            builder.ready_condition(),
+            builder.order_list()
+        );
+        // The other checks report why the table cannot be read.
+        let rows = database.try_fetch(OPERATION, &query).await?;
+        let lowest = rows.unwrap_or_default().concat().pop().flatten();
+        evidence.lowest_age = lowest.and_then(|text| text.parse().ok());
+    }
+    Ok(findings::check_zones(table, &evidence))
+}

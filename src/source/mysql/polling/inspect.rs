@@ -1,0 +1,185 @@
+//! Builds the mappings of the outbox tables, and notices when they must be built again.
+
+use std::sync::Arc;
+
+use super::findings::{self, missing_privileges};
+use super::server::read_account;
+use crate::model::{Column, Finding, MappingOptions, Severity, TableKind, TypeOid, advice};
+use crate::source::mysql::catalog::{self, ColumnDefault, DataType};
+use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::options::MySqlOptions;
+use crate::source::mysql::queue::{Database, Layout, MySql, list_outboxes, show_create};
+use crate::source::poll::findings::{check_zone_setting, unmappable_table, unmatched_entries};
+use crate::source::poll::{
+    ColumnProperties, EventColumns, EventPlanner, Inspection, MappingProblem, Polling,
+    QueueOptions, TableMapping, state_columns,
+};
+use crate::source::sql::SqlDatabase;
+use crate::source::sql::computed::add_computed_values;
+use crate::source::table::Table;
+
+type Result<T> = std::result::Result<T, MySqlError>;
+
+/// See [`PollSession::catalog_version`](crate::source::poll::PollSession::catalog_version).
+pub(super) async fn catalog_version(database: &Database, options: &MySqlOptions) -> Result<String> {
+    let connection = &database.connection;
+    let grants = database.fetch("reading privileges", "SHOW GRANTS").await?;
+    // MariaDB also shows the hash of the password.
+    let grants = grants.concat().into_iter().flatten();
+    let mut version: String = grants.filter(|it| !it.contains(" IDENTIFIED ")).collect();
+    for table in catalog::tables(connection).await? {
+        if !matches!(options.tables.kind_by_name(&table), Ok(TableKind::Foreign)) {
+            version += &match show_create(connection, &table).await {
+                Err(error) => Database::rejection_reason(&error).ok_or(error)?,
+                Ok(statement) => format!("{table} {statement}"),
+            };
+        }
+    }
+    Ok(version)
+}
+
+/// See [`PollSession::inspect`](crate::source::poll::PollSession::inspect).
+pub(super) async fn inspect(
+    database: &Database,
+    options: &MySqlOptions,
+    configured: &MappingOptions,
+    polling: &Polling,
+    planner: &mut dyn EventPlanner,
+) -> Result<Inspection> {
+    let connection = &database.connection;
+    let (definitions, outboxes): (Vec<_>, Vec<_>) = list_outboxes(connection, options)
+        .await?
+        .into_iter()
+        .unzip();
+    let (visible, account) = (
+        catalog::tables(connection).await?,
+        read_account(connection).await?,
+    );
+    let unmatched = options.tables.unmatched(&Vec::from_iter(&visible));
+    let unmatched = unmatched.map_err(|error| MySqlError::Unusable(error.to_string()))?;
+    let place = options.database.as_deref().unwrap_or("of this server");
+    let mut findings = unmatched_entries(&outboxes, &unmatched, place);
+    for finding in &mut findings {
+        finding.mend = Some(advice(format!(
+            "correct the name, create the table, or grant privileges on it, without which {account} cannot see it; \
+             `outboxd setup FILE` prints the SQL"
+        )));
+    }
+
+    let mut tables = Vec::new();
+    for (definition, outbox) in definitions.iter().zip(&outboxes) {
+        let layout = match Layout::load(connection, &definition.name).await {
+            // The account has privileges on some columns only.
+            Err(error) if findings::is_denied(&error) => {
+                let privileges = ["SELECT", "UPDATE", "DELETE"];
+                findings.push(missing_privileges(&definition.name, &account, &privileges));
+                continue;
+            }
+            layout => Arc::new(layout?),
+        };
+        layout.require(definition)?;
+        let mut table = outbox.to_table();
+        let computed = add_computed_values(database, &mut table, &configured.computations).await?;
+        if let Err(finding) = computed {
+            findings.push(finding);
+            continue;
+        }
+        for value in &mut table.facts.computed {
+            if value.column.type_oid == TypeOid::BYTEA {
+                value.sql = MySql::hex_text(&value.sql);
+            }
+        }
+        let Some(events) = planner.plan(&table, &mut findings) else {
+            continue;
+        };
+        let mut mapping = match map_table(&table, &layout, events, &polling.queue, configured) {
+            Ok(mapping) => mapping,
+            Err(problems) => {
+                let describe = |it| unmappable_table(&table, it, findings::suggest_fix);
+                findings.extend(problems.iter().map(describe));
+                continue;
+            }
+        };
+        database.set_layout(table.relation.id, Arc::clone(&layout));
+        let check = findings::check(database, &mut mapping, &layout, &account, polling);
+        let mut results: Vec<Finding> = Box::pin(check).await?;
+        results.extend(check_zone_setting(&mapping, &configured.time_zone));
+        mapping.is_known_usable = results.iter().all(|it| it.severity < Severity::Wait);
+        findings.extend(results);
+        tables.push(mapping);
+    }
+    Ok(Inspection { tables, findings })
+}
+
+fn map_table(
+    table: &Table,
+    layout: &Layout,
+    events: EventColumns,
+    options: &QueueOptions,
+    configured: &MappingOptions,
+) -> std::result::Result<TableMapping, Vec<MappingProblem>> {
+    let with_flags = match configured.states {
+        Some(_) => table.clone(),
+        None => with_flags(table, layout, options),
+    };
+    let columns = layout.definition.columns.iter();
+    let with_default = columns
+        .zip(&with_flags.relation.columns)
+        .filter(|(definition, column)| match &definition.default {
+            Some(ColumnDefault::Constant(text)) if column.type_oid == TypeOid::BOOL => {
+                !matches!(text.as_str(), "0" | "b'0'")
+            }
+            default => default.is_some(),
+        });
+    let properties = ColumnProperties {
+        unique_keys: layout.unique_keys(),
+        with_default: with_default.map(|(it, _)| it.name.clone()).collect(),
+    };
+    let mut mapping =
+        TableMapping::resolve(&with_flags, &properties, &events.key, options, configured)?;
+    mapping.assign_zones(&configured.time_zone, |name| {
+        layout.default_expression(name)
+    });
+    let identity = mapping.keys.identity.iter();
+    let identity = identity.filter_map(|index| layout.definition.columns.get(*index));
+    mapping.identity_types = identity.map(|it| it.sql_type.clone()).collect();
+    mapping.has_write_hooks = (layout.definition.columns.iter()).any(|it| it.generated.is_some());
+    mapping.set_event_columns(events);
+    // In an event, a flag is still a number.
+    let columns = mapping.table.relation.columns.iter_mut().enumerate();
+    for ((index, column), original) in columns.zip(&table.relation.columns) {
+        if mapping.events.used.contains(&index) {
+            column.type_oid = original.type_oid;
+        }
+    }
+    Ok(mapping)
+}
+
+/// Returns the table with each TINYINT that serves as a flag described as a boolean. MySQL's BOOLEAN
+/// is only another name for that type, so the column's name has to decide.
+fn with_flags(table: &Table, layout: &Layout, options: &QueueOptions) -> Table {
+    let is_tiny = |column: &Column| {
+        let data_type = layout
+            .definition
+            .column(&column.name)
+            .map(|it| it.data_type());
+        matches!(data_type, Some(DataType::Integer { bytes: 1, .. }))
+    };
+    let retyped = |is_flag: &dyn Fn(&Column) -> bool| {
+        let mut table = table.clone();
+        for column in &mut table.relation.columns {
+            if is_tiny(column) && is_flag(column) {
+                column.type_oid = TypeOid::BOOL;
+            }
+        }
+        table
+    };
+    let all_flags = retyped(&|_| true);
+    let (as_numbers, as_flags) = (state_columns(table), state_columns(&all_flags));
+    retyped(&|column| {
+        let name = column.name.as_str();
+        options.columns.processed.as_deref() == Some(name)
+            || TableMapping::marks_rows(std::slice::from_ref(column))
+            || as_flags.contains(&name) && !as_numbers.contains(&name)
+    })
+}

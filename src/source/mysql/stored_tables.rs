@@ -1,0 +1,83 @@
+//! Reads the outbox tables themselves, for snapshots, `audit`, `find` and `replay`.
+
+mod row_reader;
+mod scan;
+
+use async_trait::async_trait;
+
+use super::connection::Connection;
+use super::error::MySqlError;
+use super::options::MySqlOptions;
+use super::queue::{Bound, Layout, list_outboxes};
+use crate::model::{MappingOptions, Zone};
+use crate::source::changes::{Result, RowOrder, StoredTables};
+use crate::source::poll::{ColumnProperties, Keep, QueueColumns, QueueOptions, TableMapping};
+use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
+
+pub(crate) use row_reader::RowReader;
+
+/// A connection to the tables behind a binlog.
+pub(crate) struct SourceTables {
+    connection: Connection,
+    options: MySqlOptions,
+}
+
+impl SourceTables {
+    pub(crate) async fn connect(options: &MySqlOptions) -> std::result::Result<Self, MySqlError> {
+        Ok(Self {
+            connection: Connection::open(options).await?,
+            options: options.clone(),
+        })
+    }
+}
+
+#[async_trait]
+impl StoredTables for SourceTables {
+    async fn list(&self) -> Result<Vec<OutboxFacts>> {
+        let outboxes = list_outboxes(&self.connection, &self.options).await?;
+        Ok(outboxes.into_iter().map(|(_, facts)| facts).collect())
+    }
+
+    async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<RowOrder>> {
+        let layout = Layout::load(&self.connection, &outbox.table.name).await?;
+        let properties = ColumnProperties {
+            unique_keys: layout.unique_keys(),
+            with_default: Vec::new(),
+        };
+        let options = QueueOptions {
+            // Replay does not mark rows.
+            keep: Keep::NotAtAll,
+            max_attempts: 1,
+            columns: QueueColumns::default(),
+        };
+        let (table, configured) = (outbox.to_table(), MappingOptions::default());
+        let mapping = TableMapping::resolve(&table, &properties, key, &options, &configured);
+        let mapping = mapping.ok().filter(|it| !it.keys.is_unordered);
+        Ok(mapping.map(|mapping| RowOrder {
+            order_column: mapping.order_column().to_owned(),
+            created_column: mapping.created_column().map(str::to_owned),
+        }))
+    }
+
+    /// Converts time bounds to the zone that their column's name or default states.
+    async fn prepare(
+        &self,
+        table: &Table,
+        _columns: Vec<String>,
+        conditions: Vec<RowCondition>,
+    ) -> Result<Vec<RowCondition>> {
+        let layout = Layout::load(&self.connection, table.name()).await?;
+        let in_zone = |bound: Bound<'_>| {
+            let zone = Zone::of_column(bound.column, layout.default_expression(bound.column))?;
+            bound.in_zone(table, &zone)
+        };
+        let conditions = conditions.into_iter();
+        Ok(conditions
+            .map(|it| Bound::of(&it).and_then(in_zone).unwrap_or(it))
+            .collect())
+    }
+
+    async fn into_reader(self: Box<Self>) -> Result<Box<dyn TableReader>> {
+        Ok(Box::new(RowReader::new(self.connection)))
+    }
+}

@@ -1,0 +1,253 @@
+//! An ordered scan of a table, in short statements and bounded memory (rule R5).
+//!
+//! The scan lists the identities of the rows that follow the last one listed, and then fetches those
+//! rows. It returns each row that exists throughout, unless its sort key changes.
+
+use std::collections::VecDeque;
+use std::ops::ControlFlow;
+
+use crate::model::{Zone, scale_limit};
+use crate::source::mysql::catalog::DataType;
+use crate::source::mysql::connection::{Connection, TextRow, quote, quote_table};
+use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::queue::{
+    Bound, Identity, Layout, SQL_MODE, SessionZone, SortKey, has_value,
+};
+use crate::source::mysql::values;
+use crate::source::poll::RowId;
+use crate::source::table::{FetchSize, RowCondition, RowSelection, StoredRow, Table};
+
+type Result<T> = std::result::Result<T, MySqlError>;
+
+/// The number of rows that are listed at once. If no index has their order, each list takes a pass
+/// over the table, so these lists are longer.
+const INDEXED_LIST_ROWS: usize = 10_000;
+const SORTED_LIST_ROWS: usize = 100_000;
+
+/// The time allowed for finding the newest rows, and the errors for exceeding it.
+const SEARCH_SECONDS: u32 = 2;
+const TIMEOUT_ERRORS: [u16; 3] = [1028, 1969, 3024];
+
+pub(super) struct Scan {
+    layout: Layout,
+    identity: Identity,
+    order: SortKey,
+    list_rows: usize,
+    condition: String,
+    select_list: String,
+    /// The converter for the table's own columns, which are selected first.
+    cells: values::RowReader,
+    /// The place among the selected values of each requested one, unless they are in that order.
+    places: Option<Vec<usize>>,
+    listed: VecDeque<RowId>,
+    /// The sort key of the last row listed.
+    position: Option<Vec<Option<String>>>,
+    has_listed_all: bool,
+}
+
+impl Scan {
+    /// Prepares to read these values of the selected rows, in the selection's order or in any.
+    pub(super) async fn open(
+        connection: &Connection,
+        table: &Table,
+        names: &[&str],
+        selection: &RowSelection,
+        is_ordered: bool,
+    ) -> Result<Self> {
+        connection.execute(SQL_MODE).await?;
+        let layout = Layout::load(connection, table.name()).await?;
+        let key = find_key(&layout, selection)?;
+        let key = Vec::from_iter(key.iter().map(String::as_str));
+        let order = selection.order_by.iter().filter(|_| is_ordered);
+        let mut order = Vec::from_iter(order.map(String::as_str));
+        let tie_breakers = Vec::from_iter(key.iter().filter(|it| !order.contains(it)).copied());
+        order.extend(tie_breakers);
+
+        let has_timestamp = |names: &[&str]| {
+            let mut columns = names.iter().filter_map(|it| layout.definition.column(it));
+            columns.any(|it| matches!(it.data_type(), DataType::Timestamp(_)))
+        };
+        let mut is_steady =
+            !has_timestamp(&order) || SessionZone::read(connection).await?.is_steady;
+        if !is_steady && has_timestamp(&key) {
+            // A lookup by a local time that occurs twice would miss rows.
+            connection.execute("SET time_zone = '+00:00'").await?;
+            is_steady = true;
+        }
+
+        let computed = |name: &str| {
+            table
+                .facts
+                .computed
+                .iter()
+                .find(|it| it.column.name == name)
+        };
+        let (computed_names, stored): (Vec<&str>, Vec<&str>) =
+            names.iter().partition(|name| computed(name).is_some());
+        let columns = stored.iter().map(|name| layout.column(name));
+        let columns = columns.collect::<Result<Vec<_>>>()?;
+        let expressions = columns.iter().map(|it| values::select_expression(it));
+        let computed_sql = computed_names.iter().map(|it| table.value_sql(it, quote));
+        let select_list = Vec::from_iter(expressions.chain(computed_sql)).join(", ");
+        let selected = [stored, computed_names].concat();
+        let place = |name: &&str| selected.iter().position(|it| it == name);
+        Ok(Self {
+            identity: Identity::new(&layout, &key)?,
+            order: SortKey::new(&layout, &order, is_steady)?,
+            list_rows: scale_limit(match order == key {
+                true => INDEXED_LIST_ROWS,
+                false => SORTED_LIST_ROWS,
+            }),
+            condition: where_condition(table, selection)?,
+            select_list,
+            cells: values::RowReader::new(columns),
+            places: (selected != names).then(|| names.iter().filter_map(place).collect()),
+            listed: VecDeque::new(),
+            position: None,
+            has_listed_all: false,
+            layout,
+        })
+    }
+
+    /// Returns the next rows, or an empty vector at the end.
+    pub(super) async fn fetch(
+        &mut self,
+        connection: &Connection,
+        fetch_size: &mut FetchSize,
+    ) -> Result<Vec<StoredRow>> {
+        loop {
+            if self.listed.is_empty() && !self.has_listed_all {
+                let query = self.list_query(false, self.list_rows);
+                self.list(connection, &format!("SELECT {query}")).await?;
+                self.has_listed_all = self.listed.len() < self.list_rows;
+            }
+            let ids = Vec::from_iter(self.listed.iter().take(fetch_size.rows()).cloned());
+            if ids.is_empty() {
+                return Ok(Vec::new());
+            }
+            let (query, max_bytes) = (
+                (&*self.select_list, &*self.condition),
+                fetch_size.max_bytes(),
+            );
+            let convert = |row: &TextRow| self.convert(row);
+            let fetch = (self.identity).fetch(connection, query, &ids, max_bytes, &convert);
+            let (rows, count) = fetch.await?;
+            self.listed.drain(..count);
+            // If all of these rows have been deleted, the scan continues with the next.
+            if !rows.is_empty() {
+                self.layout.verify(connection).await?;
+                let rows = Vec::from_iter(rows.into_iter().map(|(_, row)| row));
+                fetch_size.learn(rows.iter());
+                return Ok(rows);
+            }
+        }
+    }
+
+    fn convert(&self, row: &TextRow) -> StoredRow {
+        let row = self.cells.read_from(row, self.identity.key.len());
+        let Some(places) = &self.places else {
+            return row;
+        };
+        let value = |place: &usize| Some(row.get(*place).ok()??.to_owned());
+        StoredRow::from_texts(places.iter().map(value).collect())
+    }
+
+    /// Limits the scan to the last rows, newest first. Returns `false` if that takes too long.
+    pub(super) async fn list_newest(
+        &mut self,
+        connection: &Connection,
+        limit: usize,
+    ) -> Result<bool> {
+        let query = self.list_query(true, limit);
+        let sql = match connection.server().is_mariadb {
+            true => {
+                format!("SET STATEMENT max_statement_time = {SEARCH_SECONDS} FOR SELECT {query}")
+            }
+            false => format!("SELECT /*+ MAX_EXECUTION_TIME({SEARCH_SECONDS}000) */ {query}"),
+        };
+        self.has_listed_all = true;
+        match self.list(connection, &sql).await {
+            Err(error) if error.code().is_some_and(|it| TIMEOUT_ERRORS.contains(&it)) => Ok(false),
+            outcome => outcome.map(|()| true),
+        }
+    }
+
+    /// Returns the query for the next identities, without its first word.
+    fn list_query(&self, is_descending: bool, limit: usize) -> String {
+        let position = self.position.as_ref();
+        let range = position.map(|it| self.order.follows(it, is_descending));
+        format!(
+            "{}, {} FROM {} WHERE {} AND {} ORDER BY {} LIMIT {limit}",
+            self.identity.key.select_list(),
+            self.order.select_list(),
+            quote_table(self.layout.name()),
+            self.condition,
+            range.as_deref().unwrap_or("1 = 1"),
+            self.order.order_list(is_descending)
+        )
+    }
+
+    async fn list(&mut self, connection: &Connection, sql: &str) -> Result<()> {
+        let (mut last, mut has_null) = (None, false);
+        let add = |row| {
+            match self.identity.read(&row) {
+                Some(id) => self.listed.push_back(id),
+                None => has_null = true,
+            }
+            last = Some(row);
+            ControlFlow::Continue(())
+        };
+        connection.visit(sql, add).await?;
+        let first = self.identity.key.len();
+        self.position = last.map(|row: TextRow| {
+            let indexes = first..first + self.order.len();
+            indexes.map(|it| row.text(it).map(str::to_owned)).collect()
+        });
+        match has_null {
+            true => Err(no_key(&self.layout)),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Returns the columns that identify a row. Without a unique index, that is the last sort column or
+/// else `id`. Rows that share its value are then returned together, and possibly more than once.
+fn find_key(layout: &Layout, selection: &RowSelection) -> Result<Vec<String>> {
+    let column = |name: &str| layout.definition.column(name);
+    let is_required = |name: &String| column(name).is_some_and(|it| !it.is_nullable);
+    let mut keys = layout.unique_keys().into_iter();
+    let last = selection.order_by.last().map_or("id", String::as_str);
+    let key = keys.find(|key| key.iter().all(is_required));
+    key.or_else(|| Some(vec![column(last)?.name.clone()]))
+        .ok_or_else(|| no_key(layout))
+}
+
+fn no_key(layout: &Layout) -> MySqlError {
+    MySqlError::Unusable(format!(
+        "the rows of table {} cannot be read, because no column identifies them; add a primary key",
+        layout.name()
+    ))
+}
+
+/// Returns the condition for the selected rows.
+pub(super) fn where_condition(table: &Table, selection: &RowSelection) -> Result<String> {
+    let has_value = |column: &str, texts| has_value(table, &table.value_sql(column, quote), texts);
+    let mut conditions = vec!["1 = 1".to_owned()];
+    for condition in &selection.conditions {
+        conditions.push(match (condition, Bound::of(condition)) {
+            (_, Some(bound)) => bound.to_sql(table, &Zone::Utc)?,
+            (RowCondition::OneOf { column, texts }, _) => has_value(column, texts),
+            (RowCondition::NoneOf { column, texts }, _) => {
+                format!("({}) IS NOT TRUE", has_value(column, texts))
+            }
+            (RowCondition::Delivered(rows), _) => format!("({})", rows.0),
+            _ => {
+                return Err(MySqlError::Unusable(
+                    "MySQL does not record which transaction wrote a row; select events with --since"
+                        .to_owned(),
+                ));
+            }
+        });
+    }
+    Ok(conditions.join(" AND "))
+}
