@@ -45,9 +45,9 @@ pub(super) struct InitArgs {
     /// Configuration file to create. An existing file is never overwritten.
     #[arg(value_name = "FILE", default_value = "connector.properties")]
     file: PathBuf,
-    /// Database URL, e.g. postgres://user@host:5432/database or
+    /// Database URL, e.g. postgres://user@host:5432/database, mysql://user@host:3306/database or
     /// sqlserver://user@host:1433/database?trustServerCertificate=true. If the URL has no password,
-    /// PGPASSWORD or SQLCMDPASSWORD is used. For Cosmos DB, use
+    /// PGPASSWORD, MYSQL_PWD or SQLCMDPASSWORD is used. For Cosmos DB, use
     /// https://ACCOUNT.documents.azure.com/DATABASE/CONTAINER with the key in COSMOS_KEY or with
     /// ?login=azure, or a connection string.
     #[arg(long, value_name = "URL")]
@@ -69,7 +69,7 @@ pub(super) struct InitArgs {
     topic: Option<String>,
     /// Read the records that your worker sent to Kafka for the newest delivered rows, and write the
     /// topic, key, value, headers and partitioner that reproduce them. Commits no offsets. Applies to
-    /// polled PostgreSQL and SQL Server tables. Without this flag, init asks on a terminal.
+    /// polled SQL tables. Without this flag, init asks on a terminal.
     #[arg(long)]
     read_records: bool,
     /// Outbox table. Detected from table and column names by default. For Cosmos DB, the container or
@@ -96,7 +96,6 @@ enum Mode {
 type Secret<'a> = (&'static str, Option<&'a SecretString>);
 
 const READ_QUESTION: &str = "May init read your worker's newest records from Kafka? It then writes the options that reproduce them. It sends nothing and commits no offsets.";
-const POOLED_WAL: &str = "the WAL cannot be read through a connection pooler in transaction mode; connect to the database server itself";
 
 fn lease_setting() -> Setting {
     Setting::new(MappingOptions::LEASE_TABLE, MappingOptions::SUGGESTED_LEASE_TABLE).explain(
@@ -163,14 +162,13 @@ impl InitArgs {
             evidence::list_topics(&config)
         );
         let surveyor = surveyor.map_err(|message| print_error(&message, Exit::Failed))?;
-        if surveyor.is_pooled() && self.mode == Some(Mode::Log) {
-            return Err(usage_error(format_args!(
-                "{POOLED_WAL}, or use --mode poll"
-            )));
+        let log_obstacle = surveyor.log_obstacle();
+        if let (Some(obstacle), Some(Mode::Log)) = (log_obstacle, self.mode) {
+            return Err(usage_error(format_args!("{obstacle}, or use --mode poll")));
         }
         let tables = surveyor.list_tables().await.map_err(database_error)?;
         let relation = match &self.table {
-            Some(name) => search::find_named(&tables, name, url.dialect).map(Some),
+            Some(name) => search::find_named(&tables, name, url.default_schema()).map(Some),
             None => search::find_outbox(&tables, url.dialect),
         };
         if let Some(relation) = relation.map_err(usage_error)? {
@@ -179,15 +177,16 @@ impl InitArgs {
         }
         let is_pooled = surveyor.is_pooled();
         let mode = self.mode.unwrap_or(match url.dialect {
-            Dialect::Postgres if !self.delete_delivered && !is_pooled => Mode::Log,
-            _ => Mode::Poll,
+            _ if self.delete_delivered || log_obstacle.is_some() => Mode::Poll,
+            Dialect::Postgres | Dialect::MySql => Mode::Log,
+            Dialect::SqlServer => Mode::Poll,
         });
         self.write_draft(&self.draft_new_table(url, mode, is_pooled))?;
         print_line(&format_args!(
             "No outbox table found in database {}. Wrote {} for {}, which must be created first:\n",
             url.database,
             self.file.display(),
-            default_table(url.dialect).table
+            default_table(url).table
         ));
         let config = self.load_file(url.secret())?;
         let near_matches = search::find_near_matches(&tables, url.dialect);
@@ -196,8 +195,9 @@ impl InitArgs {
 
     /// Returns the configuration for the table that `outboxd setup` creates.
     fn draft_new_table(&self, url: &DatabaseUrl, mode: Mode, is_pooled: bool) -> ConfigDraft {
-        let mut draft = ConfigDraft::new(url, &default_table(url.dialect).table, mode);
+        let mut draft = ConfigDraft::new(url, &default_table(url).table, mode);
         draft.0.extend(is_pooled.then(lease_setting));
+        draft.0.extend(self.position_setting(url, mode));
         if mode == Mode::Poll {
             let days = if self.delete_delivered { "0" } else { "7" };
             draft.0.push(
@@ -210,6 +210,17 @@ impl InitArgs {
         draft.add_messages(&destination, &messages);
         self.apply_topic(&mut draft);
         draft
+    }
+
+    /// Returns the table for a binlog position, which only Kafka can store otherwise.
+    fn position_setting(&self, url: &DatabaseUrl, mode: Mode) -> Option<Setting> {
+        let is_kafka = matches!(self.destination(), Destination::Kafka(_));
+        let table = format!("{}.outboxd_position", url.database);
+        ((url.dialect, mode) == (Dialect::MySql, Mode::Log) && !is_kafka).then(|| {
+            Setting::new("outboxd.position.table", table).explain(
+                "The delivered position is stored in this table. `outboxd setup` prints its SQL.",
+            )
+        })
     }
 
     /// Writes the configuration for an existing table, and reports its effect.
@@ -251,13 +262,14 @@ impl InitArgs {
             )));
         }
         let mode = self.select_mode(&table, name).map_err(usage_error)?;
-        if surveyor.is_pooled() && mode == Mode::Log {
+        if let (Some(obstacle), Mode::Log) = (surveyor.log_obstacle(), mode) {
             return Err(usage_error(format_args!(
-                "table {name} has no column that can record delivery, and {POOLED_WAL}, or use --delete-delivered to poll the table and delete each row after delivery"
+                "table {name} has no column that can record delivery, and {obstacle}, or use --delete-delivered to poll the table and delete each row after delivery"
             )));
         }
         let mut draft = ConfigDraft::new(url, name, mode);
         draft.0.extend(surveyor.is_pooled().then(lease_setting));
+        draft.0.extend(self.position_setting(url, mode));
         let mut notes = Vec::new();
         if let Some(framework) = framework {
             let note = format!(
@@ -294,6 +306,7 @@ impl InitArgs {
             (Mode::Poll, _) => "polls",
             (Mode::Log, Dialect::Postgres) => "reads the WAL for",
             (Mode::Log, Dialect::SqlServer) => "reads the change table of",
+            (Mode::Log, Dialect::MySql) => "reads the binlog for",
         };
         print_line(&format_args!(
             "Wrote {}, which {verb} table {name}.\n\n{}",
@@ -386,7 +399,7 @@ impl InitArgs {
 }
 
 /// Returns the option that keeps the history of a table with a mark out of the snapshot. If its
-/// pending rows are not known, or a change table is read, returns a question instead.
+/// pending rows are not known, or the snapshot has no filter, returns a question instead.
 async fn snapshot_setting(
     surveyor: &dyn Surveyor,
     survey: &TableSurvey,
@@ -410,6 +423,9 @@ async fn snapshot_setting(
         Dialect::SqlServer => {
             "With initial, every row in the change table is sent, including those that were delivered. With no_data, none of them is. Rows that were written before CDC was enabled are never sent, so your worker must deliver them."
         }
+        Dialect::MySql => {
+            "With initial, every row is sent, including those that were delivered or abandoned. With no_data, the rows that are pending at the first start are never sent: stop your worker only after it has delivered them."
+        }
     };
     let question = Setting::question(
         "snapshot.mode",
@@ -423,9 +439,9 @@ async fn snapshot_setting(
 }
 
 /// Returns the event columns of the table that `outboxd setup` creates.
-fn default_table(dialect: Dialect) -> Relation {
-    let (name, columns): (_, &[&str]) = match dialect {
-        Dialect::Postgres => (
+fn default_table(url: &DatabaseUrl) -> Relation {
+    let (name, columns): (_, &[&str]) = match url.dialect {
+        Dialect::Postgres | Dialect::MySql => (
             "outbox",
             &["id", "aggregate_type", "aggregate_id", "type", "payload"],
         ),
@@ -446,7 +462,7 @@ fn default_table(dialect: Dialect) -> Relation {
     Relation {
         id: RelationId(0),
         table: TableName {
-            schema: dialect.default_schema().to_owned(),
+            schema: url.default_schema().to_owned(),
             name: name.to_owned(),
         },
         columns: columns.iter().enumerate().map(column).collect(),
@@ -454,7 +470,7 @@ fn default_table(dialect: Dialect) -> Relation {
 }
 
 fn default_messages(url: &DatabaseUrl, mode: Mode, addressing: Addressing) -> Vec<Setting> {
-    let survey = search::outline(&default_table(url.dialect));
+    let survey = search::outline(&default_table(url));
     let table = Table::new(&survey, url.dialect);
     let settings = table.message_settings(&sanitize_name(&url.database), addressing);
     let mut settings = settings.expect("the default table has an id and a payload");

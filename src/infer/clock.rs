@@ -217,11 +217,13 @@ fn eastern_zones(table: &Table<'_>) -> Vec<Zone> {
     let fitting = EASTERN_ZONES.iter().filter(|zone| zone.0 * 60 >= ahead);
     let names = fitting
         .take(2)
-        .map(|&(_, postgres, sql_server)| match table.dialect {
-            Syntax::Sql(Dialect::SqlServer) => sql_server,
-            _ => postgres,
+        .map(|&(minutes, postgres, sql_server)| match table.dialect {
+            Syntax::Sql(Dialect::SqlServer) => sql_server.to_owned(),
+            // Many MySQL servers have no table of zone names.
+            Syntax::Sql(Dialect::MySql) => format!("+{:02}:{:02}", minutes / 60, minutes % 60),
+            _ => postgres.to_owned(),
         });
-    let zones = Vec::from_iter(names.map(|name| Zone::Named(name.to_owned())));
+    let zones = Vec::from_iter(names.map(Zone::Named));
     match zones.is_empty() {
         true => vec![Zone::Utc],
         false => zones,

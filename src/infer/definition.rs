@@ -39,12 +39,16 @@ fn tokenize(sql: &str) -> Vec<Token> {
             '<' | '>' | '=' | '!' => Token::Operator(starting_with_first(&|c| "<>=".contains(c))),
             '-' | '0'..='9' => Token::Constant(starting_with_first(&|c| c.is_ascii_digit())),
             _ if is_name(first) => match starting_with_first(&is_name) {
-                name if name == "N" && chars.peek() == Some(&'\'') => continue,
+                // A string's prefix, such as `N` or `_utf8mb4`.
+                name if (name == "N" || name.starts_with('_')) && chars.peek() == Some(&'\'') => {
+                    continue;
+                }
+                name if name == "in" || name == "not" => Token::Name(name.to_uppercase()),
                 name if name == "true" || name == "false" => Token::Constant(name[..1].to_owned()),
                 name => Token::Name(name),
             },
             '\'' => Token::Constant(take_quoted(&mut chars, '\'')),
-            '"' => Token::Name(take_quoted(&mut chars, '"')),
+            '"' | '`' => Token::Name(take_quoted(&mut chars, first)),
             '[' => Token::Name(take_quoted(&mut chars, ']')),
             ':' => {
                 take_while(&mut chars, |c| is_name(c) || ":.\"".contains(c));
@@ -132,6 +136,8 @@ mod tests {
             ("(status = ANY ('{A,B}'::text[]))", "=A =B"),
             ("([status]=(0) OR [status]=(3))", "=0 =3"),
             ("([status] IN (N'A', N'B') AND [tries]<(5))", "=A =B"),
+            ("(`status` in (_utf8mb4'A',_utf8mb4'B'))", "=A =B"),
+            ("`status` not in ('A')", "<>A"),
             ("(status IS NULL)", ""),
         ] {
             let found = ["=", "<>", "<"].into_iter().flat_map(|operator| {

@@ -1,7 +1,8 @@
-//! The differences between the SQL of PostgreSQL and SQL Server.
+//! The differences between the SQL of PostgreSQL, SQL Server and MySQL.
 
 use std::fmt::Write;
 
+use crate::source::mysql::connection::quote;
 use crate::source::sqlserver::bracketed;
 
 /// The keywords that PostgreSQL does not accept as unquoted column names.
@@ -19,6 +20,8 @@ const RESERVED: &str = "all analyse analyze and any array as asc asymmetric auth
 pub(crate) enum Dialect {
     Postgres,
     SqlServer,
+    /// Also MariaDB's.
+    MySql,
 }
 
 /// Returns whether the character could start a variable in a configuration file, or is invisible.
@@ -27,13 +30,6 @@ pub(crate) fn needs_escape(character: char) -> bool {
 }
 
 impl Dialect {
-    pub(crate) fn default_schema(self) -> &'static str {
-        match self {
-            Self::Postgres => "public",
-            Self::SqlServer => "dbo",
-        }
-    }
-
     pub(crate) fn identifier(self, name: &str) -> String {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
         let is_bare = name.starts_with(|c: char| c.is_ascii_lowercase())
@@ -43,6 +39,7 @@ impl Dialect {
             Self::Postgres if is_bare => name.to_owned(),
             Self::Postgres => format!("\"{}\"", name.replace('"', "\"\"")),
             Self::SqlServer => bracketed(name),
+            Self::MySql => quote(name),
         }
     }
 
@@ -54,14 +51,19 @@ impl Dialect {
             // A Unicode constant would keep the server from using an index on a varchar column.
             Self::SqlServer if text.is_ascii() => "'",
             Self::SqlServer => "N'",
+            // The meaning of a backslash depends on the session's SQL mode.
+            Self::MySql if text.contains(needs_escape) => {
+                return format!("_utf8mb4 X'{}'", hex::encode(text));
+            }
+            Self::MySql => "'",
         });
         for character in text.chars() {
             let code = u32::from(character);
             let _ = match self {
                 _ if character == '\'' => write!(quoted, "''"),
                 _ if !needs_escape(character) => write!(quoted, "{character}"),
-                Self::Postgres => write!(quoted, "\\u{code:04x}"),
                 Self::SqlServer => write!(quoted, "' + NCHAR({code}) + N'"),
+                _ => write!(quoted, "\\u{code:04x}"),
             };
         }
         quoted + "'"
@@ -71,8 +73,8 @@ impl Dialect {
         match (self, value) {
             (Self::Postgres, true) => "true",
             (Self::Postgres, false) => "false",
-            (Self::SqlServer, true) => "1",
-            (Self::SqlServer, false) => "0",
+            (Self::SqlServer | Self::MySql, true) => "1",
+            (Self::SqlServer | Self::MySql, false) => "0",
         }
     }
 
@@ -80,7 +82,7 @@ impl Dialect {
     pub(crate) fn always(self) -> &'static str {
         match self {
             Self::Postgres => "true",
-            Self::SqlServer => "1 = 1",
+            Self::SqlServer | Self::MySql => "1 = 1",
         }
     }
 
@@ -88,6 +90,7 @@ impl Dialect {
         match self {
             Self::Postgres => "now()",
             Self::SqlServer => "SYSDATETIMEOFFSET()",
+            Self::MySql => "NOW(6)",
         }
     }
 
@@ -95,6 +98,7 @@ impl Dialect {
         match self {
             Self::Postgres => "now() AT TIME ZONE 'UTC'",
             Self::SqlServer => "SYSUTCDATETIME()",
+            Self::MySql => "UTC_TIMESTAMP(6)",
         }
     }
 
@@ -103,6 +107,7 @@ impl Dialect {
         match self {
             Self::Postgres => self.now_in(zone),
             Self::SqlServer => "SYSDATETIME()".to_owned(),
+            Self::MySql => self.instant_now().to_owned(),
         }
     }
 
@@ -112,6 +117,11 @@ impl Dialect {
         match self {
             Self::Postgres => time,
             Self::SqlServer => format!("CONVERT(datetime2, {time})"),
+            Self::MySql => format!(
+                "CONVERT_TZ({}, '+00:00', '{}')",
+                self.utc_now(),
+                zone.replace('\'', "''")
+            ),
         }
     }
 
@@ -126,6 +136,7 @@ impl Dialect {
             Self::SqlServer => {
                 format!("DATEDIFF_BIG(second, '19700101', SYSUTCDATETIME()){factor}")
             }
+            Self::MySql => format!("FLOOR(UNIX_TIMESTAMP(NOW(6)){factor})"),
         }
     }
 
@@ -133,6 +144,7 @@ impl Dialect {
         match self {
             Self::Postgres => format!("{time} - interval '{minutes} minutes'"),
             Self::SqlServer => format!("DATEADD(minute, -{minutes}, {time})"),
+            Self::MySql => format!("{time} - INTERVAL {minutes} MINUTE"),
         }
     }
 }

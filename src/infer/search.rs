@@ -35,11 +35,11 @@ enum Match {
 pub(crate) fn find_named<'t>(
     tables: &'t [Relation],
     name: &str,
-    dialect: Dialect,
+    default_schema: &str,
 ) -> Result<&'t Relation, String> {
     let is_named = |table: &&Relation| {
         table.table.to_string() == name
-            || table.table.schema == dialect.default_schema() && table.table.name == name
+            || table.table.schema == default_schema && table.table.name == name
     };
     tables
         .iter()

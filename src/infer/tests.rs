@@ -464,3 +464,20 @@ fn sql_server_gets_its_own_dialect() {
         "'a''' + NCHAR(36) + N'b'"
     );
 }
+
+#[test]
+fn mysql_gets_its_own_dialect() {
+    let survey = survey(
+        "status text 'New', sent_on_utc ts?, locked_at tz?",
+        "Sent @10 -; New - -",
+    );
+    let options = ["on.delivered", "due"].map(|name| option(&survey, Dialect::MySql, name));
+    assert_eq!(
+        options,
+        [
+            "`status` = 'Sent', `sent_on_utc` = UTC_TIMESTAMP(6), `locked_at` = NULL",
+            "(`locked_at` IS NULL OR `locked_at` <= NOW(6) - INTERVAL 5 MINUTE)",
+        ]
+    );
+    assert_eq!(Dialect::MySql.literal("a'$"), "_utf8mb4 X'612724'");
+}

@@ -8,6 +8,7 @@ use crate::infer::Table;
 use crate::infer::dialect::Dialect;
 use crate::model::{ErrorClass, Relation};
 use crate::relay::findings::{self, Finding, LargeObjectColumn};
+use crate::source::mysql::survey::MySqlSurveyor;
 use crate::source::poll::PollSource;
 use crate::source::table::survey::{SAMPLE_ROWS, Surveyor, TableSurvey};
 use crate::source::{DatabaseError, postgres, sqlserver};
@@ -34,6 +35,10 @@ pub(super) async fn connect(
         }
         Connector::SqlServer(config) => match sqlserver::Database::connect(&config.source).await {
             Ok(database) => return Ok(Box::new(database)),
+            Err(error) => config.source.diagnose(&error, error.class()),
+        },
+        Connector::MySql(config) => match MySqlSurveyor::connect(&config.source).await {
+            Ok(surveyor) => return Ok(Box::new(surveyor)),
             Err(error) => config.source.diagnose(&error, error.class()),
         },
         _ => {

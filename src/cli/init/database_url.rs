@@ -16,7 +16,18 @@ const SQL_SERVER_PARAMETERS: [(&str, &str); 5] = [
     ("instanceName", "database.instance"),
 ];
 
-/// Connection parameters parsed from a libpq, SQL Server or JDBC URL.
+/// The URL parameters of MySQL's clients that select the TLS mode.
+const MYSQL_TLS_MODE: [&str; 3] = ["sslMode", "ssl-mode", "ssl_mode"];
+
+/// The schemes that differ from PostgreSQL's.
+const SCHEMES: [(&str, Dialect); 4] = [
+    ("sqlserver://", Dialect::SqlServer),
+    ("mssql://", Dialect::SqlServer),
+    ("mysql://", Dialect::MySql),
+    ("mariadb://", Dialect::MySql),
+];
+
+/// Connection parameters parsed from a libpq, SQL Server, MySQL or JDBC URL.
 #[derive(Debug)]
 pub(super) struct DatabaseUrl {
     pub(super) dialect: Dialect,
@@ -34,7 +45,7 @@ pub(super) struct DatabaseUrl {
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum DatabaseUrlError {
     #[error(
-        "--database requires a URL such as postgres://user@localhost:5432/claims, sqlserver://user@localhost:1433/claims or https://ACCOUNT.documents.azure.com/DATABASE/CONTAINER; the password can be set in PGPASSWORD or SQLCMDPASSWORD, and an account key in COSMOS_KEY"
+        "--database requires a URL such as postgres://user@localhost:5432/claims, mysql://user@localhost:3306/claims, sqlserver://user@localhost:1433/claims or https://ACCOUNT.documents.azure.com/DATABASE/CONTAINER; the password can be set in PGPASSWORD, MYSQL_PWD or SQLCMDPASSWORD, and an account key in COSMOS_KEY"
     )]
     Invalid,
     #[error("--database does not specify a {0}; use a URL such as {1}")]
@@ -43,14 +54,37 @@ pub(super) enum DatabaseUrlError {
         "--database has a parameter that init does not support for SQL Server; use encrypt, trustServerCertificate, hostNameInCertificate, serverCertificate or instanceName"
     )]
     UnknownParameter,
+    #[error(
+        "--database has a TLS parameter that init does not support for MySQL; use sslMode=DISABLED, PREFERRED, REQUIRED, VERIFY_CA or VERIFY_IDENTITY"
+    )]
+    UnknownTlsParameter,
+}
+
+/// Returns whether ignoring a parameter could make a connection less secure than was asked for.
+fn is_about_tls(name: &str, value: &str) -> bool {
+    let name = name.to_lowercase();
+    let is_named = ["ssl", "tls", "certificate"]
+        .iter()
+        .any(|it| name.contains(it));
+    is_named && !value.eq_ignore_ascii_case("false")
 }
 
 impl DatabaseUrl {
-    /// Returns the environment variable from which psql or sqlcmd reads the password.
+    /// Returns the environment variable from which the database's own client reads the password.
     pub(super) fn password_variable(&self) -> &'static str {
         match self.dialect {
             Dialect::Postgres => "PGPASSWORD",
             Dialect::SqlServer => "SQLCMDPASSWORD",
+            Dialect::MySql => "MYSQL_PWD",
+        }
+    }
+
+    /// Returns the schema of a table whose name has none.
+    pub(super) fn default_schema(&self) -> &str {
+        match self.dialect {
+            Dialect::Postgres => "public",
+            Dialect::SqlServer => "dbo",
+            Dialect::MySql => &self.database,
         }
     }
 
@@ -67,37 +101,37 @@ impl FromStr for DatabaseUrl {
         let text = text.trim();
         // Accept JDBC URLs.
         let text = text.strip_prefix("jdbc:").unwrap_or(text);
-        let sql_server = ["sqlserver://", "mssql://"]
+        let other = SCHEMES
             .iter()
-            .find_map(|scheme| text.strip_prefix(scheme));
-        let (dialect, example) = match sql_server {
-            Some(_) => (Dialect::SqlServer, "sqlserver://user@localhost:1433/claims"),
-            None => (Dialect::Postgres, "postgres://user@localhost:5432/claims"),
+            .find_map(|(scheme, dialect)| Some((text.strip_prefix(scheme)?, *dialect)));
+        let (text, dialect) = other.unwrap_or((text, Dialect::Postgres));
+        let example = match dialect {
+            Dialect::Postgres => "postgres://user@localhost:5432/claims",
+            Dialect::SqlServer => "sqlserver://user@localhost:1433/claims",
+            Dialect::MySql => "mysql://user@localhost:3306/claims",
         };
         let decode =
             |query: &str| Vec::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
-        let (base, parameters) =
-            match (sql_server, sql_server.and_then(|rest| rest.split_once(';'))) {
-                // The JDBC driver's parameters are separated by semicolons, and are not encoded.
-                (_, Some((address, rest)))
-                    if !rest.contains('@') || !address.contains('@') && rest.contains('=') =>
-                {
-                    let pairs = rest.split(';').filter_map(|pair| pair.split_once('='));
-                    (
-                        address,
-                        pairs
-                            .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                            .collect(),
-                    )
-                }
-                (rest, _) => {
-                    let text = rest.unwrap_or(text);
-                    let (base, query) = text.split_once('?').unwrap_or((text, ""));
-                    (base, decode(query))
-                }
-            };
-        // Both URLs have the same syntax, so tokio-postgres parses all but the further options.
-        let scheme = sql_server.map_or("", |_| "postgres://");
+        let (base, parameters) = match (dialect, text.split_once(';')) {
+            // The JDBC driver's parameters are separated by semicolons, and are not encoded.
+            (Dialect::SqlServer, Some((address, rest)))
+                if !rest.contains('@') || !address.contains('@') && rest.contains('=') =>
+            {
+                let pairs = rest.split(';').filter_map(|pair| pair.split_once('='));
+                (
+                    address,
+                    pairs
+                        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                        .collect(),
+                )
+            }
+            _ => {
+                let (base, query) = text.split_once('?').unwrap_or((text, ""));
+                (base, decode(query))
+            }
+        };
+        // All URLs have the same syntax, so tokio-postgres parses all but the further options.
+        let scheme = other.map_or("", |_| "postgres://");
         let mut query = form_urlencoded::Serializer::new(String::new());
         let mut options = Vec::new();
         for (name, value) in parameters {
@@ -112,6 +146,14 @@ impl FromStr for DatabaseUrl {
                     let mut known = SQL_SERVER_PARAMETERS.iter();
                     let known = known.find(|(parameter, _)| parameter.eq_ignore_ascii_case(&name));
                     options.push((known.ok_or(DatabaseUrlError::UnknownParameter)?.1, value));
+                }
+                (_, Dialect::MySql) => {
+                    let mut names = MYSQL_TLS_MODE.iter();
+                    if names.any(|it| it.eq_ignore_ascii_case(&name)) {
+                        options.push(("database.ssl.mode", value.to_lowercase()));
+                    } else if is_about_tls(&name, &value) {
+                        return Err(DatabaseUrlError::UnknownTlsParameter);
+                    }
                 }
                 ("sslmode", _) => options.push(("database.sslmode", value)),
                 ("sslrootcert", _) => options.push(("database.sslrootcert", value)),
@@ -133,13 +175,12 @@ impl FromStr for DatabaseUrl {
             .get_user()
             .ok_or(DatabaseUrlError::Missing("user", example))?;
         let port = config.get_ports().first().copied();
+        // tokio-postgres substitutes its own default for a missing port.
+        let stated = port.filter(|port| base.contains(&format!(":{port}")));
         let (port, database) = match dialect {
             Dialect::Postgres => (port.or(Some(5432)), config.get_dbname().or(Some(user))),
-            // tokio-postgres substitutes its own default for a missing port.
-            Dialect::SqlServer => (
-                port.filter(|port| base.contains(&format!(":{port}"))),
-                config.get_dbname(),
-            ),
+            Dialect::SqlServer => (stated, config.get_dbname()),
+            Dialect::MySql => (stated.or(Some(3306)), config.get_dbname()),
         };
         Ok(Self {
             dialect,
@@ -195,6 +236,12 @@ mod tests {
                 "sa@db:1444/claims",
                 Some("a;b"),
             ),
+            ("mariadb://app:a;b@db/shop", "app@db:3306/shop", Some("a;b")),
+            (
+                "jdbc:mysql://db:3307/shop?user=app&useSSL=false&serverTimezone=UTC",
+                "app@db:3307/shop",
+                None,
+            ),
             ("mssql://sa@db?database=claims", "sa@db:0/claims", None),
             (
                 "jdbc:sqlserver://db:1433;databaseName=claims;user=sa;password=a+b@;",
@@ -217,6 +264,8 @@ mod tests {
         assert_eq!(tls, expected);
         let (_, _, tls) = parse("sqlserver://a@db/c?TrustServerCertificate=true");
         assert_eq!(tls, [("driver.trustServerCertificate", "true".to_owned())]);
+        let (_, _, tls) = parse("mysql://a@db/c?ssl-mode=VERIFY_CA");
+        assert_eq!(tls, [("database.ssl.mode", "verify_ca".to_owned())]);
     }
 
     #[test]
@@ -234,6 +283,10 @@ mod tests {
             (
                 "sqlserver://sa@db/claims?pwd=S3cr3t",
                 DatabaseUrlError::UnknownParameter,
+            ),
+            (
+                "mysql://app:S3cr3t@db/claims?requireSSL=true",
+                DatabaseUrlError::UnknownTlsParameter,
             ),
         ] {
             let error = text.parse::<DatabaseUrl>().unwrap_err();

@@ -56,13 +56,14 @@ impl ConfigDraft {
         let name = sanitize_name(&url.database);
         // Connectors for different tables must not share a slot: each would advance the slot past
         // the other's undelivered events.
-        let connector = match table.schema == url.dialect.default_schema() {
+        let connector = match table.schema == url.default_schema() {
             true => format!("{name}-{}", sanitize_name(&table.name)),
             false => format!("{name}-{}", sanitize_name(&table.to_string())),
         };
         let (class, database_option) = match url.dialect {
             Dialect::Postgres => ("Postgres", "database.dbname"),
             Dialect::SqlServer => ("SqlServer", "database.names"),
+            Dialect::MySql => ("MySql", "database.dbname"),
         };
         let mode_name = match mode {
             Mode::Log => "log",
@@ -257,6 +258,7 @@ mod tests {
         let environment = Environment::from([
             ("PGPASSWORD", "x"),
             ("SQLCMDPASSWORD", "x"),
+            ("MYSQL_PWD", "x"),
             ("RABBITMQ_PASSWORD", "x"),
         ]);
         let loaded = config::load_connector(&file, None, &[], &environment)?;
@@ -351,6 +353,21 @@ mod tests {
                 config.source.encryption,
                 crate::source::sqlserver::Encryption::Strict
             );
+        }
+    }
+
+    #[test]
+    fn mysql_file_loads_in_both_modes() {
+        for mode in [Mode::Poll, Mode::Log] {
+            let url = "mysql://app:S3cr3t@db/shop?sslMode=REQUIRED";
+            let config::Connector::MySql(config) =
+                load(&draft(url, "shop", "outbox", mode)).unwrap()
+            else {
+                panic!("the source is not MySQL");
+            };
+            assert_eq!(config.common.name, "shop-outbox");
+            assert_eq!(config.polling.is_some(), mode == Mode::Poll);
+            assert_eq!(config.source.database.as_deref(), Some("shop"));
         }
     }
 

@@ -196,7 +196,9 @@ fn cases(
 pub(super) fn binary(sample: &Sample<'_>, target: &Target<'_>) -> Option<String> {
     let length = target.present().next()?.len();
     let call = match (sample.dialect, target.place, length) {
-        (Dialect::SqlServer, ..) | (_, Place::Topic | Place::Value, _) => return None,
+        (Dialect::SqlServer | Dialect::MySql, ..) | (_, Place::Topic | Place::Value, _) => {
+            return None;
+        }
         (.., 4) => ("int4send", "int"),
         (.., 8) => ("int8send", "bigint"),
         (.., 16) => ("uuid_send", "uuid"),

@@ -6,7 +6,7 @@ use crate::infer::dialect::Dialect;
 use crate::router::TIME_FORMATS;
 use crate::source::table::survey::ColumnKind;
 
-/// Returns SQL for a term's text. SQL Server gets only the filters that change the case.
+/// Returns SQL for a term's text. Only PostgreSQL gets other filters than those for the case.
 pub(super) fn text(dialect: Dialect, term: Term<'_>) -> String {
     let reference = term.reference;
     let column = reference.sql(dialect);
@@ -24,6 +24,11 @@ pub(super) fn text(dialect: Dialect, term: Term<'_>) -> String {
             format!("JSON_VALUE({column}, N'$.\"{path}\"')")
         }
         (Dialect::SqlServer, None) => format!("CAST({column} AS nvarchar(4000))"),
+        (Dialect::MySql, Some(_)) => {
+            let path = dialect.literal(&format!("$.\"{}\"", reference.path.join("\".\"")));
+            format!("JSON_UNQUOTE(JSON_EXTRACT({column}, {path}))")
+        }
+        (Dialect::MySql, None) => format!("CAST({column} AS CHAR)"),
     };
     if is_time_format(term.filters) {
         return time(&format!("({value})::timestamptz"), term.filters);

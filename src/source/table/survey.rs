@@ -22,6 +22,13 @@ pub(crate) trait Surveyor: Send + Sync {
         false
     }
 
+    /// Returns why the database's log cannot be read through this connection, and the remedy.
+    fn log_obstacle(&self) -> Option<&'static str> {
+        self.is_pooled().then_some(
+            "the WAL cannot be read through a connection pooler in transaction mode; connect to the database server itself",
+        )
+    }
+
     /// Lists the user's tables with their columns. `is_key` marks the primary key columns.
     async fn list_tables(&self) -> Result<Vec<Relation>, DatabaseError>;
 
