@@ -12,8 +12,8 @@ mod tests;
 pub(super) mod text;
 
 use super::catalog::{ColumnDefinition, DataType, without_zerofill};
-use super::connection::{self, TextRow, quote};
-use crate::model::{bytea, parse_binary_id};
+use super::connection::{TextRow, quote};
+use crate::model::bytea;
 use crate::source::table::{RowBuilder, StoredRow};
 use charset::Charset;
 use text::{DateTime, Inconvertible, MALFORMED};
@@ -174,34 +174,4 @@ pub(crate) fn select_expression(column: &ColumnDefinition) -> String {
         },
         _ => name,
     }
-}
-
-/// Returns SQL for a value that was read from the column, to compare the column with. The hour
-/// that a time zone repeats makes a `TIMESTAMP` ambiguous, unless the session is in UTC.
-pub(crate) fn literal(column: &ColumnDefinition, text: &str) -> Option<String> {
-    let is_number = || text.parse::<f64>().is_ok_and(f64::is_finite);
-    Some(match column.data_type() {
-        DataType::Integer { .. } | DataType::Decimal { .. } | DataType::Year => {
-            is_number().then(|| text.to_owned())?
-        }
-        DataType::Float { .. } | DataType::Double if !is_number() => return None,
-        DataType::Float { has_scale: false } => {
-            format!("{:e}", f64::from(text.parse::<f32>().ok()?))
-        }
-        DataType::Float { .. } | DataType::Double => format!("{:e}", text.parse::<f64>().ok()?),
-        DataType::Bit(1) => u8::from(text == "t").to_string(),
-        DataType::Bit(_) => u64::from_str_radix(text, 2).ok()?.to_string(),
-        DataType::Binary(_) | DataType::VarBinary(_) | DataType::Blob(_) => {
-            // An operator names an event by the id in its header, or by its UUID.
-            let id = || parse_binary_id(text.as_bytes()).map(Vec::from);
-            let bytes = bytea::decode(text.as_bytes()).or_else(id)?;
-            format!("X'{}'", hex::encode(bytes))
-        }
-        DataType::Timestamp(_) => {
-            let time = connection::literal(text.strip_suffix("+00:00")?);
-            format!("CONVERT_TZ({time}, '+00:00', @@session.time_zone)")
-        }
-        DataType::Json | DataType::Other => return None,
-        _ => connection::literal(text),
-    })
 }

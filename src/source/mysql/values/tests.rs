@@ -1,4 +1,4 @@
-//! Tests of character sets and literals. The binlog's tests compare SELECT with row images.
+//! Tests of character sets and cells. The binlog's tests compare SELECT with row images.
 
 use super::*;
 
@@ -57,29 +57,4 @@ fn inconvertible_value_leaves_the_other_cells_intact() {
     assert_eq!(row.get(0).unwrap(), Some(r"\x00000061ff000000"));
     assert_eq!(row.get(1).unwrap(), Some("b"));
     assert_eq!(row.to_row().unwrap().defects().len(), 1);
-}
-
-#[test]
-fn literal_has_the_value_and_never_other_sql() {
-    let id = Some("X'0190aabbccdd7eef8001020304050000'");
-    for (sql_type, text, expected) in [
-        (
-            "bigint unsigned",
-            "18446744073709551615",
-            Some("18446744073709551615"),
-        ),
-        ("int", "1 OR 1", None),
-        ("int", "inf", None),
-        ("float", "0.1", Some("1.0000000149011612e-1")),
-        ("double", "inf", None),
-        ("bit(4)", "0101", Some("5")),
-        ("varchar(9)", "it's", Some("'it''s'")),
-        ("binary(16)", r"\x0190aabbccdd7eef8001020304050000", id),
-        ("binary(16)", "0190aabb-ccdd-7eef-8001-020304050000", id),
-        ("binary(16)", "AZCqu8zdfu+AAQIDBAUAAA==", id),
-        ("binary(16)", "'", None),
-    ] {
-        let sql = literal(&column(sql_type, None), text);
-        assert_eq!(sql.as_deref(), expected, "{sql_type} {text}");
-    }
 }
