@@ -62,8 +62,6 @@ pub(crate) enum Body<'a> {
         sql: &'a [u8],
         /// The session's `sql_mode`, as a bit set.
         sql_mode: u64,
-        /// The collation ID of the client's character set.
-        charset: Option<u16>,
     },
     /// The commit of a transaction.
     Xid,
@@ -96,8 +94,6 @@ pub(crate) enum Body<'a> {
 pub(crate) struct Rows<'a> {
     pub(crate) kind: RowsKind,
     pub(crate) table_id: u64,
-    /// Whether this is the statement's last event, after which its table IDs are void.
-    pub(crate) ends_statement: bool,
     /// The number of columns, the bitmap of those present (two for an update), and the images.
     pub(crate) rest: &'a [u8],
 }
@@ -198,20 +194,12 @@ fn parse_query(mut fields: Fields<'_>, extra_bytes: usize) -> Option<Body<'_>> {
     let variables_length = fields.u16()?;
     fields.take(extra_bytes)?;
     let mut variables = Fields(fields.take(variables_length.into())?);
-    let (mut sql_mode, mut charset) = (0, None);
-    // Variables have no length, but the server writes those that matter here first.
+    let mut sql_mode = 0;
+    // Variables have no length, but the server writes only its flags before the mode.
     while let Some(code) = variables.u8() {
         match code {
-            0 | 3 => drop(variables.take(4)?),
+            0 => drop(variables.take(4)?),
             1 => sql_mode = variables.uint(8)?,
-            6 => {
-                let length = variables.u8()?;
-                variables.take(length.into())?;
-            }
-            4 => {
-                charset = Some(variables.u16()?);
-                break;
-            }
             _ => break,
         }
     }
@@ -219,7 +207,6 @@ fn parse_query(mut fields: Fields<'_>, extra_bytes: usize) -> Option<Body<'_>> {
         database: take_name(&mut fields, database_length)?,
         sql: fields.0,
         sql_mode,
-        charset,
     })
 }
 
@@ -246,7 +233,7 @@ fn take_name<'a>(fields: &mut Fields<'a>, length: u8) -> Option<&'a str> {
 
 fn parse_rows(mut fields: Fields<'_>, kind: RowsKind, has_extra_data: bool) -> Option<Body<'_>> {
     let table_id = fields.uint(6)?;
-    let ends_statement = fields.u16()? & 1 != 0;
+    let _flags = fields.u16()?;
     if has_extra_data {
         // The length includes its own two bytes.
         let length = fields.u16()?.checked_sub(2)?;
@@ -255,7 +242,6 @@ fn parse_rows(mut fields: Fields<'_>, kind: RowsKind, has_extra_data: bool) -> O
     Some(Body::Rows(Rows {
         kind,
         table_id,
-        ends_statement,
         rest: fields.0,
     }))
 }
