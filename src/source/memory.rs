@@ -10,6 +10,7 @@ mod application;
 pub(crate) mod changes;
 mod reader;
 mod session;
+#[cfg(test)]
 mod snapshot;
 mod state;
 

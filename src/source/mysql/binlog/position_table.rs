@@ -1,0 +1,236 @@
+//! A table in the source database as the [`PositionStore`] (`outboxd.position.table`).
+//!
+//! A row has the same key and offset as the record in Kafka Connect's offsets topic. Only the session
+//! that holds the connector's lock writes it, and only while the row is as that session has left it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use openssl::sha::sha256;
+use serde_json::Value;
+
+use super::position::BinlogPosition;
+use super::source::BinlogSource;
+use crate::model::{Finding, TableName, advice, sql};
+use crate::source::changes::{IDLE_STORE_INTERVAL, PositionStore, Result, SourcePosition};
+use crate::source::mysql::connection::{Connection, literal, quote, quote_table};
+use crate::source::mysql::error::MySqlError;
+
+/// The privileges that the connector needs on the table.
+pub(crate) const PRIVILEGES: &str = "SELECT, INSERT, UPDATE";
+/// The column with the offset. Its name identifies a position table that is no longer configured.
+const OFFSET: &str = "outboxd_offset";
+
+/// The table or its database is missing, or the user lacks a privilege. The server tells a user
+/// without privileges only the latter.
+const ACCESS_ERRORS: [u16; 5] = [1044, 1049, 1142, 1143, 1146];
+const READ_ONLY_ERRORS: [u16; 2] = [1290, 1836];
+const UNKNOWN_COLUMN: u16 = 1054;
+const DUPLICATE_KEY: u16 = 1062;
+
+/// Returns the statement that creates the table.
+pub(crate) fn create_statement(table: &TableName) -> String {
+    format!(
+        "CREATE TABLE IF NOT EXISTS {} (connector varchar(255) NOT NULL, topic_prefix varchar(255) NOT NULL, \
+         {OFFSET} mediumtext NOT NULL, stored_at datetime(6) NOT NULL, PRIMARY KEY (connector, topic_prefix)) \
+         ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin;",
+        quote_table(table)
+    )
+}
+
+/// One connector's row.
+pub(super) struct PositionTable {
+    connection: Arc<Connection>,
+    name: TableName,
+    /// The literals of the row's key.
+    key: String,
+    /// The text that this session has last read or written.
+    known: Option<String>,
+    /// Whether the last load has reported the table.
+    is_unusable: bool,
+}
+
+impl PositionTable {
+    pub(super) fn new(connection: Arc<Connection>, name: TableName, source: &BinlogSource) -> Self {
+        Self {
+            connection,
+            name,
+            key: key(source),
+            known: None,
+            is_unusable: false,
+        }
+    }
+
+    /// Returns the finding for an error that the table or the privileges cause.
+    async fn explain(&self, error: MySqlError) -> Result<Finding> {
+        let name = &self.name;
+        let problem = format!("Position table {name} cannot be used: {error}.");
+        Ok(match error.code() {
+            Some(code) if ACCESS_ERRORS.contains(&code) => {
+                let rows = self.connection.query("SELECT CURRENT_USER()").await?;
+                let account = rows.first().and_then(|it| it.text(0)?.rsplit_once('@'));
+                let (user, host) = account.unwrap_or_default();
+                let (table, user, host) = (quote_table(name), quote(user), quote(host));
+                let grant = format!("GRANT {PRIVILEGES} ON {table} TO {user}@{host};");
+                Finding::error(problem, sql(format!("{}\n{grant}", create_statement(name))))
+            }
+            Some(code) if READ_ONLY_ERRORS.contains(&code) => Finding::wait(
+                problem,
+                advice("connect to the writable server, or remove outboxd.position.table"),
+            ),
+            Some(UNKNOWN_COLUMN) => Finding::error(
+                problem,
+                advice(
+                    "set outboxd.position.table to a table that `outboxd setup FILE` has defined",
+                ),
+            ),
+            _ => return Err(error.into()),
+        })
+    }
+
+    fn conflict(&self) -> MySqlError {
+        let name = &self.name;
+        MySqlError::NotYet(format!(
+            "another process has changed the position in {name}; loading it again"
+        ))
+    }
+}
+
+#[async_trait]
+impl PositionStore for PositionTable {
+    async fn load(&mut self, findings: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
+        let row = select(&self.connection, &self.name, &self.key).await;
+        self.is_unusable = row.is_err();
+        self.known = match row {
+            Ok(row) => row.map(|(_, text)| text),
+            Err(error) => {
+                findings.push(self.explain(error).await?);
+                None
+            }
+        };
+        let Some(text) = &self.known else {
+            return Ok(None);
+        };
+        let position = BinlogPosition::from_offset(&parse(text, &self.name)?);
+        let position = position.ok_or_else(|| invalid_offset(&self.name))?;
+        Ok(Some(SourcePosition::new(position)))
+    }
+
+    fn continues_debezium(&self) -> bool {
+        true
+    }
+
+    /// Each write is a transaction in the binlog, which is replicated and retained.
+    fn idle_interval(&self) -> Duration {
+        IDLE_STORE_INTERVAL
+    }
+
+    async fn check_writable(&self) -> Result<Option<Finding>> {
+        if self.is_unusable {
+            return Ok(None);
+        }
+        let table = quote_table(&self.name);
+        let sql = format!(
+            "UPDATE {table} SET {OFFSET} = '', stored_at = stored_at WHERE FALSE; INSERT INTO {table} \
+             (connector, topic_prefix, {OFFSET}, stored_at) SELECT '', '', '', NOW() FROM DUAL WHERE FALSE"
+        );
+        match self.connection.execute(&sql).await {
+            Ok(_) => Ok(None),
+            Err(error) => self.explain(error).await.map(Some),
+        }
+    }
+
+    async fn initialise(&mut self, start: &SourcePosition) -> Result<()> {
+        if self.known.is_some() {
+            return Ok(());
+        }
+        let text = start.get::<BinlogPosition>()?.to_offset().to_string();
+        let sql = format!(
+            "INSERT INTO {} (connector, topic_prefix, {OFFSET}, stored_at) VALUES ({}, {}, UTC_TIMESTAMP(6))",
+            quote_table(&self.name),
+            self.key,
+            literal(&text)
+        );
+        match self.connection.execute(&sql).await {
+            Err(error) if error.code() == Some(DUPLICATE_KEY) => Err(self.conflict()),
+            result => result,
+        }?;
+        self.known = Some(text);
+        Ok(())
+    }
+
+    async fn store(&mut self, _: &SourcePosition, position: &SourcePosition) -> Result<()> {
+        let text = position.get::<BinlogPosition>()?.to_offset().to_string();
+        let known = self.known.as_deref().unwrap_or_default();
+        let sql = format!(
+            "UPDATE {} SET {OFFSET} = {}, stored_at = UTC_TIMESTAMP(6) WHERE (connector, topic_prefix) = ({}) \
+             AND SHA2({OFFSET}, 256) = '{}'",
+            quote_table(&self.name),
+            literal(&text),
+            self.key,
+            hex::encode(sha256(known.as_bytes()))
+        );
+        if self.connection.execute(&sql).await? == 0 {
+            return Err(self.conflict().into());
+        }
+        self.known = Some(text);
+        Ok(())
+    }
+}
+
+/// Returns the connector's latest offset in any position table that the user can see.
+pub(super) async fn find_offset(
+    connection: &Connection,
+    source: &BinlogSource,
+) -> Result<Option<Value>> {
+    let sql = format!(
+        "SELECT table_schema, table_name FROM information_schema.columns WHERE column_name = '{OFFSET}'"
+    );
+    let mut latest = None;
+    for row in connection.query(&sql).await? {
+        let [schema, name] = [0, 1].map(|index| row.text(index).unwrap_or_default().to_owned());
+        let table = TableName { schema, name };
+        let row = match select(connection, &table, &key(source)).await {
+            // The table has just been dropped, or has the column by coincidence.
+            Err(error) if matches!(error.code(), Some(1049 | 1146 | UNKNOWN_COLUMN)) => None,
+            result => result?,
+        };
+        latest = latest.max(row.map(|row| (row, table)));
+    }
+    let offset = latest.map(|((_, text), table)| parse(&text, &table));
+    Ok(offset.transpose()?)
+}
+
+fn key(source: &BinlogSource) -> String {
+    let (connector, prefix) = (literal(&source.connector), literal(&source.topic_prefix));
+    format!("{connector}, {prefix}")
+}
+
+/// Returns the time at which a row was stored, and its offset.
+async fn select(
+    connection: &Connection,
+    table: &TableName,
+    key: &str,
+) -> std::result::Result<Option<(String, String)>, MySqlError> {
+    let table = quote_table(table);
+    let sql = format!(
+        "SELECT stored_at, {OFFSET} FROM {table} WHERE (connector, topic_prefix) = ({key})"
+    );
+    let rows = connection.query(&sql).await?;
+    Ok(rows.first().map(|row| {
+        let text = |index| row.text(index).unwrap_or_default().to_owned();
+        (text(0), text(1))
+    }))
+}
+
+fn parse(text: &str, table: &TableName) -> std::result::Result<Value, MySqlError> {
+    serde_json::from_str(text).map_err(|_| invalid_offset(table))
+}
+
+fn invalid_offset(table: &TableName) -> MySqlError {
+    MySqlError::Unusable(format!(
+        "the connector's offset in {table} is invalid, or a later release of outboxd has written it; \
+         restore the row, or use that release"
+    ))
+}

@@ -1,0 +1,94 @@
+//! `outboxd skip`, for events and for the places at which the binlog cannot be read.
+
+use crate::support::mysql::{Outbox, Server, insert_sql};
+use crate::support::outboxd::CommandOutput;
+
+/// Runs a command as a message prints it, between backticks.
+fn run_printed(outbox: &Outbox, message: &str, name: &str, first_flag: &str) -> CommandOutput {
+    let (_, command) = message
+        .split_once(&format!("`outboxd {name} "))
+        .expect(message);
+    let (command, _) = command.split_once('`').unwrap();
+    let flags = &command[command.find(first_flag).expect(command)..];
+    let parts = flags.split('\'').enumerate();
+    let arguments = parts.flat_map(|(index, part)| match index % 2 {
+        0 => part.split_whitespace().collect(),
+        _ => vec![part],
+    });
+    outbox.setup.run_command(name, &Vec::from_iter(arguments))
+}
+
+const DDL: &str = "CREATE TABLE outbox (id bigint AUTO_INCREMENT PRIMARY KEY, aggregatetype varchar(64), \
+    aggregateid varchar(64), payload json, created_at timestamp(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6))";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn printed_commands_pass_a_statement_and_a_poison_event_while_the_connector_runs() {
+    let outbox = Outbox::with_table(&Server::shared(), DDL).await;
+    let mut outboxd = outbox.start().await;
+    let [first, hidden, poison, last] = [1, 2, 3, 4].map(|id| insert_sql(id, "k", "{}"));
+    let poison = poison.replace("'order'", "'no topic!'");
+    let statement = format!("SET binlog_format = STATEMENT; {hidden}; SET binlog_format = ROW");
+    outbox
+        .execute(&[first, statement, poison, last].join("; "))
+        .await;
+    outboxd.wait_for_ready_status(503).await;
+    let peek = outbox.setup.run_command("peek", &[]);
+    assert_ne!(peek.code, 0, "{peek}");
+
+    let elsewhere = [
+        "--transaction",
+        "--position",
+        "binlog.000001:4",
+        "--reason",
+        "test",
+    ];
+    let refused = outbox.setup.run_command("skip", &elsewhere);
+    assert_eq!(refused.code, 1, "{refused}");
+    let skip = run_printed(&outbox, &peek.stderr, "skip", "--transaction");
+    skip.assert_exit(0, &[]);
+    assert_eq!(outbox.delivered_ids(), [1]);
+    let again = run_printed(&outbox, &peek.stderr, "skip", "--transaction");
+    assert_eq!(again.code, 1, "{again}");
+
+    let audit = run_printed(&outbox, &skip.stdout, "audit", "--since");
+    audit.assert_exit(0, &["1 event sent"]);
+    let event = outbox
+        .setup
+        .run_command("skip", &["--id", "3", "--reason", "test"]);
+    event.assert_exit(0, &[]);
+    assert_eq!(outbox.wait_for_id(4).await, [1, 2, 4]);
+    outboxd.wait_for_ready_status(200).await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn purge_is_passed_by_the_printed_commands_or_by_a_snapshot() {
+    let server = Server::dedicated().start();
+    let mut outbox = Outbox::with_table(&server, DDL).await;
+    assert_eq!(outbox.start().await.stop().await, 0);
+    outbox.execute(&insert_sql(1, "k", "{}")).await;
+    outbox.purge_binlogs().await;
+    outbox.execute(&insert_sql(2, "k", "{}")).await;
+    let (code, log) = outbox.setup.run_until_exit();
+    assert_eq!(code, 3, "{log}");
+    let peek = outbox.setup.run_command("peek", &[]);
+    let skip = run_printed(&outbox, &peek.stderr, "skip", "--transaction");
+    skip.assert_exit(0, &[]);
+    let flag = if skip.stdout.contains("--all") {
+        "--all"
+    } else {
+        "--since"
+    };
+    run_printed(&outbox, &skip.stdout, "audit", flag).assert_exit(0, &["1 event sent"]);
+    let mut outboxd = outbox.start().await;
+    assert_eq!(outbox.wait_for_id(2).await, [1, 2]);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+
+    outbox.execute(&insert_sql(3, "k", "{}")).await;
+    outbox.purge_binlogs().await;
+    outbox.setup.set("snapshot.mode", "when_needed");
+    let mut outboxd = outbox.start().await;
+    assert_eq!(outbox.wait_for_id(3).await, [1, 2, 1, 2, 3]);
+    assert_eq!(outboxd.unsent_events("accepted_gap").await, 1.0);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}

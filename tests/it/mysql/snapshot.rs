@@ -1,0 +1,142 @@
+//! The snapshot of the rows that predate a connector.
+
+use std::collections::BTreeSet;
+
+use crate::support::mysql::{Outbox, Server, insert_sql};
+use crate::support::proxy::Fault;
+use crate::support::services::{DedicatedKafka, Services};
+use crate::support::{eventually, topic};
+
+/// Returns the statement that inserts events with these IDs, and a payload of this size.
+fn insert_many(first: u64, last: u64, size: usize) -> String {
+    format!(
+        "SET cte_max_recursion_depth = 100000; \
+         INSERT INTO outbox (id, aggregatetype, aggregateid, payload) \
+         WITH RECURSIVE n (i) AS (SELECT {first} UNION ALL SELECT i + 1 FROM n WHERE i < {last}) \
+         SELECT i, 'order', 'k', JSON_ARRAY(REPEAT('x', {size})) FROM n"
+    )
+}
+
+fn first_copies(mut ids: Vec<u64>) -> Vec<u64> {
+    let mut seen = BTreeSet::new();
+    ids.retain(|id| seen.insert(*id));
+    ids
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_follows_the_creation_time_and_is_taken_once() {
+    let ddl = "CREATE TABLE outbox (id varchar(9) NOT NULL, aggregatetype varchar(64), aggregateid varchar(64), \
+               payload json, uuid binary(16) PRIMARY KEY DEFAULT (UNHEX(LEFT(SHA2(id, 256), 32))), created_at timestamp(6) NULL)";
+    let mut outbox = Outbox::with_table(&Server::shared(), ddl).await;
+    outbox.setup.set("snapshot.mode", "initial");
+    outbox.setup.use_small_limits();
+    outbox.execute(&insert_many(1, 300, 1)).await;
+    let times =
+        "UPDATE outbox SET created_at = FROM_UNIXTIME(1700000000 + id / 10) WHERE id <> '1'";
+    outbox.execute(times).await;
+    let status = outbox.setup.run_command("status", &["--json"]);
+    status.assert_exit(0, &["\"snapshot_pending\": true"]);
+    let peek = outbox.setup.run_command("peek", &[]);
+    peek.assert_exit(0, &["[\"x\"]"]);
+
+    for id in [301, 302] {
+        let mut outboxd = outbox.start().await;
+        outbox.execute(&insert_sql(id, "k", "{}")).await;
+        assert_eq!(outbox.wait_for_id(id).await, Vec::from_iter(1..=id));
+        assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_waits_for_a_logged_transaction_without_blocking_others() {
+    let mut outbox = Outbox::new().await;
+    outbox.setup.set("snapshot.mode", "initial");
+    outbox.execute(&insert_many(1, 3, 1)).await;
+    // A prepared transaction is in the binlog but invisible, like one that is being committed.
+    let (session, name) = (outbox.open_session().await, &outbox.name);
+    let insert = insert_sql(4, "k", "{}");
+    let prepare = format!("XA START '{name}'; {insert}; XA END '{name}'; XA PREPARE '{name}'");
+    session.execute(&prepare).await;
+    let mut outboxd = outbox.setup.spawn();
+    let waits = format!(
+        "SELECT 1 FROM performance_schema.data_locks WHERE object_schema = '{name}' AND lock_status = 'WAITING'"
+    );
+    eventually("the snapshot waits", async || {
+        outbox.query_text(&waits).await
+    })
+    .await;
+    let writes =
+        "SELECT id FROM outbox WHERE id = 2 FOR UPDATE NOWAIT; DELETE FROM outbox WHERE id = 2";
+    outbox.execute(writes).await;
+    outbox.execute(&insert_sql(5, "k", "{}")).await;
+    session.execute(&format!("XA COMMIT '{name}'")).await;
+    assert_eq!(first_copies(outbox.wait_for_id(5).await), [1, 3, 4, 5]);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_snapshot_survives_a_migration_and_concurrent_inserts() {
+    const ROWS: u64 = 500;
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let services = Services::without_postgres().with_kafka(&kafka);
+    let ddl = crate::support::mysql::OUTBOX_DDL;
+    let mut outbox = Outbox::with_services(&Server::shared(), ddl, services).await;
+    outbox.setup.set("snapshot.mode", "initial");
+    outbox.setup.set("max.queue.size", "10");
+    outbox.setup.set("max.batch.size", "5");
+    outbox.setup.use_kafka_proxy(&proxy);
+    outbox.execute(&insert_many(1, ROWS, 100)).await;
+    // This transaction holds up each snapshot until the test has made the broker unavailable.
+    let (gate, name) = (outbox.open_session().await, &outbox.name);
+    let waits = format!(
+        "SELECT 1 FROM performance_schema.data_locks WHERE object_schema = '{name}' AND lock_status = 'WAITING'"
+    );
+    let start_stalled = async || {
+        gate.execute("BEGIN; SELECT id FROM outbox WHERE id = 1 FOR UPDATE")
+            .await;
+        let outboxd = outbox.setup.spawn();
+        eventually("the snapshot waits", async || {
+            outbox.query_text(&waits).await
+        })
+        .await;
+        proxy.set_fault(Fault::Cut);
+        gate.execute("COMMIT").await;
+        let is_sending = async || {
+            outboxd.http_address()?;
+            let rows = outboxd.metric("outboxd_snapshot_rows_total").await;
+            rows.filter(|rows| *rows > 0.0)
+        };
+        eventually("rows are in flight", is_sending).await;
+        outboxd
+    };
+    let mut outboxd = start_stalled().await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    assert_eq!(outbox.stored_offset().unwrap()["snapshot_completed"], false);
+    proxy.set_fault(Fault::None);
+    // Only the binlog has this event.
+    let short_lived = format!(
+        "{}; DELETE FROM outbox WHERE id = 9000",
+        insert_sql(9000, "other", "{}")
+    );
+    outbox.execute(&short_lived).await;
+
+    let mut outboxd = start_stalled().await;
+    let migration = "SET lock_wait_timeout = 20; ALTER TABLE outbox DROP COLUMN type, ADD COLUMN note text FIRST";
+    outbox.execute(migration).await;
+    proxy.set_fault(Fault::None);
+    for id in ROWS + 1..=ROWS + 20 {
+        outbox.execute(&insert_sql(id, "k", "{}")).await;
+    }
+    outbox.wait_until_stored().await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    let mut ids = first_copies(outbox.delivered_ids());
+    assert!(ids.contains(&9000));
+    ids.retain(|id| *id != 9000);
+    assert_eq!(ids, Vec::from_iter(1..=ROWS + 20));
+    let records = topic::read_all(&outbox.kafka, &outbox.topic);
+    assert!(
+        records
+            .iter()
+            .all(|it| ["k", "other"].contains(&&*it.key_text()))
+    );
+}
