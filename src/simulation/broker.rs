@@ -2,11 +2,13 @@
 //!
 //! - `kafka` is an idempotent client, and `transactions` adds transactions to it.
 //! - `queue` and `exchange` are transports for the production queued producer.
+//! - `offsets` is the topic with a change log's position.
 //! - `meter` shows the oracle what a producer holds.
 
 mod exchange;
 mod kafka;
 mod meter;
+mod offsets;
 mod queue;
 mod transactions;
 
@@ -27,10 +29,12 @@ use super::world::{World, delay, millis};
 use crate::model::OutgoingRecord;
 use crate::sink::queued::QueuedProducer;
 use crate::sink::{
-    Capabilities, Endpoint, NoTransactions, Reports, SinkDriver, SinkError, SinkProducer,
-    TransactionalSink,
+    Capabilities, Endpoint, NoTransactions, OffsetTopic, PositionTopic, Reports, SinkDriver,
+    SinkError, SinkProducer, TransactionalSink,
 };
 use transactions::Coordinator;
+
+pub(super) use offsets::OffsetRecord;
 
 /// The size of the largest value that a topic accepts at first.
 pub(super) const SIZE_LIMIT: usize = 1000;
@@ -63,6 +67,7 @@ pub(super) struct Broker {
     /// What consumers can read, in order.
     pub(super) stored: Vec<(EventNumber, Record)>,
     pub(super) coordinator: Coordinator,
+    pub(super) offset_record: Option<Arc<dyn OffsetRecord>>,
     /// The number of the next batch, for each producer and partition.
     next_batches: BTreeMap<u64, u64>,
     /// Requests that their clients have given up on.
@@ -267,6 +272,11 @@ impl SinkDriver for BrokerAccess {
                 Box::new(QueuedProducer::on_runtime(transport, reports, runtime))
             }
         })
+    }
+
+    fn offset_topic(&self, _: PositionTopic) -> Option<Arc<dyn OffsetTopic>> {
+        let record = self.broker().offset_record.clone()?;
+        Some(Arc::new(offsets::Offsets(self.clone(), record)))
     }
 
     fn transactions(&self) -> Result<&dyn TransactionalSink, NoTransactions> {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::FutureExt;
 
+use super::broker::OffsetRecord;
 use super::fault::Fault;
 use super::link::Network;
 use super::options::Source;
@@ -47,6 +48,11 @@ pub(super) trait Database {
     /// (rule R2).
     fn is_drained(&self) -> bool {
         self.pending().is_empty()
+    }
+
+    /// Returns the position, if the broker's offsets topic has it.
+    fn offset_record(&self) -> Option<Arc<dyn OffsetRecord>> {
+        None
     }
 
     /// Runs the production loop for this kind of database.

@@ -72,6 +72,10 @@ pub(super) struct Options {
     pub(super) sink: Sink,
     /// Whether the queued producer's broker behaves like RabbitMQ.
     pub(super) has_exchanges: bool,
+    /// Whether a change log's position is in the broker's offsets topic.
+    pub(super) has_offsets_topic: bool,
+    /// Whether a change log's connector starts with a snapshot.
+    pub(super) has_snapshot: bool,
     pub(super) replicas: usize,
     pub(super) has_dead_letters: bool,
     pub(super) exits_on_fatal: bool,
@@ -100,6 +104,8 @@ impl Options {
             source,
             sink,
             has_exchanges: false,
+            has_offsets_topic: false,
+            has_snapshot: false,
             replicas: 1,
             has_dead_letters: false,
             exits_on_fatal: false,

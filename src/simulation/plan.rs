@@ -51,12 +51,17 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
         ),
         _ => (Table(pick(rng, &[Keys, Keys, Any])), &[Kafka, Queued]),
     };
+    let (sink, replicas) = (pick(rng, sinks), rng.usize(1..=2));
+    let has_dead_letters = rng.u8(..3) == 0;
     Options {
         source,
-        sink: pick(rng, sinks),
+        sink,
         has_exchanges: seed % 2 == 1,
-        replicas: rng.usize(1..=2),
-        has_dead_letters: rng.u8(..3) == 0,
+        has_offsets_topic: source == Changes && sink == Kafka && !seed.is_multiple_of(3),
+        // Without dead letters, only the deletion of a poison row lets a snapshot complete.
+        has_snapshot: source == Changes && has_dead_letters && !seed.is_multiple_of(5),
+        replicas,
+        has_dead_letters,
         exits_on_fatal: rng.u8(..4) == 0,
         on_refusal: pick(rng, &[OnRefusal::Hold, OnRefusal::Hold, OnRefusal::Skip]),
         max_attempts: rng.i32(1..=3),
@@ -218,7 +223,18 @@ impl Plan {
                         .set_harmless_faults(harmless_faults(self.options));
                 }
                 scenario.world.set_rates(self.rates.clone());
-                (0..self.options.replicas).for_each(|index| scenario.start(index));
+                let starter = Rc::clone(&scenario);
+                let start = move || (0..starter.replicas.len()).for_each(|it| starter.start(it));
+                match self.actions.get(self.actions.len() / 3) {
+                    // A snapshot needs rows that predate the connector.
+                    Some(&(time, _)) if self.options.has_snapshot => {
+                        drop(spawn_local(async move {
+                            sleep(Duration::from_millis(time)).await;
+                            start();
+                        }))
+                    }
+                    _ => start(),
+                }
                 let operator = Rc::clone(&scenario);
                 spawn_local(async move { operator.operate().await });
                 let tasks = self.actions.iter().cloned().map(|(time, action)| {

@@ -69,9 +69,14 @@ pub(super) fn simulate(
     LocalSet::new().block_on(&runtime, async {
         let world = World::new(options, promises(options, faults));
         let config = options.settings();
+        let (database, broker) = (
+            database::create(&world, &config),
+            Arc::<Mutex<Broker>>::default(),
+        );
+        broker.lock().offset_record = database.offset_record();
         let scenario = Rc::new(Scenario {
-            database: database::create(&world, &config),
-            broker: Arc::default(),
+            database,
+            broker,
             is_skipping: Cell::new(false),
             replicas: (0..options.replicas).map(|_| Replica::default()).collect(),
             world: Arc::clone(&world),

@@ -19,6 +19,7 @@ mod isolation;
 mod large_rows;
 mod mapping_faults;
 mod migrations;
+mod offsets_topic;
 mod privileges;
 mod queue;
 mod restrictions;

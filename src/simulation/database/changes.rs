@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::FutureExt;
 use parking_lot::Mutex;
+use serde_json::Value;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
@@ -16,6 +17,7 @@ use crate::model::{Finding, TableSelection};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::run::run_changes;
 use crate::relay::{ChangeSkipRequest, ProcessMode, RunFailure, skip_changes};
+use crate::simulation::broker::OffsetRecord;
 use crate::simulation::fault::Fault;
 use crate::simulation::link::{Network, Session};
 use crate::simulation::oracle::{EventNumber, Row};
@@ -23,10 +25,10 @@ use crate::simulation::process::Process;
 use crate::simulation::world::{World, delay};
 use crate::source::SourceOrigin;
 use crate::source::changes::{
-    Batch, ChangeContext, ChangeSession, ChangeSource, Inspection, PositionStore, Result,
-    SourcePosition,
+    Batch, ChangeContext, ChangeSession, ChangeSource, Continuity, Inspection, PositionStore,
+    Result, SnapshotRows, SourcePosition,
 };
-use crate::source::memory::changes::{LogState, MemoryLog};
+use crate::source::memory::changes::{LogState, MemoryLog, Offset};
 
 /// The interval at which an idle log is read, which shows a lost connection.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -36,11 +38,38 @@ struct Server {
     network: Network,
     log: MemoryLog,
     committed: Notify,
+    /// The furthest position so far. A delayed write to the topic can replace it with an earlier one.
+    furthest: Mutex<usize>,
+}
+
+impl OffsetRecord for Server {
+    fn get(&self) -> Option<Vec<u8>> {
+        let offset = self.log.state.borrow().offset()?;
+        Some(offset.to_json().to_string().into_bytes())
+    }
+
+    fn set(&self, value: &[u8]) {
+        let offset = Offset::from_json(&serde_json::from_slice(value).unwrap()).unwrap();
+        let before = self.stored();
+        self.log.state.send_modify(|state| state.set_offset(offset));
+        self.on_stored("broker", before);
+    }
 }
 
 impl Server {
+    /// Returns the number of transactions that a new instance would not send.
     fn stored(&self) -> usize {
-        self.log.state.borrow().stored.unwrap_or(0)
+        let offset = self.log.state.borrow().offset();
+        offset.filter(|it| !it.1).map_or(0, |it| it.0)
+    }
+
+    /// Has the oracle judge the position that has replaced `before`.
+    fn on_stored(&self, actor: impl std::fmt::Display, before: usize) {
+        let (stored, mut furthest) = (self.stored(), self.furthest.lock());
+        *furthest = stored.max(*furthest);
+        let events = self.events(before, stored);
+        (self.world).record(actor, format_args!("stores {stored}, after {events:?}"));
+        (events.into_iter()).for_each(|event| self.world.on_confirmed(event));
     }
 
     /// Returns the events of these transactions.
@@ -60,7 +89,9 @@ impl ChangeDatabase {
     pub(super) fn new(world: &Arc<World>, tables: TableSelection) -> Self {
         let state = watch::Sender::new(LogState {
             read_ahead: world.options.batch_size - 1,
-            stored: Some(0),
+            stored: (!world.options.has_snapshot).then_some(0),
+            starts_with_snapshot: world.options.has_snapshot,
+            uses_topic: world.options.has_offsets_topic,
             ..LogState::default()
         });
         Self {
@@ -69,6 +100,7 @@ impl ChangeDatabase {
                 network: Network::default(),
                 log: MemoryLog { tables, state },
                 committed: Notify::new(),
+                furthest: Mutex::default(),
             }),
             open_transactions: Mutex::default(),
         }
@@ -109,7 +141,17 @@ impl Database for ChangeDatabase {
     }
 
     fn is_drained(&self) -> bool {
-        self.server.stored() == self.server.log.state.borrow().transactions.len()
+        let server = &self.server;
+        let stored = match server.world.options.has_offsets_topic {
+            true => server.stored().max(*server.furthest.lock()),
+            false => server.stored(),
+        };
+        stored == server.log.state.borrow().transactions.len()
+    }
+
+    fn offset_record(&self) -> Option<Arc<dyn OffsetRecord>> {
+        let has_topic = self.server.world.options.has_offsets_topic;
+        has_topic.then(|| Arc::clone(&self.server) as _)
     }
 
     async fn run(&self, launch: Launch<'_>) -> std::result::Result<(), RunFailure> {
@@ -128,9 +170,12 @@ impl Database for ChangeDatabase {
     }
 
     fn accept_loss(&self) {
-        let (server, stored) = (&self.server, self.server.stored());
-        let removed = server.log.state.borrow().removed;
-        if stored < removed {
+        let server = &self.server;
+        let (stored, removed) = {
+            let state = server.log.state.borrow();
+            (state.stored, state.removed)
+        };
+        if let Some(stored) = stored.filter(|it| *it < removed) {
             let events = server.events(stored, removed);
             (server.world).record("operator", format_args!("accepts the loss of {events:?}"));
             (events.into_iter()).for_each(|event| server.world.oracle().excuse(event));
@@ -143,7 +188,7 @@ impl Database for ChangeDatabase {
         let has_changed = server.log.state.send_if_modified(|state| {
             let (stored, end) = (state.stored.unwrap_or(0), state.transactions.len());
             match fault {
-                Fault::StalePosition if state.removed < stored => {
+                Fault::StalePosition if state.removed < stored && !state.is_snapshot_due => {
                     state.stored = Some(fastrand::usize(state.removed..stored));
                     server.network.shut_down(delay());
                 }
@@ -196,6 +241,15 @@ impl ChangeSource for Client {
             last_read: Instant::now(),
         }))
     }
+
+    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
+        // The log repeats the rows that were committed after the position.
+        self.0.world.oracle().allow_duplicates();
+        let link = self.0.network.connect(&self.1).await?;
+        let rows = link.request(|| execute(self.0.log.open_snapshot())).await;
+        link.close();
+        rows?
+    }
 }
 
 struct LogSession {
@@ -212,15 +266,23 @@ impl ChangeSession for LogSession {
             .await
     }
 
-    fn position_store(&mut self) -> &mut dyn PositionStore {
-        self
+    fn position_store(&mut self) -> Option<&mut dyn PositionStore> {
+        (!self.server.world.options.has_offsets_topic).then_some(self as _)
+    }
+
+    fn encode_offset(&mut self, position: &SourcePosition) -> Result<Value> {
+        Ok(position.get::<Offset>()?.to_json())
+    }
+
+    async fn decode_offset(&mut self, offset: &Value) -> Result<SourcePosition> {
+        Ok(SourcePosition::new(Offset::from_json(offset).unwrap()))
     }
 
     async fn check_position(
         &self,
         stored: Option<&SourcePosition>,
         context: &mut dyn ChangeContext,
-    ) -> Result<Vec<Finding>> {
+    ) -> Result<Continuity> {
         (self
             .session
             .request(|it| execute(it.check_position(stored, context))))
@@ -287,14 +349,14 @@ impl PositionStore for LogSession {
     async fn load(&mut self, findings: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
         (self
             .session
-            .request(|it| execute(it.position_store().load(findings))))
+            .request(|it| execute(it.position_store().unwrap().load(findings))))
         .await
     }
 
     async fn initialise(&mut self, start: &SourcePosition) -> Result<()> {
         (self
             .session
-            .request(|it| execute(it.position_store().initialise(start))))
+            .request(|it| execute(it.position_store().unwrap().initialise(start))))
         .await
     }
 
@@ -302,10 +364,8 @@ impl PositionStore for LogSession {
         let (server, process) = (&self.server, &self.session.link.process);
         let store = self.session.request(|it| {
             let before = server.stored();
-            execute(it.position_store().store(previous, position))?;
-            let events = server.events(before, server.stored());
-            (server.world).record(process, format_args!("stores {position}, after {events:?}"));
-            (events.into_iter()).for_each(|event| server.world.on_confirmed(event));
+            execute(it.position_store().unwrap().store(previous, position))?;
+            server.on_stored(process, before);
             Ok(())
         });
         store.await

@@ -98,10 +98,10 @@ macro_rules! contract_test {
     ($peers:expr, $case:ident, $needs:ident) => {
         #[test]
         fn $case() {
-            for (source, sink) in $peers {
+            for peers in $peers {
                 let options = Options {
                     has_dead_letters: Needs::$needs != Needs::Nothing,
-                    ..Options::new(source, sink)
+                    ..peers
                 };
                 check(options, Fault::ALL, async |run| {
                     run.remove_topic(&run.destination());
@@ -112,11 +112,16 @@ macro_rules! contract_test {
     };
 }
 
-const PEERS: [(Source, Sink); 4] = [
-    (Source::Wal, Sink::Kafka),
-    (Source::Wal, Sink::ExactlyOnce),
-    (Source::Wal, Sink::Queued),
-    (Source::Changes, Sink::Kafka),
+const PEERS: [Options; 5] = [
+    Options::new(Source::Wal, Sink::Kafka),
+    Options::new(Source::Wal, Sink::ExactlyOnce),
+    Options::new(Source::Wal, Sink::Queued),
+    Options::new(Source::Changes, Sink::Kafka),
+    Options {
+        has_offsets_topic: true,
+        has_snapshot: true,
+        ..Options::new(Source::Changes, Sink::Kafka)
+    },
 ];
 
 cases::for_each_case!(contract_test, PEERS);

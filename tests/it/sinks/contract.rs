@@ -53,7 +53,7 @@ impl<L: Log, F: Fixture> Deployment<L, F> {
     async fn new(needs: Needs) -> Self {
         let (broker, database) = F::start(needs == Needs::Outage).await;
         let name = database.name.clone();
-        let (log, mut setup) = L::create(database, &format!("{name}.claim.events"));
+        let (log, mut setup) = L::create(database, &format!("{name}.claim.events")).await;
         broker.configure(&mut setup);
         let mut deployment = Self {
             log,

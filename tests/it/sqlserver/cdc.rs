@@ -239,7 +239,9 @@ async fn audit_counts_unread_and_uncaptured_events_as_pending() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn check_prints_sql_to_enable_cdc() {
-    let fixture = CdcFixture::new();
+    let mut fixture = CdcFixture::new();
+    // Without this, the position would be in the offsets topic.
+    (fixture.setup).set("outboxd.position.table", "dbo.outboxd_position");
     let output = fixture.setup.run_command("check", &[]);
     output.assert_exit(3, &["EXEC sys.sp_cdc_enable_db;"]);
     let grant = "EXEC sys.sp_cdc_enable_db; GRANT SELECT ON SCHEMA::cdc TO claims_relay";

@@ -7,12 +7,13 @@ use crate::sqlserver_mock::MockSqlServer;
 use crate::sqlserver_mock::table::Table;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::mysql::{OUTBOX_DDL, Outbox, Server};
 use crate::support::outboxd::Setup;
 
 /// A database whose connector reads a log. [`super::Subject`] describes the methods.
 pub(super) trait Log: Sized {
     /// Returns the log, and a connector that sends its events to `destination`.
-    fn create(database: TestDatabase, destination: &str) -> (Self, Setup);
+    async fn create(database: TestDatabase, destination: &str) -> (Self, Setup);
 
     async fn write(&self, events: &[(String, usize)]) -> Vec<String>;
 
@@ -29,7 +30,7 @@ fn payload(size: usize) -> String {
 }
 
 impl Log for TestDatabase {
-    fn create(database: TestDatabase, _: &str) -> (Self, Setup) {
+    async fn create(database: TestDatabase, _: &str) -> (Self, Setup) {
         let setup = Setup::new(&database);
         (database, setup)
     }
@@ -58,7 +59,7 @@ impl Log for TestDatabase {
 }
 
 impl Log for MockSqlServer {
-    fn create(_: TestDatabase, destination: &str) -> (Self, Setup) {
+    async fn create(_: TestDatabase, destination: &str) -> (Self, Setup) {
         let mock = Self::start(vec![Table::outbox_messages()]);
         mock.enable_cdc();
         let mut setup = cdc_setup(&mock);
@@ -81,6 +82,60 @@ impl Log for MockSqlServer {
         let stored = cdc.positions.iter().flat_map(|it| it.values()).min();
         stored >= cdc.commit_times.keys().next_back()
     }
+}
+
+/// An outbox on MySQL, whose position is in the offsets topic.
+struct Binlog {
+    database: crate::support::mysql::Database,
+    kafka: String,
+    /// The end of the binlog after the last write. Other tests keep writing to the server.
+    end: std::sync::Mutex<(String, u64)>,
+}
+
+impl Log for Binlog {
+    async fn create(database: TestDatabase, destination: &str) -> (Self, Setup) {
+        let services = database.services.clone();
+        let Outbox {
+            database,
+            mut setup,
+            kafka,
+            ..
+        } = Outbox::with_services(&Server::shared(), OUTBOX_DDL, services).await;
+        setup.set("transforms.outbox.route.topic.replacement", destination);
+        let end = Default::default();
+        (
+            Self {
+                database,
+                kafka,
+                end,
+            },
+            setup,
+        )
+    }
+
+    async fn write(&self, events: &[(String, usize)]) -> Vec<String> {
+        let rows = events
+            .iter()
+            .map(|(key, size)| format!("('claim', '{key}', '{}')", payload(*size)));
+        let rows = Vec::from_iter(rows).join(", ");
+        let sql = format!("INSERT INTO outbox (aggregatetype, aggregateid, payload) VALUES {rows}");
+        let first = self.database.insert_returning_id(&sql).await;
+        let end = self.database.binlog_end().await;
+        *self.end.lock().unwrap() = end;
+        (first..)
+            .take(events.len())
+            .map(|id| id.to_string())
+            .collect()
+    }
+
+    async fn is_confirmed(&self) -> bool {
+        let end = self.end.lock().unwrap().clone();
+        self.database.has_stored(&self.kafka, &end)
+    }
+}
+
+mod binlog {
+    super::super::contract_tests!(super::Binlog, super::super::kafka::Kafka<false>);
 }
 
 mod change_tables {

@@ -1,0 +1,117 @@
+//! Change tables with a read-only user, whose position is in Kafka Connect's offsets topic.
+
+use rdkafka::producer::BaseRecord;
+use serde_json::{Value, json};
+
+use super::cdc::CdcFixture;
+use crate::sqlserver_mock::{DATABASE, USER};
+use crate::support::topic;
+
+impl CdcFixture {
+    fn without_position_table() -> Self {
+        let mut fixture = Self::with_changes();
+        fixture.mock.state().cdc.positions = None;
+        let offsets = fixture.offsets_topic();
+        fixture.setup.set("offset.storage.topic", &offsets);
+        fixture
+    }
+
+    fn offsets_topic(&self) -> String {
+        format!("{}-offsets", self.topic)
+    }
+
+    fn stored_offset(&self) -> Value {
+        let record = topic::read_all(&self.kafka, &self.offsets_topic())
+            .pop()
+            .unwrap();
+        assert_eq!(record.key_text(), offset_key());
+        serde_json::from_slice(&record.value.unwrap()).unwrap()
+    }
+
+    /// Runs the connector until it has delivered exactly what was written.
+    async fn deliver(&self) {
+        let mut outboxd = self.setup.spawn();
+        assert_eq!(self.wait_for_ids(), self.written);
+        assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+        assert_eq!(
+            topic::count(&self.kafka, &self.topic),
+            self.written.len() as i64
+        );
+        self.mock.assert_no_unknown_statements();
+    }
+}
+
+fn offset_key() -> String {
+    json!(["test", {"server": "claims", "database": DATABASE}]).to_string()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_is_kept_in_the_topic_until_a_table_is_created() {
+    let mut fixture = CdcFixture::without_position_table();
+    fixture.setup.run_command("check", &[]).assert_exit(0, &[]);
+    for claims in [0..2, 2..4] {
+        fixture.submit(claims);
+        fixture.deliver().await;
+    }
+    let offset = fixture.stored_offset();
+    let mut fields = offset.as_object().unwrap().values();
+    assert!(
+        fields.all(|it| it.is_string() || it.is_number()),
+        "{offset}"
+    );
+    let status = fixture.setup.run_command("status", &["--json"]);
+    status.assert_exit(0, &[offset["commit_lsn"].as_str().unwrap()]);
+
+    fixture.mock.state().cdc.positions = Some(Default::default());
+    for claims in [4..5, 5..6] {
+        fixture.submit(claims);
+        fixture.deliver().await;
+    }
+    // A table that the user cannot read is not a missing one.
+    let revoke = format!("REVOKE SELECT ON dbo.outboxd_position FROM {USER}");
+    fixture.mock.run(&revoke);
+    assert_eq!(fixture.setup.run_until_exit().0, 3);
+    assert_eq!(fixture.stored_offset(), offset);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_start_continues_from_the_offset_of_debezium() {
+    let mut fixture = CdcFixture::without_position_table();
+    fixture.submit(0..1);
+    let status = fixture.setup.run_command("status", &["--json"]);
+    let status: Value = serde_json::from_str(&status.stdout).unwrap();
+    let offset =
+        json!({"event_serial_no": 0, "commit_lsn": status["captured_lsn"], "change_lsn": "NULL"});
+    let (offsets, key, value) = (fixture.offsets_topic(), offset_key(), offset.to_string());
+    topic::create(&fixture.kafka, &offsets, 1).await;
+    let record = BaseRecord::to(&offsets).key(&key).payload(value.as_str());
+    topic::write_record(&fixture.kafka, record);
+    fixture.written.clear();
+    fixture.submit(1..3);
+    let adopt = fixture.setup.run_command("adopt", &[]);
+    adopt.assert_exit(0, &["in the offsets topic"]);
+    assert!(!adopt.stdout.contains("INSERT INTO"), "{adopt}");
+    fixture.deliver().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removed_changes_stop_delivery_until_they_are_skipped() {
+    let mut fixture = CdcFixture::without_position_table();
+    fixture.submit(0..2);
+    fixture.deliver().await;
+    fixture.submit(2..4);
+    fixture.mock.run_cleanup();
+    let offset = fixture.stored_offset();
+    let place = offset["commit_lsn"].as_str().unwrap();
+    assert_eq!(fixture.setup.run_until_exit().0, 3);
+    let check = fixture.setup.run_command("check", &[]);
+    check.assert_exit(3, &[&format!("--transaction --position {place}")]);
+
+    let arguments = ["--transaction", "--position", place, "--reason", "test"];
+    let skip = fixture.setup.run_command("skip", &arguments);
+    skip.assert_exit(0, &["--all --send"]);
+    let audit = fixture.setup.run_command("audit", &["--all", "--send"]);
+    audit.assert_exit(0, &["2 events sent"]);
+    fixture.submit(4..5);
+    fixture.deliver().await;
+}
