@@ -21,7 +21,7 @@ use crate::relay::error::{Failure, RunFailure};
 use crate::relay::event::PeekedRecord;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::source::changes::{ChangeSource, SourcePosition};
-use crate::source::memory::changes::{LogState, MemoryLog, position};
+use crate::source::memory::changes::{LogState, MemoryLog, Offset, position};
 
 const SETTINGS: &str = "
 connector.class=io.debezium.connector.postgresql.PostgresConnector

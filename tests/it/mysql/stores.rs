@@ -3,7 +3,8 @@
 use rdkafka::producer::BaseRecord;
 use serde_json::{Value, json};
 
-use crate::support::mysql::{Outbox, READER, Server};
+use crate::support::mysql::{OUTBOX_DDL, Outbox, READER, Server};
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
 
 /// Delivers one event in one run, and returns its ID.
@@ -103,6 +104,37 @@ async fn offset_is_found_in_any_partition_and_written_to_the_one_that_connect_us
     let mut records = topic::read_all(&kafka, &offsets);
     records.retain(|it| it.value.as_deref() != Some(value.as_bytes()));
     assert!(!records.is_empty() && records.iter().all(|it| it.partition == partition));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_waits_for_the_permissions_that_check_prints() {
+    let kafka = DedicatedKafka::shared_without_topic_creation();
+    let services = Services::without_postgres().with_kafka(&kafka);
+    let outbox = Outbox::with_services(&Server::shared(), OUTBOX_DDL, services).await;
+    assert_eq!(outbox.start().await.stop().await, 0);
+    let id = outbox.insert("k", "{}").await;
+    // Once a topic has an ACL, all other operations on it are denied.
+    let topic = &outbox.offsets_topic;
+    let rule = format!("--add --allow-principal User:* --operation Describe --topic {topic}");
+    kafka.run_tool("acls", &Vec::from_iter(rule.split(' ')));
+    let command = eventually("check prints the command", async || {
+        let check = outbox.setup.run_command("check", &[]).stdout;
+        let (_, command) = check.split_once("kafka-acls.sh --bootstrap-server ")?;
+        Some(command.lines().next()?.to_owned())
+    })
+    .await;
+
+    let mut outboxd = outbox.setup.spawn();
+    eventually("the topic is the cause", async || {
+        outboxd.http_address()?;
+        let (_, body) = outboxd.get("/health/ready").await;
+        body.contains(topic).then_some(())
+    })
+    .await;
+    assert!(outbox.delivered().is_empty());
+    kafka.run_tool("acls", &Vec::from_iter(command.split(' ').skip(1)));
+    assert_eq!(outbox.wait_for_id(id).await, [id]);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
 /// Returns a Java `HashMap<byte[], byte[]>` with one entry, as Kafka Connect serialises it.

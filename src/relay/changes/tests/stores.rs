@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::{TestConnector, TestRun, event, wait_for};
+use super::{Offset, TestConnector, TestRun, event, wait_for};
 use crate::config::OffsetStore;
 use crate::model::{Finding, Severity};
 use crate::relay::changes::check_changes;
@@ -19,7 +19,6 @@ use crate::sink::{
     Capabilities, Endpoint, OffsetTopic, PositionTopic, Reports, SinkDriver, SinkError,
     SinkProducer, StoredValue,
 };
-use crate::source::memory::changes::Offset;
 
 #[derive(Debug, Default)]
 struct TopicState {
