@@ -2,7 +2,7 @@
 //!
 //! See `tests/golden/README.md`. `make golden CASE=name` runs one case and shows the differences.
 
-mod avro;
+pub mod avro;
 pub mod case;
 #[path = "../../golden/compare.rs"]
 pub mod compare;
@@ -71,7 +71,10 @@ async fn assert_matches_recordings(is_included: impl Fn(&str) -> bool) {
     let mut names = selected_cases("recordings");
     names.retain(|name| Case::load(name).is_supported_by_server());
     assert!(
-        !names.is_empty() || !selected_cases("avro").is_empty(),
+        !names.is_empty()
+            || ["avro", "mysql"]
+                .iter()
+                .any(|dir| !selected_cases(dir).is_empty()),
         "no recording has the requested name"
     );
     names.retain(|name| is_included(name));
@@ -188,7 +191,7 @@ fn every_allowed_difference_is_documented() {
 }
 
 /// Returns the cases in a directory whose names start with `OUTBOXD_GOLDEN_CASE`, if it is set.
-fn selected_cases(dir: &str) -> Vec<String> {
+pub fn selected_cases(dir: &str) -> Vec<String> {
     let prefix = std::env::var("OUTBOXD_GOLDEN_CASE").unwrap_or_default();
     let mut names = all_cases(dir);
     names.retain(|name| name.starts_with(&prefix));

@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::case::Case;
+use super::compare::{Actual, Expected};
 use super::{compare, golden_dir, run_concurrently, selected_cases};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
@@ -14,7 +15,7 @@ use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 
 /// The address of the registry in the recordings.
-const RECORDED_REGISTRY: &str = "http://registry";
+pub const RECORDED_REGISTRY: &str = "http://registry";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_apicurio_in_bytes_and_schemas() {
@@ -53,7 +54,17 @@ async fn replay(name: &str) -> Option<String> {
         }
     }
 
-    let mut actual = case.run_with(&setup, &database, &prefix).await;
+    let actual = case.run_with(&setup, &database, &prefix).await;
+    find_difference(recording, actual, &prefix).await
+}
+
+/// Returns how the records, their schemas and the subjects with `prefix` differ from a recording.
+pub async fn find_difference(
+    recording: &Value,
+    mut actual: Actual,
+    prefix: &str,
+) -> Option<String> {
+    let registry = SchemaRegistry::shared();
     let mut diffs = Vec::new();
     let recorded = recording["records"].as_array().unwrap();
     for (record, recorded) in actual.records.iter_mut().zip(recorded) {
@@ -69,10 +80,11 @@ async fn replay(name: &str) -> Option<String> {
             }
         }
     }
-    diffs.extend(compare::difference(&case.recorded(), &actual));
+    let expected = Expected::from_recording(recording);
+    diffs.extend(compare::difference(&expected, &actual));
 
     let mut subjects = Map::new();
-    for (subject, versions) in registry.schemas(&prefix).await {
+    for (subject, versions) in registry.schemas(prefix).await {
         subjects.insert(subject[prefix.len()..].to_owned(), versions.into());
     }
     let expected = expected_subjects(recording);
