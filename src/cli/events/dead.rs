@@ -9,7 +9,7 @@ use crate::cli::config_args::ConnectorArgs;
 use crate::cli::{Exit, print_data, print_error, print_line, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError, DeadRows};
-use crate::model::quantity;
+use crate::model::{parse_binary_id, quantity};
 use crate::source::poll::{DeadRow, DeadSelection};
 
 /// `outboxd dead`
@@ -172,9 +172,12 @@ fn row_to_json(table: &str, row: &DeadRow) -> serde_json::Value {
 /// Prints the number of affected rows and any requested ids that were not found.
 fn report_affected(affected_rows: &[DeadRow], filter: &RowFilter, action: &str) -> Exit {
     let is_affected = |id: &&String| {
-        affected_rows
-            .iter()
-            .any(|row| row.id.eq_ignore_ascii_case(id))
+        // A binary ID has several spellings.
+        let bytes = parse_binary_id(id.as_bytes());
+        affected_rows.iter().any(|row| {
+            row.id.eq_ignore_ascii_case(id)
+                || bytes.is_some() && bytes == parse_binary_id(row.id.as_bytes())
+        })
     };
     let missing_ids: Vec<&str> = filter
         .ids

@@ -45,7 +45,8 @@ struct Session {
 #[async_trait]
 impl PollSource for MySqlOptions {
     fn database(&self) -> &str {
-        self.database.as_deref().unwrap_or_default()
+        // The tables can be in several databases.
+        self.database.as_deref().unwrap_or("*")
     }
 
     fn location(&self) -> String {
@@ -116,10 +117,6 @@ impl PollSession for Session {
 
     async fn prepare_for_delivery(&self, _instance: Uuid) -> Result<()> {
         Ok(server::prepare_for_delivery(&self.database.connection).await?)
-    }
-
-    async fn make_marks_durable(&self) -> Result<()> {
-        Ok(server::check_durability(&self.database.connection).await?)
     }
 
     async fn read(

@@ -59,10 +59,10 @@ fn concatenation(dialect: &dyn Dialect, table: &Table, terms: &[Term]) -> String
     let terms = terms.iter().map(|term| match term {
         Term::Literal(text) => dialect.literal(text),
         Term::Value { column, path, case } => {
-            let mut value = dialect.quote(column);
-            if !path.fields().is_empty() {
-                value = dialect.json_field(&mapping, &value, path);
-            }
+            let value = match path.fields().is_empty() {
+                true => dialect.term(table, dialect.quote(column)),
+                false => dialect.json_field(&mapping, &dialect.quote(column), path),
+            };
             match case {
                 None => value,
                 Some(LetterCase::Lower) => format!("LOWER({})", dialect.cast_to_text(&value)),

@@ -63,6 +63,11 @@ pub(in crate::source) trait Dialect: Sync {
 
     fn cast_to_text(&self, expression: &str) -> String;
 
+    /// Returns a column in a form that can be concatenated.
+    fn term(&self, _table: &Table, column: String) -> String {
+        column
+    }
+
     /// Concatenates at least two values, leaving out those that are NULL.
     fn concatenate(&self, values: &[String]) -> String {
         format!("CONCAT({})", values.join(", "))

@@ -4,6 +4,7 @@
 
 pub(crate) mod cases;
 mod memory;
+mod mysql;
 mod postgres;
 
 use outboxd::config::AnyConfig;

@@ -11,7 +11,7 @@ use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::queue::{Database, Layout, MySql, list_outboxes, show_create};
 use crate::source::poll::findings::{check_zone_setting, unmappable_table, unmatched_entries};
 use crate::source::poll::{
-    ColumnProperties, EventColumns, EventPlanner, Inspection, MappingProblem, Polling,
+    ColumnProperties, EventColumns, EventPlanner, Inspection, MappingProblem, PollSource, Polling,
     QueueOptions, TableMapping, state_columns,
 };
 use crate::source::sql::SqlDatabase;
@@ -57,8 +57,7 @@ pub(super) async fn inspect(
     );
     let unmatched = options.tables.unmatched(&Vec::from_iter(&visible));
     let unmatched = unmatched.map_err(|error| MySqlError::Unusable(error.to_string()))?;
-    let place = options.database.as_deref().unwrap_or("of this server");
-    let mut findings = unmatched_entries(&outboxes, &unmatched, place);
+    let mut findings = unmatched_entries(&outboxes, &unmatched, options.database());
     for finding in &mut findings {
         finding.mend = Some(advice(format!(
             "correct the name, create the table, or grant privileges on it, without which {account} cannot see it; \

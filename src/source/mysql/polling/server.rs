@@ -18,7 +18,7 @@ const TAKEOVER_SECONDS: u32 = 30;
 
 async fn read_variables(connection: &Connection) -> Result<Variables> {
     let sql = "SHOW SESSION VARIABLES WHERE Variable_name IN ('read_only', 'innodb_read_only', \
-        'log_bin', 'sql_log_bin', 'binlog_format', 'innodb_flush_log_at_trx_commit', 'wsrep_on', \
+        'log_bin', 'sql_log_bin', 'binlog_format', 'wsrep_on', \
         'group_replication_single_primary_mode')";
     let rows = connection.query(sql).await?;
     let pairs = rows.iter().filter_map(|row| row.text(0).zip(row.text(1)));
@@ -97,19 +97,6 @@ pub(super) async fn prepare_for_delivery(connection: &Connection) -> Result<()> 
         "SET SESSION wait_timeout = {TAKEOVER_SECONDS}, net_write_timeout = {TAKEOVER_SECONDS}"
     );
     connection.execute(&sql).await.map(drop)
-}
-
-/// Warns if a crash can undo a mark. No session can change that setting.
-pub(super) async fn check_durability(connection: &Connection) -> Result<()> {
-    let variables = read_variables(connection).await?;
-    let setting = variables.get("innodb_flush_log_at_trx_commit");
-    if let Some(value) = setting.filter(|it| matches!(it.as_str(), "0" | "2")) {
-        tracing::warn!(
-            "With innodb_flush_log_at_trx_commit={value}, a crash of the server can undo marks, and those \
-             events are then sent twice. Set it to 1 for exactly-once delivery."
-        );
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use uuid::Uuid;
 
-use crate::model::{JsonPath, TypeOid, Zone};
+use crate::model::{JsonPath, TypeOid, Zone, parse_binary_id};
 use crate::source::mysql::connection::{literal, quote, quote_table};
 use crate::source::poll::TableMapping;
 use crate::source::sql::Dialect;
@@ -23,16 +23,15 @@ fn type_of(table: &Table, quoted: &str) -> Option<TypeOid> {
     Some(columns.find(|it| quote(&it.name) == quoted)?.type_oid)
 }
 
-/// Returns the bytes that a text can stand for: in a row, as a UUID, in hexadecimal, and in a
-/// record's header.
+/// Returns the bytes that a text can stand for. It can be in hexadecimal, a UUID, in the form of a
+/// record's header, or the value itself.
 fn binary_forms(text: &str) -> Vec<Vec<u8>> {
     let digits = text.strip_prefix("\\x").or(text.strip_prefix("0x"));
-    let forms = [
-        hex::decode(digits.unwrap_or(text)).ok(),
-        Uuid::try_parse(text).ok().map(|it| it.as_bytes().to_vec()),
-        STANDARD.decode(text).ok(),
-    ];
-    forms.into_iter().flatten().collect()
+    let bytes = digits.and_then(|digits| hex::decode(digits).ok());
+    match bytes.or_else(|| parse_binary_id(text.as_bytes()).map(Vec::from)) {
+        Some(bytes) => vec![bytes],
+        None => Vec::from_iter(STANDARD.decode(text).into_iter().chain([text.into()])),
+    }
 }
 
 fn is_in(expression: &str, values: impl Iterator<Item = String>) -> String {
@@ -156,6 +155,10 @@ impl Dialect for MySql {
         format!("CONVERT({expression} USING utf8mb4)")
     }
 
+    fn term(&self, table: &Table, column: String) -> String {
+        self.text(table, &column)
+    }
+
     fn concatenate(&self, values: &[String]) -> String {
         // Otherwise, the result could have the character set of a column.
         let values = Vec::from_iter(values.iter().map(|it| self.cast_to_text(it)));
@@ -219,8 +222,8 @@ mod tests {
             format!("0x{digits}"),
             STANDARD.encode(&bytes),
         ] {
-            assert_eq!(binary_forms(&text), [bytes.clone()], "{text}");
+            assert_eq!(binary_forms(&text), [&bytes[..]], "{text}");
         }
-        assert!(binary_forms("it's").is_empty());
+        assert_eq!(binary_forms("it's"), [b"it's"]);
     }
 }

@@ -160,3 +160,16 @@ impl Database {
         self.unlock(&names.concat()).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_names_are_those_of_earlier_releases() {
+        let kinds = [Lock::Table, Lock::Part, Lock::Member, Lock::Sharer];
+        let last = kinds.map(|kind| kind.all_names(RelationId(7)).pop().unwrap());
+        let expected = ["table:0", "part:63", "member:63", "sharer:63"];
+        assert_eq!(last, expected.map(|it| format!("outboxd:poll:7:{it}")));
+    }
+}

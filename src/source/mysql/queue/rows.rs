@@ -186,13 +186,13 @@ pub(super) fn version_expression(table: &TableMapping, layout: &Layout) -> Strin
         |(_, column)| match (column.data_type(), quote(&column.name)) {
             // A concatenation beyond `max_allowed_packet` would be NULL.
             (DataType::Text(_) | DataType::Blob(_) | DataType::Json, name) => {
-                format!("QUOTE(SHA2({name}, 256))")
+                format!("COALESCE(SHA2({name}, 256), '-')")
             }
-            (_, name) => format!("QUOTE(CAST({name} AS BINARY))"),
+            (_, name) => format!("COALESCE(HEX(CAST({name} AS BINARY)), '-')"),
         },
     );
     format!(
-        "CONV(LEFT(SHA2(CONCAT({}), 256), 15), 16, 10)",
+        "CONV(LEFT(SHA2(CONCAT_WS(',', {}), 256), 15), 16, 10)",
         Vec::from_iter(values).join(", ")
     )
 }
