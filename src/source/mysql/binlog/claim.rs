@@ -14,7 +14,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::server::random_server_id;
 use super::source::BinlogSource;
 use crate::model::{ConnectorIdentity, scale_interval};
 use crate::source::mysql::connection::Connection;
@@ -184,6 +183,11 @@ async fn reserve_server_id(
         connection.server().address
     );
     Ok(random_server_id())
+}
+
+/// Returns a replica id that is unlikely to disconnect another reader. People choose small ones.
+fn random_server_id() -> u32 {
+    fastrand::u32(1 << 30..1 << 31)
 }
 
 /// Returns the name of the connector's lock, which has at most 64 characters. Instances of different

@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::event::Body;
 use super::position::BinlogPosition;
 use super::retention::Retention;
-use super::server::{LogEnd, LogState, Variables, random_server_id};
+use super::server::{LogEnd, LogState, Variables};
 use super::source::BinlogSource;
 use super::stream::{DumpRequest, DumpStart, EventStream};
 use crate::model::CaptureView;
@@ -168,7 +168,7 @@ async fn next_commit(
             name: position.file.name().to_owned(),
             offset: position.offset,
         },
-        server_id: random_server_id(),
+        server_id: 0,
         follows: false,
     };
     let mut stream = Box::pin(EventStream::open(&source.options, request)).await?;

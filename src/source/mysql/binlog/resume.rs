@@ -175,7 +175,13 @@ impl<'s> Log<'s> {
             if position.file_created.is_some_and(|it| it != dump.created) {
                 return Ok(None);
             }
-            let event = dump.stream.next().await?;
+            let event = match dump.stream.next().await {
+                // The server withholds what it logged in another GTID mode.
+                Err(error) if error.refusal() == Some(DumpRefusal::GtidsOff) => {
+                    return Ok(Some(dump.created));
+                }
+                event => event?,
+            };
             let is_same = match (position.last, position.interrupted) {
                 (Some(last), _) => event.is_some_and(|it| it.checksum == last.checksum),
                 (None, Some(server_id)) => event.is_some_and(|it| {

@@ -149,11 +149,6 @@ pub(super) async fn try_replication_privilege(connection: &Connection) -> Result
     connection.execute(sql).await.map(drop)
 }
 
-/// Returns a replica id that is unlikely to disconnect another reader. People choose small ones.
-pub(crate) fn random_server_id() -> u32 {
-    fastrand::u32(1 << 30..1 << 31)
-}
-
 fn has_replica_syntax(connection: &Connection) -> bool {
     connection.server().version >= (8, 0, 22)
 }

@@ -205,8 +205,7 @@ impl BinlogSession {
 
     /// Replaces an error of the stream by its cause, if that is a lost claim or a gap.
     async fn explain(&self, error: DatabaseError, position: &SourcePosition) -> DatabaseError {
-        let specific = error.specific().downcast_ref::<MySqlError>();
-        let Some(refusal) = specific.and_then(MySqlError::refusal) else {
+        let Some(refusal) = find_refusal(&error) else {
             return error;
         };
         let find_cause = async {
@@ -216,7 +215,10 @@ impl BinlogSession {
             if refusal != DumpRefusal::Evicted && self.find_gap(position).await?.is_some() {
                 return Err(interruption(position));
             }
-            Ok(())
+            match refusal {
+                DumpRefusal::GtidsOff => Err(other_gtid_mode(position)),
+                _ => Ok(()),
+            }
         };
         find_cause.await.err().unwrap_or(error)
     }
@@ -479,7 +481,10 @@ impl ChangeSession for BinlogSession {
         let mut reader = Box::pin(start).await?.reader.into_inner();
         let (mut count, deadline) = (0, Instant::now() + COUNT_TIMEOUT);
         while Instant::now() < deadline {
-            let batch = reader.read(&mut RowCounter(&self.outboxes)).await?;
+            let batch = match reader.read(&mut RowCounter(&self.outboxes)).await {
+                Err(error) if find_refusal(&error).is_some() => return Ok(None),
+                batch => batch?,
+            };
             let changes = batch.changes.iter();
             count += changes
                 .filter(|it| matches!(it, Change::Insert(..)))
@@ -508,4 +513,17 @@ impl ChangeContext for RowCounter<'_> {
 
 fn interruption(position: &BinlogPosition) -> DatabaseError {
     MySqlError::NotYet(format!("the binlog no longer continues from {position}")).into()
+}
+
+fn other_gtid_mode(position: &BinlogPosition) -> DatabaseError {
+    let message = format!(
+        "the server does not send the transactions after {position}, because its gtid_mode has \
+         changed since it logged them; until outboxd has caught up, set gtid_mode to ON_PERMISSIVE \
+         if it is ON, and to OFF_PERMISSIVE if it is OFF"
+    );
+    MySqlError::Unusable(message).into()
+}
+
+fn find_refusal(error: &DatabaseError) -> Option<DumpRefusal> {
+    error.specific().downcast_ref::<MySqlError>()?.refusal()
 }

@@ -2,7 +2,6 @@
 
 use crate::source::mysql::binlog::event::Body;
 use crate::source::mysql::binlog::position::BinlogFile;
-use crate::source::mysql::binlog::server::random_server_id;
 use crate::source::mysql::binlog::stream::{DumpRequest, DumpStart, EventStream};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::gtid::GtidSet;
@@ -26,7 +25,7 @@ impl Dump {
     ) -> Result<Self, MySqlError> {
         let request = DumpRequest {
             start,
-            server_id: server_id.unwrap_or_else(random_server_id),
+            server_id: server_id.unwrap_or_default(),
             follows: server_id.is_some(),
         };
         let mut stream = Box::pin(EventStream::open(options, request)).await?;
