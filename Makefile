@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills gaps fuzz coverage docs lint bench micro image image-test install-test release
+.PHONY: help build demo test stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage docs lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -8,7 +8,7 @@ build: ## builds target/release/outboxd
 	dev/install build
 	cargo build --release
 
-demo: ## demonstrates the outbox pattern on PostgreSQL and Kafka; other demos: DEMO=rabbitmq, polling or sqlserver-polling (to Azure Service Bus), sqlserver-cdc (to Kafka), cosmos (from Azure Cosmos DB)
+demo: ## demonstrates the outbox pattern on PostgreSQL and Kafka; other demos: DEMO=mysql, rabbitmq, polling or sqlserver-polling (to Azure Service Bus), sqlserver-cdc (to Kafka), cosmos (from Azure Cosmos DB)
 	@dev/demo $(DEMO)
 
 test: ## runs the unit tests, and the functional tests against real PostgreSQL and Kafka servers; PG=all, PG=16 or PG="14 18" selects the PostgreSQL versions
@@ -53,8 +53,8 @@ test-collector: ## follows a trace from a row to a consumer through the real Ope
 	  dev/with-services cargo test --features failpoints --test it -- --nocapture --test-threads 1 traces::export::
 
 golden: ## compares output byte for byte with recordings of Debezium; CASE=name selects cases by prefix
-	dev/install kafka registry 17
-	OUTBOXD_GOLDEN_CASE="$(CASE)" dev/with-services cargo test --features failpoints --test it -- log::golden:: --nocapture
+	dev/install kafka registry mysql mariadb 17
+	OUTBOXD_GOLDEN_CASE="$(CASE)" dev/with-services cargo test --features failpoints --test it -- log::golden:: mysql::golden:: --nocapture
 
 cutover: ## tests switching from Debezium to outboxd and back under load, also with Avro and exactly once, and prints the results
 	dev/install converter registry 17
@@ -90,6 +90,9 @@ exactly-once-large: ## kills a dist build halfway through an INSERT and a COPY o
 rabbitmq-kills: ## kills a quorum queue's leader LEADER_KILLS=15 times and the relay RELAY_KILLS=35 times on three RabbitMQ nodes, and checks delivery; SEED=n changes their order
 	@LEADER_KILLS="$(LEADER_KILLS)" RELAY_KILLS="$(RELAY_KILLS)" SEED="$(SEED)" dev/rabbitmq-kills
 
+mysql-kills: ## kills the relay KILLS=100 times on MySQL, with rotations, migrations and a failover, and checks delivery; SEED=n changes the times
+	@OUTBOXD_TEST_KILLS=$(or $(KILLS),100) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it mysql::kills:: --show-output
+
 gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either
 	dev/install
 	@OUTBOXD_TEST_SEED=$(or $(SEED),0) OUTBOXD_TEST_CASES=$(or $(CASES),300) OUTBOXD_TEST_EVENTS=$(or $(EVENTS),50) \
@@ -109,7 +112,7 @@ fuzz: ## fuzzes the parsers for MINUTES=10 each; TARGET=name selects one
 	@dev/fuzz --minutes $(or $(MINUTES),10) $(TARGET)
 
 bench: ## benchmarks throughput, CPU, memory, latency and crash recovery against Debezium (hours); BENCH="--runs 1 --only drain" runs a subset, BENCH=--help lists the options
-	dev/install converter registry network rabbitmq debezium-server $(or $(OUTBOXD_TEST_PG_VERSION),17)
+	dev/install converter registry network mysql connect-mysql rabbitmq debezium-server $(or $(OUTBOXD_TEST_PG_VERSION),17)
 	cargo bench --bench compare --no-run
 	dev/with-network dev/with-services cargo bench --bench compare -- $(BENCH)
 

@@ -1,4 +1,4 @@
-# Runs .ci/scheduled every night: all PostgreSQL versions, random seeds, and the tests that run on request.
+# Runs .ci/scheduled every night: all PostgreSQL and MySQL versions, random seeds, and the tests that run on request.
 name: Scheduled
 
 on:
@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [versions, seeds, on-request]
+        part: [versions, mysql, seeds, on-request]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     # The environment of ci.yml, which gives the reasons.
