@@ -1,6 +1,6 @@
 apiVersion: v2
 name: outboxd
-description: Delivers transactional outboxes from PostgreSQL, SQL Server or Cosmos DB to Kafka, RabbitMQ, Event Hubs or Service Bus
+description: Delivers transactional outboxes from PostgreSQL, MySQL, SQL Server or Cosmos DB to Kafka, RabbitMQ, Event Hubs or Service Bus
 type: application
 # Both are the version in Cargo.toml.
 version: 0.1.3

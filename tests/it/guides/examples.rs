@@ -11,6 +11,7 @@ use crate::sqlserver_mock::table::Table;
 use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::database::{OUTBOX_DDL, TestDatabase};
 use crate::support::guide::project_dir;
+use crate::support::mysql::Server;
 use crate::support::outboxd::Outboxd;
 use crate::support::rabbitmq::VirtualHost;
 use crate::support::registry::SchemaRegistry;
@@ -40,6 +41,7 @@ examples! {
     managed_example_delivers: "docs/sources/managed-postgresql.md" => deliver_with_verified_server,
     tenants_example_delivers: "docs/sources/tenants.md" => deliver_from_tenant,
     polling_example_delivers: "docs/sources/polling.md" => deliver_by_polling,
+    mysql_example_delivers: "docs/sources/mysql.md" => deliver_from_binlog,
     sqlserver_example_delivers: "docs/sources/sqlserver.md" => deliver_from_change_table,
     cosmos_example_delivers: "docs/sources/cosmos.md" => deliver_from_cosmos,
     kafka_example_delivers: "docs/sinks/kafka.md" => deliver_with_scram,
@@ -92,6 +94,27 @@ async fn deliver_by_polling(mut example: Example) {
     );
     database.execute(&insert).await;
     assert_is_event(&receive_record(example.run(), kafka, name).await);
+}
+
+async fn deliver_from_binlog(mut example: Example) {
+    let (server, kafka) = (Server::shared(), Services::without_postgres().kafka);
+    let (root, route) = (server.root().await, uuid::Uuid::new_v4().simple());
+    example.replace("database.hostname", "127.0.0.1");
+    example.set("database.port", server.port());
+    example.replace("bootstrap.servers", &kafka);
+    let (user, password) = (example.get("database.user"), Example::SECRET);
+    let account = format!("CREATE USER {user} IDENTIFIED BY '{password}'");
+    let remove = format!("DROP DATABASE IF EXISTS claims; DROP USER IF EXISTS {user}");
+    let prepare = format!("{remove}; CREATE DATABASE claims; {account}");
+    root.execute(&prepare).await;
+    root.execute(&example.setup_script()).await;
+    let insert = format!(
+        "INSERT INTO claims.outbox (id, aggregate_type, aggregate_id, type, payload)
+         VALUES (UUID(), '{route}', '{KEY}', 'ClaimSubmitted', '{PAYLOAD}')"
+    );
+    root.execute(&insert).await;
+    assert_is_event(&receive_record(example.run(), &kafka, &route.to_string()).await);
+    root.execute(&remove).await;
 }
 
 async fn deliver_from_change_table(mut example: Example) {

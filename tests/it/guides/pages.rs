@@ -7,7 +7,7 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use crate::support::guide::project_dir;
 
 /// The limit for README.md, SECURITY.md and the pages in `docs` that are not generated.
-const MAX_WORDS: usize = 33_050;
+const MAX_WORDS: usize = 34_900;
 const GENERATED_PAGES: [&str; 5] = [
     "docs/reference/causes.md",
     "docs/reference/commands.md",

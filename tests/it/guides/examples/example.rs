@@ -92,6 +92,13 @@ impl Example {
         output.assert_exit(0, &[]);
     }
 
+    /// Returns the SQL that `outboxd setup` prints.
+    pub(super) fn setup_script(&self) -> String {
+        let output = self.save().run_command("setup", &[]);
+        output.assert_exit(0, &[]);
+        output.stdout
+    }
+
     pub(super) fn run(&self) -> Outboxd {
         self.save().spawn()
     }
