@@ -65,6 +65,8 @@ pub(crate) struct Settings {
     pub(crate) log: Log,
     /// The location of Debezium's offsets, which `outboxd adopt` and exactly-once delivery use.
     pub(crate) offsets: OffsetStore,
+    /// The store that a connector's own `offsets.storage.topic` overrides, or else the same one.
+    pub(crate) worker_offsets: OffsetStore,
     /// The metrics and health listener, or `None` with `outboxd.http.port=off`.
     pub(crate) http: Option<Http>,
     /// The connector's configured keys and values, as reported by the running process. Values that

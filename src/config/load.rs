@@ -53,12 +53,8 @@ pub fn load_polled(
     ConfigErrors,
 > {
     let loaded = load_connector(connector, None, overrides, &Environment::default())?;
-    Ok(match loaded.config {
-        Connector::MySql(it) => it
-            .polling
-            .map(|polling| (Box::new(it.source) as _, polling)),
-        _ => None,
-    })
+    let config = loaded.config.into_mysql();
+    Ok(config.and_then(|it| Some((Box::new(it.source) as _, it.polling?))))
 }
 
 /// Like [`load_connector`], but refuses a value that cannot be verified instead of assuming it.

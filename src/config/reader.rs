@@ -83,6 +83,11 @@ impl<'a> ConfigReader<'a> {
         self.raw.get(key).is_none_or(Entry::is_usable)
     }
 
+    /// Returns whether the key has a value that is not blank, even if it is invalid.
+    pub(super) fn is_set(&self, key: &str) -> bool {
+        !self.configured_value(key).is_none_or(str::is_empty) || !self.has_no_error(key)
+    }
+
     /// Returns whether the value is secret or invalid, and so must not be displayed.
     pub(super) fn is_hidden(&self, key: &str) -> bool {
         self.raw.get(key).is_some_and(Entry::is_hidden)

@@ -128,7 +128,7 @@ pub(super) fn resolve(
     );
     let poison = poison(reader, topic_prefix.as_deref());
     let log = log(reader);
-    let offsets = offsets::store(reader, is_server);
+    let (offsets, worker_offsets) = offsets::stores(reader, is_server);
     let http = http(reader);
     check::check(raw, transforms, report);
 
@@ -188,6 +188,7 @@ pub(super) fn resolve(
         poison: poison?,
         log: log?,
         offsets,
+        worker_offsets,
         http: http?,
         settings: raw.settings(),
         written: raw.written().clone(),

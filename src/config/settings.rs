@@ -111,7 +111,7 @@ impl OffsetStore {
     /// The topic that is assumed when none is configured, taken from Kafka's sample configuration.
     pub(crate) const DEFAULT_TOPIC: &str = "connect-offsets";
 
-    /// Returns the topic that stores the position for exactly-once delivery.
+    /// Returns the topic that stores the position of a change log, or for exactly-once delivery.
     pub(crate) fn position_topic(&self) -> &str {
         match self {
             Self::Topic(topic) => topic,

@@ -199,6 +199,15 @@ impl Connector {
         }
     }
 
+    /// Returns the MySQL configuration, or `None` for another database.
+    #[cfg(any(test, feature = "failpoints"))]
+    pub(super) fn into_mysql(self) -> Option<MySqlSettings> {
+        match self {
+            Self::MySql(config) => Some(config),
+            _ => None,
+        }
+    }
+
     /// Returns the purpose and expiry time of each access token in use.
     pub(crate) fn token_expiries(&self) -> impl Iterator<Item = (&'static str, SystemTime)> {
         self.token_expiries_with(self.source().token_expiry())

@@ -104,6 +104,7 @@ impl From<&Common> for Settings {
             heartbeat: common.heartbeat,
             poison: common.poison,
             log: common.log,
+            worker_offsets: common.offsets.clone(),
             offsets: common.offsets,
             http: common.http,
             settings: common.settings,

@@ -40,7 +40,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<
     let login = login(reader);
     let tables = source::tables_within(reader, [DATABASES, "database.exclude.list"]);
     let connect_timeout = timeout(reader, "connect.timeout.ms");
-    let query_timeout = match is_set(reader, QUERY_TIMEOUT) {
+    let query_timeout = match reader.is_set(QUERY_TIMEOUT) {
         true => timeout(reader, QUERY_TIMEOUT),
         false => Some(DEFAULT_QUERY_TIMEOUT),
     };
@@ -51,7 +51,7 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<
     const ADJUSTER: &str = "enable.time.adjuster";
     // Polling replaces no connector, so it changes years only on request.
     let adjusts_years = reader.boolean(ADJUSTER);
-    let adjusts_years = adjusts_years.map(|it| it && (!is_polled || is_set(reader, ADJUSTER)));
+    let adjusts_years = adjusts_years.map(|it| it && (!is_polled || reader.is_set(ADJUSTER)));
     let (login, tables) = (login?, tables?);
     let snapshot = ReloadableConfig::new(reader.raw(), |key| {
         key.starts_with("database.") || key.starts_with("outboxd.database.")
@@ -84,7 +84,7 @@ fn login(reader: &mut ConfigReader<'_>) -> Option<Login> {
     let host = required("database.hostname", url.host, fix);
     let fix = "specify the account that `outboxd setup` prepares";
     let user = required("database.user", url.user, fix);
-    let port = match is_set(reader, PORT) {
+    let port = match reader.is_set(PORT) {
         true => (reader.number(PORT, 1..=u16::MAX.into())).and_then(|it| it.try_into().ok()),
         false => url.port.or(Some(MySqlOptions::DEFAULT_PORT)),
     };
@@ -126,11 +126,6 @@ fn listed_database(reader: &ConfigReader<'_>, tables: &TableSelection) -> Option
     let first = &outboxes.first()?.schema;
     let is_shared = outboxes.iter().all(|table| table.schema == *first);
     is_shared.then(|| first.clone())
-}
-
-fn is_set(reader: &ConfigReader<'_>, key: &str) -> bool {
-    let is_blank = reader.configured_value(key).is_none_or(str::is_empty);
-    !is_blank || !reader.has_no_error(key)
 }
 
 /// Reads a timeout in milliseconds, for which 0 means none.

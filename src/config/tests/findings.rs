@@ -18,7 +18,7 @@ fn all_problems_are_reported_together_with_origin_and_fix() {
             "c.json: database.user: this option is required; specify a role with REPLICATION",
             "c.json: topic.prefix: this option is required; specify the source's logical name, such as claims-db",
             "c.json: transforms: no outbox event router is configured; set \"transforms\": \"outbox\" and \"transforms.outbox.type\": \"io.debezium.transforms.outbox.EventRouter\"",
-            "c.json:2: connector.class: the connector \"org.example.Connector\" is not supported; set \"connector.class\": \"io.debezium.connector.postgresql.PostgresConnector\", io.debezium.connector.sqlserver.SqlServerConnector or com.azure.cosmos.kafka.connect.CosmosSourceConnector",
+            "c.json:2: connector.class: the connector \"org.example.Connector\" is not supported; set \"connector.class\": \"io.debezium.connector.postgresql.PostgresConnector\", io.debezium.connector.sqlserver.SqlServerConnector, io.debezium.connector.mysql.MySqlConnector or com.azure.cosmos.kafka.connect.CosmosSourceConnector",
             "c.json:3: database.port: '54x2' is not a valid port; specify an integer from 1 to 65535",
             "c.json:4: table.include.list: the value is an object or a list; use a string, a number, true or false",
             "c.json:5: outboxd.sink.tpye: unknown option; did you mean outboxd.sink.type?",

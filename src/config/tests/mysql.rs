@@ -55,10 +55,7 @@ fn settings(fixture: &ConfigFixture) -> MySqlSettings {
 }
 
 fn into_mysql(config: Connector) -> MySqlSettings {
-    match config {
-        Connector::MySql(config) => config,
-        _ => panic!("not a MySQL connector"),
-    }
+    config.into_mysql().expect("a MySQL connector")
 }
 
 fn includes(config: &MySqlSettings, schema: &str, name: &str) -> bool {

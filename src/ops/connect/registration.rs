@@ -16,7 +16,7 @@ use crate::model::{HIDDEN_VALUE, SubmittedConfig, TargetState};
 use crate::ops::http::{AppState, json};
 use crate::ops::{Change, ConnectorStatus, Outcome, Refusal, Registrar, Registration};
 
-const NO_WORKER: &str = "outboxd reads its connectors from files and stores its position in the database; \
+const NO_WORKER: &str = "outboxd reads its connectors from files and manages its position itself; \
     edit the file and restart outboxd, or pause the connector instead of stopping it. To register \
     connectors, give outboxd a distributed worker's settings and OUTBOXD_HTTP_REGISTRATION=true";
 const FROM_FILE: &str = "this connector comes from a file; edit the file and restart outboxd, or pause the \
@@ -253,7 +253,7 @@ pub(super) async fn reset_topics(client: Client, Path(name): Path<String>) -> Ap
 pub(super) async fn reject_offset_change(client: Client, Path(name): Path<String>) -> ApiResult {
     find_connector(&client.state, &name)?;
     Err(not_allowed(
-        "outboxd stores its position in the database; use `outboxd replay` to send events again, or \
+        "outboxd manages its position itself; use `outboxd replay` to send events again, or \
          `outboxd skip` to pass one",
     ))
 }

@@ -237,8 +237,10 @@ impl SourceFixture {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn manual_lists_supported_commands_per_source() {
+    // This starts a server, so it comes before the rows that would be late after a minute.
+    let binlog = mysql_source("MySQL binlog", "log").await;
     let mut sources = Vec::from(sources().await);
-    sources.insert(2, mysql_source("MySQL binlog", "log").await);
+    sources.insert(2, binlog);
     sources.insert(3, mysql_source("MySQL polling", "poll").await);
     let names = Vec::from_iter(sources.iter().map(|source| source.name)).join(" | ");
     let rule = "---|".repeat(sources.len() + 1);

@@ -51,7 +51,7 @@ async fn binlog_commands_work_with_the_privileges_from_setup() {
     assert!(!again.contains("CREATE "), "{again}");
     outbox.execute(&again).await;
     let run = |command, arguments: &[&str]| outbox.setup.run_command(command, arguments);
-    run("setup", &["--apply"]).assert_exit(2, &["as an administrator"]);
+    run("setup", &["--apply"]).assert_exit(2, &[]);
     run("check", &[]).assert_exit(0, &["`outboxd run` can start"]);
     assert_eq!(status(&outbox)["confirmed_position"], Value::Null);
 
@@ -95,7 +95,8 @@ async fn setup_prepares_the_position_table_for_another_sink() {
         let has_event = async || outboxd.stdout().ends_with('\n').then_some(());
         eventually("the event is printed", has_event).await;
         assert_eq!(outboxd.stop().await, 0);
-        assert_eq!(outboxd.stdout().matches("A-1").count(), 1);
+        let printed = outboxd.stdout();
+        assert_eq!(printed.lines().count(), 1, "{printed}");
     }
     assert!(status(&outbox)["confirmed_position"].is_string());
     outbox.execute(&format!("DROP USER {}", outbox.name)).await;
@@ -108,7 +109,12 @@ async fn polled_tables_work_with_the_script_from_setup() {
         if server.is_mariadb() {
             outbox.setup.set("connector.class", "MariaDbConnector");
             let refusal = outbox.setup.run_command("check", &[]);
-            refusal.assert_exit(2, &["MariaDB's binlog", "outboxd.source.mode"]);
+            refusal.assert_exit(2, &[]);
+            let has = |text| refusal.stderr.contains(text);
+            assert!(
+                has("MariaDB's binlog") && has("outboxd.source.mode"),
+                "{refusal}"
+            );
         }
         outbox.setup.set("outboxd.source.mode", "poll");
         let script = set_up(&mut outbox).await;

@@ -1,8 +1,8 @@
 //! Resolves the options for reading MySQL's binlog.
 
-use super::{ConfigReader, is_set};
 use crate::config::BinlogSettings;
 use crate::config::options::names::MODE;
+use crate::config::reader::ConfigReader;
 use crate::config::resolve::{sinks, source};
 use crate::model::{ConnectorClass, PatternList, TableName};
 use crate::source::mysql::binlog::columns::ColumnNames;
@@ -21,13 +21,13 @@ pub(in crate::config::resolve) fn binlog(
     refuse_mariadb(reader);
     warn_of_topic_naming(reader);
     const SERVER_ID: &str = "database.server.id";
-    let server_id = match is_set(reader, SERVER_ID) {
+    let server_id = match reader.is_set(SERVER_ID) {
         true => (reader.number(SERVER_ID, 1..=u32::MAX.into())).map(|id| id.try_into().ok()),
         false => Some(None),
     };
     const COLUMN_NAMES: &str = "outboxd.binlog.column.names";
     let fix = "complete the value that the error about the unknown columns gives";
-    let column_names = match is_set(reader, COLUMN_NAMES) {
+    let column_names = match reader.is_set(COLUMN_NAMES) {
         true => reader.parse_with(COLUMN_NAMES, fix, ColumnNames::parse),
         false => Some(ColumnNames::default()),
     };
@@ -91,7 +91,7 @@ fn refuse_partial_snapshot(reader: &mut ConfigReader<'_>, options: &MySqlOptions
         outboxes.len() == patterns.split(',').count() && outboxes.iter().all(is_listed)
     };
     let omits_tables = reader.text(TABLES).is_some_and(|it| !has_every_outbox(it));
-    for (key, omits_rows) in [(TABLES, omits_tables), (QUERIES, is_set(reader, QUERIES))] {
+    for (key, omits_rows) in [(TABLES, omits_tables), (QUERIES, reader.is_set(QUERIES))] {
         if omits_rows {
             let message = "outboxd's snapshot would send the rows that this option leaves out";
             let fix = "remove this option, or set snapshot.mode=no_data and send the rows that \
@@ -106,7 +106,7 @@ fn position_table(
     reader: &mut ConfigReader<'_>,
     options: &MySqlOptions,
 ) -> Option<Option<TableName>> {
-    let text = match is_set(reader, POSITION_TABLE) {
+    let text = match reader.is_set(POSITION_TABLE) {
         true => reader.text(POSITION_TABLE)?,
         false if sinks::capabilities(reader).stores_records => return Some(None),
         false => DEFAULT_POSITION_TABLE,
@@ -115,7 +115,7 @@ fn position_table(
     let (schema, name) = text.split_once('.').unwrap_or((default_database, text));
     let [schema, name] = [schema, name].map(|part| part.trim_matches('`').to_owned());
     if schema.is_empty() || name.is_empty() {
-        let message = match is_set(reader, POSITION_TABLE) {
+        let message = match reader.is_set(POSITION_TABLE) {
             true => "the name is not of the form database.table",
             false => "this option is required, because the sink has no offsets topic",
         };

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{ConfigReader, is_set};
+use crate::config::reader::ConfigReader;
 use crate::config::resolve::kafka::stores::{self, Store};
 use crate::source::mysql::options::{Pem, TlsMode, TlsOptions};
 
@@ -23,7 +23,7 @@ pub(super) fn options(
     reader: &mut ConfigReader<'_>,
     url_mode: Option<TlsMode>,
 ) -> Option<TlsOptions> {
-    let mode = match url_mode.filter(|_| !is_set(reader, MODE)) {
+    let mode = match url_mode.filter(|_| !reader.is_set(MODE)) {
         Some(mode) => mode,
         None => reader.choice(MODE, &MODES.map(|(name, mode)| (name, Ok(mode))))?,
     };

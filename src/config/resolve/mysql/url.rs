@@ -2,8 +2,8 @@
 
 use percent_encoding::percent_decode_str;
 
-use super::ConfigReader;
 use super::tls::MODES;
+use crate::config::reader::ConfigReader;
 use crate::model::{HostPort, split_scheme};
 use crate::source::mysql::options::TlsMode;
 
