@@ -129,7 +129,7 @@ fn push_header(out: &mut String, schema: &Schema, data: &Data) {
         (_, Data::Null) => out.push_str("null"),
         (_, Data::Text(text)) => push_quoted(out, text),
         (_, Data::Bytes(bytes)) => out.push_str(&BASE64.encode(bytes)),
-        (_, Data::Decimal(decimal)) => out.push_str(&decimal.to_plain_string()),
+        (_, Data::Decimal(decimal)) => out.push_str(&decimal.to_string()),
         (_, Data::Integer(number)) => match format_header_date(schema, *number) {
             Some(date) => out.push_str(&date),
             None => out.push_str(&number.to_string()),
