@@ -89,8 +89,13 @@ mod tests {
     use super::*;
 
     /// Returns the values of a recording whose rows were sent by the snapshot and by the binlog.
-    fn recorded_pairs(recording: &str) -> Vec<(String, String)> {
-        let recording: serde_json::Value = serde_json::from_str(recording).unwrap();
+    fn recorded_pairs(name: &str) -> Vec<(String, String)> {
+        let path = format!(
+            "{}/tests/golden/mysql/{name}.json",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        let text = std::fs::read_to_string(path).unwrap();
+        let recording: serde_json::Value = serde_json::from_str(&text).unwrap();
         let records = recording["records"].as_array().unwrap();
         let values = records.iter().filter_map(|it| it["value_text"].as_str());
         let mut snapshot: Vec<String> = values.map(str::to_owned).collect();
@@ -100,14 +105,10 @@ mod tests {
 
     #[test]
     fn both_texts_of_a_document_are_equal_also_as_strings() {
-        let mut pairs = recorded_pairs(include_str!(
-            "../../../tests/golden/mysql/json-scalars.json"
-        ));
+        let mut pairs = recorded_pairs("json-scalars");
         // Debezium garbles the negative time in this one.
         pairs.pop();
-        pairs.extend(recorded_pairs(include_str!(
-            "../../../tests/golden/mysql/json-text.json"
-        )));
+        pairs.extend(recorded_pairs("json-text"));
         let times = ["2024-03-03T20:06:07.12Z", "2024-03-03T20:06:07.120000Z"];
         let whole_times = ["2024-03-03T20:06:00Z", "2024-03-03T20:06:00.000Z"];
         let expanded = ["[1.0E7,1.5E-7]", "[10000000,1.5E-7]"];

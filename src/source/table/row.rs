@@ -66,11 +66,11 @@ impl StoredRow {
     }
 
     fn with_defects(data: RowData, defects: Vec<RowDefect>) -> Self {
-        let annotations = (!defects.is_empty()).then(|| Annotations {
-            defects,
-            old_key: None,
-        });
-        Self(data, annotations.map(Box::new))
+        if defects.is_empty() {
+            return Self(data, None);
+        }
+        let old_key = None;
+        Self(data, Some(Box::new(Annotations { defects, old_key })))
     }
 
     /// Marks the row as the result of an update that changed the primary key of `before`.

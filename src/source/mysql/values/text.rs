@@ -119,8 +119,8 @@ impl DateTime {
             text.push(':');
             push_digits(text, part, 2);
         }
-        let (mut fraction, mut width) = (self.micros, 6);
-        while width > 0 && digits.map_or(fraction % 10 == 0, |digits| width > digits) {
+        let (mut fraction, mut width): (u64, u8) = (self.micros, 6);
+        while width > 0 && digits.map_or(fraction.is_multiple_of(10), |digits| width > digits) {
             (fraction, width) = (fraction / 10, width - 1);
         }
         if width > 0 {
