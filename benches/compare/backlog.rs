@@ -17,13 +17,21 @@ pub struct BacklogShape {
     pub events: u64,
     size: &'static str,
     /// Events per transaction; 0 puts all events in one transaction.
-    per_transaction: u64,
+    pub per_transaction: u64,
     unrelated_rows: u32,
     /// The number of topics, with one partition each, if not the usual eight.
     pub topic_count: Option<usize>,
     /// The number of record keys, if not the usual 100,000.
     pub key_count: Option<usize>,
     pub format: Format,
+}
+
+impl BacklogShape {
+    /// Returns the shape with a fraction of its events.
+    pub fn scaled(self, scale: f64) -> Self {
+        let events = ((self.events as f64 * scale) as u64).max(1000) / 50 * 50;
+        Self { events, ..self }
+    }
 }
 
 /// The format of record keys and values.
@@ -174,8 +182,8 @@ pub struct Backlog<'s> {
 }
 
 impl<'s> Backlog<'s> {
-    pub async fn create(testbed: &'s Testbed, mut shape: BacklogShape, scale: f64) -> Self {
-        shape.events = ((shape.events as f64 * scale) as u64).max(1000) / 50 * 50;
+    pub async fn create(testbed: &'s Testbed, shape: BacklogShape, scale: f64) -> Self {
+        let shape = shape.scaled(scale);
         let database = format!("bench_{}", shape.name.replace('-', "_"));
         testbed
             .execute(&format!("CREATE DATABASE {database}"))

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::contender::{Contender, Relay, RelaySpec};
 use crate::support::WAIT_TIMEOUT;
 use crate::testbed::{client_config, open_session};
-use crate::{machine, rabbitmq, sql_reader};
+use crate::{machine, mysql, rabbitmq, sql_reader};
 
 #[derive(Debug, Subcommand)]
 pub enum Baseline {
@@ -47,6 +47,9 @@ pub enum Baseline {
         prefix: String,
         rows: u64,
     },
+    /// Reads a MySQL server's whole binlog.
+    #[command(hide = true)]
+    Dump { address: String },
     /// Publishes all rows of a table to a RabbitMQ exchange.
     #[command(hide = true)]
     Publish {
@@ -135,6 +138,7 @@ impl Baseline {
                 prefix,
                 rows,
             } => send(&connection, &kafka, &prefix, rows).await,
+            Self::Dump { address } => report_timing(&mysql::dump(&address)),
             Self::Publish {
                 connection,
                 url,

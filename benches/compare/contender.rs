@@ -100,6 +100,8 @@ pub struct RelaySpec<'s> {
     pub link: &'s Link,
     pub database: &'s str,
     pub slot: &'s str,
+    /// The options for another source, which replace those for PostgreSQL.
+    pub other_source: Option<String>,
     /// The prefix of the topic names.
     pub prefix: &'s str,
     pub goal: Goal,
@@ -175,9 +177,8 @@ impl Relay {
     }
 
     fn connector_properties(&self, spec: &RelaySpec<'_>) -> String {
-        let mut text = format!(
-            "name=outbox
-connector.class=io.debezium.connector.postgresql.PostgresConnector
+        let postgres = format!(
+            "connector.class=io.debezium.connector.postgresql.PostgresConnector
 plugin.name=pgoutput
 database.hostname={}
 database.port={}
@@ -185,20 +186,25 @@ database.sslmode={}
 database.user=postgres
 database.password=postgres
 database.dbname={}
-topic.prefix=bench
 slot.name={}
 publication.name=bench
 publication.autocreate.mode=disabled
 snapshot.mode=no_data
 table.include.list=public.outbox
-tombstones.on.delete=false
-transforms.outbox.route.topic.replacement={}.${{routedByValue}}
-{ROUTER}",
+",
             spec.link.host,
             spec.testbed.port(),
             spec.testbed.ssl_mode(),
             spec.database,
             spec.slot,
+        );
+        let mut text = format!(
+            "name=outbox
+{}topic.prefix=bench
+tombstones.on.delete=false
+transforms.outbox.route.topic.replacement={}.${{routedByValue}}
+{ROUTER}",
+            spec.other_source.as_ref().unwrap_or(&postgres),
             spec.prefix,
         );
         if spec.format == Format::ExpandedAvro {
@@ -219,7 +225,8 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
         let kafka = spec.testbed.kafka.address();
         let converters = spec.converters();
         if self.contender.is_outboxd() {
-            return format!("bootstrap.servers={kafka}\n{converters}");
+            let offsets = format!("offset.storage.topic={}-offsets", spec.prefix);
+            return format!("bootstrap.servers={kafka}\n{offsets}\n{converters}");
         }
         let mut text = format!(
             "bootstrap.servers={kafka}\nlisteners=HTTP://127.0.0.1:{}\n",
@@ -329,6 +336,16 @@ transforms.outbox.route.topic.replacement={}.${{routedByValue}}
         let (_, body) = self.request("GET", "status", "").await.unwrap_or_default();
         let task = body.split_once("\"tasks\":").map(|(_, tasks)| tasks);
         task.is_some_and(|task| task.contains("\"RUNNING\""))
+    }
+
+    /// Returns whether a relay that stores its own position has done so for the first time.
+    pub async fn has_stored_position(&self) -> bool {
+        if !self.contender.is_outboxd() {
+            return self.dir.join("offsets").exists();
+        }
+        let address = format!("127.0.0.1:{}", self.port);
+        tokio::net::TcpStream::connect(&address).await.is_ok()
+            && http::request(&address, "GET", "/health/ready", "").await.0 == 200
     }
 
     /// Returns the end of the relay's log.

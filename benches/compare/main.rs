@@ -22,6 +22,7 @@ mod audit;
 mod backlog;
 mod baseline;
 mod changes;
+mod comparison;
 mod contender;
 mod crash;
 mod drain;
@@ -31,8 +32,10 @@ mod latency;
 mod load;
 mod machine;
 mod mapped;
+mod mysql;
 mod network;
 mod polling;
+mod progress;
 mod rabbitmq;
 mod ratios;
 mod report;
@@ -68,12 +71,12 @@ struct BenchOptions {
     #[arg(long, visible_alias = "turns", default_value_t = 3)]
     runs: usize,
     /// Benchmarks to run: drain, polling-drain, polling-latency, polling-idle, mapped-bare,
-    /// mapped-large, mapped-history, changes, audit, rabbitmq, latency, crash, idle. `polling` and
+    /// mapped-large, mapped-history, changes, audit, rabbitmq, mysql, latency, crash, idle. `polling` and
     /// `mapped` select all three with that prefix. Default: all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-5m, topics-50, topics-500,
-    /// avro, avro-expanded; for rabbitmq: keys, hot-key. Default: all.
+    /// avro, avro-expanded; for rabbitmq: keys, hot-key; for mysql: single, single-5m, million. Default: all.
     #[arg(long, value_delimiter = ',')]
     backlog: Vec<String>,
     /// Rates at which to measure latency, in events per second. Default: 100, 1000 and, except for
@@ -184,6 +187,9 @@ async fn measure(options: &BenchOptions) {
     }
     if options.includes_benchmark("rabbitmq") {
         rabbitmq::measure(&testbed, options, &mut report).await;
+    }
+    if options.includes_benchmark("mysql") {
+        mysql::measure(&testbed, options, &mut report).await;
     }
     testbed.move_server().await;
     if options.includes_benchmark("latency") {

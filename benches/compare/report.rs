@@ -10,12 +10,12 @@ use serde::Serialize;
 
 use crate::BenchOptions;
 use crate::backlog::{BacklogShape, SHAPES};
+use crate::comparison::{self, ComparedDrain};
 use crate::contender::Contender;
 use crate::mapped::{self, MappedResult};
 use crate::polling::{self, IdleQueries};
-use crate::rabbitmq::{self, RabbitMqResult};
 use crate::testbed::Testbed;
-use crate::{exactly_once, machine, ratios};
+use crate::{exactly_once, machine, mysql, rabbitmq, ratios};
 
 /// The results of one benchmark invocation.
 #[derive(Debug, Serialize)]
@@ -40,7 +40,8 @@ pub struct Report {
     pub polled: Vec<PollingResult>,
     pub idle_queries: Vec<IdleQueries>,
     pub mapped: Vec<MappedResult>,
-    pub rabbitmq: Vec<RabbitMqResult>,
+    pub rabbitmq: Vec<ComparedDrain>,
+    pub mysql: Vec<ComparedDrain>,
 }
 
 /// The result of delivering, reading or sending one backlog. CPU is in seconds per million events.
@@ -254,6 +255,7 @@ impl Report {
             idle_queries: Vec::new(),
             mapped: Vec::new(),
             rabbitmq: Vec::new(),
+            mysql: Vec::new(),
         }
     }
 
@@ -267,7 +269,8 @@ impl Report {
         self.polled_table(&mut text);
         polling::write_idle_table(&mut text, &self.idle_queries);
         mapped::write_tables(&mut text, &self.mapped);
-        rabbitmq::write_tables(&mut text, &self.rabbitmq);
+        comparison::write_tables(&mut text, &rabbitmq::COMPARISON, &self.rabbitmq);
+        comparison::write_tables(&mut text, &mysql::COMPARISON, &self.mysql);
         self.latency_table(&mut text);
         ratios::write_tables(&mut text, self);
         exactly_once::write_table(&mut text, self);

@@ -48,6 +48,7 @@ impl<'s> BenchRun<'s> {
             link,
             database,
             slot: &self.slot,
+            other_source: None,
             prefix: &self.prefix,
             goal,
             format: Format::Text,
@@ -56,6 +57,10 @@ impl<'s> BenchRun<'s> {
 
     pub async fn clean_up(self) {
         self.testbed.drop_slot(&self.slot).await;
+        self.delete_topics().await;
+    }
+
+    pub async fn delete_topics(self) {
         self.topics.delete().await;
         let worker_topics = format!("{}-", self.prefix);
         topic::delete_with_prefix(&self.testbed.kafka.address(), &worker_topics).await;

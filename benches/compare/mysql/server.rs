@@ -1,0 +1,125 @@
+//! A MySQL server with default replication settings, in the database's network namespace.
+
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use mysql_async::prelude::Queryable as _;
+use mysql_async::{Conn, OptsBuilder};
+use tokio::sync::Mutex;
+
+use crate::backlog::BacklogShape;
+use crate::network::{Link, Network};
+use crate::support::services::{dev_script_path, scratch_dir};
+use crate::{BenchOptions, machine};
+
+const SCHEMA: &str = include_str!("backlog.sql");
+const READERS_SQL: &str =
+    "SELECT id FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'";
+
+/// Killed when dropped.
+pub struct Server {
+    dir: PathBuf,
+    namespace: Option<String>,
+    pub link: Link,
+    pub port: u16,
+}
+
+impl Server {
+    pub fn start(options: &BenchOptions) -> Self {
+        let network = Network::find(options);
+        let link = network.as_ref().map(|network| network.links[0].clone());
+        let mut server = Self {
+            dir: scratch_dir("mysql"),
+            namespace: network.map(|network| network.namespace),
+            link: link.unwrap_or_else(Link::loopback),
+            port: 0,
+        };
+        let address = format!("--bind-address=127.0.0.1,{}", server.link.host);
+        let mut arguments = vec!["--", "--innodb-buffer-pool-size=2G"];
+        arguments.push("--innodb-redo-log-capacity=1G");
+        arguments.extend(server.namespace.as_ref().map(|_| address.as_str()));
+        let port = server.run("start", &arguments);
+        server.port = port.trim().parse().expect("a port");
+        // The bare reader has no code for passwords.
+        server.execute("CREATE USER bare; GRANT REPLICATION SLAVE ON *.* TO bare");
+        server
+    }
+
+    /// Runs a command of `dev/mysql`, and returns its output.
+    fn run(&self, name: &str, arguments: &[&str]) -> String {
+        let mut command = Command::new("env");
+        if let Some(namespace) = &self.namespace {
+            command.args(["ip", "netns", "exec", namespace]);
+        }
+        command.arg(dev_script_path("mysql")).arg(name);
+        let command = command.arg(&self.dir).args(arguments);
+        let output = command.stderr(Stdio::inherit()).output().expect("a script");
+        assert!(output.status.success(), "dev/mysql {name} failed");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    fn execute(&self, sql: &str) {
+        self.run("client", &["-e", sql]);
+    }
+
+    /// Starts again with empty tables and an empty binlog.
+    pub fn create_tables(&self) {
+        self.execute("DROP DATABASE IF EXISTS bench; RESET BINARY LOGS AND GTIDS");
+        self.execute(SCHEMA);
+    }
+
+    pub fn fill(&self, shape: BacklogShape) {
+        let (events, per) = match shape.per_transaction {
+            0 => (shape.events, shape.events),
+            per => (shape.events, per),
+        };
+        self.execute(&format!("CALL bench.fill({events}, {per})"));
+    }
+
+    pub fn address(&self) -> String {
+        format!("{}:{}", self.link.host, self.port)
+    }
+
+    pub fn cpu_seconds(&self) -> f64 {
+        let pid = std::fs::read_to_string(self.dir.join("pid")).expect("the server's process ID");
+        machine::cpu_seconds(pid.trim().parse().expect("a number")).expect("the server is running")
+    }
+
+    pub async fn session(&self) -> Session {
+        let options = OptsBuilder::default()
+            .ip_or_hostname(&self.link.host)
+            .tcp_port(self.port)
+            .prefer_socket(false)
+            .user(Some("root"))
+            .pass(Some("root"));
+        Session(Mutex::new(Conn::new(options).await.expect("a session")))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.run("stop", &["kill"]);
+        let _ = std::fs::remove_dir_all(&self.dir);
+    }
+}
+
+/// A session that watches the readers of the binlog.
+pub struct Session(Mutex<Conn>);
+
+impl Session {
+    async fn readers(&self) -> Vec<u64> {
+        let readers = self.0.lock().await.query(READERS_SQL).await;
+        readers.expect("the sessions")
+    }
+
+    pub async fn has_reader(&self) -> bool {
+        !self.readers().await.is_empty()
+    }
+
+    /// The server notices that a reader has gone only when it next writes to it.
+    pub async fn disconnect_readers(&self) {
+        for id in self.readers().await {
+            let _ = self.0.lock().await.query_drop(format!("KILL {id}")).await;
+        }
+    }
+}
