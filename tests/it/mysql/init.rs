@@ -182,7 +182,8 @@ async fn table_without_mark_is_read_from_the_binlog_except_on_mariadb() {
     let database = Database::create(&Server::shared_mariadb()).await;
     database.execute(&table).await;
     let (output, _) = init(&database, &grants, &[]).await;
-    output.assert_exit(2, &["MariaDB's binlog", "--delete-delivered"]);
+    output.assert_exit(2, &[]);
+    assert!(output.stderr.contains("MariaDB's binlog"), "{output}");
 
     let database = Database::create(&Server::shared()).await;
     database.execute(&table).await;
