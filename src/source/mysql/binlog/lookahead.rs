@@ -13,6 +13,7 @@ use super::position::{BinlogPosition, TransactionMark};
 use super::statement::Statement;
 use super::stream::{DumpRequest, DumpStart, EventStream};
 use super::transaction::{Ending, Outcome, Transaction, is_boundary, to_statement};
+use crate::model::scale_interval;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
 
@@ -25,6 +26,11 @@ const XA_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::fro
 /// can later go on from there.
 pub(super) struct Lookahead {
     stream: Option<EventStream>,
+    place: Place,
+}
+
+/// The place at which a [`Lookahead`] goes on.
+struct Place {
     /// The transaction that must come first, which proves that this is the connector's log.
     first: Option<TransactionMark>,
     file: String,
@@ -45,9 +51,11 @@ impl Lookahead {
     pub(super) fn new(position: &BinlogPosition, first: TransactionMark) -> Self {
         Self {
             stream: None,
-            first: Some(first),
-            file: position.file().name().to_owned(),
-            offset: first.start,
+            place: Place {
+                first: Some(first),
+                file: position.file().name().to_owned(),
+                offset: first.start,
+            },
         }
     }
 
@@ -61,7 +69,7 @@ impl Lookahead {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
-                let (name, offset) = (self.file.clone(), self.offset);
+                let (name, offset) = (self.place.file.clone(), self.place.offset);
                 let request = DumpRequest {
                     start: DumpStart::File { name, offset },
                     server_id: 0,
@@ -73,35 +81,16 @@ impl Lookahead {
         };
         loop {
             while let Some(event) = stream.try_next()? {
-                match event.body {
-                    Body::Rotate { file, offset } => {
-                        (self.file, self.offset) = (file.to_owned(), offset);
-                    }
-                    _ if event.start != event.end => self.offset = event.end,
-                    _ => {}
-                }
-                if event.start == event.end {
-                    continue;
-                }
-                if (self.first.take()).is_some_and(|first| first != Transaction::new(&event).mark) {
-                    return Err(MySqlError::NotYet(format!(
-                        "a second connection to {} has reached a server with another binlog",
-                        options.host
-                    )));
-                }
-                if let Some(found) = visit(&event) {
+                if self.place.pass(&event)?
+                    && let Some(found) = visit(&event)
+                {
                     return Ok(Progress::Found(found));
                 }
             }
             if stream.is_at_end() {
                 self.stream = None;
-                return match self.first {
-                    Some(_) => Err(MySqlError::NotYet(format!(
-                        "a second connection to {} has reached a server with a shorter binlog",
-                        options.host
-                    ))),
-                    None => Ok(Progress::EndOfLog),
-                };
+                self.place.verify(None)?;
+                return Ok(Progress::EndOfLog);
             }
             match timeout_at(deadline, stream.readable()).await {
                 Ok(readable) => readable?,
@@ -110,6 +99,32 @@ impl Lookahead {
             if Instant::now() >= deadline {
                 return Ok(Progress::OutOfTime);
             }
+        }
+    }
+}
+
+impl Place {
+    /// Moves past an event, and returns whether it is part of the file.
+    fn pass(&mut self, event: &Event<'_>) -> Result<bool, MySqlError> {
+        let is_logged = event.start != event.end;
+        if is_logged {
+            self.verify(Some(event))?;
+            self.offset = event.end;
+        }
+        if let Body::Rotate { file, offset } = event.body {
+            (self.file, self.offset) = (file.to_owned(), offset);
+        }
+        Ok(is_logged)
+    }
+
+    /// Fails if the log starts with another event than the expected one, or with none.
+    fn verify(&mut self, event: Option<&Event<'_>>) -> Result<(), MySqlError> {
+        match self.first.take() {
+            Some(first) if event.map(|it| Transaction::new(it).mark) != Some(first) => {
+                let message = "a second connection has reached a server with another binlog";
+                Err(MySqlError::NotYet(message.to_owned()))
+            }
+            _ => Ok(()),
         }
     }
 }
@@ -194,7 +209,7 @@ impl OutcomeSearch {
         }
         let now = Instant::now();
         let waited = now - *self.waiting_since.get_or_insert(now);
-        if waited >= XA_PATIENCE {
+        if waited >= scale_interval(XA_PATIENCE) {
             return Err(MySqlError::NotYet(format!(
                 "the XA transaction at {} has outbox rows, and is prepared but neither committed \
                  nor rolled back, so later events must wait; have its transaction manager finish \
@@ -236,5 +251,53 @@ impl MigrationFinder {
             }
         }
         self.lineage.is_lost().then_some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(start: u64, end: u64, checksum: u32, body: Body<'_>) -> Event<'_> {
+        Event {
+            timestamp: 1,
+            server_id: 1,
+            start,
+            end,
+            checksum,
+            body,
+        }
+    }
+
+    fn place() -> Place {
+        Place {
+            first: Some(Transaction::new(&event(10, 20, 7, Body::Xid)).mark),
+            file: "b.1".to_owned(),
+            offset: 10,
+        }
+    }
+
+    #[test]
+    fn log_of_another_server_is_refused() {
+        assert!(place().pass(&event(10, 20, 8, Body::Xid)).is_err());
+        assert!(place().verify(None).is_err());
+    }
+
+    #[test]
+    fn reading_goes_on_after_the_last_logged_event() {
+        let mut place = place();
+        assert!(
+            !place
+                .pass(&event(4, 4, 0, Body::FormatDescription))
+                .unwrap()
+        );
+        assert!(place.pass(&event(10, 20, 7, Body::Xid)).unwrap());
+        assert!(!place.pass(&event(99, 99, 0, Body::Heartbeat)).unwrap());
+        assert_eq!(place.offset, 20);
+        let (file, offset) = ("b.2", 4);
+        place
+            .pass(&event(20, 30, 0, Body::Rotate { file, offset }))
+            .unwrap();
+        assert_eq!((place.file.as_str(), place.offset), (file, offset));
     }
 }

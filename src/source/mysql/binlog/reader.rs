@@ -31,6 +31,9 @@ use naming::Naming;
 /// The time after which a read that waits for the server returns, so that the loop can attend to
 /// acknowledgements and to its claim.
 const TIME_SLICE: Duration = Duration::from_millis(50);
+/// The size of a read that suggests a backlog, and the time for which its next part is awaited.
+const BACKLOG_BYTES: u64 = 16 * 1024;
+const BACKLOG_WAIT: Duration = Duration::from_millis(1);
 
 /// Reads the changes after a position from a stream that starts there.
 pub(crate) struct BinlogReader {
@@ -40,6 +43,8 @@ pub(crate) struct BinlogReader {
     search: Option<Box<OutcomeSearch>>,
     /// Whether the stream can be read without waiting.
     is_ready: bool,
+    /// Whether the caller waits for new changes, instead of reading to the end of the log.
+    is_awaited: bool,
     /// The error that follows the changes that were returned last.
     error: Option<DatabaseError>,
 }
@@ -61,12 +66,18 @@ impl BinlogReader {
             naming: Naming::new(source.options.clone(), connection),
             search: None,
             is_ready: false,
+            is_awaited: false,
             error: None,
         })
     }
 
     /// Waits until [`Self::read`] may have something to do. Cancel-safe.
     pub(crate) async fn readable(&mut self) {
+        self.is_awaited = true;
+        self.wait_for_input().await;
+    }
+
+    async fn wait_for_input(&mut self) {
         if self.is_ready || self.error.is_some() || self.assembler.need().is_some() {
             return;
         }
@@ -75,10 +86,13 @@ impl BinlogReader {
     }
 
     /// Returns the next changes. An error comes only after all changes that precede it (rule R6).
+    ///
+    /// For a caller that waits with [`Self::readable`], `has_more` means that input has arrived, so
+    /// that the last events are never kept back for it. For any other, it lasts until the log ends.
     pub(crate) async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
         // Without a prior wait, a command that reads to the end would spin.
         if !self.is_ready {
-            timeout(TIME_SLICE, self.readable()).await.ok();
+            timeout(TIME_SLICE, self.wait_for_input()).await.ok();
         }
         if let Some(error) = self.error.take() {
             return Err(error);
@@ -88,23 +102,33 @@ impl BinlogReader {
         if let Some(need) = self.assembler.need() {
             Box::pin(self.meet(need, context)).await?;
         }
-        self.error = self.pass_events().err();
+        match self.pass_events() {
+            Ok(..BACKLOG_BYTES) => {}
+            Ok(_) => drop(timeout(BACKLOG_WAIT, self.wait_for_input()).await),
+            Err(error) => self.error = Some(error),
+        }
         let mut batch = self.assembler.take_batch();
-        batch.has_more =
-            !self.stream.is_at_end() || self.error.is_some() || self.assembler.need().is_some();
+        let is_held_up = self.error.is_some() || self.assembler.need().is_some();
+        batch.has_more = match self.is_awaited {
+            true => self.is_ready && !is_held_up,
+            false => !self.stream.is_at_end() || is_held_up,
+        };
         Ok(batch)
     }
 
-    /// Passes the events that have arrived. The stream limits their size, and so the time.
-    fn pass_events(&mut self) -> Result<()> {
+    /// Passes the events that have arrived, and returns roughly their size. The stream limits that,
+    /// and so the time.
+    fn pass_events(&mut self) -> Result<u64> {
+        let mut bytes = 0_u64;
         while self.assembler.wants_events() {
             let Some(event) = self.stream.try_next()? else {
                 self.is_ready = false;
                 break;
             };
+            bytes = bytes.saturating_add(event.end.saturating_sub(event.start));
             self.assembler.on_event(&event)?;
         }
-        Ok(())
+        Ok(bytes)
     }
 
     /// Works on the assembler's question for one slice of time.

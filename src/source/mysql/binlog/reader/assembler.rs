@@ -372,7 +372,6 @@ impl Assembler {
         self.on_rows(Rows {
             kind,
             table_id,
-            ends_statement: false,
             rest: &rest,
         });
     }

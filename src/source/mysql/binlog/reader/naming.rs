@@ -201,7 +201,13 @@ impl Registrar {
             Ok(Some(used)) => used,
             Ok(None) => return Ok(Answer::Handle(Handling::Ignore, None)),
             Err(error) if error.class().is_transient() => return Err(error),
-            Err(error) => return Ok(block(Blockage::Unusable(name.clone(), error.to_string()))),
+            Err(error) => {
+                return Ok(block(Blockage::Unsuitable {
+                    table: name.clone(),
+                    why: error.to_string(),
+                    columns: definition.columns.into_iter().map(|it| it.name).collect(),
+                }));
+            }
         };
         let mut columns = definition.columns.iter().zip(&used);
         if let Some((column, _)) =

@@ -30,20 +30,28 @@ pub(super) enum Blockage {
         types: Vec<String>,
     },
     MissingColumn(TableName, String),
-    /// The table's rows are damaged, or its columns do not suit the connector.
-    Unusable(TableName, String),
+    /// The table's rows are damaged.
+    Unreadable(TableName, String),
+    /// The connector's options do not suit the columns that the table had.
+    Unsuitable {
+        table: TableName,
+        why: String,
+        columns: Vec<String>,
+    },
 }
 
 impl Blockage {
     pub(super) fn from_row_error(table: &TableName, error: RowError) -> Self {
         match error {
             RowError::MissingColumn(column) => Self::MissingColumn(table.clone(), column),
-            error => Self::Unusable(table.clone(), error.to_string()),
+            error => Self::Unreadable(table.clone(), error.to_string()),
         }
     }
 
     /// Describes the stop at a transaction, which starts at `place`.
     pub(super) fn to_obstacle(&self, place: String, transaction: &Transaction) -> Obstacle {
+        let name = ColumnNames::name_transaction(&place, transaction.mark.checksum);
+        let template = |table| ColumnNames::template(&name, table);
         let (problem, remedy) = match self {
             Self::StatementInsert(table) => (
                 format!(
@@ -96,24 +104,21 @@ impl Blockage {
                 table,
                 doubt,
                 types,
-            } => {
-                let name = ColumnNames::name_transaction(&place, transaction.mark.checksum);
-                (
-                    format!(
-                        "The columns that {table} had in the transaction at {place} cannot be \
+            } => (
+                format!(
+                    "The columns that {table} had in the transaction at {place} cannot be \
                          established: {}. Its rows have {} columns, of the types {}.",
-                        describe_doubt(doubt),
-                        types.len(),
-                        types.join(", "),
-                    ),
-                    Some(format!(
-                        "to lose nothing, set \"{}\" with all columns in the order that they had \
+                    describe_doubt(doubt),
+                    types.len(),
+                    types.join(", "),
+                ),
+                Some(format!(
+                    "to lose nothing, set \"{}\" with all columns in the order that they had \
                          then, and an ENUM or SET with its labels, as in kind ENUM('a','b'); the \
                          server setting binlog_row_metadata=FULL prevents such stops",
-                        ColumnNames::template(&name, table),
-                    )),
-                )
-            }
+                    template(table),
+                )),
+            ),
             Self::MissingColumn(table, column) => (
                 format!(
                     "The transaction at {place} has a row of {table} without column {column}, \
@@ -121,7 +126,25 @@ impl Blockage {
                 ),
                 Some("set binlog_row_image=FULL in every session that writes events".to_owned()),
             ),
-            Self::Unusable(table, why) => (
+            Self::Unsuitable {
+                table,
+                why,
+                columns,
+            } => (
+                format!(
+                    "In the transaction at {place}, {table} has the columns {}, from which no \
+                     event can be built: {}.",
+                    columns.join(", "),
+                    why.trim_end_matches('.')
+                ),
+                Some(format!(
+                    "if a migration has renamed a column, make the connector's options use its \
+                     current name; if this transaction is older than the migration, also set \
+                     \"{}\" with these columns in this order, under their current names",
+                    template(table),
+                )),
+            ),
+            Self::Unreadable(table, why) => (
                 format!(
                     "The rows of {table} in the transaction at {place} cannot be read: {}.",
                     why.trim_end_matches('.')

@@ -67,7 +67,6 @@ fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&Event<'_>)) {
         Body::Rows(Rows {
             kind,
             table_id,
-            ends_statement: true,
             rest: &image,
         })
     };
@@ -109,7 +108,6 @@ fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&Event<'_>)) {
             database: "app",
             sql: entry.as_bytes(),
             sql_mode: 0,
-            charset: None,
         }),
     }
 }
@@ -219,8 +217,8 @@ fn gtid_is_added_at_its_commit_and_never_read_twice() {
     run.read("G1|BEGIN|+a|X|G3|DROP TABLE t|G2|BEGIN|+b");
     let has_read = |number| run.assembler.position().has_read(&gtid(number));
     assert_eq!([1, 2, 3].map(has_read), [true, false, true]);
-    let log = "G1|BEGIN|+a|X|G2|DO 1|G1|BEGIN|+a|X|G2|DROP TABLE outbox|G3|BEGIN|+b|X";
-    assert_eq!(rows(log).replace("warning ", ""), "a b");
+    let log = "G1|BEGIN|+a|X|G2|DROP USER u|G1|BEGIN|+a|X|G2|DROP TABLE outbox|G3|BEGIN|+b|X";
+    assert_eq!(rows(log), "a b");
 }
 
 #[test]
