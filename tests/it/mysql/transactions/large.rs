@@ -1,0 +1,37 @@
+//! Memory use is bounded regardless of a transaction's size (rule R5).
+
+use super::insert_many;
+use crate::support::mysql::{Outbox, Server};
+use crate::support::outboxd::release_binary;
+use crate::support::{eventually, memory, topic};
+
+/// Returns the size of each transaction. Even the smaller one has twice the bytes of the allowance.
+fn row_count() -> u64 {
+    match memory::is_full_size() || release_binary().is_some() {
+        true => 1_000_000,
+        false => 200_000,
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_transactions_fit_in_64_mib_whether_compressed_or_not() {
+    let rows = row_count();
+    let outbox = Outbox::on(&Server::dedicated().start()).await;
+    let outboxd = outbox.start().await;
+    let idle = outboxd.peak_memory_kib();
+    let reader = topic::TopicReader::open(&outbox.kafka, &outbox.topic);
+    let mut arrived = 0;
+    for (index, compression) in (0..).zip(["OFF", "ON"]) {
+        let insert = insert_many(1 + index * rows, rows);
+        let sql = format!("SET binlog_transaction_compression = {compression}; {insert}");
+        outbox.execute(&sql).await;
+        // Only a lack of progress times out, because machine speeds vary.
+        while arrived < (index + 1) * rows {
+            let count = async || Some(reader.end_offset_sum() as u64).filter(|it| *it > arrived);
+            arrived = eventually("more records arrive", count).await;
+        }
+        memory::assert_bounded(idle, outboxd.peak_memory_kib());
+    }
+    outbox.wait_until_stored().await;
+    assert_eq!(topic::count(&outbox.kafka, &outbox.topic) as u64, 2 * rows);
+}
