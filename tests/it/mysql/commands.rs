@@ -92,11 +92,13 @@ async fn setup_prepares_the_position_table_for_another_sink() {
     for id in [1, 2] {
         let mut outboxd = outbox.start().await;
         insert(&outbox, id).await;
-        let has_event = async || outboxd.stdout().ends_with('\n').then_some(());
+        let payload = format!(r#"{{"n":{id}}}"#);
+        let has_event = async || outboxd.stdout().contains(&payload).then_some(());
         eventually("the event is printed", has_event).await;
         assert_eq!(outboxd.stop().await, 0);
+        // Both processes append to one file.
         let printed = outboxd.stdout();
-        assert_eq!(printed.lines().count(), 1, "{printed}");
+        assert_eq!(printed.lines().count() as u64, id, "{printed}");
     }
     assert!(status(&outbox)["confirmed_position"].is_string());
     outbox.execute(&format!("DROP USER {}", outbox.name)).await;
