@@ -42,6 +42,10 @@ pub(crate) fn load_connector(
 /// # Errors
 /// Returns all problems together.
 #[cfg(feature = "failpoints")]
+#[expect(
+    clippy::type_complexity,
+    reason = "an alias would be another public item"
+)]
 pub fn load_polled(
     connector: &Path,
     overrides: &[String],

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 
 use super::changes::{ChangeDatabase, LogName};
 use super::polled::PolledDatabase;
-use super::setup::{NewTablePlan, admit_polling};
+use super::setup::{NewTablePlan, admit_polling, refuse_to_apply, write_deletions};
 use super::status::Summary;
 use super::takeover::Takeover;
 use super::{CommandError, Output, SetupRequest};
@@ -29,7 +29,7 @@ impl PolledDatabase for SqlServerSettings {
         let admission = admit_polling(config, output).await;
         admission.map_err(CommandError::Preflight)?;
         setup::write_polling_script(&self.source, &config.polling.queue, output);
-        setup::write_deletions(config, output).await;
+        write_deletions(config, output).await;
         Ok(())
     }
 
@@ -75,14 +75,5 @@ impl ChangeDatabase for SqlServerSettings {
 
     async fn adopt(&self) -> Result<Takeover, CommandError> {
         adopt::adopt(self).await
-    }
-}
-
-fn refuse_to_apply(request: &SetupRequest) -> Result<(), CommandError> {
-    match request.should_apply {
-        true => Err(CommandError::usage(
-            "--apply is supported only for PostgreSQL; run the SQL from `outboxd setup` as an administrator",
-        )),
-        false => Ok(()),
     }
 }

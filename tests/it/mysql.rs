@@ -1,21 +1,21 @@
 //! MySQL and MariaDB, on real servers.
 
-mod init;
-mod commands;
-mod checks;
-mod failover;
-mod resume;
-mod standby;
-mod migrations;
-mod transactions;
-mod golden;
-mod kills;
-mod values;
 mod adopt;
+mod checks;
+mod commands;
 mod connections;
 mod cutover;
+mod events;
+mod failover;
+mod golden;
+mod init;
+mod kills;
+mod migrations;
+pub(crate) mod polling;
+mod resume;
 mod skip;
 mod snapshot;
+mod standby;
 mod stores;
-mod events;
-pub(crate) mod polling;
+mod transactions;
+mod values;

@@ -11,7 +11,10 @@ pub(super) fn stores(reader: &ConfigReader<'_>, is_server: bool) -> (OffsetStore
     // As in Kafka Connect, a connector's own topic takes precedence over the worker's store.
     let topic = reader.configured_value("offsets.storage.topic");
     let own = topic.filter(|it| !it.is_empty()).map(str::to_owned);
-    (own.map_or_else(|| worker.clone(), OffsetStore::Topic), worker)
+    (
+        own.map_or_else(|| worker.clone(), OffsetStore::Topic),
+        worker,
+    )
 }
 
 /// Returns the worker's offset store, based on the `offset.storage` class or

@@ -100,11 +100,12 @@ impl<'r, 'c> Recorder<'r, 'c> {
             None => {}
             Some((Ok(()), delivered)) => self.on_stored(progress, delivered),
             Some((Err(TransactionSetupError::Transient(reason)), _)) => {
-                if !std::mem::replace(&mut self.has_failed, true) {
+                if !self.has_failed {
                     tracing::warn!(
                         "Retrying in the background: {reason}. Until then, a restart causes duplicates."
                     );
                 }
+                self.has_failed = true;
             }
             Some((Err(error), _)) => return Err(error.into()),
         }

@@ -1,25 +1,25 @@
 //! The binlog as a change source.
 
+mod claim;
+pub(crate) mod columns;
 pub(crate) mod event;
 pub(crate) mod fields;
-pub(crate) mod stream;
-pub(crate) mod rows;
-pub(crate) mod table_map;
-mod claim;
 mod findings;
+pub(crate) mod foreign_readers;
 pub(crate) mod headroom;
+mod lookahead;
 pub mod parsers;
 pub(crate) mod position;
 pub(crate) mod position_table;
+pub(crate) mod reader;
 mod resume;
 mod retention;
+pub(crate) mod rows;
 mod server;
 mod session;
 mod snapshot;
 pub(crate) mod source;
-pub(crate) mod columns;
-mod lookahead;
-pub(crate) mod reader;
-pub(crate) mod foreign_readers;
 pub(crate) mod statement;
+pub(crate) mod stream;
+pub(crate) mod table_map;
 mod transaction;

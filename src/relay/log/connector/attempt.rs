@@ -162,7 +162,10 @@ impl WalConnector<'_> {
         if is_start_notable {
             log_stream_start(self.config, &prepared);
         }
-        match pipeline.run(inbound).await.map_err(Failure::into_postgres) {
+        match Box::pin(pipeline.run(inbound))
+            .await
+            .map_err(Failure::into_postgres)
+        {
             Err(Ok(error)) => {
                 let (server, slot) = (&prepared.server, prepared.confirmed);
                 let annotate = self

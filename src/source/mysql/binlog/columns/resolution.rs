@@ -43,7 +43,7 @@ impl<'e> Evidence<'e> {
             // These supply only what a table map never has, such as defaults.
             let stored = earlier.iter().filter_map(KnownColumn::definition);
             let columns = stored.chain(current.iter().flat_map(|it| &it.columns));
-            let known = self.to_definition(columns.cloned().collect());
+            let known = self.with_columns(columns.cloned().collect());
             return self.map.full_definition(self.name, Some(&known));
         }
         let current = current.filter(|it| self.setting.is_none() && self.map.matches(it))?;
@@ -79,7 +79,7 @@ impl<'e> Evidence<'e> {
                 lists.filter_map(|list| list.iter().find(|it| it.is_named(column.name())));
             self.define(index, column, &Vec::from_iter(versions.copied()))
         });
-        let known = self.to_definition(columns.collect());
+        let known = self.with_columns(columns.collect());
         let names = Vec::from_iter(order.iter().map(|column| column.name().to_owned()));
         let definition = self.map.named_definition(self.name, &names, Some(&known));
         definition.ok_or(Doubt::Unknown)
@@ -137,7 +137,7 @@ impl<'e> Evidence<'e> {
             && definitions.all(|(index, it)| it.is_none_or(|it| self.map.fits(index, it)))
     }
 
-    fn to_definition(&self, columns: Vec<ColumnDefinition>) -> TableDefinition {
+    fn with_columns(&self, columns: Vec<ColumnDefinition>) -> TableDefinition {
         let name = self.name.clone();
         TableDefinition { name, columns }
     }
