@@ -25,6 +25,8 @@ const REPLACEMENT: &str = "transforms.outbox.route.topic.replacement";
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_recordings() {
     let mut names = selected_cases("mysql");
+    let server = Server::shared();
+    names.retain(|name| Case::load(name).recording["not_on"][server.version()].is_null());
     // Names of databases are part of the output, so cases that share one run in turn.
     let lock = |name: &String| (Case::load(name).database().to_owned(), Mutex::new(()));
     let locks = Arc::new(BTreeMap::from_iter(names.iter().map(lock)));
@@ -214,8 +216,9 @@ impl Run<'_> {
     async fn start(&self) -> Option<Outboxd> {
         let mut outboxd = self.setup.spawn();
         let is_complete = |offset: Value| offset["snapshot"].is_null();
+        let mut throttle = Throttle::new();
         wait_until(&mut outboxd, "the first position is stored", async |_| {
-            (self.fixture.stored_offset(&self.kafka)).is_some_and(is_complete)
+            throttle.is_due() && (self.fixture.stored_offset(&self.kafka)).is_some_and(is_complete)
         })
         .await?;
         Some(outboxd)
@@ -229,10 +232,10 @@ impl Run<'_> {
         session: &Session,
         count: Option<usize>,
     ) -> Option<()> {
-        let end = session.binlog_end().await;
+        let (end, mut throttle) = (session.binlog_end().await, Throttle::new());
         wait_until(outboxd, "all events are delivered", async |it| {
             (count.is_some() && Some(count_delivered(it).await) == count)
-                || self.fixture.has_stored(&self.kafka, &end)
+                || (throttle.is_due() && self.fixture.has_stored(&self.kafka, &end))
         })
         .await
     }
@@ -253,11 +256,25 @@ impl Run<'_> {
     }
 }
 
+/// Limits the reads of the offsets topic, each of which costs as much CPU time as ten other checks.
+struct Throttle(usize);
+
+impl Throttle {
+    fn new() -> Self {
+        Self(0)
+    }
+
+    fn is_due(&mut self) -> bool {
+        self.0 += 1;
+        self.0.is_multiple_of(12)
+    }
+}
+
 /// Waits for a condition, and returns `None` if the connector fails first.
 async fn wait_until(
     outboxd: &mut Outboxd,
     description: &str,
-    condition: impl AsyncFn(&Outboxd) -> bool,
+    mut condition: impl AsyncFnMut(&Outboxd) -> bool,
 ) -> Option<()> {
     eventually(description, async || {
         if outboxd.exit_status().is_some() || outboxd.log().contains("Connector failed.") {
