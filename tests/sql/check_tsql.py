@@ -26,7 +26,8 @@ def read_collected(directory: Path) -> dict[str, int | None]:
 
 def read_shipped() -> list[str]:
     """Returns the scripts, and the statements of the runbook for change tables."""
-    runbook = (ROOT / "docs/runbooks/behind.md").read_text()
+    sections = (ROOT / "docs/runbooks/behind.md").read_text().split("\n## ")
+    runbook = "".join(it for it in sections if not it.startswith("The binlog"))
     scripts = [path.read_text() for path in sorted(ROOT.glob("sql/sqlserver/*.sql"))]
     return scripts + re.findall(r"```sql\n(.*?)```", runbook, re.DOTALL)
 

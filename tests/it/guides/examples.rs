@@ -102,6 +102,8 @@ async fn deliver_from_binlog(mut example: Example) {
     example.replace("database.hostname", "127.0.0.1");
     example.set("database.port", server.port());
     example.replace("bootstrap.servers", &kafka);
+    // The examples have the same name, and so the same key in the offsets topic.
+    example.set("offset.storage.topic", format!("offsets-{}", server.port()));
     let (user, password) = (example.get("database.user"), Example::SECRET);
     let account = format!("CREATE USER {user} IDENTIFIED BY '{password}'");
     let remove = format!("DROP DATABASE IF EXISTS claims; DROP USER IF EXISTS {user}");

@@ -7,6 +7,7 @@ use std::process::Command;
 use crate::sqlserver::cdc::CdcFixture;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::mysql::Outbox;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::polled::PolledOutbox;
 use crate::support::services::{Services, scratch_dir};
@@ -90,11 +91,19 @@ async fn rules_and_documentation_match_exported_metrics() {
     let captured = CdcFixture::with_changes();
     let cdc = captured.setup.spawn();
     let (_, cdc_metrics) = cdc.get("/metrics").await;
+    let logged = Outbox::new().await;
+    let binlog = logged.start().await;
+    let binlog_metrics = eventually("the binlog's headroom is exported", async || {
+        let (_, text) = binlog.get("/metrics").await;
+        Some(text).filter(|it| it.contains("outboxd_binlog_headroom_seconds{"))
+    })
+    .await;
     // Collect the metric family names, which have no histogram suffixes.
     let exported: BTreeSet<String> = text
         .lines()
         .chain(polling_metrics.lines())
         .chain(cdc_metrics.lines())
+        .chain(binlog_metrics.lines())
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
         .map(str::to_owned)
         .collect();
