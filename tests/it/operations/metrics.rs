@@ -139,7 +139,7 @@ async fn rules_and_documentation_match_exported_metrics() {
     // Every metric has help text.
     for name in &exported {
         let help = format!("# HELP {name} ");
-        let all = [&text, &polling_metrics, &cdc_metrics];
+        let all = [&text, &polling_metrics, &cdc_metrics, &binlog_metrics];
         assert!(all.iter().any(|item| item.contains(&help)), "{name}");
     }
 }

@@ -10,7 +10,7 @@ use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::services::{Services, scratch_dir};
 
 /// The options that say where a server is, how to trust it, and who logs in.
-const CONNECTION_OPTIONS: [&str; 14] = [
+const CONNECTION_OPTIONS: [&str; 15] = [
     "azure.cosmos.account.endpoint",
     "azure.cosmos.account.key",
     "bootstrap.servers",
@@ -20,6 +20,7 @@ const CONNECTION_OPTIONS: [&str; 14] = [
     "database.sslrootcert",
     "database.user",
     "driver.trustStore",
+    "offset.storage.topic",
     "outboxd.rabbitmq.url",
     "outboxd.rabbitmq.username",
     "outboxd.servicebus.connection.string",
