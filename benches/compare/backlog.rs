@@ -150,7 +150,7 @@ pub const fn keyed(
     }
 }
 
-const fn shape(
+pub const fn shape(
     name: &'static str,
     description: &'static str,
     events: u64,

@@ -8,7 +8,7 @@ pub use self::dump::dump;
 use futures_util::future::OptionFuture;
 
 use self::server::Server;
-use crate::backlog::{self, Backlog, BacklogShape};
+use crate::backlog::{Backlog, BacklogShape, shape};
 use crate::comparison::{ComparedDrain, Comparison};
 use crate::contender::{Contender, Goal, Relay, RelaySpec};
 use crate::progress::Drain;
@@ -19,9 +19,13 @@ use crate::support::services::scratch_dir;
 use crate::testbed::Testbed;
 use crate::{BenchOptions, baseline, machine};
 
-/// The backlogs `single`, `single-5m` and `million`. The last two show outboxd's growth with the
-/// size of a backlog and of a transaction, so the others drain only the first.
-const SHAPES: [BacklogShape; 3] = [backlog::SHAPES[0], backlog::SHAPES[6], backlog::SHAPES[2]];
+/// The last two show outboxd's growth with the size of a backlog and of a transaction, so the other
+/// contenders drain only the first.
+const SHAPES: [BacklogShape; 3] = [
+    shape("single", "1 per transaction", 500_000, "300", 1, 0),
+    shape("single-5m", "1 per transaction", 5_000_000, "300", 1, 0),
+    shape("million", "1 transaction", 1_000_000, "300", 0, 0),
+];
 const CONTENDERS: [Contender; 5] = [
     Contender::Outboxd,
     Contender::OtherBuild,
