@@ -18,5 +18,6 @@
 mod macros;
 
 mod release_395c426;
+mod release_7ae5036b;
 mod release_7c445c1;
 mod release_b6aeb31;

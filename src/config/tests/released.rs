@@ -27,6 +27,8 @@ fn configs_from_every_release_still_load() {
     let environment = Environment::from([
         ("DATABASE_PASSWORD", "x"),
         ("MSSQL_PASSWORD", "x"),
+        ("MYSQL_PWD", "x"),
+        ("RABBITMQ_PASSWORD", "x"),
         ("COSMOS_ENDPOINT", "https://shop.documents.azure.com:443/"),
         ("COSMOS_KEY", "a2V5"),
         ("SERVICEBUS_CONNECTION", service_bus_connection),
@@ -34,7 +36,7 @@ fn configs_from_every_release_still_load() {
     let (workers, connectors): (Vec<_>, Vec<_>) = files
         .iter()
         .partition(|file| file.ends_with("worker.properties"));
-    assert!(connectors.len() >= 29, "{connectors:?}");
+    assert!(connectors.len() >= 42, "{connectors:?}");
     for connector in connectors {
         let text = std::fs::read_to_string(connector).unwrap();
         let is_json = connector.extension().is_some_and(|value| value == "json");
