@@ -1,4 +1,4 @@
-//! Build script that embeds the commit hash and the runbooks.
+//! Build script that embeds the commit hash and the runbooks, and adapts the build to its target.
 
 #![allow(
     clippy::print_stdout,
@@ -15,6 +15,8 @@ fn main() {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("set by Cargo"));
     println!("cargo::rerun-if-changed=build.rs");
     embed_runbooks(&root, &out);
+    detect_openssl_providers();
+    link_test_builds_at_a_fixed_address();
     println!("cargo::rerun-if-env-changed=OUTBOXD_COMMIT");
     println!("cargo::rustc-env=OUTBOXD_COMMIT={}", commit_hash(&root));
 }
@@ -36,6 +38,25 @@ fn embed_runbooks(root: &Path, out: &Path) {
     }
     list.push_str("]\n");
     fs::write(out.join("runbooks.rs"), list).expect("OUT_DIR is writable");
+}
+
+/// Sets `cfg(openssl_providers)` for OpenSSL 3 and later.
+fn detect_openssl_providers() {
+    println!("cargo::rustc-check-cfg=cfg(openssl_providers)");
+    let version = env::var("DEP_OPENSSL_VERSION_NUMBER").unwrap_or_default();
+    if u64::from_str_radix(&version, 16).is_ok_and(|version| version >= 0x3000_0000) {
+        println!("cargo::rustc-cfg=openssl_providers");
+    }
+}
+
+/// An unoptimised binary has 300,000 relocations, which take half of a short command's time. The tests
+/// start it thousands of times.
+fn link_test_builds_at_a_fixed_address() {
+    let is_set = |name: &str, value: &str| env::var(name).as_deref() == Ok(value);
+    let is_glibc = is_set("CARGO_CFG_TARGET_OS", "linux") && is_set("CARGO_CFG_TARGET_ENV", "gnu");
+    if is_glibc && is_set("CARGO_FEATURE_FAILPOINTS", "1") {
+        println!("cargo::rustc-link-arg=-no-pie");
+    }
 }
 
 /// Returns the commit from OUTBOXD_COMMIT, the source archive or git, in that order.

@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
+use openssl::error::ErrorStack;
+use openssl::pkcs12::{ParsedPkcs12_2, Pkcs12};
 
 /// The contents of a key store or trust store, in PEM format.
 #[derive(Default)]
@@ -62,7 +61,7 @@ pub(in crate::config::resolve) fn read_any(
     match content.as_slice() {
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::Jks),
         // An ASN.1 sequence.
-        [0x30, ..] => pkcs12(&content, password),
+        [0x30, ..] => parse_pkcs12(&content, password),
         text => parse_pem(std::str::from_utf8(text).map_err(|_| StoreError::Unknown)?),
     }
 }
@@ -92,39 +91,38 @@ pub(in crate::config::resolve) fn parse_pem(text: &str) -> Result<Store, StoreEr
     Ok(store)
 }
 
-fn pkcs12(content: &[u8], password: &str) -> Result<Store, StoreError> {
-    let store = KeyStore::from_pkcs12(content, password, Pkcs12ImportPolicy::Relaxed)
-        .map_err(|_| StoreError::Undecryptable)?;
-    let mut contents = Store::default();
-    for (_, entry) in store.entries() {
-        match entry {
-            KeyStoreEntry::Certificate(certificate) => {
-                let block = block("CERTIFICATE", certificate.as_der());
-                contents.certificates.push_str(&block);
-            }
-            KeyStoreEntry::PrivateKeyChain(chain) => {
-                let blocks = chain.certs().iter();
-                let blocks = blocks.map(|certificate| block("CERTIFICATE", certificate.as_der()));
-                contents
-                    .certificates
-                    .insert_str(0, &blocks.collect::<String>());
-                contents.key = Some(block("PRIVATE KEY", chain.key().as_der()));
-            }
-            KeyStoreEntry::Secret(_) => {}
-        }
+fn parse_pkcs12(content: &[u8], password: &str) -> Result<Store, StoreError> {
+    // OpenSSL takes the password as a C string, and its bindings panic at a NUL.
+    if password.contains('\0') {
+        return Err(StoreError::Undecryptable);
     }
-    Ok(contents)
+    let decrypted = decrypt(content, password).map_err(|_| StoreError::Undecryptable)?;
+    encode_as_pem(decrypted).map_err(|_| StoreError::Undecryptable)
 }
 
-fn block(label: &str, der: &[u8]) -> String {
-    let text = STANDARD.encode(der);
-    let mut block = format!("-----BEGIN {label}-----\n");
-    for line in text.as_bytes().chunks(64) {
-        block.push_str(&String::from_utf8_lossy(line));
-        block.push('\n');
+fn decrypt(content: &[u8], password: &str) -> Result<ParsedPkcs12_2, ErrorStack> {
+    // Until 2021, Java encrypted certificates with RC2, which OpenSSL 3 has only in this provider.
+    // It is unloaded when the function returns.
+    #[cfg(openssl_providers)]
+    let _legacy = openssl::provider::Provider::try_load(None, "legacy", true);
+
+    // Java ignores the password for a store that has none, such as its own `cacerts`.
+    let store = Pkcs12::from_der(content)?;
+    store.parse2(password).or_else(|_| store.parse2(""))
+}
+
+fn encode_as_pem(contents: ParsedPkcs12_2) -> Result<Store, ErrorStack> {
+    let to_text = |pem: Vec<u8>| String::from_utf8_lossy(&pem).into_owned();
+    let mut store = Store::default();
+
+    let others = contents.ca.into_iter().flatten();
+    for certificate in contents.cert.into_iter().chain(others) {
+        store.certificates += &to_text(certificate.to_pem()?);
     }
-    block.push_str(&format!("-----END {label}-----\n"));
-    block
+    if let Some(key) = contents.pkey {
+        store.key = Some(to_text(key.private_key_to_pem_pkcs8()?));
+    }
+    Ok(store)
 }
 
 #[cfg(test)]
@@ -151,6 +149,38 @@ mod tests {
             "no certificate",
         );
         assert!(read(&dir.path().join("none"), "").is_err());
+    }
+
+    /// `tests/config/stores/README.md` has the commands that created the stores.
+    fn read_example(name: &str, password: &str) -> Result<Store, StoreError> {
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/stores");
+        read(&dir.join(name), password)
+    }
+
+    #[test]
+    fn trust_stores_of_old_and_new_java_releases_are_read() {
+        let expected = read_example("authorities.pem", "").unwrap().certificates;
+        for (name, password) in [
+            ("current.p12", "changeit"),
+            ("legacy.p12", "changeit"),
+            ("unprotected.p12", "changeit"),
+            ("unprotected.p12", ""),
+        ] {
+            let store = read_example(name, password).expect(name);
+            assert_eq!(
+                (&store.certificates, store.key),
+                (&expected, None),
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn wrong_password_is_refused() {
+        for password in ["wrong", "", "change\0it"] {
+            let result = read_example("legacy.p12", password);
+            assert!(matches!(result, Err(StoreError::Undecryptable)));
+        }
     }
 
     #[test]
