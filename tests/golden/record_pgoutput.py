@@ -1,4 +1,4 @@
-"""Writes pgoutput.jsonl: what PostgreSQL sends for the recordings that vary options and payloads. See README.md."""
+"""Writes pgoutput.jsonl: what PostgreSQL sends for the recordings. See README.md."""
 
 import base64
 import json
@@ -9,7 +9,11 @@ from typing import Any
 import psycopg
 
 GOLDEN = Path(__file__).parent
-FAMILIES = ("envelope-", "expand-", "header", "message-", "route-", "seed-")
+# The loop decides these cases, not the translator.
+DECIDED_BY_LOOP = ("delete", "insert-", "publication-", "truncate", "update-")
+# Kafka or its client decides these.
+DECIDED_BY_KAFKA = ("partition-", "timestamp-before-1970", "timestamp-epoch", "timestamp-future", "timestamp-infinity")
+MAX_CASE_BYTES = 64 * 1024
 FIRST_USER_OID = 16384
 COLUMNS = """
     SELECT attname, atttypid, atttypmod, attnotnull, attnum = ANY (coalesce(conkey, '{}')), pg_get_expr(adbin, adrelid)
@@ -27,8 +31,17 @@ def execute(session: psycopg.Connection, statements: list[str | list[str]]) -> N
         session.execute(statement if isinstance(statement, str) else ";\n".join(["BEGIN", *statement, "COMMIT"]))
 
 
+def needs_servers(recording: dict[str, Any]) -> bool:
+    """Returns whether the case shows more than the translation of a stream."""
+    if recording["name"].startswith(DECIDED_BY_LOOP + DECIDED_BY_KAFKA) or recording["topics"] or recording.get("sql_errors"):
+        return True
+    # Existing rows need a snapshot, and the recorder has its own schema and publication.
+    setup = json.dumps(recording["setup"]).lower()
+    return any(word in setup for word in ("insert ", "schema ", "publication"))
+
+
 def record(session: psycopg.Connection, recording: dict[str, Any]) -> dict[str, Any] | None:
-    """Returns None if the case needs more from the catalog than the columns of one unchanging table."""
+    """Returns None if the case is large, or needs more from the catalog than the columns of one unchanging table."""
     session.execute("DROP SCHEMA public CASCADE; CREATE SCHEMA public")
     execute(session, recording["setup"])
     columns = session.execute(COLUMNS).fetchall()
@@ -38,22 +51,20 @@ def record(session: psycopg.Connection, recording: dict[str, Any]) -> dict[str, 
     session.execute("SELECT pg_drop_replication_slot('golden')")
     has_other_tables = session.execute("SELECT 1 FROM pg_publication_tables WHERE tablename <> 'outbox'").fetchall()
     has_user_types = any(column[1] >= FIRST_USER_OID for column in columns)
-    if has_other_tables or has_user_types or columns != session.execute(COLUMNS).fetchall():
+    is_large = sum(map(len, messages)) > MAX_CASE_BYTES
+    if is_large or has_other_tables or has_user_types or columns != session.execute(COLUMNS).fetchall():
         return None
     return {"name": recording["name"], "columns": columns, "messages": messages}
 
 
 def main() -> None:
-    differences = json.loads((GOLDEN / "differences.json").read_text())
     address = f"postgres://postgres:postgres@localhost:{os.environ['OUTBOXD_TEST_PG_PORT']}"
     lines = []
     with psycopg.connect(address, autocommit=True, prepare_threshold=None) as session:
         session.execute("CREATE PUBLICATION golden FOR ALL TABLES")
         for path in sorted(GOLDEN.glob("recordings/*.json")):
             recording = json.loads(path.read_text())
-            # Only a running relay can show that it stops.
-            needs_servers = recording["outcome"] != "ok" or recording["topics"] or recording.get("sql_errors") or path.stem in differences
-            if path.stem.startswith(FAMILIES) and not needs_servers and (stored := record(session, recording)):
+            if not needs_servers(recording) and (stored := record(session, recording)):
                 lines.append(json.dumps(stored) + "\n")
     (GOLDEN / "pgoutput.jsonl").write_text("".join(lines))
 

@@ -34,7 +34,7 @@ enum Verdict {
 }
 
 /// Returns the cases that need no server, because a unit test replays them from `pgoutput.jsonl`.
-/// The first case of each family is left out, so that it also runs on the servers.
+/// The first case of each family and outcome is left out, so that it also runs on the servers.
 fn list_stored_cases() -> BTreeSet<String> {
     let text =
         std::fs::read_to_string(golden_dir().join("pgoutput.jsonl")).expect("pgoutput.jsonl");
@@ -44,7 +44,7 @@ fn list_stored_cases() -> BTreeSet<String> {
         let name = stored["name"].as_str().expect("missing name");
         let case = Case::load(name);
         let family = name.split('-').next().map(str::to_owned);
-        let is_first = families.insert(family);
+        let is_first = families.insert((family, case.recording["outcome"] == "ok"));
         // Cases that share topics must all be in the same test, which runs them in turn.
         if !is_first && case.has_isolated_topics() {
             names.insert(name.to_owned());
@@ -54,13 +54,13 @@ fn list_stored_cases() -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn output_matches_recordings_of_types_and_statements() {
+async fn output_matches_recordings_on_servers() {
     let stored = list_stored_cases();
     assert_matches_recordings(|name| !stored.contains(name)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn output_matches_recordings_of_options() {
+async fn stored_recordings_match_on_servers_too() {
     let stored = list_stored_cases();
     assert_matches_recordings(|name| stored.contains(name)).await;
 }

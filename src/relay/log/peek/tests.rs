@@ -59,7 +59,7 @@ impl Catalog for StoredCase {
     }
 }
 
-fn load_config(recording: &Value) -> Connector {
+fn load_config(recording: &Value) -> Result<Connector, String> {
     let dir = tempfile::tempdir().unwrap();
     let [connector, worker] = ["connector.json", "worker.properties"].map(|it| dir.path().join(it));
     let content = json!({"name": "test", "config": recording["connector"]});
@@ -78,9 +78,7 @@ fn load_config(recording: &Value) -> Connector {
         &addresses,
         &Environment::default(),
     );
-    loaded
-        .unwrap_or_else(|errors| panic!("{}: {errors}", recording["name"]))
-        .config
+    Ok(loaded.map_err(|errors| errors.to_string())?.config)
 }
 
 /// Appends the case's records, up to the first error.
@@ -121,11 +119,20 @@ async fn translate(
     Ok(())
 }
 
-/// Describes how the case's records differ from the recorded ones, if at all.
-async fn difference(case: &StoredCase, config: &Connector, recording: &Value) -> Option<String> {
-    let (started, mut records) = (compare::now_millis(), Vec::new());
-    let result = translate(case, config, &mut records).await;
+/// Describes how the case's outcome and records differ from the expected ones, if at all.
+async fn difference(
+    case: &StoredCase,
+    config: Result<Connector, String>,
+    expected: &Expected,
+) -> Option<String> {
+    let started = compare::now_millis();
+    let mut records = Vec::new();
+    let result = match config {
+        Ok(config) => translate(case, &config, &mut records).await,
+        Err(error) => Err(error),
+    };
     records.sort_by(|a, b| a.topic.cmp(&b.topic));
+
     let actual = Actual {
         outcome: if result.is_ok() {
             Outcome::Ok
@@ -136,20 +143,27 @@ async fn difference(case: &StoredCase, config: &Connector, recording: &Value) ->
         time_range: started..=compare::now_millis(),
         log: result.err().unwrap_or_default(),
     };
-    let diff = compare::difference(&Expected::from_recording(recording), &actual);
-    diff.map(|diff| format!("=== {}\n{diff}", case.name))
+    let diff = compare::difference(expected, &actual)?;
+    Some(format!("=== {}\n{diff}", case.name))
 }
 
 #[tokio::test]
 async fn stored_streams_give_the_records_of_debezium() {
     let read = |file: &str| std::fs::read_to_string(golden_dir().join(file)).expect(file);
-    let (stored, mut diffs) = (read("pgoutput.jsonl"), Vec::new());
+    let stored = read("pgoutput.jsonl");
     assert!(!stored.is_empty());
+    let documented = compare::differences();
+
+    let mut diffs = Vec::new();
     for line in stored.lines() {
         let case: StoredCase = serde_json::from_str(line).unwrap();
         let recording = read(&format!("recordings/{}.json", case.name));
         let recording: Value = serde_json::from_str(&recording).unwrap();
-        diffs.extend(difference(&case, &load_config(&recording), &recording).await);
+        let expected = match documented.get(&case.name) {
+            Some(difference) => difference.expected(),
+            None => Expected::from_recording(&recording),
+        };
+        diffs.extend(difference(&case, load_config(&recording), &expected).await);
     }
     assert!(diffs.is_empty(), "{}", diffs.join("\n"));
 }

@@ -116,7 +116,8 @@ async fn every_sample_gives_the_records_of_debezium() {
         let config = load_sample(name, uses_worker.then_some(worker.as_path()), &[]);
         let tables = &config.wal().unwrap().source.tables;
         assert_eq!(tables.includes(&other_table), Ok(false), "{name}");
-        diffs.extend(difference(&two_events(name), &config, &recording).await);
+        let expected = Expected::from_recording(&recording);
+        diffs.extend(difference(&two_events(name), Ok(config), &expected).await);
         count += 1;
     }
     assert!(count > 0 && diffs.is_empty(), "{}", diffs.join("\n"));
