@@ -28,7 +28,8 @@ CONFLUENT_KAFKA_VERSION=2.16.1
 KAFKA_CONNECT_PY_VERSION=1.0.0
 # The Python client that reads what outboxd has sent to RabbitMQ.
 PIKA_VERSION=1.5.2
-# dev/install has the checksums of these four.
+# dev/install has the checksums of these five.
+NEXTEST_VERSION=0.9.132
 RABBITMQ_VERSION=4.2.5
 HELM_VERSION=4.2.0
 KUSTOMIZE_VERSION=5.8.1
@@ -64,9 +65,12 @@ REGISTRY="$CACHE/apicurio-registry-$APICURIO_VERSION"
 AVRO_PLUGINS="$CACHE/apicurio-converter-$APICURIO_VERSION"
 AVRO_CLIENT="$CACHE/confluent-kafka-$CONFLUENT_KAFKA_VERSION"
 CONNECT_CLIENT="$CACHE/kafka-connect-py-$KAFKA_CONNECT_PY_VERSION"
+NEXTEST="$CACHE/nextest-$NEXTEST_VERSION"
 HELM="$CACHE/helm-$HELM_VERSION"
 KUSTOMIZE="$CACHE/kustomize-$KUSTOMIZE_VERSION"
 ACTIONLINT="$CACHE/actionlint-$ACTIONLINT_VERSION"
+# The launchers of programs that are unpacked from the distribution's packages.
+TOOLS="$CACHE/tools"
 if [[ $EUID = 0 ]]; then
   POSTGRES_HOME=/var/cache/outboxd
   AS_POSTGRES=(setpriv --reuid=nobody --regid="$(id -g nobody)" --clear-groups)
@@ -82,17 +86,16 @@ is_lean() { [[ -n "${OUTBOXD_TEST_LEAN_SERVERS:-}" ]]; }
 LEAN_JAVA=()
 if is_lean; then LEAN_JAVA=(-XX:+UseTransparentHugePages -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote); fi
 
-# postgres_release MAJOR: the full version for a major one, pinned so that runs repeat.
-postgres_release() {
-  case "$1" in
-    14) echo 14.24.0 ;;
-    15) echo 15.19.0 ;;
-    16) echo 16.15.0 ;;
-    17) echo 17.11.0 ;;
-    18) echo 18.6.0 ;;
-    *) die "unsupported PostgreSQL version '$1'; supported versions: ${ALL_POSTGRES[*]}" ;;
-  esac
+is_x86_64() { [[ "$(uname -m)" = x86_64 ]]; }
+
+# postgres_package MAJOR: its line in dev/postgres-packages.
+postgres_package() {
+  grep "^$1 $(uname -m) " "$DEV/postgres-packages" ||
+    die "PostgreSQL '$1' is not available for $(uname -m); supported versions: ${ALL_POSTGRES[*]}, on x86-64 and arm64"
 }
+
+# postgres_release MAJOR: the full version for a major one, pinned so that runs repeat.
+postgres_release() { postgres_package "$1" | cut -d ' ' -f 3; }
 
 # mysql_home 8.0|8.4|9|mariadb: the folder of that server. dev/mysql-packages pins MySQL's releases.
 mysql_home() {
@@ -122,8 +125,6 @@ kafka_classes() {
   [[ ! -e "$archive" ]] || echo "-XX:SharedArchiveFile=$archive"
 }
 
-has_tsql_parsers() { [[ "$(uname -m)" = x86_64 ]]; }
-
 # The major version of the compiler's LLVM. Coverage data can be read only by tools of that version.
 llvm_version() { rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p'; }
 
@@ -144,6 +145,9 @@ run_live_tests() {
   OUTBOXD_TEST_BINARY="$(realpath "$OUTBOXD_TEST_BINARY")" PYTHONDONTWRITEBYTECODE=1 exec "$1/bin/python" "tests/live/$2.py"
 }
 
+# As MALLOC_CONF, this has rustc's allocator use huge pages, which saves about a tenth of its time.
+HUGE_PAGES_FOR_RUSTC=thp:always,metadata_thp:always
+
 # install_during "PART..." COMMAND...: downloads those parts while the command compiles. Debian packages come
 # first, because the compiler needs some, and sudo may ask for a password.
 install_during() {
@@ -153,7 +157,7 @@ install_during() {
   # A background command would otherwise ignore Ctrl-C.
   env --default-signal=INT "$DEV/install" "${parts[@]}" &
   download=$!
-  "${@:2}" || status=$?
+  MALLOC_CONF="$HUGE_PAGES_FOR_RUSTC" "${@:2}" || status=$?
   wait "$download" && return "$status"
 }
 
