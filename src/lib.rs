@@ -23,7 +23,7 @@
 //! - [`model`]: defines the types shared by all modules.
 //!
 //! ARCHITECTURE.md describes the allowed dependencies between modules, which
-//! `tests/it/architecture.rs` enforces. It also maps each delivery rule to the implementing file.
+//! `tests/project/architecture.rs` enforces. It also maps each delivery rule to the implementing file.
 
 pub mod cli;
 mod clock;

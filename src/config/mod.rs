@@ -1,7 +1,7 @@
 //! Loads a typed connector from files and command-line flags.
 //!
 //! Loading has three stages. Each depends only on the earlier ones, and no files import each other
-//! in a circle (`tests/it/architecture/layers.rs`).
+//! in a circle (`tests/project/architecture/layers.rs`).
 //!
 //! 1. `forms` reads the connector's file and the Connect worker's, in any format, into lists of
 //!    strings, each with its [`Origin`].

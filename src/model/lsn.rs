@@ -84,7 +84,7 @@ impl FromStr for Lsn {
 /// every earlier event (rule R1).
 ///
 /// Only the ack window creates these values, either from the end of a completed transaction or from
-/// a position at which nothing was in flight. `tests/it/architecture.rs` enforces this.
+/// a position at which nothing was in flight. `tests/project/architecture.rs` enforces this.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Confirmed<P>(P);
 

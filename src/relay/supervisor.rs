@@ -95,13 +95,13 @@ async fn wait_while_paused<'c>(relay: &mut impl Relay<'c>, desired_state: Desire
         stop,
         status,
     } = relay.context();
-    status.set_paused();
     tracing::warn!(
         cause = %status.pause_cause(),
         "Paused. {}. To resume, send PUT /connectors/{}/resume or restart the process.",
         relay.describe_pause(),
         config.name
     );
+    status.set_paused();
     tokio::select! {
         biased;
         () = stop.requested() => return,
@@ -191,7 +191,6 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
                 return Err(RunFailure::Stopped(error));
             }
             ErrorClass::Fatal | ErrorClass::Poison => {
-                status.report_failed(problem.clone());
                 if is_new {
                     tracing::error!(
                         error = message,
@@ -200,6 +199,8 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
                         FAILED_RETRY_INTERVAL.as_secs()
                     );
                 }
+                // After the log line, so that whoever sees the state also finds its reason there.
+                status.report_failed(problem);
                 scale_interval(FAILED_RETRY_INTERVAL)
             }
         };

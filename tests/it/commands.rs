@@ -6,7 +6,6 @@ mod audit_permissions;
 mod audit_verdicts;
 mod by_source;
 mod check;
-mod completions;
 mod fixes;
 mod footprint;
 mod init;

@@ -5,7 +5,5 @@ mod debezium;
 mod examples;
 mod local;
 mod managed;
-mod pages;
 mod replace_worker;
-mod runner;
 mod upgrade;

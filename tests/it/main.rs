@@ -13,13 +13,11 @@ mod sqlserver_mock;
 #[path = "../support/mod.rs"]
 mod support;
 
-mod architecture;
 mod avro;
 mod commands;
 mod compatibility;
 mod config;
 mod cosmos;
-mod coverage;
 mod exactly_once;
 mod fixtures;
 mod guides;

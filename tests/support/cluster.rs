@@ -5,7 +5,7 @@ use std::time::Instant;
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
 
-use super::services::{DedicatedKafka, server_dir};
+use super::services::{DedicatedKafka, scratch_dir};
 use super::{WAIT_TIMEOUT, free_port, sleep_poll_interval};
 
 pub struct DedicatedCluster {
@@ -78,7 +78,7 @@ impl DedicatedCluster {
 }
 
 fn start_broker(id: i32, controller_port: u16, voters: &str) -> DedicatedKafka {
-    let dir = server_dir("kafka");
+    let dir = scratch_dir("kafka");
     std::fs::write(dir.join("controller-port"), controller_port.to_string())
         .expect("write the controller's port");
     let id = format!("node.id={id}");

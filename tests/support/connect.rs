@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde_json::{Map, Value};
 
-use super::services::{DedicatedKafka, run_dev_script, server_dir};
+use super::services::{DedicatedKafka, run_dev_script, scratch_dir};
 use super::{eventually, http};
 
 /// A Kafka Connect worker that runs one connector, named `test` like the outboxd connector.
@@ -35,7 +35,7 @@ impl ConnectWorker {
     }
 
     fn start_with(kafka: &DedicatedKafka, arguments: &[&str]) -> Self {
-        let dir = server_dir("connect");
+        let dir = scratch_dir("connect");
         let start = ["start", dir.to_str().unwrap(), &kafka.address()];
         let port = run_dev_script("connect", &[&start, arguments].concat());
         Self {

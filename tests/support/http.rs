@@ -1,5 +1,7 @@
 //! A minimal HTTP client that opens one connection per request.
 
+use std::io;
+
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -29,24 +31,35 @@ pub async fn exchange(
     path: &str,
     body: &str,
 ) -> (u16, String, String) {
-    let mut stream = TcpStream::connect(address).await.expect("connect");
+    let response = try_exchange(headers, address, method, path, body).await;
+    response.unwrap_or_else(|error| panic!("{method} {address}{path}: {error}"))
+}
+
+/// Returns the body for a GET request, or `None` if the server is not listening or exits meanwhile.
+pub async fn try_get(address: &str, path: &str) -> Option<String> {
+    let (_, _, body) = try_exchange("", address, "GET", path, "").await.ok()?;
+    Some(body).filter(|body| !body.is_empty())
+}
+
+async fn try_exchange(
+    headers: &str,
+    address: &str,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> io::Result<(u16, String, String)> {
+    let mut stream = TcpStream::connect(address).await?;
     // With HTTP/1.0, the response body ends when the connection closes.
     let request = format!(
         "{method} {path} HTTP/1.0\r\n{headers}Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    stream
-        .write_all(request.as_bytes())
-        .await
-        .expect("send the request");
+    stream.write_all(request.as_bytes()).await?;
     let mut response = String::new();
-    stream
-        .read_to_string(&mut response)
-        .await
-        .expect("read the response");
+    stream.read_to_string(&mut response).await?;
     let (head, body) = response
         .split_once("\r\n\r\n")
-        .expect("response should have headers");
+        .ok_or(io::ErrorKind::UnexpectedEof)?;
     let code = head.split(' ').nth(1).unwrap().parse().unwrap();
-    (code, head.to_owned(), body.to_owned())
+    Ok((code, head.to_owned(), body.to_owned()))
 }

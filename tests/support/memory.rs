@@ -115,12 +115,10 @@ impl Allowance {
 
 /// Runs a command, which must succeed, and returns the highest `VmHWM` in KiB that was sampled.
 pub async fn peak_of_command(setup: &Setup, command: &str, arguments: &[&str]) -> u64 {
-    let mut process = setup.spawn_command(command, arguments);
+    let process = setup.spawn_command(command, arguments);
     let mut peak = 0;
     let status = eventually("the command exits", async || {
-        let status = procfs::process::Process::new(process.pid().cast_signed());
-        let sample = status.and_then(|process| process.status()).ok();
-        peak = peak.max(sample.and_then(|status| status.vmhwm).unwrap_or_default());
+        peak = peak.max(process.try_peak_memory_kib().unwrap_or_default());
         process.exit_status()
     })
     .await;

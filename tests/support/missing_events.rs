@@ -7,7 +7,7 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::database::TestDatabase;
-use super::outboxd::{CommandOutput, Outboxd};
+use super::outboxd::{CommandOutput, Outboxd, State};
 use super::{eventually, topic};
 
 const MISSING: &str = "Events are missing in gap ";
@@ -99,7 +99,7 @@ pub fn run_suggested_replay(log: &str) {
 /// Pauses and resumes the connector, so that it releases the slot and acquires it again.
 pub async fn pause_and_resume(outboxd: &mut Outboxd) {
     outboxd.send_control("pause").await;
-    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_state(State::Paused).await;
     outboxd.send_control("resume").await;
 }
 

@@ -28,6 +28,7 @@ pub mod registry;
 pub mod request_proxy;
 pub mod runbook;
 pub mod second_slot;
+pub mod secured_kafka;
 pub mod service_bus;
 pub mod services;
 pub mod tls_gateway;
@@ -59,13 +60,15 @@ pub fn seed() -> u64 {
     size_from_env("OUTBOXD_TEST_SEED", 1) as u64
 }
 
-/// Polls `check` until it returns `Some`. Panics with `description` after [`WAIT_TIMEOUT`].
+/// Polls `check` until it returns `Some`. Panics with `description` after [`WAIT_TIMEOUT`], or as soon
+/// as an outboxd process of the test has failed unexpectedly.
 pub async fn eventually<T>(description: &str, mut check: impl AsyncFnMut() -> Option<T>) -> T {
     let started = Instant::now();
     loop {
         if let Some(value) = check().await {
             return value;
         }
+        outboxd::assert_no_relay_has_failed(description);
         let elapsed = started.elapsed();
         assert!(
             elapsed < WAIT_TIMEOUT,

@@ -1,17 +1,24 @@
-//! Runs the outboxd binary as a child process.
+//! Configures the outboxd binary and runs its commands.
 
-use std::fs::File;
+mod exit_watch;
+mod process;
+mod state;
+
 use std::io::Read;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 use std::sync::mpsc::RecvTimeoutError;
 
 use serde_json::{Map, Value, json};
 
+pub(super) use self::exit_watch::assert_no_relay_has_failed;
+pub use self::process::Outboxd;
+#[allow(unused_imports, reason = "the benchmarks do not use it")]
+pub use self::state::State;
+use super::WAIT_TIMEOUT;
 use super::database::TestDatabase;
 use super::proxy::Proxy;
 use super::services::{Services, scratch_dir, send_signal};
-use super::{WAIT_TIMEOUT, eventually, http};
 
 /// A configuration and its working directory, used to launch outboxd processes.
 pub struct Setup {
@@ -228,12 +235,14 @@ impl Setup {
 
     /// Spawns `outboxd run` without waiting for it to become ready.
     pub fn spawn(&self) -> Outboxd {
-        self.spawn_command("run", &[])
+        Outboxd::spawn(&mut self.build_command(&["run"]), &self.dir)
     }
 
-    /// Spawns the given command without waiting for it.
+    /// Spawns a command that ends by itself, without waiting for it.
     pub fn spawn_command(&self, command: &str, arguments: &[&str]) -> Outboxd {
-        Outboxd::spawn(self.build_command(&[command]).args(arguments), &self.dir)
+        let process = Outboxd::spawn(self.build_command(&[command]).args(arguments), &self.dir);
+        process.expect_exit();
+        process
     }
 
     /// Returns the combined log of all processes spawned from this setup.
@@ -244,8 +253,8 @@ impl Setup {
 
     /// Spawns `outboxd run` and waits until it is streaming.
     pub async fn start(&self) -> Outboxd {
-        let mut outboxd = self.spawn();
-        outboxd.wait_for_log("Streaming ").await;
+        let outboxd = self.spawn();
+        outboxd.wait_until_started().await;
         outboxd
     }
 
@@ -410,222 +419,5 @@ impl CommandOutput {
 impl std::fmt::Display for CommandOutput {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "exit code {}\n{}{}", self.code, self.stdout, self.stderr)
-    }
-}
-
-/// A running outboxd process, which is killed when dropped.
-pub struct Outboxd {
-    child: Child,
-    dir: PathBuf,
-    log_offset: u64,
-}
-
-impl Outboxd {
-    /// Spawns `command`, and appends its output to files in `dir`.
-    pub fn spawn(command: &mut Command, dir: &Path) -> Self {
-        let file = |name: &str| {
-            File::options()
-                .create(true)
-                .append(true)
-                .open(dir.join(name))
-                .unwrap()
-        };
-        let (output, log) = (file("stdout"), file("stderr"));
-        let log_offset = log.metadata().unwrap().len();
-        let child = command.stdout(output).stderr(log).spawn();
-        Self {
-            child: child.expect("start outboxd"),
-            dir: dir.to_owned(),
-            log_offset,
-        }
-    }
-
-    /// Waits until exactly `events` events are in flight.
-    pub async fn wait_for_in_flight(&self, events: f64) {
-        eventually(&format!("{events} events are in flight"), async || {
-            (self.metric("outboxd_in_flight_events").await? == events).then_some(())
-        })
-        .await;
-    }
-
-    /// Returns the log of this process.
-    pub fn log(&self) -> String {
-        let bytes = std::fs::read(self.dir.join("stderr")).expect("read the log");
-        let from = usize::try_from(self.log_offset).unwrap();
-        String::from_utf8_lossy(&bytes[from.min(bytes.len())..]).into_owned()
-    }
-
-    /// Returns the standard output written so far.
-    pub fn stdout(&self) -> String {
-        std::fs::read_to_string(self.dir.join("stdout")).expect("read the output")
-    }
-
-    /// Waits until the log contains `text`. Panics immediately if the process exits first.
-    pub async fn wait_for_log(&mut self, text: &str) {
-        eventually(&format!("outboxd logs '{text}'"), async || {
-            if self.log().contains(text) {
-                return Some(());
-            }
-            if let Some(status) = self.child.try_wait().unwrap() {
-                panic!(
-                    "outboxd exited with {status} without logging '{text}':\n{}",
-                    self.log()
-                );
-            }
-            None
-        })
-        .await;
-    }
-
-    /// Returns the address of the metrics and health endpoints, if it has been logged.
-    pub fn http_address(&self) -> Option<String> {
-        let log = self.log();
-        let (_, rest) = log.split_once("Metrics and health at http://")?;
-        Some(rest.split_once(' ')?.0.to_owned())
-    }
-
-    /// Waits until [`Self::http_address`] is available and returns it.
-    pub async fn wait_for_http_address(&self) -> String {
-        eventually("outboxd logs its HTTP address", async || {
-            self.http_address()
-        })
-        .await
-    }
-
-    /// Sends a GET request and returns the status code and body.
-    pub async fn get(&self, path: &str) -> (u16, String) {
-        let address = self.wait_for_http_address().await;
-        http::request(&address, "GET", path, "").await
-    }
-
-    /// Waits until `/health/ready` returns the `expected` status code, and returns the body. Panics
-    /// if the liveness check fails while waiting.
-    pub async fn wait_for_ready_status(&self, expected: u16) -> String {
-        eventually(&format!("/health/ready returns {expected}"), async || {
-            let (live, body) = self.get("/health/live").await;
-            assert_eq!(live, 200, "{body}");
-            let (code, body) = self.get("/health/ready").await;
-            (code == expected).then_some(body)
-        })
-        .await
-    }
-
-    /// Returns the warnings and errors logged so far.
-    pub fn warnings_and_errors(&self) -> Vec<String> {
-        warnings_and_errors(&self.log())
-    }
-
-    /// Like [`Self::warnings_and_errors`], but ignores broker timeouts, which occur on a busy machine.
-    pub fn warnings_except_timeouts(&self) -> Vec<String> {
-        let mut lines = self.warnings_and_errors();
-        lines.retain(|line| !line.contains("OperationTimedOut"));
-        lines
-    }
-
-    /// Returns the value of a series for the `test` connector. `series` is the metric name followed
-    /// by any additional labels, such as `outboxd_errors_total,class="retry"`.
-    pub async fn metric(&self, series: &str) -> Option<f64> {
-        self.connector_metric("test", series).await
-    }
-
-    /// Like [`Self::metric`], but for the named connector.
-    pub async fn connector_metric(&self, connector: &str, series: &str) -> Option<f64> {
-        let (metric, labels) = series.split_at(series.find(',').unwrap_or(series.len()));
-        let prefix = format!("{metric}{{connector=\"{connector}\"{labels}}}");
-        let (_, text) = self.get("/metrics").await;
-        let line = text.lines().find_map(|line| line.strip_prefix(&prefix))?;
-        Some(
-            line.trim()
-                .parse()
-                .expect("metric value should be a number"),
-        )
-    }
-
-    /// Returns the number of events that were not sent for this reason.
-    pub async fn unsent_events(&self, reason: &str) -> f64 {
-        let series = format!("outboxd_unsent_events_total,reason=\"{reason}\"");
-        self.metric(&series).await.expect("a known reason")
-    }
-
-    pub fn pid(&self) -> u32 {
-        self.child.id()
-    }
-
-    pub fn signal(&self, name: &str) {
-        send_signal(&self.pid().to_string(), name);
-    }
-
-    /// Sends `PUT /connectors/test/ACTION` and asserts that the request is accepted.
-    pub async fn send_control(&self, action: &str) {
-        let path = format!("/connectors/test/{action}");
-        let (code, body) =
-            http::request(&self.wait_for_http_address().await, "PUT", &path, "").await;
-        assert_eq!(code, 202, "{body}");
-    }
-
-    /// Sends SIGTERM and returns the exit code.
-    pub async fn stop(&mut self) -> i32 {
-        self.signal("TERM");
-        self.wait_for_exit().await
-    }
-
-    /// Waits until the process exits and returns its exit code.
-    pub async fn wait_for_exit(&mut self) -> i32 {
-        eventually("outboxd exits", async || self.child.try_wait().unwrap())
-            .await
-            .code()
-            .expect("outboxd should not be killed by a signal")
-    }
-
-    /// Waits until the process is killed by a signal, for example at a failpoint.
-    pub async fn wait_for_crash(&mut self) {
-        let status = eventually("outboxd crashes", async || self.child.try_wait().unwrap()).await;
-        assert_eq!(
-            status.code(),
-            None,
-            "outboxd exited instead of crashing: {}",
-            self.log()
-        );
-    }
-
-    /// Returns the exit status if the process has exited.
-    pub fn exit_status(&mut self) -> Option<ExitStatus> {
-        self.child.try_wait().expect("check the process status")
-    }
-
-    /// Kills the process with SIGKILL.
-    pub fn kill(&mut self) {
-        self.child.kill().expect("kill");
-        self.child.wait().expect("wait");
-    }
-
-    /// Returns the current number of threads and open file descriptors.
-    pub fn thread_and_fd_counts(&self) -> (usize, usize) {
-        let count = |kind: &str| {
-            let entries = std::fs::read_dir(format!("/proc/{}/{kind}", self.child.id()));
-            entries.expect("outboxd should be running").count()
-        };
-        (count("task"), count("fd"))
-    }
-
-    /// Returns the peak resident memory in KiB (`VmHWM`).
-    pub fn peak_memory_kib(&self) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id()))
-            .expect("outboxd should be running");
-        let line = status
-            .lines()
-            .find(|line| line.starts_with("VmHWM:"))
-            .expect("VmHWM");
-        line.split_whitespace().nth(1).unwrap().parse().unwrap()
-    }
-}
-
-impl Drop for Outboxd {
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("--- outboxd log\n{}", self.log());
-        }
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }

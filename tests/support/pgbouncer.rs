@@ -9,7 +9,7 @@ use tokio_postgres::{Client, SimpleQueryMessage};
 
 use super::database::{TestDatabase, connect_with_retry};
 use super::outboxd::Setup;
-use super::services::{scratch_dir, send_signal};
+use super::services::{scratch_dir, send_signal, tool_path};
 use super::{free_port, sleep_poll_interval};
 
 /// Lists all session state that one client could leak to the next user of a server connection.
@@ -122,11 +122,11 @@ impl Drop for PgBouncer {
 }
 
 fn spawn(file: &Path) -> Child {
-    let mut command = Command::new("/usr/sbin/pgbouncer");
+    let mut command = Command::new(tool_path("pgbouncer"));
     // PgBouncer refuses to run as root.
     if file.metadata().expect("read the file metadata").uid() == 0 {
         command.args(["--user", "nobody"]);
     }
     let process = command.arg(file).stderr(Stdio::null()).spawn();
-    process.expect("start pgbouncer (install it with dev/install pgbouncer)")
+    process.expect("start PgBouncer")
 }

@@ -4,7 +4,7 @@ use std::process::{Child, Command, Stdio};
 
 use serde_json::Value;
 
-use super::services::scratch_dir;
+use super::services::{scratch_dir, tool_path};
 use super::{eventually, free_port, http};
 
 /// A running Prometheus process, which is killed when dropped.
@@ -26,7 +26,7 @@ impl Prometheus {
         let file = dir.join("prometheus.yml");
         std::fs::write(&file, config).expect("write the configuration");
         let address = format!("127.0.0.1:{}", free_port());
-        let child = Command::new("prometheus")
+        let child = Command::new(tool_path("prometheus"))
             .arg(format!("--config.file={}", file.display()))
             .arg(format!(
                 "--storage.tsdb.path={}",
@@ -36,7 +36,7 @@ impl Prometheus {
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
-            .expect("start Prometheus (install it with dev/install)");
+            .expect("start Prometheus");
         let prometheus = Self { child, address };
         eventually("Prometheus is ready", async || {
             tokio::net::TcpStream::connect(&prometheus.address)

@@ -8,6 +8,8 @@ mod pool;
 mod standby;
 mod template;
 
+use std::fs::File;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -69,14 +71,34 @@ pub fn postgres_version() -> u32 {
 }
 
 /// Returns whether the version under test is older than `major`. The caller must then return, and
-/// the runner reports its test as skipped.
+/// `dev/it` lists its test as skipped.
 #[must_use]
 pub fn skip_before_postgres(major: u32) -> bool {
     let is_older = postgres_version() < major;
     if is_older {
-        println!("\nSKIPPED: requires PostgreSQL {major}");
+        report_skip(&format!("requires PostgreSQL {major}"));
     }
     is_older
+}
+
+/// Ends a test that cannot run on this machine. Each test has a process of its own.
+pub fn skip_test(reason: &str) -> ! {
+    report_skip(reason);
+    std::process::exit(0)
+}
+
+fn report_skip(reason: &str) {
+    let test = std::env::var("NEXTEST_TEST_NAME").unwrap_or_default();
+    let line = format!("{test} ({reason})\n");
+    print!("skipped: {line}");
+    if let Some(path) = std::env::var_os("OUTBOXD_TEST_SKIPPED") {
+        let mut file = File::options()
+            .append(true)
+            .open(path)
+            .expect("open the list");
+        file.write_all(line.as_bytes())
+            .expect("record the skipped test");
+    }
 }
 
 pub(super) fn required_env(name: &str) -> String {
@@ -97,17 +119,16 @@ pub fn scratch_dir(name: &str) -> PathBuf {
     dir
 }
 
-/// Creates the directory for a server of this test.
-pub fn server_dir(name: &str) -> PathBuf {
-    let dir = scratch_dir(name);
-    set_owner(&dir);
+/// Returns a directory that all tests of this run share. The first caller fills it.
+pub fn shared_dir(name: &str, fill: impl FnOnce(&Path)) -> PathBuf {
+    let dir = run_dir().join(name);
+    let lock = File::create(dir.with_extension("lock")).expect("create the lock file");
+    lock.lock().expect("lock the directory");
+    if !dir.exists() {
+        std::fs::create_dir(&dir).expect("create the shared directory");
+        fill(&dir);
+    }
     dir
-}
-
-/// Has `dev/server_cpu.py` charge the server in this directory to the current test.
-fn set_owner(dir: &Path) {
-    let test = std::env::var("OUTBOXD_TEST_NAME").unwrap_or_default();
-    std::fs::write(dir.join("owner"), test).expect("record the server's owner");
 }
 
 /// A PostgreSQL server dedicated to one test, which may stop it or change its authentication rules.
@@ -131,7 +152,7 @@ impl DedicatedPostgres {
     /// Starts a server of the given major version, 14 to 18.
     pub fn start_version(version: u32, settings: &[&str]) -> Self {
         let version = version.to_string();
-        let dir = server_dir("pg");
+        let dir = scratch_dir("pg");
         template::copy_once(&version, &dir);
         Self::start_with_arguments(dir, &["--version", &version, "--"], settings)
     }
@@ -273,6 +294,17 @@ pub fn send_signal(pid: &str, name: &str) {
 /// Returns the path of a script in `dev/`.
 pub fn dev_script_path(script: &str) -> PathBuf {
     Path::new(&required_env("OUTBOXD_TEST_DEV")).join(script)
+}
+
+/// Returns the path of a program that `dev/tool` provides, or skips the test if there is none.
+pub fn tool_path(name: &str) -> PathBuf {
+    let path = run_dev_script("tool", &[name]);
+    if path.is_empty() {
+        skip_test(&format!(
+            "{name} is not installed, and this distribution has no package"
+        ));
+    }
+    path.into()
 }
 
 /// Runs a script in `dev/` and returns its standard output.

@@ -13,18 +13,17 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::services::scratch_dir;
+use super::services::{scratch_dir, shared_dir};
 
 /// The secret that a client must present to obtain a token.
 pub const SECRET: &str = "s3cret";
 /// The audience of the issued tokens.
 pub const AUDIENCE: &str = "https://claims.servicebus.windows.net";
 
-const ISSUER: &str = "https://login.example";
+pub(super) const ISSUER: &str = "https://login.example";
 
 pub struct TokenServer {
     pub address: String,
-    dir: PathBuf,
     state: Arc<Mutex<TokenState>>,
 }
 
@@ -38,24 +37,17 @@ struct TokenState {
 impl TokenServer {
     /// Starts a server that issues tokens with the given lifetime.
     pub async fn start(lifetime: Duration) -> Self {
-        let dir = scratch_dir("tokens");
-        run_openssl(&dir, &["genrsa", "-out", "key.pem", "2048"]);
-        let modulus = run_openssl(&dir, &["rsa", "-in", "key.pem", "-noout", "-modulus"]);
-        let modulus = String::from_utf8(modulus).expect("output should be valid UTF-8");
-        let modulus = modulus
-            .trim()
-            .strip_prefix("Modulus=")
-            .expect("output should start with Modulus=");
-        let bytes: Vec<u8> = (0..modulus.len())
-            .step_by(2)
-            .map(|at| {
-                u8::from_str_radix(&modulus[at..at + 2], 16).expect("modulus should be hexadecimal")
-            })
-            .collect();
-        let key = json!({"kty": "RSA", "kid": "test", "use": "sig", "alg": "RS256", "e": "AQAB",
-            "n": URL_SAFE_NO_PAD.encode(bytes)});
-        let keys = json!({"keys": [key]}).to_string();
-        std::fs::write(dir.join("jwks.json"), keys).expect("write the key set");
+        Self::start_with_key(trusted_key_dir(), lifetime).await
+    }
+
+    /// Starts a server whose tokens no broker accepts.
+    pub async fn start_untrusted(lifetime: Duration) -> Self {
+        let dir = scratch_dir("token-key");
+        create_key(&dir);
+        Self::start_with_key(dir, lifetime).await
+    }
+
+    async fn start_with_key(dir: PathBuf, lifetime: Duration) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0")
             .await
             .expect("bind a free port");
@@ -64,7 +56,6 @@ impl TokenServer {
                 "http://{}",
                 listener.local_addr().expect("get the local address")
             ),
-            dir: dir.clone(),
             state: Arc::new(Mutex::new(TokenState {
                 lifetime,
                 is_down: false,
@@ -89,32 +80,36 @@ impl TokenServer {
     pub fn issued_count(&self) -> usize {
         self.state.lock().unwrap().issued
     }
+}
 
-    /// Returns the arguments for a broker whose second listener accepts these tokens and requires
-    /// re-authentication before a token expires.
-    pub fn broker_arguments(&self) -> Vec<String> {
-        let keys = format!("file://{}", self.dir.join("jwks.json").display());
-        let package = "org.apache.kafka.common.security.oauthbearer";
-        let listener = "listener.name.proxied";
-        let settings = [
-            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PROXIED:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
-            format!("{listener}.sasl.enabled.mechanisms=OAUTHBEARER"),
-            format!("{listener}.oauthbearer.sasl.jaas.config={package}.OAuthBearerLoginModule required;"),
-            format!("{listener}.oauthbearer.sasl.server.callback.handler.class={package}.OAuthBearerValidatorCallbackHandler"),
-            format!("sasl.oauthbearer.jwks.endpoint.url={keys}"),
-            format!("sasl.oauthbearer.expected.audience={AUDIENCE}"),
-            format!("sasl.oauthbearer.expected.issuer={ISSUER}"),
-            "connections.max.reauth.ms=3600000".to_owned(),
-        ];
-        let mut arguments = vec![
-            "--java".to_owned(),
-            format!("-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={keys}"),
-        ];
-        for setting in settings {
-            arguments.extend(["--prop".to_owned(), setting]);
-        }
-        arguments
-    }
+fn trusted_key_dir() -> PathBuf {
+    shared_dir("token-key", create_key)
+}
+
+/// Returns the URL of the key set that validates the tokens of [`TokenServer::start`].
+pub(super) fn trusted_key_set() -> String {
+    format!("file://{}", trusted_key_dir().join("jwks.json").display())
+}
+
+/// Writes a signing key to `key.pem`, and its key set to `jwks.json`.
+fn create_key(dir: &Path) {
+    run_openssl(dir, &["genrsa", "-out", "key.pem", "2048"]);
+    let modulus = run_openssl(dir, &["rsa", "-in", "key.pem", "-noout", "-modulus"]);
+    let modulus = String::from_utf8(modulus).expect("output should be valid UTF-8");
+    let modulus = modulus
+        .trim()
+        .strip_prefix("Modulus=")
+        .expect("output should start with Modulus=");
+    let bytes: Vec<u8> = (0..modulus.len())
+        .step_by(2)
+        .map(|at| {
+            u8::from_str_radix(&modulus[at..at + 2], 16).expect("modulus should be hexadecimal")
+        })
+        .collect();
+    let key = json!({"kty": "RSA", "kid": "test", "use": "sig", "alg": "RS256", "e": "AQAB",
+            "n": URL_SAFE_NO_PAD.encode(bytes)});
+    let keys = json!({"keys": [key]}).to_string();
+    std::fs::write(dir.join("jwks.json"), keys).expect("write the key set");
 }
 
 async fn handle_request(mut stream: TcpStream, dir: PathBuf, state: Arc<Mutex<TokenState>>) {

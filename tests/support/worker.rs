@@ -73,10 +73,9 @@ impl WorkerSetup {
         command.args(["--log-format", "text", "run"]);
         command.args(&self.arguments).stdin(Stdio::null());
         command.env("REST_PORT", &port).envs(&self.environment);
-        let mut process = Outboxd::spawn(&mut command, &dir);
+        let process = Outboxd::spawn(&mut command, &dir);
         let address = format!("127.0.0.1:{port}");
         eventually("the worker listens", async || {
-            assert_eq!(process.exit_status(), None, "the worker has exited");
             tokio::net::TcpStream::connect(&address).await.ok()
         })
         .await;

@@ -19,7 +19,7 @@ import org.apache.kafka.connect.json.JsonConverter;
 
 /**
  * Prints what Debezium's connector for SQL Server makes of values that Microsoft's driver gives it, for
- * tests/it/config/vectors.rs: a line for each, with the value in the form that outboxd's source gives it.
+ * tests/project/vectors.rs: a line for each, with the value in the form that outboxd's source gives it.
  */
 public class SqlServerTypes {
     static final DateTimeFormatter TEXT = DateTimeFormatter.ofPattern("yyyy-MM-dd HH:mm:ss.SSSSSSS");

@@ -12,7 +12,7 @@ import org.apache.kafka.common.utils.Utils;
 
 /**
  * Writes what java.util.regex makes of patterns and what the Kafka client makes of keys, for
- * tests/it/config/vectors.rs: Vectors FOLDER KEYS SEED. With a seed of 0 what is stored in this folder.
+ * tests/project/vectors.rs and tests/it/config/vectors.rs: Vectors FOLDER KEYS SEED. With a seed of 0 what is stored in this folder.
  */
 public class Vectors {
     /** Pattern and replacement. */

@@ -183,7 +183,7 @@ fn to_input_series(monitor: &Monitor) -> Vec<Value> {
 }
 
 #[test]
-#[ignore = "needs promtool, which `make test` installs"]
+#[ignore = "needs promtool, which `make test-all` installs"]
 fn shipped_alerts_agree_on_every_cause() {
     let rules = default_rules();
     // The alerts that link to a runbook, or to that of the cause.

@@ -97,9 +97,11 @@ async fn certificates_are_verified_and_denied_access_is_not_poison() {
         "value.converter.schema.registry.ssl.truststore.location",
         &certificate_file("ca.pem"),
     );
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     database.insert_event("CLM-1", r#"{"n":1}"#).await;
-    outboxd.wait_for_log("denied access (HTTP 401)").await;
+    outboxd
+        .wait_for_problem("registry_unavailable", "denied access (HTTP 401)")
+        .await;
     has_user.store(true, Ordering::Relaxed);
     database.wait_until_confirmed().await;
     assert_eq!(claim_records(&database).len(), 1);

@@ -159,7 +159,7 @@ async fn unknown_schema_id_neither_proves_nor_disproves_delivery() {
         .assert_exit(1, &["its delivery is unknown"]);
 
     setup.set("outboxd.cleanup.after", "1 second");
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     outboxd.wait_for_log("1 outbox rows were not deleted").await;
     eventually("only the proven row is deleted", async || {
         let ids = database

@@ -29,7 +29,9 @@ async fn incompatible_schema_follows_the_poison_policy_and_its_runbook() {
     registry.set_compatibility(&subject, "BACKWARD").await;
     database.insert_event("CLM-1", r#"{"n":"two"}"#).await;
     database.insert_event("CLM-1", r#"{"n":3.5}"#).await;
-    outboxd.wait_for_log("rejected the value's schema").await;
+    outboxd
+        .wait_for_problem("schema_rejected", "rejected the value's schema")
+        .await;
     assert!(outboxd.log().contains("outboxd runbook schema-registry"));
     assert_eq!(claim_records(&database).len(), 1);
 
@@ -89,7 +91,7 @@ async fn missing_subject_is_waited_for_and_other_schemas_are_poison() {
     let [key_subject, value_subject] =
         ["key", "value"].map(|it| format!("{}-{it}", claim_topic(&database)));
     outboxd
-        .wait_for_log(&format!("has no subject {key_subject}"))
+        .wait_for_problem("schema_rejected", &format!("has no subject {key_subject}"))
         .await;
     setup
         .run_command("check", &[])
@@ -136,9 +138,11 @@ async fn new_latest_version_unblocks_an_event_without_a_restart() {
     registry.register(&subject, &schema("int")).await;
     let mut setup = Setup::new(&database);
     use_latest_version(&mut setup, &registry.confluent_url());
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     database.insert_event("K", r#"{"n":5000000000}"#).await;
-    outboxd.wait_for_log("does not fit").await;
+    outboxd
+        .wait_for_problem("schema_rejected", "does not fit")
+        .await;
 
     let id = registry.register(&subject, &schema("long")).await;
     database.wait_until_confirmed().await;

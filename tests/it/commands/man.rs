@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use crate::support::outboxd::{CommandOutput, list_commands};
 use crate::support::runbook::create_bin_dir;
-use crate::support::services::scratch_dir;
+use crate::support::services::{scratch_dir, tool_path};
 
 fn outboxd(arguments: &[&str]) -> CommandOutput {
     let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
@@ -41,7 +41,8 @@ fn every_command_has_a_page_that_man_formats_without_warnings() {
     let main_page = std::fs::read_to_string(dir.join("outboxd.1")).expect("read the page");
     assert_eq!(outboxd(&["man"]).stdout.trim_end(), main_page.trim_end());
 
-    let format = |page: &str| shell(&format!("man --warnings {page}"));
+    let man = tool_path("man");
+    let format = |page: &str| shell(&format!("{man:?} --warnings {page}"));
     let main_page = format("outboxd");
     let help = outboxd(&["--help"]).stdout;
     let commands = list_commands();
@@ -64,13 +65,4 @@ fn every_command_has_a_page_that_man_formats_without_warnings() {
     for part in ["outboxd dead discard", "--reason", "outboxd manual"] {
         assert!(nested_page.contains(part), "{part}: {nested_page}");
     }
-}
-
-#[test]
-fn unusable_directory_is_reported() {
-    let file = scratch_dir("man").join("file");
-    std::fs::write(&file, "").expect("write the file");
-    let file = file.to_str().expect("a UTF-8 path");
-    let output = outboxd(&["man", "--dir", file]);
-    assert!(output.code == 1 && output.stderr.contains(file), "{output}");
 }

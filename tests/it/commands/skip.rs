@@ -3,7 +3,8 @@
 use crate::log::gap_matrix::comment;
 use crate::support::database::TestDatabase;
 use crate::support::missing_events::reports_gap;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::missing_events::wait_for_open_gap;
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::services::{Services, skip_before_postgres};
 use crate::support::topic;
 use crate::support::{deduplicate, eventually};
@@ -37,7 +38,7 @@ fn keys(database: &TestDatabase) -> Vec<String> {
 
 /// Waits for the poison event error and returns the LSN that it reports.
 async fn wait_for_poison_lsn(outboxd: &mut Outboxd) -> String {
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let log = outboxd.log();
     let (_, rest) = log
         .split_once(&format!(
@@ -168,7 +169,7 @@ async fn unsendable_transaction_is_reported_and_can_be_skipped() {
         )
         .await;
     database.insert_event("4", "{}").await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let log = outboxd.log();
     let (_, rest) = log
         .split_once("PostgreSQL cannot send the transaction that commits at ")
@@ -229,12 +230,15 @@ async fn failing_row_filter_is_reported_with_recovery_sql() {
         ))
         .await;
     let setup = Setup::new(&database);
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     for id in ["1", "", "2"] {
         database.insert_unchecked_event(id, "{}").await;
     }
     outboxd
-        .wait_for_log("could not evaluate the row filter (WHERE) of publication")
+        .wait_for_problem(
+            "table_not_captured",
+            "could not evaluate the row filter (WHERE) of publication",
+        )
         .await;
     let log = outboxd.log();
     let (_, rest) = log
@@ -251,7 +255,7 @@ async fn failing_row_filter_is_reported_with_recovery_sql() {
         ))
         .await;
     database.execute(skip_sql).await;
-    outboxd.wait_for_log("2 events of public.outbox").await;
+    assert_eq!(wait_for_open_gap(&outboxd, "missing").await.missing, 2);
     database.insert_event("3", "{}").await;
     database.wait_until_confirmed().await;
     assert_eq!(keys(&database), ["1", "3"]);

@@ -51,15 +51,3 @@ async fn debezium_server_variables_need_no_file() {
     })
     .await;
 }
-
-#[test]
-fn explain_prints_why_a_file_is_refused() {
-    let mut setup = Setup::from_connector(Default::default(), Services::shared());
-    let file = sample_path("mongodb.json");
-    let expected =
-        std::fs::read_to_string(sample_path("mongodb.json.refused")).expect("the errors");
-    let expected = expected.replace("FILE", file.to_str().expect("a UTF-8 path"));
-    setup.file = Some(file);
-    let output = setup.run_command("explain", &[]);
-    output.assert_exit(2, &["## Errors\n", &expected]);
-}

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::secured_kafka::{Listener, PLAIN_MODULE};
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::{eventually, http, topic};
 
@@ -91,17 +92,7 @@ async fn rotated_database_role_is_used_on_reconnect() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafka_credentials_reload_on_auth_failure_and_connector_restart() {
-    let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-    let listener = "listener.name.proxied";
-    let settings = [
-        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PROXIED:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
-        format!("{listener}.sasl.enabled.mechanisms=PLAIN"),
-        format!("{listener}.plain.sasl.jaas.config={plain} user_v-2=\"S3cr3t-2\";"),
-    ];
-    let arguments = settings
-        .iter()
-        .flat_map(|setting| ["--prop", setting.as_str()]);
-    let kafka = DedicatedKafka::start_with(&arguments.collect::<Vec<_>>());
+    let kafka = DedicatedKafka::shared_secured();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let secrets = CredentialsFile::new("v-1", "S3cr3t-1");
     let (user, password) = (
@@ -109,8 +100,8 @@ async fn kafka_credentials_reload_on_auth_failure_and_connector_restart() {
         secrets.placeholder("password"),
     );
     let mut setup = Setup::new(&database);
-    setup.set_kafka_address(&kafka.second_address());
-    let jaas = format!("{plain} username=\"{user}\" password=\"{password}\";");
+    setup.set_kafka_address(&kafka.secured_address(Listener::Password));
+    let jaas = format!("{PLAIN_MODULE} username=\"{user}\" password=\"{password}\";");
     for (name, value) in [
         ("security.protocol", "SASL_PLAINTEXT"),
         ("sasl.mechanism", "PLAIN"),

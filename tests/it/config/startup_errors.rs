@@ -160,7 +160,7 @@ async fn broker_connection_retries_do_not_flood_log() {
     let proxy = Proxy::new(Framing::Kafka).await;
     let mut setup = Setup::new(&database);
     setup.use_kafka_proxy(&proxy);
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outboxd.wait_for_log("Not delivering").await;
     database.insert_event("CLM-1", "{}").await;
     let (lines, attempts) = (outboxd.log().lines().count(), proxy.accepted_count());

@@ -1,34 +1,9 @@
-//! Tests that configuration errors are reported together, exit with code 2 and reveal no secrets.
+//! Tests that a running connector reads the files that its configuration names, and reveals no secrets.
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::services::{Services, scratch_dir};
-
-#[tokio::test(flavor = "multi_thread")]
-async fn all_errors_are_reported_together_with_location_and_fix() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::new(&database);
-    setup.set("slot.name", "My-Slot");
-    setup.set("transforms.outbox.route.topic.replacment", "x");
-    setup.set("database.port", "five");
-    setup.set("database.password", "${env:OUTBOXD_TEST_NO_SUCH_VARIABLE}");
-    let (code, stderr) = setup.run_until_exit();
-    assert_eq!(code, 2, "{stderr}");
-    for expected in [
-        "connector.json:",
-        "slot.name",
-        "transforms.outbox.route.topic.replacment",
-        "route.topic.replacement",
-        "database.port",
-        "OUTBOXD_TEST_NO_SUCH_VARIABLE",
-    ] {
-        assert!(
-            stderr.contains(expected),
-            "{expected} not found in:\n{stderr}"
-        );
-    }
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn password_file_works_and_no_secret_or_unknown_value_is_logged() {
@@ -93,11 +68,11 @@ async fn absent_env_file_of_the_worker_stops_adopt_but_not_run() {
         "{adopt}"
     );
 
-    let mut outboxd = setup.spawn_command("run", &arguments);
+    let outboxd = setup.spawn_command("run", &arguments);
     outboxd
         .wait_for_log("assumes \"org.apache.kafka.connect.json.JsonConverter\"")
         .await;
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
     database.insert_event("CLM-1", "{}").await;
     eventually("the key is sent with its schema", async || {
         outboxd.stdout().contains("schema").then_some(())

@@ -38,7 +38,7 @@ async fn wait_for_progress(cosmos: &MockCosmos, remaining: usize) -> usize {
 /// Returns the peak memory of an idle instance.
 async fn idle_memory_kib(cosmos: &MockCosmos) -> u64 {
     let mut outboxd = cosmos.connector_setup().spawn();
-    outboxd.wait_for_log("Publishing shop.orders").await;
+    outboxd.wait_until_publishing().await;
     let idle = outboxd.peak_memory_kib();
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     idle
@@ -53,10 +53,6 @@ impl Dispatcher {
     fn start(setup: Setup) -> Self {
         let process = setup.spawn();
         Self { setup, process }
-    }
-
-    fn is_active(&self) -> bool {
-        self.process.log().contains("Publishing shop.orders")
     }
 }
 
@@ -107,7 +103,12 @@ async fn backlog_is_delivered_completely_and_in_order_despite_kills() {
             remaining = wait_for_progress(&cosmos, remaining).await;
         }
         let publisher = eventually("an instance is active", async || {
-            dispatchers.iter().position(Dispatcher::is_active)
+            for (index, dispatcher) in dispatchers.iter().enumerate() {
+                if dispatcher.process.is_publishing().await {
+                    return Some(index);
+                }
+            }
+            None
         })
         .await;
         let killed = &mut dispatchers[publisher];

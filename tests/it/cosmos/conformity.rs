@@ -29,7 +29,7 @@ fn published_event() -> Value {
 async fn event_without_payload_property_is_rejected() {
     let cosmos = MockCosmos::start(1, &[]);
     let mut outboxd = setup(&cosmos).spawn();
-    outboxd.wait_for_log("Publishing").await;
+    outboxd.wait_until_publishing().await;
     let null = event_with("Payload", Some(("Payload", Value::Null)));
     let wrong = event_with("Payload", Some(("Data", json!("{}"))));
     let [null_id, wrong_id] = [&null, &wrong].map(|it| it["id"].as_str().unwrap().to_owned());
@@ -53,8 +53,8 @@ async fn event_without_payload_property_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn running_connector_notices_misspelled_events_among_other_documents() {
     let cosmos = MockCosmos::start(1, &[]);
-    let mut outboxd = setup(&cosmos).spawn();
-    outboxd.wait_for_log("Publishing").await;
+    let outboxd = setup(&cosmos).spawn();
+    outboxd.wait_until_publishing().await;
     let orders = |name: &str| {
         Vec::from_iter((0..150).map(|n| json!({"id": format!("{name}{n}"), "OrderId": "O"})))
     };

@@ -97,7 +97,7 @@ async fn unmarked_event_is_resent_with_same_id_after_takeover() {
     assert_eq!(running[1 - publisher].stop().await, 0);
     // The lease was released at shutdown, so the next instance does not wait for it to expire.
     let mut next = setups[publisher].spawn();
-    next.wait_for_log("Publishing shop.orders").await;
+    next.wait_until_publishing().await;
     next.stop().await;
 }
 
@@ -179,7 +179,7 @@ async fn temporary_permission_loss_does_not_lose_or_duplicate_events() {
     cosmos.inject_fault("PATCH", 403, 5, false).await;
     let mut outboxd = setup.spawn();
     outboxd
-        .wait_for_log("denied access while marking an event")
+        .wait_for_problem("other", "denied access while marking an event")
         .await;
     written.extend(cosmos.write_orders(11, 20, 1));
     cosmos.wait_until_published().await;
@@ -233,7 +233,7 @@ async fn document_changed_in_flight_is_resent() {
     setup.set("outboxd.servicebus.entity", "order-processing");
     bus.make_unavailable().await;
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Publishing").await;
+    outboxd.wait_until_publishing().await;
     let mut document = event_document("ORD-1", "OrderPlaced", "first");
     cosmos
         .insert_documents(std::slice::from_ref(&document))

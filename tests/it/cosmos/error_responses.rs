@@ -52,7 +52,7 @@ async fn transient_errors_do_not_lose_or_duplicate_events() {
     setup.set("outboxd.sink.type", "stdout");
     setup.set("outboxd.poll.interval.ms", "50");
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Publishing shop.orders").await;
+    outboxd.wait_until_publishing().await;
     let mut ids = Vec::new();
     for (verb, kind, status, substatus, is_executed, follow_up) in TRANSIENT_ERRORS {
         let event = event_document("ORD-1", "OrderPlaced", "{}");
@@ -154,7 +154,7 @@ async fn lease_is_kept_when_renewal_response_is_lost() {
     let mut setup = cosmos.connector_setup();
     setup.set("outboxd.sink.type", "stdout");
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Publishing shop.orders").await;
+    outboxd.wait_until_publishing().await;
     cosmos.inject_fault("PATCH", 0, 1, true).await;
     eventually("the lease is written again", async || {
         let requests = cosmos.request_counts().await;
@@ -178,8 +178,8 @@ async fn repeated_range_moves_fail_readiness_but_missing_type_does_not() {
     cosmos.insert_documents(&events).await;
     let mut setup = cosmos.connector_setup();
     setup.set("outboxd.sink.type", "stdout");
-    let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Publishing shop.orders").await;
+    let outboxd = setup.spawn();
+    outboxd.wait_until_publishing().await;
     cosmos.wait_until_published().await;
     let range_moved = json!({"verb": "POST", "status": 410, "substatus": 1007, "count": 1_000_000});
     cosmos.send_control("faults", range_moved).await;
@@ -204,8 +204,8 @@ async fn event_that_marks_cannot_find_stops_delivery() {
     setup.set("outboxd.sink.type", "stdout");
     setup.set("outboxd.on.fatal", "exit");
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("was sent but cannot be marked").await;
     assert_ne!(outboxd.wait_for_exit().await, 0);
+    assert!(outboxd.log().contains("was sent but cannot be marked"));
     assert_eq!(outboxd.stdout().lines().count(), 3);
 }
 

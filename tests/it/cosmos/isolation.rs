@@ -145,8 +145,8 @@ async fn dead_event_blocks_its_record_key_and_not_its_partition() {
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_publisher_is_replaced_and_marks_nothing_afterwards() {
     let (cosmos, bus) = start();
-    let mut first = setup(&cosmos, &bus).spawn();
-    first.wait_for_log("Publishing").await;
+    let first = setup(&cosmos, &bus).spawn();
+    first.wait_until_publishing().await;
     // The broker acknowledges the event, and the freeze falls into the delay before its mark is
     // retried. A request that is already on its way could not be recalled.
     let event = events("Placed", 0..1);
@@ -163,10 +163,10 @@ async fn frozen_publisher_is_replaced_and_marks_nothing_afterwards() {
     // The second instance cannot deliver the event, so only the first could mark it.
     let mut standby = setup(&cosmos, &bus);
     standby.set("outboxd.message.topic", "missing");
-    let mut second = standby.spawn();
-    second.wait_for_log("Publishing").await;
+    let second = standby.spawn();
+    second.wait_until_publishing().await;
     first.signal("CONT");
-    first.wait_for_log("Another instance is publishing").await;
+    first.wait_for_cause("standby").await;
     assert_eq!(cosmos.pending_count().await, 1);
 }
 

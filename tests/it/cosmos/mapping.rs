@@ -68,7 +68,7 @@ async fn commands_work_with_whole_documents_and_nested_state() {
         .assert_exit(0, &["first", "Paid"]);
 
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("was marked as dead").await;
+    outboxd.wait_for_error("event_rejected").await;
     let is_marked = |it: &Value| it["outbox"]["sentAt"].is_i64();
     let first = wait_for_document(&cosmos, "first", is_marked).await;
     assert_eq!(first.get("ttl"), None);
@@ -110,7 +110,7 @@ async fn own_time_to_live_is_kept_and_reported() {
     let mut setup = cosmos.connector_setup();
     setup.set("outboxd.sink.type", "stdout");
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Publishing").await;
+    outboxd.wait_until_publishing().await;
     let event = |ttl: Option<i64>| {
         let mut event = event_document("ORD-1", "OrderPlaced", "{}");
         event

@@ -32,9 +32,9 @@ async fn equal_timestamps_are_sent_and_marked_in_write_order() {
     let forbidden =
         json!({"verb": "PATCH", "part": written[60]["id"], "status": 403, "count": 1_000_000});
     cosmos.send_control("faults", forbidden).await;
-    let (bus, mut outboxd) = start_delivery(&cosmos);
+    let (bus, outboxd) = start_delivery(&cosmos);
     outboxd
-        .wait_for_log("denied access while marking an event")
+        .wait_for_problem("other", "denied access while marking an event")
         .await;
     assert_eq!(
         cosmos.pending_count().await,

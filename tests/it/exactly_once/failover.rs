@@ -78,7 +78,7 @@ async fn slot_that_lags_after_a_failover_causes_no_duplicates() {
     assert_eq!(outboxd.stop().await, 0);
     backup.restore(&mut outbox, true).await;
     insert_numbered(&outbox, 10..=40).await;
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outbox.wait_until_delivered().await;
     assert_eq!(delivered_numbers(&outbox), Vec::from_iter(1..=40));
     outboxd.wait_for_log("were lost in a failover").await;

@@ -1,6 +1,6 @@
 //! What `check` and `run` do if the brokers refuse exactly-once delivery.
 
-use super::fixture::{Outbox, Source};
+use super::fixture::{Outbox, Source, wait_for_transactions};
 use crate::support::exactly_once::{self, FALLBACK_MESSAGE, READY_MESSAGE, find_fallback};
 use crate::support::outboxd::{CommandOutput, Outboxd, Setup};
 use crate::support::proxy::{Fault, Framing, Proxy};
@@ -43,8 +43,9 @@ async fn deliver_event(outbox: &Outbox) {
 }
 
 async fn start(outbox: &Outbox, setup: &Setup) -> Outboxd {
-    let mut outboxd = setup.spawn();
-    outboxd.wait_for_log(outbox.source.active_message()).await;
+    let outboxd = setup.spawn();
+    let is_active = async || outbox.source.is_read_by(&outboxd).await.then_some(());
+    eventually("the instance is active", is_active).await;
     deliver_event(outbox).await;
     outboxd
 }
@@ -238,17 +239,20 @@ async fn unreachable_broker_causes_no_fallback() {
     proxy.set_fault(Fault::Cut);
     let mut setup = outbox.setup();
     setup.use_kafka_proxy(&proxy);
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     let check = setup.run_command("check", &[]);
     assert!(
         check.stdout.contains("Cannot tell whether events"),
         "{check}"
     );
     outboxd
-        .wait_for_log("exactly-once delivery is interrupted")
+        .wait_for_problem(
+            "exactly_once_failed",
+            "exactly-once delivery is interrupted",
+        )
         .await;
     proxy.set_fault(Fault::None);
-    outboxd.wait_for_log(READY_MESSAGE).await;
+    wait_for_transactions(&outboxd).await;
     deliver_event(&outbox).await;
     assert_eq!(
         topic::isolation::read_committed(outbox.kafka(), &outbox.topic("claim")).len(),
@@ -281,12 +285,12 @@ async fn check_neither_fences_a_running_instance_nor_stores_anything() {
         runbook.assert_finished();
         assert_eq!(count(), before);
         deliver_event(&outbox).await;
+        assert_eq!(outboxd.reconnects().await, 0);
         assert_eq!(outboxd.stop().await, 0);
         let log = outboxd.log();
         assert!(
             !log.contains("transaction failed") && !log.contains("taken over"),
             "{log}"
         );
-        assert_eq!(log.matches(source.active_message()).count(), 1, "{log}");
     }
 }

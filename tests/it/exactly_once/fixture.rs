@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::polled::PolledOutbox;
 use crate::support::services::Services;
 use crate::support::topic::{self, isolation};
@@ -19,13 +19,23 @@ pub enum Source {
 }
 
 impl Source {
-    /// Returns the text that an instance logs once it is the active one.
-    pub fn active_message(self) -> &'static str {
+    /// Returns whether an instance is the one that reads this source.
+    pub async fn is_read_by(self, outboxd: &Outboxd) -> bool {
         match self {
-            Self::Wal => "Streaming ",
-            Self::Polling => "Publishing ",
+            Self::Wal => outboxd.is_reading().await,
+            Self::Polling => outboxd.is_publishing().await,
         }
     }
+}
+
+/// Returns whether an instance delivers in transactions.
+pub async fn has_transactions(outboxd: &Outboxd) -> bool {
+    outboxd.metric("outboxd_exactly_once").await == Some(1.0)
+}
+
+pub async fn wait_for_transactions(outboxd: &Outboxd) {
+    let check = async || has_transactions(outboxd).await.then_some(());
+    eventually("events are delivered exactly once", check).await;
 }
 
 /// The example table `outbox`, with a column `position` that gives the expected order of each key.

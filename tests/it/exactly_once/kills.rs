@@ -95,12 +95,8 @@ impl Replica {
         setup.spawn()
     }
 
-    fn is_active(&self, source: Source) -> bool {
-        self.process.log().contains(source.active_message())
-    }
-
     /// Kills the process if that is due. Returns the kill once the process is dead.
-    fn poll_death(&mut self, source: Source) -> Option<Kill> {
+    async fn poll_death(&mut self, source: Source) -> Option<Kill> {
         if let Some(status) = self.process.exit_status() {
             let is_planned = matches!(self.kill, Some(Kill::At(..)));
             assert!(is_planned && status.signal() == Some(SIGABRT), "{status}");
@@ -109,7 +105,7 @@ impl Replica {
         let kill @ (Kill::WhileActive(delay) | Kill::DuringTakeover(delay)) = self.kill? else {
             return None;
         };
-        if self.deadline.is_none() && self.is_active(source) {
+        if self.deadline.is_none() && source.is_read_by(&self.process).await {
             self.deadline = Some(Instant::now() + delay);
         }
         (self.deadline? <= Instant::now()).then(|| {
@@ -135,8 +131,12 @@ async fn run_kills(
     while replicas.iter().any(|replica| replica.kill.is_some()) {
         let planned = replicas.each_ref().map(|replica| replica.kill);
         let (index, kill) = eventually(&format!("one of {planned:?} happens"), async || {
-            let mut replicas = replicas.iter_mut().enumerate();
-            replicas.find_map(|(index, replica)| Some((index, replica.poll_death(source)?)))
+            for (index, replica) in replicas.iter_mut().enumerate() {
+                if let Some(kill) = replica.poll_death(source).await {
+                    return Some((index, kill));
+                }
+            }
+            None
         })
         .await;
         *counts.entry(kill.label()).or_default() += 1;
@@ -145,7 +145,10 @@ async fn run_kills(
         // A process that is never killed must not keep the other from reaching its kill.
         if next.is_none() && replicas[1 - index].kill.is_some() {
             let last = &mut replicas[1 - index];
-            let kill = eventually("the last kill happens", async || last.poll_death(source)).await;
+            let kill = eventually("the last kill happens", async || {
+                last.poll_death(source).await
+            })
+            .await;
             *counts.entry(kill.label()).or_default() += 1;
             last.restart(None);
         }

@@ -7,9 +7,9 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use futures_util::SinkExt as _;
 
-use super::fixture::{Outbox, Source};
+use super::fixture::{Outbox, Source, wait_for_transactions};
 use crate::log::gap_matrix::comment;
-use crate::support::exactly_once::{self, READY_MESSAGE};
+use crate::support::exactly_once;
 use crate::support::services::Services;
 use crate::support::topic::TopicReader;
 use crate::support::topic::isolation::{self, Isolation};
@@ -79,7 +79,7 @@ async fn kill_halfway(source: Source, statement: Statement) {
     let pause = format!("after-enqueue={}*off->pause", rows * 9 / 10);
     setup.environment.push(("FAILPOINTS".to_owned(), pause));
     let mut first = setup.spawn();
-    first.wait_for_log(READY_MESSAGE).await;
+    wait_for_transactions(&first).await;
     first.wait_for_ready_status(200).await;
     let idle_kib = first.peak_memory_kib();
 

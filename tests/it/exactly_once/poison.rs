@@ -67,8 +67,8 @@ async fn dead_letter_that_waits_for_its_topic_is_reported_and_committed_once() {
     let mut setup = dead_letter_setup(&outbox);
     setup.set("producer.override.allow.auto.create.topics", "false");
     insert_events(&outbox).await;
-    let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("is being sent to dead-letter").await;
+    let outboxd = setup.spawn();
+    outboxd.wait_for_cause("event_rejected").await;
     outbox.create_topic("dead").await;
     assert_replaced_by_one_dead_letter(&outbox).await;
 }
@@ -104,8 +104,10 @@ async fn rejected_position_is_not_blamed_on_an_event() {
     let mut setup = outbox.setup();
     setup.set("outboxd.poison.policy", "dead-letter");
     outbox.insert("claim", 3).await;
-    let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("the position cannot be stored").await;
+    let outboxd = setup.spawn();
+    outboxd
+        .wait_for_problem("exactly_once_failed", "the position cannot be stored")
+        .await;
     topic::set_config(outbox.kafka(), &positions, "max.message.bytes", "1000000").await;
     outbox.assert_delivered_once("claim").await;
 }

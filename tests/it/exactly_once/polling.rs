@@ -1,9 +1,9 @@
 //! Exactly-once delivery from several polled tables, and through leases.
 
-use super::fixture::{Outbox, Source, crash_after_commit};
+use super::fixture::{Outbox, Source, crash_after_commit, has_transactions};
 use crate::support::database::execute;
 use crate::support::eventually;
-use crate::support::exactly_once::{self, READY_MESSAGE};
+use crate::support::exactly_once;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 use crate::support::topic::isolation::{self, Isolation};
@@ -41,9 +41,11 @@ async fn one_instance_takes_over_all_tables_and_marks_committed_rows() {
 
         let mut instances = setups.each_ref().map(Setup::spawn);
         outbox.wait_until_delivered().await;
-        instances.sort_by_key(|instance| !instance.log().contains(READY_MESSAGE));
+        if has_transactions(&instances[1]).await {
+            instances.reverse();
+        }
         let [active, standby] = &mut instances;
-        standby.wait_for_log("publishing public.outbox_2").await;
+        standby.wait_for_cause("standby").await;
         assert!(!standby.log().contains("Publishing "), "{}", standby.log());
         assert_eq!(active.stop().await, 0);
         outbox.insert("claim", 10).await;

@@ -3,9 +3,9 @@
 use rdkafka::ClientConfig;
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
-use super::fixture::{Outbox, Source, crash_after_commit};
+use super::fixture::{Outbox, Source, crash_after_commit, wait_for_transactions};
 use crate::support::WAIT_TIMEOUT;
-use crate::support::exactly_once::{READY_MESSAGE, position_topic, transactional_id};
+use crate::support::exactly_once::{position_topic, transactional_id};
 use crate::support::services::Services;
 use crate::support::topic::{self, Record, isolation};
 
@@ -28,13 +28,9 @@ async fn standby_never_fences_and_fenced_instance_resumes_without_duplicates() {
         let outbox = Outbox::create(source, Services::shared()).await;
         let setup = outbox.setup();
         let mut active = setup.spawn();
-        active.wait_for_log(READY_MESSAGE).await;
+        wait_for_transactions(&active).await;
         let mut standby = setup.spawn();
-        let message = match source {
-            Source::Wal => "Standing by",
-            Source::Polling => "Another instance is publishing",
-        };
-        standby.wait_for_log(message).await;
+        standby.wait_for_cause("standby").await;
         outbox.insert("claim", 20).await;
         outbox.wait_until_delivered().await;
         assert!(!active.log().contains("Interrupted"), "{}", active.log());
@@ -97,7 +93,7 @@ async fn stale_or_deleted_position_loses_no_event() {
         last_position(&outbox);
         topic::delete(outbox.kafka(), &position_topic(&outbox.database)).await;
         outbox.insert("claim", 10).await;
-        let mut outboxd = setup.spawn();
+        let outboxd = setup.spawn();
         let (rows, anomalies) = outbox.verify("claim").await;
         assert_eq!((rows, anomalies.missing), (40, 0), "{source:?}");
         // Only the transaction that the source had not been told about is repeated.

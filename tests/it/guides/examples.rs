@@ -5,7 +5,6 @@ mod example;
 use serde_json::json;
 
 use self::example::Example;
-use crate::sinks::kafka_tls::certificates;
 use crate::sqlserver_mock::MockSqlServer;
 use crate::sqlserver_mock::table::Table;
 use crate::support::cosmos::{MockCosmos, event_document};
@@ -15,6 +14,7 @@ use crate::support::mysql::Server;
 use crate::support::outboxd::Outboxd;
 use crate::support::rabbitmq::VirtualHost;
 use crate::support::registry::SchemaRegistry;
+use crate::support::secured_kafka::{Listener, certificates};
 use crate::support::service_bus::MockServiceBus;
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::topic::Record;
@@ -192,18 +192,7 @@ async fn cosmos_example_without_a_flag_delivers_and_marks() {
 }
 
 async fn deliver_with_scram(mut example: Example) {
-    let certificates = certificates();
-    let store = certificates.join("store.pem");
-    let listener = "listener.name.proxied";
-    let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
-    let properties = [
-        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PROXIED:SASL_SSL,CONTROLLER:PLAINTEXT",
-        &format!("{listener}.ssl.keystore.type=PEM"),
-        &format!("{listener}.ssl.keystore.location={}", store.display()),
-        &format!("{listener}.sasl.enabled.mechanisms=SCRAM-SHA-512"),
-        &format!("{listener}.scram-sha-512.sasl.jaas.config={module} required;"),
-    ];
-    let kafka = DedicatedKafka::start_with(properties.map(|it| ["--prop", it]).as_flattened());
+    let kafka = DedicatedKafka::shared_secured();
     let user = example.get("producer.override.sasl.username");
     let add_user = format!(
         "--alter --entity-type users --entity-name {user} --add-config SCRAM-SHA-512=[password={}]",
@@ -212,8 +201,11 @@ async fn deliver_with_scram(mut example: Example) {
     kafka.run_tool("configs", &add_user.split(' ').collect::<Vec<_>>());
 
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let ca = certificates.join("root.pem");
-    example.replace("bootstrap.servers", kafka.second_address());
+    let ca = certificates().join("root.pem");
+    example.replace(
+        "bootstrap.servers",
+        kafka.secured_address(Listener::SaslOverTls),
+    );
     example.replace("producer.override.ssl.ca.location", ca.display());
     let outboxd = stream_event(example, &database).await;
     assert_is_event(&receive_record(outboxd, &kafka.address(), &database.name).await);

@@ -50,7 +50,7 @@ impl LocalServers {
             (":8083", format!(":{}", self.worker)),
             // The binary under test is already in the PATH.
             (
-                r#"cargo build --features failpoints && export PATH="$PWD/target/debug:$PATH""#,
+                r#"cargo build && export PATH="$PWD/target/debug:$PATH""#,
                 "outboxd --version".into(),
             ),
         ];

@@ -82,7 +82,6 @@ async fn confirmed_lsn_does_not_pass_event_in_flight() {
     let mut outboxd = setup.start().await;
     database.wait_until_read().await;
     assert!(!database.is_confirmed(&commit).await);
-    outboxd.wait_for_log("Not delivering").await;
     let body = outboxd.wait_for_ready_status(503).await;
     for expected in [
         slow.as_str(),
@@ -101,7 +100,7 @@ async fn confirmed_lsn_does_not_pass_event_in_flight() {
     let fast_records = topic::read_all(&kafka, &fast);
     let ids: BTreeSet<String> = fast_records.iter().map(Record::id).collect();
     assert_eq!(ids.len(), 50);
-    assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
+    assert_eq!(outboxd.reconnects().await, 0);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 

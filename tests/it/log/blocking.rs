@@ -62,7 +62,9 @@ async fn commits_never_wait_for_the_broker() {
     })
     .await;
     database.insert_event("CLM-40", "{}").await;
-    outboxd.wait_for_log("every commit in the database").await;
+    outboxd
+        .wait_for_problem("requirement_unmet", "every commit in the database")
+        .await;
 
     alter_system(&database, "synchronous_standby_names", "standby").await;
     kafka.resume();
@@ -128,15 +130,15 @@ async fn first_start_reports_process_that_locks_outbox() {
         .batch_execute("BEGIN; LOCK TABLE outbox")
         .await
         .expect("lock the table");
-    let mut outboxd = Setup::new(&database).spawn();
+    let outboxd = Setup::new(&database).spawn();
     let expected = "is blocked by the server process";
-    outboxd.wait_for_log(expected).await;
+    outboxd.wait_for_cause("start_blocked").await;
     assert!(outboxd.wait_for_ready_status(503).await.contains(expected));
     lock_holder
         .batch_execute("ROLLBACK")
         .await
         .expect("unlock the table");
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
     outboxd.wait_for_ready_status(200).await;
 }
 

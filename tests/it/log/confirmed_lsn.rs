@@ -40,7 +40,7 @@ async fn frequent_status_updates_do_not_disrupt_streaming() {
     let (events, verdict) = load.finish_and_verify(&database).await;
     println!("status updates every 10 ms: {events} events, {verdict:?}");
     assert_eq!(verdict, Anomalies::default());
-    assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
+    assert_eq!(outboxd.reconnects().await, 0);
     assert!(
         outboxd.warnings_except_timeouts().is_empty(),
         "{:?}",

@@ -2,7 +2,7 @@
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::Services;
 use crate::support::topic;
 
@@ -109,7 +109,7 @@ async fn events_committed_during_slot_creation_are_delivered() {
         .batch_execute(&format!("BEGIN; {INSERT}"))
         .await
         .expect("failed to open a transaction");
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     eventually("the slot is being created", async || {
         let slots =
             "SELECT max(1)::text FROM pg_replication_slots WHERE database = current_database()";
@@ -121,7 +121,7 @@ async fn events_committed_during_slot_creation_are_delivered() {
         .batch_execute("COMMIT")
         .await
         .expect("failed to commit");
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
     database.insert_event("CLM-3", "{}").await;
     database.wait_until_confirmed().await;
     let topic = format!("{}.claim.events", database.name);
@@ -136,11 +136,11 @@ async fn second_instance_waits_until_slot_is_free() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = Setup::new(&database);
     let mut first = setup.start().await;
-    let mut second = setup.spawn();
-    second.wait_for_log("waiting until the slot is free").await;
+    let second = setup.spawn();
+    second.wait_for_state(State::Standby).await;
     database.insert_event("CLM-1", "{}").await;
     first.kill();
-    second.wait_for_log("Streaming ").await;
+    second.wait_until_reading().await;
     database.insert_event("CLM-2", "{}").await;
     database.wait_until_confirmed().await;
     let records = topic::read_all(
@@ -213,15 +213,9 @@ async fn concurrent_first_starts_send_each_row_once() {
     };
     let setups = [replica(), replica()];
     let [mut first, mut second] = [setups[0].spawn(), setups[1].spawn()];
-    eventually("one instance is streaming", async || {
-        let streaming = [&first, &second].map(|outboxd| outboxd.log().contains("Streaming "));
-        streaming.contains(&true).then_some(())
-    })
-    .await;
-    eventually("the other instance waits for the slot", async || {
-        let waiting = [&first, &second]
-            .map(|outboxd| outboxd.log().contains("waiting until the slot is free"));
-        waiting.contains(&true).then_some(())
+    eventually("one instance streams and the other stands by", async || {
+        let states = [first.state().await?, second.state().await?];
+        (states.contains(&State::Streaming) && states.contains(&State::Standby)).then_some(())
     })
     .await;
     database.wait_until_confirmed().await;
@@ -244,7 +238,7 @@ async fn second_instance_takes_over_interrupted_snapshot() {
     let mut second = setup.spawn();
     second.wait_for_log("waiting for it to finish").await;
     first.kill();
-    second.wait_for_log("Streaming ").await;
+    second.wait_until_reading().await;
     let sent: std::collections::BTreeSet<String> = delivered_keys(&database).into_iter().collect();
     assert_eq!(sent.len(), ROWS);
     assert_eq!(second.stop().await, 0, "{}", second.log());
@@ -263,7 +257,7 @@ async fn concurrently_started_connectors_share_publication() {
     let setups: Vec<Setup> = (0..CONNECTORS).map(setup_for_slot).collect();
     let mut connectors: Vec<_> = setups.iter().map(Setup::spawn).collect();
     for outboxd in &mut connectors {
-        outboxd.wait_for_log("Streaming ").await;
+        outboxd.wait_until_reading().await;
     }
     let comment = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
     // Returns the parts of the comment, apart from positions, gaps and connectors.

@@ -136,7 +136,7 @@ async fn failed_heartbeats_do_not_block_delivery() {
     .await;
     outboxd.wait_for_ready_status(200).await;
     assert_eq!(topic::count(&kafka.address(), &events), 1);
-    assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
+    assert_eq!(outboxd.reconnects().await, 0);
     let warnings = outboxd.warnings_except_timeouts();
     assert!(warnings.len() <= 4, "{warnings:?}");
     assert_eq!(outboxd.stop().await, 0);

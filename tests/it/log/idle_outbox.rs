@@ -98,7 +98,7 @@ async fn idle_outbox_does_not_retain_wal_on_busy_server() {
          {retained} KiB retained {:.1?} after the last write",
         started.elapsed()
     );
-    assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
+    assert_eq!(outboxd.reconnects().await, 0);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 

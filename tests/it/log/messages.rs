@@ -1,7 +1,7 @@
 //! An outbox without a table, whose events are written with `pg_logical_emit_message`.
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::proxy::Proxy;
 use crate::support::services::Services;
 use crate::support::topic;
@@ -162,7 +162,7 @@ async fn adjacent_messages_are_delivered_once_across_restarts() {
 async fn poison_message_blocks_delivery_until_skipped() {
     let database = TestDatabase::empty(Services::shared()).await;
     let setup = message_only_setup(&database);
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     database
         .execute(&emit_sql(true, "outbox", "claim", 1))
         .await;
@@ -172,7 +172,7 @@ async fn poison_message_blocks_delivery_until_skipped() {
     database
         .execute(&emit_sql(true, "outbox", "claim", 3))
         .await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let log = outboxd.log();
     let (_, rest) = log
         .split_once(

@@ -127,7 +127,7 @@ async fn captured_non_outbox_tables_are_rejected_unless_ignored() {
         ))
         .await;
     outboxd
-        .wait_for_log("every change to table public.offers")
+        .wait_for_problem("table_unusable", "every change to table public.offers")
         .await;
     outboxd.wait_for_ready_status(503).await;
     assert_eq!(outboxd.stop().await, 0);

@@ -5,7 +5,7 @@
 use std::collections::HashSet;
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 use crate::support::{deduplicate, eventually};
@@ -43,7 +43,7 @@ async fn oversized_record_blocks_delivery_until_limit_is_raised() {
     let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
     database.execute(INSERT_EVENTS).await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let log = outboxd.log();
     for expected in [
         "event 00000000-0000-0000-0000-000000000052 from table public.outbox, in the transaction that commits at ",
@@ -187,7 +187,7 @@ async fn record_over_producer_limit_is_detected_before_sending() {
     setup.set("producer.override.message.max.bytes", SIZE_LIMIT);
     let mut outboxd = setup.start().await;
     database.execute(INSERT_EVENTS).await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let log = outboxd.log();
     assert!(log.contains("event 00000000-0000-0000-0000-000000000052 from table public.outbox"));
     assert!(!log.contains("in-flight records was rejected"), "{log}");

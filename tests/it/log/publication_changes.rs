@@ -7,7 +7,7 @@ use crate::support::eventually;
 use crate::support::missing_events::{
     delivered_keys, pause_and_resume, reports_gap, run_suggested_replay, wait_until_gaps_close,
 };
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::second_slot::SecondSlot;
 use crate::support::services::Services;
 
@@ -56,7 +56,7 @@ async fn briefly_unpublished_table_reports_missing_events() {
 async fn inserts_unpublished_during_pause_are_reported_missing() {
     let (database, _setup, mut outboxd) = Setup::start_with_one_event().await;
     outboxd.send_control("pause").await;
-    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_state(State::Paused).await;
     alter_publication_temporarily(&database, WITHOUT_INSERTS).await;
     outboxd.send_control("resume").await;
     assert_reported_and_replayed(&database, &mut outboxd).await;
@@ -76,7 +76,7 @@ async fn publication_change_during_downtime_reports_missing_events() {
 async fn recreated_publication_skips_only_undecodable_events() {
     let (database, _setup, mut outboxd) = Setup::start_with_one_event().await;
     outboxd.send_control("pause").await;
-    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_state(State::Paused).await;
     let name = &database.name;
     database.execute(&format!("DROP PUBLICATION {name}")).await;
     database.insert_unchecked_event("CLM-1", "{}").await;

@@ -5,7 +5,7 @@
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::memory::is_full_size;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic;
@@ -78,10 +78,7 @@ async fn interrupt_under_load(
                 database.reconnect().await;
             }
         }
-        eventually("streaming resumes", async || {
-            (outboxd.log().matches("Streaming ").count() > round + 1).then_some(())
-        })
-        .await;
+        outboxd.wait_for_reconnects(round + 1).await;
     }
     let (events, verdict) = load.finish_and_verify(&database).await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
@@ -191,7 +188,7 @@ async fn failure_after_startup_leaves_process_running_and_stoppable() {
     database
         .execute("INSERT INTO outbox VALUES (gen_random_uuid(), 'not a topic', 'k', 't', '{}')")
         .await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     assert!(outboxd.log().contains("not a topic"), "{}", outboxd.log());
     assert_eq!(outboxd.stop().await, 0);
 }

@@ -5,7 +5,7 @@
 mod types;
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
 
@@ -80,7 +80,7 @@ async fn renamed_payload_column_blocks_delivery_until_reconfigured() {
                 insert_sql_with_column(&number.to_string(), to)
             ))
             .await;
-        outboxd.wait_for_log("Connector failed.").await;
+        outboxd.wait_for_state(State::Failed).await;
         let log = outboxd.log();
         assert!(
             log.contains(&format!(
@@ -140,7 +140,7 @@ async fn older_rows_are_delivered_before_missing_column_error() {
         .await;
     let mut outboxd = setup.spawn();
     outboxd.wait_for_log("will be delivered first").await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     assert!(outboxd.log().contains(
         "'payload' (specified by transforms.outbox.table.field.event.payload) does not exist"
     ));
@@ -171,7 +171,7 @@ async fn rows_predating_header_column_fail_or_omit_header() {
         "type:header:eventType,tenant:header",
     );
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let log = outboxd.log();
     assert!(
         log.contains("'tenant' (specified by transforms.outbox.table.fields.additional.placement) does not exist"),

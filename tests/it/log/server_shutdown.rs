@@ -53,7 +53,7 @@ async fn fast_shutdown_completes_with_unavailable_broker() {
     assert_eq!(ids.len(), 2, "each event should be delivered once: {ids:?}");
     assert_eq!(ids[1], pending.to_string());
     // The restarted server is not mistaken for one that is shutting down.
-    assert_eq!(outboxd.log().matches("Streaming ").count(), 2);
+    assert_eq!(outboxd.reconnects().await, 1);
     assert_eq!(outboxd.stop().await, 0);
 }
 
@@ -163,12 +163,15 @@ async fn assert_smart_shutdown_completes(
     postgres: &DedicatedPostgres,
     database: &TestDatabase,
     setups: [Setup; 2],
-    standby_message: &str,
 ) {
     let mut instances = setups.each_ref().map(Setup::spawn);
     eventually("one instance stands by", async || {
-        let mut logs = instances.iter().map(|instance| instance.log());
-        logs.any(|log| log.contains(standby_message)).then_some(())
+        for instance in &instances {
+            if instance.has_problem("standby").await {
+                return Some(());
+            }
+        }
+        None
     })
     .await;
     send_signal(&postgres.pid(), "TERM");
@@ -191,7 +194,7 @@ async fn smart_shutdown_does_not_wait_for_standby_instance() {
     let postgres = DedicatedPostgres::start();
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let setups = [Setup::new(&database), Setup::new(&database)];
-    assert_smart_shutdown_completes(&postgres, &database, setups, "Standing by").await;
+    assert_smart_shutdown_completes(&postgres, &database, setups).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -202,6 +205,5 @@ async fn smart_shutdown_does_not_wait_for_polling_instances() {
         polled.instance_setup("single"),
         polled.instance_setup("single"),
     ];
-    let message = "Another instance is publishing";
-    assert_smart_shutdown_completes(&postgres, &polled.database, setups, message).await;
+    assert_smart_shutdown_completes(&postgres, &polled.database, setups).await;
 }

@@ -65,7 +65,9 @@ async fn snapshot_waits_for_free_slots_without_resending_rows() {
     let expected = "1 of 2 replication slots is free";
     setup.run_command("check", &[]).assert_exit(1, &[expected]);
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log(expected).await;
+    outboxd
+        .wait_for_problem("requirement_unmet", expected)
+        .await;
     assert!(!outboxd.log().contains("Snapshot"), "{}", outboxd.log());
     database.execute(release_slot).await;
 
@@ -76,13 +78,13 @@ async fn snapshot_waits_for_free_slots_without_resending_rows() {
     .await;
     database.execute(occupy_slot).await;
     outboxd
-        .wait_for_log("waiting for a free replication slot")
+        .wait_for_problem("start_blocked", "waiting for a free replication slot")
         .await;
     database
         .execute(&insert_claims_sql(ROWS + 1, ROWS + 1))
         .await;
     database.execute(release_slot).await;
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
     database.wait_until_confirmed().await;
     let copies = copies(&database);
     assert_eq!(copies.len(), ROWS as usize + 1);
@@ -101,7 +103,7 @@ async fn blocked_slot_creation_reports_blocker_and_leaks_nothing() {
         setup.set("snapshot.mode", mode);
         for signal in ["TERM", "KILL"] {
             let mut outboxd = setup.spawn();
-            outboxd.wait_for_log(&holder).await;
+            outboxd.wait_for_problem("start_blocked", &holder).await;
             let ready = outboxd.wait_for_ready_status(503).await;
             assert!(ready.contains(&holder), "{ready}");
             match signal {
@@ -119,9 +121,9 @@ async fn blocked_slot_creation_reports_blocker_and_leaks_nothing() {
         }
     }
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log(&holder).await;
+    outboxd.wait_for_problem("start_blocked", &holder).await;
     execute(&blocker, "COMMIT").await;
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
     assert_eq!(copies(&database), HashMap::from([("1".to_owned(), 1)]));
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
@@ -137,10 +139,12 @@ async fn prepared_transaction_blocking_slot_creation_is_reported() {
         insert_claims_sql(1, 1)
     );
     database.execute(&prepare).await;
-    let mut outboxd = Setup::new(&database).spawn();
-    outboxd.wait_for_log("ROLLBACK PREPARED 'it''s paid'").await;
+    let outboxd = Setup::new(&database).spawn();
+    outboxd
+        .wait_for_problem("start_blocked", "ROLLBACK PREPARED 'it''s paid'")
+        .await;
     database.execute("COMMIT PREPARED 'it''s paid'").await;
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -149,9 +153,9 @@ async fn publication_creation_reports_lock_holder_and_retries() {
     let other = database.open_session().await;
     execute(&other, "BEGIN; LOCK TABLE outbox IN SHARE MODE").await;
     let holder = format!("server process {}", backend_pid(&other).await);
-    let mut outboxd = Setup::new(&database).spawn();
-    outboxd.wait_for_log(&holder).await;
-    outboxd.wait_for_log("lock timeout").await;
+    let outboxd = Setup::new(&database).spawn();
+    outboxd.wait_for_problem("start_blocked", &holder).await;
+    outboxd.wait_for_error("other").await;
     execute(&other, "COMMIT").await;
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
 }

@@ -5,17 +5,17 @@ use crate::support::missing_events::{
     delivered_keys, pause_and_resume, reports_gap, reports_loss, run_suggested_replay,
     wait_until_gaps_close,
 };
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::services::{DedicatedPostgres, Services};
 use crate::support::{deduplicate, eventually};
 
 /// Starts outboxd, delivers CLM-0 and pauses it, which releases the slot like a lost connection.
 async fn start_paused(database: &TestDatabase, setup: &Setup) -> Outboxd {
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     database.insert_event("CLM-0", "{}").await;
     database.wait_until_confirmed().await;
     outboxd.send_control("pause").await;
-    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_state(State::Paused).await;
     database.wait_until_slot_is_free().await;
     outboxd
 }
@@ -117,7 +117,7 @@ async fn events_delivered_by_another_replica_are_not_reported_missing() {
     let mut outboxd = start_paused(&database, &Setup::new(&database)).await;
     let mut other = Setup::new(&database).start().await;
     outboxd.send_control("resume").await;
-    outboxd.wait_for_log("is in use by server process").await;
+    outboxd.wait_for_state(State::Standby).await;
     write_four_events(&database).await;
     database.wait_until_confirmed().await;
     assert_eq!(other.stop().await, 0);
@@ -144,7 +144,7 @@ async fn skipped_event_is_not_reported_missing() {
              (gen_random_uuid(), 'claim', 'CLM-3', 't', '{}')",
         )
         .await;
-    outboxd.wait_for_log("outboxd skip").await;
+    outboxd.wait_for_state(State::Failed).await;
     let log = outboxd.log();
     let (_, rest) = log.split_once("transaction that commits at ").unwrap();
     let lsn = rest.split_once(',').unwrap().0;

@@ -9,7 +9,7 @@ use std::time::Instant;
 
 use crate::commands::skip::ADD_UNSENDABLE_COLUMN;
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
 
@@ -73,8 +73,8 @@ async fn existing_and_concurrent_rows_are_delivered_exactly_once() {
     let setup = setup(&database);
     let (outboxd, next) = tokio::join!(
         async {
-            let mut outboxd = setup.spawn();
-            outboxd.wait_for_log("Streaming ").await;
+            let outboxd = setup.spawn();
+            outboxd.wait_until_reading().await;
             stop.store(true, Ordering::Relaxed);
             outboxd
         },
@@ -262,7 +262,7 @@ async fn snapshot_waits_for_missing_topic() {
     outboxd.wait_for_log("create the topic").await;
     outboxd.wait_for_log("Not delivering: event ").await;
     topic::create(&kafka.address(), &missing, 1).await;
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
     assert_eq!(topic::count(&kafka.address(), &missing), 1);
     let delivered = counts(&database);
     assert_eq!(delivered.len(), 200);
@@ -321,7 +321,7 @@ async fn rejected_dead_letter_aborts_snapshot_but_not_other_connectors() {
         .wait_for_log("relay{connector=test}: Connector failed permanently;")
         .await;
     outboxd
-        .wait_for_log("relay{connector=other}: Streaming ")
+        .wait_for_connector_state("other", State::Streaming)
         .await;
     assert!(outboxd.log().contains(id), "{}", outboxd.log());
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::support::backlog::BacklogLimit;
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::proxy::{Direction, Fault, Proxy};
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
@@ -201,7 +201,7 @@ async fn instances_report_each_other_and_ignore_sighup() {
     let first = Setup::new(&database).start().await;
     let setup = Setup::new(&database);
     let mut second = setup.spawn();
-    second.wait_for_log("waiting until the slot is free").await;
+    second.wait_for_state(State::Standby).await;
     let overview = async |outboxd: &Outboxd| {
         let (_, overview) = outboxd.get("/overview").await;
         let overview: serde_json::Value =

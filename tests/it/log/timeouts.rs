@@ -46,7 +46,7 @@ async fn large_unrelated_transaction_does_not_cause_reconnect() {
     );
     let topic = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&database.services.kafka, &topic), 1);
-    assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
+    assert_eq!(outboxd.reconnects().await, 0);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
@@ -59,8 +59,7 @@ async fn timeout_increases_when_server_is_repeatedly_silent() {
     let (proxy, mut outboxd) = Setup::start_behind_proxy(&database).await;
     let mut streams = 0;
     eventually("the timeout has quadrupled", async || {
-        let log = outboxd.log();
-        let stream_count = log.matches("Streaming ").count();
+        let stream_count = 1 + outboxd.reconnects().await;
         if stream_count > streams {
             streams = stream_count;
             // Feedback from outboxd still arrives, so the server keeps the session open.
@@ -68,7 +67,10 @@ async fn timeout_increases_when_server_is_repeatedly_silent() {
                 link.set_fault(Fault::Stalled(Direction::ToClient));
             }
         }
-        log.contains("has not responded for 8 s").then_some(())
+        outboxd
+            .log()
+            .contains("has not responded for 8 s")
+            .then_some(())
     })
     .await;
     database.insert_event("CLM-2", "{}").await;
@@ -93,6 +95,6 @@ async fn idle_connection_survives_short_wal_sender_timeout() {
         },
     )
     .await;
-    assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
+    assert_eq!(outboxd.reconnects().await, 0);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }

@@ -181,14 +181,14 @@ impl Case {
         let mut outboxd = run.start().await?;
         let mut session = self.execute(server, "statements").await;
         if self.recording["while_stopped"].is_array() {
-            run.wait_for_delivery(&mut outboxd, &session, None).await?;
+            run.wait_for_delivery(&outboxd, &session, None).await?;
             let delivered = count_delivered(&outboxd).await;
             remaining = remaining.map(|count| count.saturating_sub(delivered));
             assert_eq!(outboxd.stop().await, 0);
             session = self.execute(server, "while_stopped").await;
             outboxd = run.start().await?;
         }
-        (run.wait_for_delivery(&mut outboxd, &session, remaining)).await?;
+        (run.wait_for_delivery(&outboxd, &session, remaining)).await?;
         assert_eq!(outboxd.stop().await, 0);
         Some(())
     }
@@ -214,10 +214,11 @@ struct Run<'a> {
 impl Run<'_> {
     /// Starts outboxd and waits for its snapshot, which must not see the later statements.
     async fn start(&self) -> Option<Outboxd> {
-        let mut outboxd = self.setup.spawn();
+        let outboxd = self.setup.spawn();
+        outboxd.expect_exit();
         let is_complete = |offset: Value| offset["snapshot"].is_null();
         let mut throttle = Throttle::new();
-        wait_until(&mut outboxd, "the first position is stored", async |_| {
+        wait_until(&outboxd, "the first position is stored", async |_| {
             throttle.is_due() && (self.fixture.stored_offset(&self.kafka)).is_some_and(is_complete)
         })
         .await?;
@@ -228,7 +229,7 @@ impl Run<'_> {
     /// takes longer. Each case ends with an event, so no unexpected one can follow.
     async fn wait_for_delivery(
         &self,
-        outboxd: &mut Outboxd,
+        outboxd: &Outboxd,
         session: &Session,
         count: Option<usize>,
     ) -> Option<()> {
@@ -272,12 +273,12 @@ impl Throttle {
 
 /// Waits for a condition, and returns `None` if the connector fails first.
 async fn wait_until(
-    outboxd: &mut Outboxd,
+    outboxd: &Outboxd,
     description: &str,
     mut condition: impl AsyncFnMut(&Outboxd) -> bool,
 ) -> Option<()> {
     eventually(description, async || {
-        if outboxd.exit_status().is_some() || outboxd.log().contains("Connector failed.") {
+        if outboxd.has_failed().await {
             return Some(None);
         }
         condition(outboxd).await.then_some(Some(()))

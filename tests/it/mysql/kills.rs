@@ -101,12 +101,9 @@ async fn after(delay: Duration, action: impl Future<Output = ()>) {
     action.await;
 }
 
-fn has_failed(outboxd: &mut Outboxd) -> bool {
-    outboxd.exit_status().is_some() || outboxd.log().contains("Connector failed.")
-}
-
 fn kill(outboxd: &mut Outboxd) {
-    assert!(!has_failed(outboxd), "outboxd failed before its kill");
+    let has_failed = outboxd.exit_status().is_some() || outboxd.log().contains("Connector failed.");
+    assert!(!has_failed, "outboxd failed before its kill");
     outboxd.kill();
 }
 
@@ -141,8 +138,9 @@ async fn stop_at_unlogged_migration_and_resume(
     let delivered = topic::count(&outbox.kafka, &outbox.topic);
     write(writers, outbox, DOWNTIME).await;
 
-    let mut outboxd = outbox.setup.spawn();
-    let has_stopped = async || has_failed(&mut outboxd).then_some(());
+    let outboxd = outbox.setup.spawn();
+    outboxd.expect_exit();
+    let has_stopped = async || outboxd.has_failed().await.then_some(());
     eventually("outboxd stops at the unknown columns", has_stopped).await;
     assert_eq!(topic::count(&outbox.kafka, &outbox.topic), delivered);
     let (option, log) = ("outboxd.binlog.column.names", outboxd.log());

@@ -52,11 +52,7 @@ fn assert_delivered(outbox: &Outbox, last: u64) {
 /// Runs the connector until it has delivered the events up to `last`.
 async fn catch_up(outbox: &Outbox, last: u64) {
     let mut outboxd = outbox.setup.spawn();
-    let exited = async { outboxd.wait_for_exit().await };
-    tokio::select! {
-        _ = outbox.wait_for(last as usize) => {}
-        _ = exited => panic!("{}", outboxd.log()),
-    }
+    outbox.wait_for(last as usize).await;
     assert_eq!(outboxd.stop().await, 0);
     assert_delivered(outbox, last);
 }

@@ -19,7 +19,7 @@ async fn standby_and_commands_leave_the_reader_alone_until_it_stops() {
     let mut active = outbox.start().await;
     // A standby with another destination says so.
     outbox.setup.set("outboxd.topic.map", "other=elsewhere");
-    let mut standby = outbox.setup.spawn();
+    let standby = outbox.setup.spawn();
     wait_for_cause(&standby, "standby").await;
     standby.wait_for_log("another destination").await;
     for command in ["check", "status", "peek"] {

@@ -319,7 +319,7 @@ async fn unmonitored_slot_and_expiring_token_fire_alerts() {
     )
     .await;
     // The replication stream was not interrupted.
-    assert_eq!(outboxd.log().matches("Streaming ").count(), 1);
+    assert_eq!(outboxd.reconnects().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, http, topic};
 
@@ -279,7 +279,7 @@ async fn remote_control_requests_are_rejected_unless_enabled() {
     let (code, body) = http::request_with_headers(&headers, &address, "PUT", pause, "").await;
     assert_eq!(code, 403, "{body}");
     outboxd.send_control("pause").await;
-    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_state(State::Paused).await;
     outboxd.wait_for_ready_status(503).await;
     assert_eq!(outboxd.stop().await, 0, "a paused instance also stops");
 
@@ -298,9 +298,9 @@ async fn remote_control_requests_are_rejected_unless_enabled() {
     assert_eq!(outboxd.stop().await, 0);
 
     setup.set("outboxd.http.verbs", "true");
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     outboxd.send_control("pause").await;
-    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_state(State::Paused).await;
     assert_eq!(outboxd.metric("outboxd_paused").await, Some(1.0));
 }
 
@@ -309,7 +309,7 @@ async fn remote_control_requests_are_rejected_unless_enabled() {
 async fn pause_followed_immediately_by_resume_has_no_effect() {
     let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let mut outboxd = Setup::new(&database).start().await;
+    let outboxd = Setup::new(&database).start().await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
     kafka.suspend();

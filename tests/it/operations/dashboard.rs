@@ -24,20 +24,6 @@ fn command_output(command: &str) -> String {
     String::from_utf8(output.stdout).expect("UTF-8 output")
 }
 
-#[test]
-fn checked_in_files_match_command_output() {
-    for (command, file) in [
-        ("alerts", "docker/prometheus/alerts.yml"),
-        ("dashboard", "docker/grafana/outboxd.json"),
-    ] {
-        let checked_in = std::fs::read_to_string(project_path(file)).expect(file);
-        assert!(
-            checked_in == command_output(command),
-            "{file} differs from the output of `outboxd {command}`"
-        );
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
     let database = TestDatabase::with_outbox(Services::shared()).await;

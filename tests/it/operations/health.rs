@@ -4,7 +4,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, http};
 
@@ -44,8 +44,8 @@ async fn standby_waiting_for_slot_is_live_but_not_ready() {
     let setup = Setup::new(&database);
     let mut first = setup.start().await;
     first.wait_for_ready_status(200).await;
-    let mut second = setup.spawn();
-    second.wait_for_log("waiting until the slot is free").await;
+    let second = setup.spawn();
+    second.wait_for_state(State::Standby).await;
     let body = second.wait_for_ready_status(503).await;
     assert!(body.contains("is in use by server process"), "{body}");
     assert!(body.contains(r#""state":"standby""#), "{body}");
@@ -91,7 +91,11 @@ async fn port_in_use_fails_startup_before_slot_is_created() {
 
     // Disabling the endpoint avoids the conflict. `--set` takes precedence over the environment.
     setup.arguments = vec!["--set".to_owned(), "outboxd.http.port=off".to_owned()];
-    let mut outboxd = setup.start().await;
+    let mut outboxd = setup.spawn();
+    eventually("the slot is created", async || {
+        database.slot_column("confirmed_flush_lsn").await
+    })
+    .await;
     assert_eq!(outboxd.http_address(), None);
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;

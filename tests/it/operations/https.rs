@@ -81,12 +81,14 @@ async fn token_endpoint_requires_trusted_ca_and_matching_name() {
             let variables = variables.map(|(name, value)| (name.to_owned(), value));
             setup.environment = variables.chain([trusted_ca_variable(ca)]).collect();
             let issued = tokens.issued_count();
-            let mut outboxd = setup.spawn();
+            let outboxd = setup.spawn();
             if is_accepted {
                 let has_token = async || (tokens.issued_count() > issued).then_some(());
                 eventually("a token is fetched", has_token).await;
             } else {
-                outboxd.wait_for_log(REJECTED).await;
+                outboxd
+                    .wait_for_problem("authentication_failed", REJECTED)
+                    .await;
                 assert_eq!(tokens.issued_count(), issued, "{host} with {ca}");
             }
         }

@@ -92,7 +92,7 @@ async fn secrets_and_payloads_never_leak_during_delivery_or_failure() {
     assert!(log.contains("password"), "{log}");
     assert_no_marker("the authentication error", &log);
     setup.set("database.hostname", "host.invalid");
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outboxd.wait_for_log("host.invalid").await;
     assert_no_leaks(&outboxd).await;
     drop(outboxd);
@@ -109,7 +109,7 @@ async fn broker_password_does_not_leak_when_authentication_fails() {
          producer.sasl.username=relay\n\
          producer.sasl.password={MARKER}-broker\n"
     ));
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outboxd.wait_for_log("Kafka client error: ").await;
     insert_event_with_marker(&database, "claim").await;
     assert_no_leaks(&outboxd).await;
@@ -122,7 +122,7 @@ async fn broker_password_does_not_leak_when_authentication_fails() {
 async fn poison_event_is_reported_without_its_content() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let (setup, role) = verbose_setup(&database).await;
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     // The topic name is invalid. The error may quote it, because routing values are not secret.
     insert_event_with_marker(&database, "no topic").await;
     outboxd.wait_for_log("cannot be sent").await;

@@ -8,9 +8,9 @@ use crate::sqlserver::cdc::CdcFixture;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::mysql::Outbox;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::polled::PolledOutbox;
-use crate::support::services::{Services, scratch_dir};
+use crate::support::services::{Services, scratch_dir, tool_path};
 
 fn project_path(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(file)
@@ -178,11 +178,11 @@ fn every_alert_has_annotations_and_passing_rule_tests() {
             );
         }
     }
-    let promtool = Command::new("promtool")
+    let promtool = Command::new(tool_path("promtool"))
         .args(["test", "rules", "alerts_test.yml"])
         .current_dir(project_path("docker/prometheus"))
         .output()
-        .expect("promtool is installed; run dev/install");
+        .expect("run promtool");
     assert!(
         promtool.status.success(),
         "{}{}",
@@ -281,8 +281,8 @@ async fn standby_keeps_slot_metrics_up_to_date() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = Setup::new(&database);
     let _first = setup.start().await;
-    let mut second = setup.spawn();
-    second.wait_for_log("waiting until the slot is free").await;
+    let second = setup.spawn();
+    second.wait_for_state(State::Standby).await;
     // The first instance is reading the slot.
     wait_for_metric(&second, "outboxd_slot_active", |active| active == 1.0).await;
     wait_for_metric(&second, "outboxd_slot_missing", |missing| missing == 0.0).await;

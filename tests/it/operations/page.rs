@@ -9,13 +9,15 @@ use std::process::Command;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::polled::PolledOutbox;
-use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, scratch_dir};
+use crate::support::services::{
+    DedicatedKafka, DedicatedPostgres, Services, scratch_dir, tool_path,
+};
 use crate::support::{eventually, topic};
 
 /// Loads the page in headless Chromium with extra arguments and returns Chromium's stdout.
 fn browse(address: &str, arguments: &[&str]) -> String {
     let profile = scratch_dir("chromium");
-    let mut command = Command::new("chromium");
+    let mut command = Command::new(tool_path("chromium"));
     // Chromium's sandbox does not work as root. Keep it enabled for other users.
     if std::fs::metadata("/proc/self").expect("/proc").uid() == 0 {
         command.arg("--no-sandbox");
@@ -30,7 +32,7 @@ fn browse(address: &str, arguments: &[&str]) -> String {
         .args(arguments)
         .arg(format!("http://{address}"))
         .output()
-        .expect("Chromium is installed; run dev/install");
+        .expect("run Chromium");
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{stderr}");
     String::from_utf8(output.stdout).expect("UTF-8 output")

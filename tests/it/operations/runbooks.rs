@@ -10,7 +10,6 @@ mod slots;
 mod tables;
 
 use crate::support::database::TestDatabase;
-use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::runbook::RunbookRunner;
 use crate::support::services::{Services, scratch_dir};
@@ -33,14 +32,6 @@ fn keys(database: &TestDatabase) -> Vec<String> {
 async fn wait_for_delivery(outboxd: &Outboxd, database: &TestDatabase) {
     outboxd.wait_for_ready_status(200).await;
     database.wait_until_confirmed().await;
-}
-
-/// Waits until streaming starts for the second time, after `/restart`.
-async fn wait_for_restart(outboxd: &Outboxd) {
-    eventually("streaming restarts", async || {
-        (outboxd.log().matches("Streaming ").count() >= 2).then_some(())
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -70,7 +61,7 @@ async fn triage_and_restart_runbooks_succeed() {
     let outboxd = setup.start().await;
     runbook.set_instance(&outboxd).await;
     runbook.run_next("/restart");
-    wait_for_restart(&outboxd).await;
+    outboxd.wait_for_reconnects(1).await;
     database.insert_event("CLM-2", "{}").await;
     wait_for_delivery(&outboxd, &database).await;
     runbook.run_next_until("outboxd health", &["read by         outboxd"]);
@@ -91,7 +82,7 @@ async fn lag_runbook_locates_delay() {
     let expected = [stages.as_slice(), &["unsent", "spill_bytes"]].concat();
     runbook.run_next_until("decoded_to_enqueued", &expected);
     runbook.run_next("/report");
-    wait_for_restart(&outboxd).await;
+    outboxd.wait_for_reconnects(1).await;
     wait_for_delivery(&outboxd, &database).await;
     runbook.run_next_until("outboxd status", &["0 events"]);
     runbook.assert_finished();
@@ -126,7 +117,7 @@ async fn credentials_runbook_rotates_password() {
     runbook.set_variable("NEW_PASSWORD", "S3cr3t-2'");
     runbook.run_next("ALTER ROLE");
     runbook.run_next("/restart");
-    wait_for_restart(&outboxd).await;
+    outboxd.wait_for_reconnects(1).await;
     database.insert_event("CLM-1", "{}").await;
     wait_for_delivery(&outboxd, &database).await;
     runbook.run_next_until("outboxd health", &["errors: 0"]);

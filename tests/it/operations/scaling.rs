@@ -5,7 +5,7 @@ use std::process::Command;
 use serde_json::Map;
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::polled::{Sequences, assert_sequences_eq, delivered_sequences};
 use crate::support::runbook::create_bin_dir;
 use crate::support::services::{Services, scratch_dir};
@@ -87,7 +87,7 @@ async fn partition_recipe_delivers_each_event_once_in_key_order() {
     let partitions = ["outbox_0", "outbox_1"].map(|table| (table, format!("{name}-{table}")));
     for (_, connector) in &partitions {
         outboxd
-            .wait_for_log(&format!("relay{{connector={connector}}}: Streaming "))
+            .wait_for_connector_state(connector, State::Streaming)
             .await;
     }
     write_events(&database, 10, &mut written).await;

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::polled::PolledOutbox;
 use crate::support::second_slot::SecondSlot;
 use crate::support::service_bus::MockServiceBus;
@@ -43,7 +43,7 @@ async fn stalled_broker_holds_back_only_its_own_slot() {
     let mut outboxd = setup.spawn();
     for name in ["test", "other"] {
         outboxd
-            .wait_for_log(&format!("relay{{connector={name}}}: Streaming "))
+            .wait_for_connector_state(name, State::Streaming)
             .await;
     }
     let mut written = vec![stalled.insert_event("CLM-0", "{}").await.to_string()];
@@ -111,10 +111,10 @@ async fn failed_connector_does_not_block_others_and_recovers() {
         .await;
     let mut outboxd = combine(Setup::new(&faulty), Setup::new(&healthy)).spawn();
     outboxd
-        .wait_for_log("relay{connector=other}: Streaming ")
+        .wait_for_connector_state("other", State::Streaming)
         .await;
     outboxd
-        .wait_for_log("relay{connector=test}: Connector failed. ")
+        .wait_for_connector_state("test", State::Failed)
         .await;
     healthy.insert_event("CLM-1", "{}").await;
     healthy.wait_until_confirmed().await;
@@ -130,7 +130,7 @@ async fn failed_connector_does_not_block_others_and_recovers() {
         ))
         .await;
     outboxd
-        .wait_for_log("relay{connector=test}: Streaming ")
+        .wait_for_connector_state("test", State::Streaming)
         .await;
     outboxd.wait_for_ready_status(200).await;
     faulty.insert_event("CLM-2", "{}").await;
@@ -146,7 +146,9 @@ async fn invalid_connector_file_does_not_block_other_connectors() {
     let mut setup = combine(Setup::new(&database), broken);
     setup.arguments = ["--log-format", "json"].map(str::to_owned).to_vec();
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd
+        .wait_for_connector_state("test", State::Streaming)
+        .await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
     let (code, states) = connector_states(&outboxd).await;
@@ -251,7 +253,7 @@ async fn exit_on_fatal_error_stops_other_connectors_gracefully() {
     let mut outboxd = combine(failing, Setup::new(&healthy)).spawn();
     for name in ["test", "other"] {
         outboxd
-            .wait_for_log(&format!("relay{{connector={name}}}: Streaming "))
+            .wait_for_connector_state(name, State::Streaming)
             .await;
     }
     faulty
@@ -260,6 +262,7 @@ async fn exit_on_fatal_error_stops_other_connectors_gracefully() {
             faulty.name
         ))
         .await;
+    outboxd.expect_exit();
     eventually("the slot is dropped", async || {
         let drop = format!("SELECT pg_drop_replication_slot('{}')", faulty.name);
         faulty.client.batch_execute(&drop).await.ok()
@@ -292,7 +295,7 @@ async fn two_polling_connectors_on_one_server_both_deliver() {
         second.instance_setup("single"),
     );
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Metrics and health at").await;
+    outboxd.wait_for_http_address().await;
     for polled in [&first, &second] {
         let database = &polled.database;
         let id = database.insert_event("CLM-1", "{}").await.to_string();

@@ -27,7 +27,7 @@ async fn change_in_flight(before: &str, change: &str, keep_days: &str) -> Vec<St
     setup.set("outboxd.poll.interval.ms", "50");
     bus.make_unavailable().await;
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("Publishing").await;
+    outboxd.wait_until_publishing().await;
     polled.database.execute(before).await;
     outboxd.wait_for_in_flight(20.0).await;
     let reads = async || {

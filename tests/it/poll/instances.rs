@@ -70,10 +70,9 @@ async fn single_and_keys_modes_take_over_from_each_other() {
     let bus = MockServiceBus::start(&["--queue", "claims"]);
     let mut old = queue_setup(&polled, "single", &bus).spawn();
     for instances in ["keys", "single"] {
-        old.wait_for_log("Publishing").await;
-        let mut new = queue_setup(&polled, instances, &bus).spawn();
-        new.wait_for_log("this instance will take over when that one stops")
-            .await;
+        old.wait_until_publishing().await;
+        let new = queue_setup(&polled, instances, &bus).spawn();
+        new.wait_for_cause("standby").await;
         for claim in 0..20 {
             polled
                 .write_claim(&format!("CLM-{claim}"), "submitted")

@@ -1,7 +1,7 @@
 //! Unavailable destinations delay only what must wait for them.
 
 use super::mapping::{MappedTable, Shape};
-use crate::support::outboxd::Outboxd;
+use crate::support::outboxd::{Outboxd, State};
 use crate::support::service_bus::MockServiceBus;
 use crate::support::{eventually, topic};
 
@@ -105,8 +105,8 @@ async fn missing_topic_delays_only_its_own_keys_until_it_is_created() {
 async fn backlog_is_unknown_while_the_connector_has_failed() {
     const PENDING: &str = r#"outboxd_pending_rows,table="public.outbox""#;
     let table = MappedTable::create(Shape::Uuid, &[]).await;
-    let mut outboxd = table.setup.spawn();
-    outboxd.wait_for_log("Publishing").await;
+    let outboxd = table.setup.spawn();
+    outboxd.wait_until_publishing().await;
     eventually("the rows are counted", async || {
         (outboxd.metric(PENDING).await? == 0.0).then_some(())
     })
@@ -115,6 +115,6 @@ async fn backlog_is_unknown_while_the_connector_has_failed() {
         .database
         .execute("ALTER TABLE outbox DROP status")
         .await;
-    outboxd.wait_for_log("Connector failed").await;
+    outboxd.wait_for_state(State::Failed).await;
     assert!(outboxd.metric(PENDING).await.is_none_or(f64::is_nan));
 }

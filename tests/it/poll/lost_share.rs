@@ -13,14 +13,12 @@ async fn instance_waiting_to_release_keys_keeps_checking_its_claim() {
     let polled = PolledOutbox::with_claims(Services::shared()).await;
     let bus = MockServiceBus::start(&["--queue", "claims"]);
     bus.make_unavailable().await;
-    let mut first = queue_setup(&polled, "keys", &bus).spawn();
-    first.wait_for_log("Publishing").await;
+    let first = queue_setup(&polled, "keys", &bus).spawn();
+    first.wait_until_publishing().await;
     polled.write_claim("CLM-1", "submitted").await;
     first.wait_for_in_flight(1.0).await;
-    let mut second = queue_setup(&polled, "keys", &bus).spawn();
-    second
-        .wait_for_log("this instance will take over when that one stops")
-        .await;
+    let second = queue_setup(&polled, "keys", &bus).spawn();
+    second.wait_for_cause("standby").await;
 
     let last_check = "SELECT max(query_start)::text FROM (
         SELECT * FROM pg_stat_activity WHERE datname = current_database() AND application_name = 'outboxd'

@@ -48,7 +48,7 @@ async fn tenants_come_and_go_without_interrupting_the_others() {
         .set("table.include.list", "(public|t[0-9]+)[.]outbox");
     let role = format!("r_{}", table.database.name);
     let mut outboxd = table.setup.spawn();
-    outboxd.wait_for_log("Publishing public.outbox").await;
+    outboxd.wait_until_publishing().await;
 
     let create = "CREATE SCHEMA t1; CREATE TABLE t1.outbox (LIKE public.outbox INCLUDING ALL);
         INSERT INTO t1.outbox (payload) VALUES ('t1')";
@@ -88,7 +88,7 @@ async fn tenants_come_and_go_without_interrupting_the_others() {
 async fn swapped_table_is_polled_in_place_of_the_old_one() {
     let table = MappedTable::create(Shape::Uuid, &[]).await;
     let mut outboxd = table.setup.spawn();
-    outboxd.wait_for_log("Publishing").await;
+    outboxd.wait_until_publishing().await;
     let swap = format!(
         "ALTER TABLE outbox RENAME TO old; CREATE TABLE outbox (LIKE old INCLUDING ALL);
          ALTER TABLE outbox DROP id, ADD id serial PRIMARY KEY; GRANT SELECT, UPDATE ON outbox TO r_{};

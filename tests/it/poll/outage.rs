@@ -20,7 +20,7 @@ async fn start_unavailable_bus() -> MockServiceBus {
 async fn row_that_reuses_in_flight_id_is_sent() {
     let polled = PolledOutbox::with_claims(Services::shared()).await;
     let bus = start_unavailable_bus().await;
-    let mut outboxd = queue_setup(&polled, "single", &bus).spawn();
+    let outboxd = queue_setup(&polled, "single", &bus).spawn();
     polled.write_claim("CLM-1", "submitted").await;
     outboxd.wait_for_log("Sent ").await;
     polled

@@ -6,7 +6,6 @@ use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::pgbouncer::PgBouncer;
 
 const LEASES: (&str, &str) = ("lease.table", "public.outboxd_leases");
-const STANDBY: &str = "Another instance is publishing";
 
 /// Starts a pooler for the connector's role, whose defaults differ from what outboxd needs.
 async fn start_pooler(table: &MappedTable, size: u32) -> PgBouncer {
@@ -27,10 +26,15 @@ fn pooled_setup(table: &MappedTable, pooler: &PgBouncer) -> Setup {
     setup
 }
 
-/// Starts an instance and waits until it has logged its role.
-async fn start(setup: &Setup, role: &str) -> Outboxd {
-    let mut outboxd = setup.spawn();
-    outboxd.wait_for_log(role).await;
+async fn start_active(setup: &Setup) -> Outboxd {
+    let outboxd = setup.spawn();
+    outboxd.wait_until_publishing().await;
+    outboxd
+}
+
+async fn start_standby(setup: &Setup) -> Outboxd {
+    let outboxd = setup.spawn();
+    outboxd.wait_for_cause("standby").await;
     outboxd
 }
 
@@ -55,7 +59,7 @@ async fn every_mode_delivers_through_one_connection_and_leaves_no_state() {
         setup
             .run_command("check", &[])
             .assert_exit(0, &["notifications do not pass"]);
-        let mut outboxd = start(&setup, "Publishing").await;
+        let mut outboxd = start_active(&setup).await;
         deliver(&table, "a1 b1 a2").await;
         assert_eq!(pooler.session_state().await, before, "{instances}");
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
@@ -80,7 +84,7 @@ async fn advice_leads_from_refusal_to_delivery() {
     let check = setup.run_command("check", &[]);
     check.assert_exit(3, &["Lease table public.outboxd_leases does not exist"]);
     table.database.execute(&check.suggested_sql()).await;
-    let mut outboxd = start(&setup, "Publishing").await;
+    let mut outboxd = start_active(&setup).await;
     deliver(&table, "a1").await;
     setup
         .run_command("status", &[])
@@ -93,8 +97,8 @@ async fn standby_takes_over_an_expired_or_surrendered_lease() {
     let table = MappedTable::create(Shape::Sequence, &[LEASES]).await;
     let pooler = start_pooler(&table, 3).await;
     let setups = [(); 2].map(|()| pooled_setup(&table, &pooler));
-    let mut first = start(&setups[0], "Publishing").await;
-    let mut second = start(&setups[1], STANDBY).await;
+    let mut first = start_active(&setups[0]).await;
+    let mut second = start_standby(&setups[1]).await;
     deliver(&table, "a1").await;
 
     first.signal("STOP");
@@ -106,12 +110,12 @@ async fn standby_takes_over_an_expired_or_surrendered_lease() {
     eventually("the standby takes over", async || {
         let expire = expire.replace("$1", &second_start);
         table.database.execute(&expire).await;
-        second.log().contains("Publishing").then_some(())
+        second.is_publishing().await.then_some(())
     })
     .await;
     deliver(&table, "a2").await;
     first.signal("CONT");
-    first.wait_for_log(STANDBY).await;
+    first.wait_for_cause("standby").await;
     deliver(&table, "a3").await;
 
     assert_eq!(second.stop().await, 0, "{}", second.log());
@@ -128,10 +132,10 @@ async fn lease_is_not_claimed_while_an_instance_holds_locks() {
     let table = MappedTable::create(Shape::Uuid, &[LEASES]).await;
     let mut direct_setup = table.another_setup();
     direct_setup.connector.remove("outboxd.poll.lease.table");
-    let mut direct = start(&direct_setup, "Publishing").await;
+    let mut direct = start_active(&direct_setup).await;
     let pooler = start_pooler(&table, 2).await;
     let setup = pooled_setup(&table, &pooler);
-    let mut pooled = start(&setup, STANDBY).await;
+    let mut pooled = start_standby(&setup).await;
     deliver(&table, "a1").await;
     assert_eq!(direct.stop().await, 0);
     deliver(&table, "a2").await;

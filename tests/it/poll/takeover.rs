@@ -7,16 +7,16 @@ use crate::support::proxy::{Fault, Proxy};
 async fn standby_replaces_a_frozen_publisher() {
     let table = MappedTable::create(Shape::Uuid, &[]).await;
     let mut first = table.setup.spawn();
-    first.wait_for_log("Publishing").await;
+    first.wait_until_publishing().await;
     let standby_setup = table.another_setup();
     let mut second = standby_setup.spawn();
-    second.wait_for_log("Another instance is publishing").await;
+    second.wait_for_cause("standby").await;
     first.signal("STOP");
     table.insert("a1").await;
     table.wait_until("a1", "status = 'SENT'").await;
 
     first.signal("CONT");
-    first.wait_for_log("Another instance is publishing").await;
+    first.wait_for_cause("standby").await;
     table.insert("a2").await;
     table.wait_until("a2", "status = 'SENT'").await;
     assert_eq!((first.stop().await, second.stop().await), (0, 0));
@@ -32,7 +32,7 @@ async fn silent_connection_is_replaced() {
     let proxy = Proxy::with_postgres_target(table.database.services.pg_port).await;
     table.setup.use_database_proxy(&proxy);
     let mut outboxd = table.setup.spawn();
-    outboxd.wait_for_log("Publishing").await;
+    outboxd.wait_until_publishing().await;
     for link in proxy.links() {
         link.set_fault(Fault::HalfOpen);
     }

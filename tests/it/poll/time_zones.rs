@@ -137,8 +137,8 @@ async fn inferred_zone_never_brings_a_deletion_forward() {
 #[tokio::test(flavor = "multi_thread")]
 async fn running_instance_follows_a_change_of_the_databases_zone() {
     let table = create(TOKYO, "DEFAULT now()").await;
-    let mut outboxd = table.setup.spawn();
-    outboxd.wait_for_log("Publishing").await;
+    let outboxd = table.setup.spawn();
+    outboxd.wait_until_publishing().await;
     set_zone(&table, LOS_ANGELES).await;
     outboxd
         .wait_for_log("Inspecting the outbox tables again")

@@ -60,7 +60,7 @@ async fn inherited_dead_row_is_logged_and_sent_only_on_request() {
     let table = ConventionalTable::create(Services::shared(), USUAL_COLUMNS).await;
     let sql = "INSERT INTO outbox (payload, aggregate_id, attempts) VALUES ('dead', 'a', 60), ('new', 'b', 0)";
     table.database.execute(sql).await;
-    let mut outboxd = table.setup.spawn();
+    let outboxd = table.setup.spawn();
     outboxd.wait_for_log("outboxd dead retry /").await;
     table
         .wait_until_none("attempts = 0 AND processed_at IS NULL")

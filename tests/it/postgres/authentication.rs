@@ -141,13 +141,7 @@ async fn rotated_password_is_used_without_restart() {
 
     rotate("S3cr3t-2").await;
     database.execute(terminate_sessions).await;
-    let wait_for_reconnect = async |times: usize| {
-        eventually("streaming resumes", async || {
-            (outboxd.log().matches("Streaming public.outbox ").count() > times).then_some(())
-        })
-        .await;
-    };
-    wait_for_reconnect(1).await;
+    outboxd.wait_for_reconnects(1).await;
 
     // The password file is temporarily missing.
     std::fs::remove_file(&file).unwrap();
@@ -161,7 +155,7 @@ async fn rotated_password_is_used_without_restart() {
     })
     .await;
     rotate("S3cr3t-3").await;
-    wait_for_reconnect(2).await;
+    outboxd.wait_for_reconnects(2).await;
 
     let id = database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;

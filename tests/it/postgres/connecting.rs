@@ -4,7 +4,6 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::database::{TestDatabase, connect};
-use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedPostgres, Services};
 
@@ -73,10 +72,7 @@ async fn streaming_resumes_after_standby_is_promoted() {
 
     let standby = database.open_session().await;
     standby.execute("SELECT pg_promote()", &[]).await.unwrap();
-    eventually("streaming resumes", async || {
-        (outboxd.log().matches("Streaming public.outbox ").count() > 1).then_some(())
-    })
-    .await;
+    outboxd.wait_for_reconnects(1).await;
     assert_eq!(outboxd.stop().await, 0);
 }
 
@@ -94,12 +90,10 @@ async fn server_in_recovery_is_skipped() {
     let mut setup = Setup::new(&database);
     setup.set("database.hostname", "localhost,localhost");
     setup.set("database.port", &format!("{},{port}", standby.port()));
-    let mut outboxd = setup.start().await;
-    assert!(
-        outboxd.log().contains(&format!("at localhost:{port} (")),
-        "{}",
-        outboxd.log()
-    );
+    let mut outboxd = setup.spawn();
+    outboxd
+        .wait_for_log(&format!("at localhost:{port} ("))
+        .await;
     assert_eq!(outboxd.stop().await, 0);
 }
 

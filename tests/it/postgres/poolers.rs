@@ -55,7 +55,7 @@ async fn polling_works_through_session_pool_of_any_size() {
         pooler.configure(&mut setup);
         polled.write_claim("CLM-1", "submitted").await;
         let mut outboxd = setup.spawn();
-        outboxd.wait_for_log("Publishing").await;
+        outboxd.wait_until_publishing().await;
         polled.wait_until_processed().await;
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     }

@@ -83,7 +83,7 @@ async fn paused_broker_with_full_queue_loses_neither_connection_nor_events() {
         delivered == written,
         "each event should be delivered once and in order"
     );
-    assert_eq!(outboxd.log().matches("Streaming public.outbox ").count(), 1);
+    assert_eq!(outboxd.reconnects().await, 0);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
@@ -240,7 +240,7 @@ impl StalledRelay {
 /// During the outage, another relay may take over the slot and send newer events for the same keys.
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_in_flight_event_is_not_delivered_after_takeover() {
-    let mut stalled = StalledRelay::start().await;
+    let stalled = StalledRelay::start().await;
     stalled.database_proxy.set_fault(Fault::Cut);
     let mut other = Setup::new(&stalled.database).start().await;
     stalled.database.insert_event("CLM-3", "{}").await;

@@ -1,40 +1,21 @@
 //! Azure Event Hubs delivery, against a Kafka broker configured to behave like a namespace.
 
 use crate::config::connectors::{connectors_dir, setup_from_example};
-use crate::sinks::kafka_tls::certificates;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
+use crate::support::secured_kafka::{HUB_CONNECTION_STRING, Listener, certificates};
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::topic;
-
-const CONNECTION_PREFIX: &str = "Endpoint=sb://claims.servicebus.windows.net/;SharedAccessKeyName=send;SharedAccessKey=s3cret+/==;EntityPath=";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn debezium_server_config_needs_only_connection_string_and_hub() {
     let certificates = certificates();
     let path = |name: &str| certificates.join(name).to_str().unwrap().to_owned();
     let services = Services::shared();
-    let hub = format!("hub-{}", uuid::Uuid::new_v4().simple());
-    let connection = format!("{CONNECTION_PREFIX}{hub}");
-    let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-    let listener = "listener.name.proxied";
-    let settings = [
-        "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PROXIED:SASL_SSL,CONTROLLER:PLAINTEXT"
-            .to_owned(),
-        format!("{listener}.ssl.keystore.type=PEM"),
-        format!("{listener}.ssl.keystore.location={}", path("store.pem")),
-        format!("{listener}.sasl.enabled.mechanisms=PLAIN"),
-        format!(
-            "{listener}.plain.sasl.jaas.config={plain} user_$ConnectionString=\"{connection}\";"
-        ),
-    ];
-    let arguments: Vec<&str> = settings
-        .iter()
-        .flat_map(|setting| ["--prop", setting.as_str()])
-        .collect();
-    let kafka = DedicatedKafka::start_with(&arguments);
-    topic::create(&kafka.address(), &hub, 4).await;
+    let (_, hub) = HUB_CONNECTION_STRING.rsplit_once("EntityPath=").unwrap();
+    let kafka = DedicatedKafka::shared_secured();
+    topic::create(&kafka.address(), hub, 4).await;
 
     let database = TestDatabase::with_outbox(services.with_kafka(&kafka)).await;
     let text =
@@ -44,7 +25,7 @@ async fn debezium_server_config_needs_only_connection_string_and_hub() {
         .filter(|line| !line.starts_with("debezium.sink."));
     let sink_lines = [
         "debezium.sink.type=eventhubs".to_owned(),
-        format!("debezium.sink.eventhubs.connectionstring={connection}"),
+        format!("debezium.sink.eventhubs.connectionstring={HUB_CONNECTION_STRING}"),
         format!("debezium.sink.eventhubs.hubname={hub}"),
         "debezium.sink.eventhubs.maxbatchsize=500000".to_owned(),
     ];
@@ -53,7 +34,7 @@ async fn debezium_server_config_needs_only_connection_string_and_hub() {
     std::fs::write(&file, lines.join("\n")).expect("write the file");
     let make_setup = |overrides: &[&str]| {
         let mut setup = setup_from_example(&database, file.clone());
-        setup.set_kafka_address(&kafka.second_address());
+        setup.set_kafka_address(&kafka.secured_address(Listener::SaslOverTls));
         let ca_setting = format!("producer.override.ssl.ca.location={}", path("root.pem"));
         for argument in overrides.iter().copied().chain([ca_setting.as_str()]) {
             setup
@@ -74,7 +55,7 @@ async fn debezium_server_config_needs_only_connection_string_and_hub() {
         )
         .await;
     database.wait_for_confirmed_lsn().await;
-    let records = topic::read_all(&kafka.address(), &hub);
+    let records = topic::read_all(&kafka.address(), hub);
     let mut keys: Vec<String> = records.iter().map(topic::Record::key_text).collect();
     keys.sort();
     assert_eq!(
@@ -100,7 +81,7 @@ async fn debezium_server_config_needs_only_connection_string_and_hub() {
         }
         database.wait_for_confirmed_lsn().await;
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-        let mut records = topic::read_all(&kafka.address(), &hub);
+        let mut records = topic::read_all(&kafka.address(), hub);
         assert_eq!(records.len(), number);
         records.sort_by_key(|record| record.timestamp);
         let last = records
@@ -279,12 +260,13 @@ async fn namespace_limits_disconnects_and_rejections_lose_no_events() {
 /// Event Hubs throttles a namespace that has exhausted its throughput units.
 #[tokio::test(flavor = "multi_thread")]
 async fn throttling_is_reported_as_metric_not_error() {
-    let kafka = DedicatedKafka::start();
+    let kafka = DedicatedKafka::shared_secured();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let quota = ["--alter", "--add-config", "producer_byte_rate=20000"];
-    let entity = ["--entity-type", "clients", "--entity-name", "outboxd"];
+    let entity = ["--entity-type", "clients", "--entity-name", &database.name];
     kafka.run_tool("configs", &[quota.as_slice(), &entity].concat());
     let mut setup = Setup::new(&database);
+    setup.set("producer.override.client.id", &database.name);
     setup.set("producer.override.statistics.interval.ms", "200");
     let outboxd = setup.start().await;
     let address = kafka.address();

@@ -1,7 +1,7 @@
 //! An unauthorised topic or a missing partition blocks its events without losing any.
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedKafka, Services, run_dev_script};
 use crate::support::topic::{self, Record};
 use crate::support::{deduplicate, http};
@@ -41,7 +41,7 @@ async fn assert_blocks_until_fixed(
             insert_event_sql("first", "4"),
         ))
         .await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let body = outboxd.wait_for_ready_status(503).await;
     let event_description = "event 00000000-0000-0000-0000-000000000002 from table public.outbox";
     for fragment in expected.iter().chain(&[event_description, second.as_str()]) {
@@ -105,7 +105,7 @@ async fn assert_no_dead_letters(
     for key in ["1", "2", "1"] {
         database.insert_event(key, "{}").await;
     }
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let body = outboxd.wait_for_ready_status(503).await;
     assert!(body.contains(fragment) && body.contains(&topic), "{body}");
 

@@ -8,7 +8,7 @@ use crate::support::{eventually, topic};
 /// The broker auto-creates any topic that a metadata request names, if the request allows it.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_an_event_recreates_a_deleted_topic() {
-    let kafka = DedicatedKafka::start();
+    let kafka = DedicatedKafka::borrow();
     // The producer notices the deletion before the next event, or only when it sends that event.
     for refresh_millis in ["100", "300000"] {
         assert_recreated_by_event(&kafka, refresh_millis).await;

@@ -208,7 +208,7 @@ async fn policy_violations_resume_after_the_acknowledged_events() {
     let (database, mut setup) = setup_behind(&gateway).await;
     setup.set("snapshot.mode", "initial");
     database.execute(&insert_sql(1, 70, 10)).await;
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     database.execute(&insert_sql(71, 170, 10)).await;
     database.wait_until_confirmed().await;
     assert_delivered_once(&database, 170);

@@ -5,20 +5,15 @@ use std::time::Duration;
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
+use crate::support::secured_kafka::Listener;
 use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, scratch_dir};
 use crate::support::token_server::{AUDIENCE, SECRET, TokenServer};
 use crate::support::{deduplicate, eventually, http, topic};
 
-fn start_broker(tokens: &TokenServer) -> DedicatedKafka {
-    let arguments = tokens.broker_arguments();
-    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
-    DedicatedKafka::start_with(&arguments)
-}
-
-/// Returns a connector that authenticates to the broker's second listener with Azure tokens.
+/// Returns a connector that authenticates with Azure tokens.
 fn setup(database: &TestDatabase, kafka: &DedicatedKafka) -> Setup {
     let mut setup = Setup::new(database);
-    setup.set_kafka_address(&kafka.second_address());
+    setup.set_kafka_address(&kafka.secured_address(Listener::Token));
     setup.set("producer.override.security.protocol", "SASL_PLAINTEXT");
     setup.set("outboxd.kafka.login", "azure");
     setup.set("outboxd.kafka.login.scope", &format!("{AUDIENCE}/.default"));
@@ -42,7 +37,7 @@ fn setup_with_secret(
 #[tokio::test(flavor = "multi_thread")]
 async fn broker_accepts_every_identity_type() {
     let tokens = TokenServer::start(Duration::from_secs(3600)).await;
-    let kafka = start_broker(&tokens);
+    let kafka = DedicatedKafka::shared_secured();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let variable = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     let file = scratch_dir("federated").join("token");
@@ -64,7 +59,7 @@ async fn broker_accepts_every_identity_type() {
         variable("AZURE_FEDERATED_TOKEN_FILE", file.to_str().unwrap()),
     ];
     let mut oauth = Setup::new(&database);
-    oauth.set_kafka_address(&kafka.second_address());
+    oauth.set_kafka_address(&kafka.secured_address(Listener::Token));
     let endpoint = format!("{}/oauth", tokens.address);
     for (name, value) in [
         ("security.protocol", "SASL_PLAINTEXT"),
@@ -95,7 +90,7 @@ async fn broker_accepts_every_identity_type() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rejected_secret_is_reported_with_server_reason() {
     let tokens = TokenServer::start(Duration::from_secs(3600)).await;
-    let kafka = start_broker(&tokens);
+    let kafka = DedicatedKafka::shared_secured();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = setup_with_secret(&database, &kafka, &tokens);
     setup.set("outboxd.azure.client.secret", "wr0ng");
@@ -116,7 +111,7 @@ async fn tokens_renew_under_load_and_delivery_resumes_after_expiry() {
     // token once a second. A broker rejects two logins within a second, so that tenth must be
     // well over a second.
     let tokens = TokenServer::start(Duration::from_secs(30)).await;
-    let kafka = start_broker(&tokens);
+    let kafka = DedicatedKafka::shared_secured();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let outboxd = setup_with_secret(&database, &kafka, &tokens).start().await;
     // A broker that has just started is slow to authenticate and cannot assign producer IDs yet.
@@ -162,8 +157,8 @@ async fn tokens_renew_under_load_and_delivery_resumes_after_expiry() {
 #[tokio::test(flavor = "multi_thread")]
 async fn token_rejected_by_broker_is_replaced() {
     let tokens = TokenServer::start(Duration::from_secs(3600)).await;
-    let other_issuer = TokenServer::start(Duration::from_secs(3600)).await;
-    let kafka = start_broker(&tokens);
+    let other_issuer = TokenServer::start_untrusted(Duration::from_secs(3600)).await;
+    let kafka = DedicatedKafka::shared_secured();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let file = scratch_dir("token").join("token");
     let write = async |server: &TokenServer| {

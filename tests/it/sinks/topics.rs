@@ -1,7 +1,7 @@
 //! Missing topics are created before their first record is sent, as in Kafka Connect.
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
@@ -45,7 +45,7 @@ async fn creation_uses_group_settings_and_leaves_existing_topics_unchanged() {
     let payload = "x".repeat(3000);
     let large = insert_event_sql("audit").replace("'{}'", &format!("'\"{payload}\"'"));
     database.execute(&large).await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     let log = outboxd.log();
     assert!(
         log.contains(&format!("Created topic {audit} (5 partitions)")),
@@ -68,7 +68,7 @@ async fn failed_creation_blocks_events_until_topic_exists() {
     outboxd
         .wait_for_log("does not exist and could not be created with the topic.creation.* settings")
         .await;
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     topic::create(&kafka.address(), &topic, 1).await;
     database.wait_until_confirmed().await;
     assert_eq!(topic::count(&kafka.address(), &topic), 1);

@@ -270,7 +270,7 @@ async fn capture_instance_without_start_lsn_is_waited_for() {
     let output = fixture.setup.run_command("check", &[]);
     output.assert_exit(1, &[waiting]);
     let mut outboxd = fixture.setup.spawn();
-    outboxd.wait_for_log(waiting).await;
+    outboxd.wait_for_problem("requirement_unmet", waiting).await;
     fixture.mock.set_start_pending(false);
     fixture.submit(0..2);
     assert_eq!(fixture.wait_for_ids(), fixture.written);
@@ -281,7 +281,7 @@ async fn capture_instance_without_start_lsn_is_waited_for() {
     fixture.mock.set_start_pending(true);
     fixture.submit(2..4);
     let mut outboxd = fixture.setup.spawn();
-    outboxd.wait_for_log("Reading the change tables").await;
+    outboxd.wait_until_reading().await;
     assert_eq!(fixture.wait_for_ids(), fixture.written);
     fixture.mock.set_start_pending(false);
     fixture.mock.drop_instance();
@@ -303,8 +303,10 @@ async fn changes_without_command_id_are_refused_until_they_have_one() {
     transaction.commit();
     fixture.mock.run_capture();
     fixture.mock.clear_command_ids();
-    let mut outboxd = fixture.setup.spawn();
-    outboxd.wait_for_log("__$command_id IS NULL)").await;
+    let outboxd = fixture.setup.spawn();
+    outboxd
+        .wait_for_problem("other", "__$command_id IS NULL)")
+        .await;
     let log = outboxd.log();
     let (_, fix) = log.split_once("run as db_owner: ").expect("a statement");
     let fix = fix.split_inclusive("IS NULL)").next().unwrap();
@@ -319,7 +321,12 @@ async fn commands_show_pending_events_and_required_database_setup() {
     fixture.submit(1..3);
     let mut outboxd = fixture.setup.spawn();
     fixture.wait_for_ids();
-    let status = fixture.setup.run_command("status", &[]);
+    // The position is stored only after the broker has acknowledged the events.
+    let status = eventually("no event is pending", async || {
+        let status = fixture.setup.run_command("status", &[]);
+        Some(status).filter(|status| status.stdout.contains("pending         0 events"))
+    })
+    .await;
     status.assert_exit(
         0,
         &[
@@ -380,12 +387,15 @@ async fn commands_show_pending_events_and_required_database_setup() {
 async fn disabling_capture_stops_delivery_and_leaves_gap() {
     let mut fixture = CdcFixture::with_changes();
     fixture.submit(1..3);
-    let mut outboxd = fixture.setup.spawn();
+    let outboxd = fixture.setup.spawn();
     fixture.wait_for_ids();
     fixture.mock.drop_instance();
     fixture.submit(3..5);
     outboxd
-        .wait_for_log("Change data capture is not enabled for dbo.OutboxMessages")
+        .wait_for_problem(
+            "requirement_unmet",
+            "Change data capture is not enabled for dbo.OutboxMessages",
+        )
         .await;
     outboxd.wait_for_ready_status(503).await;
     // The table is recreated, so its id differs from the one in the stored position.
@@ -395,7 +405,10 @@ async fn disabling_capture_stops_delivery_and_leaves_gap() {
     }
     fixture.mock.add_instance(0, "");
     outboxd
-        .wait_for_log("written while the table was not being captured")
+        .wait_for_problem(
+            "changes_expired",
+            "written while the table was not being captured",
+        )
         .await;
     let sent = fixture.setup.run_command("audit", &["--all", "--send"]);
     sent.assert_exit(0, &["2 events sent"]);

@@ -51,7 +51,7 @@ async fn cleanup_warns_and_keeps_row_that_became_pending() {
     for command in ["check", "setup"] {
         setup.run_command(command, &[]).assert_exit(0, &[warning]);
     }
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outboxd.wait_for_log(warning).await;
     eventually("the row is sent", async || {
         assert_eq!(mock.messages().len(), 1, "the row should not be deleted");

@@ -17,7 +17,7 @@ async fn transient_faults_do_not_lose_or_reorder_events() {
     gateway.redirect_to(&mock);
     let bus = MockServiceBus::start(&["--topic", "claim-events,dedup"]);
     let mut outboxd = instance_setup(&gateway, "single", &bus).spawn();
-    outboxd.wait_for_log("Publishing dbo.OutboxMessages").await;
+    outboxd.wait_until_publishing().await;
     for (statement, fault) in [
         (READ, FaultKind::Error(LOCK_TIMEOUT)),
         (READ, FaultKind::ErrorAfterRows(FAILOVER)),

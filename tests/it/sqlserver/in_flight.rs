@@ -37,9 +37,7 @@ async fn reader_with_full_queue_does_not_send_after_takeover() {
     first.wait_for_in_flight(5.0).await;
 
     let mut second = second.spawn();
-    second
-        .wait_for_log("this instance will take over when that one stops")
-        .await;
+    second.wait_for_cause("standby").await;
     proxy.set_fault_for_new_connections(Fault::Cut);
     proxy.cut();
     eventually("the other instance delivers", async || {
@@ -50,9 +48,7 @@ async fn reader_with_full_queue_does_not_send_after_takeover() {
     unreachable_bus.clear_faults().await;
     proxy.set_fault_for_new_connections(Fault::None);
 
-    first
-        .wait_for_log("this instance will take over when that one stops")
-        .await;
+    first.wait_for_cause("standby").await;
     assert_eq!(second.stop().await, 0, "{}", second.log());
     fixture.submit(10..11);
     eventually("the first instance delivers again", async || {
@@ -73,12 +69,15 @@ async fn reader_stops_when_cleanup_removes_unread_changes() {
     // More events than the first fetch returns.
     fixture.submit(0..200);
     let last = fixture.mock.state().cdc.last_lsn;
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outboxd.wait_for_in_flight(10.0).await;
     fixture.mock.run_cleanup();
     bus.clear_faults().await;
     outboxd
-        .wait_for_log("were either removed from the change tables")
+        .wait_for_problem(
+            "changes_expired",
+            "were either removed from the change tables",
+        )
         .await;
     // The position stays before the removed events, so the suggested command covers them.
     let positions = fixture.mock.state().cdc.positions.clone();

@@ -60,9 +60,9 @@ async fn trigger_that_undoes_the_mark_stops_delivery_until_it_is_dropped() {
     let mock = events.server.mock();
     mock.state().tables[0].update_trigger =
         Some(|row| row.values[STATUS] = Value::Text("NEW".to_owned()));
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outboxd
-        .wait_for_log("is still pending after it is marked")
+        .wait_for_problem("other", "is still pending after it is marked")
         .await;
     assert_eq!(
         events.ids("SentAt IS NULL").await,

@@ -105,7 +105,7 @@ async fn restricted_table_stops_replay_but_not_the_other_tables() {
     mock.run(&script.replace("OutboxMessages", "OutboxMessages2"));
     let mut setup = polling_setup(&mock);
     setup.set("table.include.list", "dbo.OutboxMessages.*");
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outboxd.wait_for_ready_status(200).await;
     mock.run(&mask_sql("OutboxMessages2", "Payload"));
     outboxd.wait_for_log(MASKED).await;
@@ -122,7 +122,7 @@ async fn restricted_table_stops_replay_but_not_the_other_tables() {
 async fn masked_change_table_stops_delivery_until_unmask_is_granted() {
     let mut fixture = CdcFixture::with_changes();
     fixture.submit(0..1);
-    let mut outboxd = fixture.setup.spawn();
+    let outboxd = fixture.setup.spawn();
     fixture.wait_for_ids();
     fixture
         .mock

@@ -1,7 +1,7 @@
 //! `outboxd skip` for change tables.
 
 use super::cdc::CdcFixture;
-use crate::support::outboxd::CommandOutput;
+use crate::support::outboxd::{CommandOutput, State};
 use crate::support::topic;
 
 const INVALID_TYPE: &str = "no topic has this name";
@@ -32,7 +32,7 @@ async fn only_the_named_events_are_skipped_and_a_blocked_instance_resumes() {
     fixture.submit(2..3);
     let mut blocked = fixture.setup.spawn();
     // The first event is pending until the position is stored, which precedes this message.
-    blocked.wait_for_log("Connector failed.").await;
+    blocked.wait_for_state(State::Failed).await;
     assert!(
         blocked
             .log()

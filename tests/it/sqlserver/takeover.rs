@@ -16,7 +16,7 @@ async fn replace_frozen_instance(instances: &str) {
     let delay = json!({"fault": "delay-disposition", "seconds": 600});
     bus.send_control("/faults", &delay).await;
     let first_id = mock.write("CLM-1", "ClaimSubmitted").id;
-    let mut first = setups[0].spawn();
+    let first = setups[0].spawn();
     eventually("the broker has the message", async || {
         (bus.accepted_count() > 0).then_some(())
     })
@@ -63,7 +63,7 @@ async fn replace_frozen_instance(instances: &str) {
     }
 
     first.signal("CONT");
-    first.wait_for_log("the connection to SQL Server").await;
+    first.wait_for_error("database_unavailable").await;
     mock.assert_no_unknown_statements();
 }
 

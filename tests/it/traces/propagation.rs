@@ -93,7 +93,7 @@ async fn records_are_unchanged_unless_the_file_asks_for_tracing() {
     let missing = "Column 'trace' (outboxd.tracing.context) does not exist";
     output.assert_exit(0, &[missing, "supports only OTLP over HTTP"]);
     setup.set("outboxd.tracing.context", "tracingspancontext");
-    let mut outboxd = setup.start().await;
+    let outboxd = setup.start().await;
     insert(&database, "claim", PARENT, 1).await;
     database.wait_until_confirmed().await;
     outboxd.wait_for_log("Spans are not exported").await;

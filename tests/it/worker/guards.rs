@@ -236,12 +236,7 @@ async fn wait_for_cause(api: &RestApi, cause: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_starts_while_the_group_cannot_be_described() {
-    let kafka = DedicatedKafka::start_with(&[
-        "--prop",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "--prop",
-        "allow.everyone.if.no.acl.found=true",
-    ]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let setup = WorkerSetup::new(&database);
     let rule = [
@@ -255,7 +250,9 @@ async fn nothing_starts_while_the_group_cannot_be_described() {
     ];
     kafka.run_tool("acls", &rule);
     let configs = &setup.environment["CONFIG_STORAGE_TOPIC"];
-    topic::create(&kafka.address(), configs, 1).await;
+    for name in [configs, &format!("{}.claim.events", database.name)] {
+        topic::create(&kafka.address(), name, 1).await;
+    }
     let value = json!({"properties": example_connector(&database)}).to_string();
     let record = BaseRecord::to(configs)
         .key("connector-test")

@@ -43,6 +43,7 @@ impl SupervisorState {
             false => vec![("FAILPOINTS".to_owned(), failpoints.join(";"))],
         };
         self.outboxd = self.setup.spawn();
+        self.outboxd.expect_exit();
     }
 
     fn restart_if_exited(&mut self) {
@@ -60,6 +61,7 @@ impl Supervisor {
     /// Starts outboxd. `permanent_failpoint` is added to `FAILPOINTS` for every process.
     pub fn start(setup: Setup, permanent_failpoint: Option<String>) -> Self {
         let outboxd = setup.spawn();
+        outboxd.expect_exit();
         let mut state = SupervisorState {
             setup,
             outboxd,

@@ -6,7 +6,7 @@ use super::project_dir;
 
 /// The start of the visible paragraph that exempts the next block.
 const NOT_TESTED: &str = "*Not tested: ";
-/// The start of the comment that names the script that runs the next block's commands.
+/// The start of the comment that names the scripts that run the next block's commands.
 const RUN_BY: &str = "<!-- Run by ";
 /// The text that stands for any text in expected output.
 const WILDCARD: char = '…';
@@ -46,8 +46,8 @@ pub fn parse_steps(page: &str) -> Result<Vec<Step>, String> {
         let preceding = std::mem::take(&mut preceding);
         let last_step = steps.last_mut().filter(|_| follows_step);
         follows_step = false;
-        if let Some(script) = preceding.strip_prefix(RUN_BY) {
-            require_in_script(script.trim_end_matches(" -->"), &text)
+        if let Some(scripts) = preceding.strip_prefix(RUN_BY) {
+            require_in_scripts(scripts.trim_end_matches(" -->"), &text)
                 .map_err(|error| format!("line {line}: {error}"))?;
             continue;
         }
@@ -73,14 +73,17 @@ pub fn parse_steps(page: &str) -> Result<Vec<Step>, String> {
     Ok(steps)
 }
 
-fn require_in_script(path: &str, commands: &str) -> Result<(), String> {
-    let script = std::fs::read_to_string(project_dir().join(path))
-        .map_err(|error| format!("{path}: {error}"))?;
+fn require_in_scripts(paths: &str, commands: &str) -> Result<(), String> {
+    let mut script = String::new();
+    for path in paths.split(' ') {
+        script += &std::fs::read_to_string(project_dir().join(path))
+            .map_err(|error| format!("{path}: {error}"))?;
+    }
     let without_comment = |line: &str| line.split('#').next().unwrap_or(line).trim().to_owned();
     let lines: Vec<String> = script.lines().map(without_comment).collect();
     for command in commands.lines().map(without_comment) {
         if !lines.iter().any(|line| line.contains(&command)) {
-            return Err(format!("{path} does not run '{command}'"));
+            return Err(format!("{paths} does not run '{command}'"));
         }
     }
     Ok(())

@@ -91,10 +91,9 @@ impl Outbox {
 
     /// Spawns `outboxd run` and waits until it is ready. Panics if it exits or fails first.
     pub async fn start(&self) -> Outboxd {
-        let mut outboxd = self.setup.spawn();
+        let outboxd = self.setup.spawn();
         eventually("outboxd is ready", async || {
-            assert_eq!(outboxd.exit_status(), None, "outboxd has exited");
-            assert!(!outboxd.log().contains("Connector failed."));
+            assert!(!outboxd.has_failed().await, "outboxd has failed");
             outboxd.http_address()?;
             (outboxd.get("/health/ready").await.0 == 200).then_some(())
         })

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::super::services::{run_dev_script, run_dir, send_signal, server_dir};
+use super::super::services::{run_dev_script, run_dir, scratch_dir, send_signal, skip_test};
 use super::Session;
 
 const MARIADB: &str = "mariadb";
@@ -194,7 +194,7 @@ impl ServerBuilder {
     pub fn start(self) -> Server {
         let all = [self.arguments, vec!["--".to_owned()], self.options].concat();
         let all: Vec<&str> = all.iter().map(String::as_str).collect();
-        let dir = server_dir("mysql");
+        let dir = scratch_dir("mysql");
         run("start", &dir, &all);
         Server::running_in(dir, false)
     }
@@ -203,9 +203,7 @@ impl ServerBuilder {
 fn run(command: &str, dir: &Path, arguments: &[&str]) {
     let is_first_start = !dir.join("port").exists();
     if is_first_start && !cfg!(target_arch = "x86_64") && !arguments.contains(&MARIADB) {
-        // Each test has a process of its own, which the runner then reports as skipped.
-        println!("\nSKIPPED: MySQL is installed only on x86-64");
-        std::process::exit(0);
+        skip_test("MySQL is available only for x86-64");
     }
     let dir = dir.to_str().unwrap();
     run_dev_script("mysql", &[&[command, dir], arguments].concat());

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::path::PathBuf;
 
-use super::super::services::{run_dev_script, run_dir, server_dir};
+use super::super::services::{run_dev_script, run_dir, scratch_dir};
 
 /// The largest body that the nodes accept. The default of 16 MiB would only make tests slower.
 pub const MAX_BODY_BYTES: usize = 300_000;
@@ -28,7 +28,7 @@ impl Node {
 
     /// Starts a node for a test that kills it or raises an alarm, which affects all connections.
     pub fn dedicated() -> Self {
-        Self::start_in(server_dir("rabbitmq"))
+        Self::start_in(scratch_dir("rabbitmq"))
     }
 
     fn start_in(dir: PathBuf) -> Self {

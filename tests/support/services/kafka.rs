@@ -6,7 +6,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use super::{run_dev_script, run_dir, send_signal, server_dir, set_owner};
+use super::{run_dev_script, run_dir, scratch_dir, send_signal, shared_dir};
 use crate::support::proxy::{Framing, Proxy};
 use crate::support::{WAIT_TIMEOUT, free_port};
 
@@ -50,7 +50,6 @@ impl DedicatedKafka {
         let entries = std::fs::read_dir(run_dir()).expect("list the test directory");
         let mut dirs = entries.flatten().map(|entry| entry.path());
         if let Some(dir) = dirs.find(|dir| std::fs::remove_file(dir.join(IDLE_FILE)).is_ok()) {
-            set_owner(&dir);
             return Self::attach(dir, Reuse::Pooled);
         }
         let proxy_port = free_port().to_string();
@@ -76,20 +75,22 @@ impl DedicatedKafka {
     /// Returns the shared broker that creates no topics by itself. It also enforces ACLs, which a
     /// test may set on its own topics.
     pub fn shared_without_topic_creation() -> Self {
-        let dir = run_dir().join("kafka-without-topic-creation");
-        let lock = File::create(dir.with_extension("lock")).expect("create the lock file");
-        lock.lock().expect("lock the broker");
-        if dir.exists() {
-            return Self::attach(dir, Reuse::Shared);
-        }
         let properties = [
             "auto.create.topics.enable=false",
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
             "allow.everyone.if.no.acl.found=true",
         ];
-        let mut kafka = Self::start_in(dir, properties.map(|it| ["--prop", it]).as_flattened());
-        kafka.reuse = Reuse::Shared;
-        kafka
+        let arguments = properties.map(|property| ["--prop", property]);
+        Self::shared("kafka-without-topic-creation", arguments.as_flattened())
+    }
+
+    /// Returns the broker that all tests with this name share. The first of them starts it.
+    pub(in crate::support) fn shared(name: &str, arguments: &[&str]) -> Self {
+        let dir = shared_dir(name, |dir| {
+            let start = ["start", dir.to_str().unwrap()];
+            run_dev_script("kafka", &[&start, arguments].concat());
+        });
+        Self::attach(dir, Reuse::Shared)
     }
 
     fn attach(dir: PathBuf, reuse: Reuse) -> Self {
@@ -110,7 +111,7 @@ impl DedicatedKafka {
 
     /// Starts a broker with additional `dev/kafka start` arguments, such as `--prop name=value`.
     pub fn start_with(arguments: &[&str]) -> Self {
-        Self::start_in(server_dir("kafka"), arguments)
+        Self::start_in(scratch_dir("kafka"), arguments)
     }
 
     /// Starts a broker in the given directory, which may contain preassigned ports.
@@ -151,6 +152,11 @@ impl DedicatedKafka {
     /// Returns the address of the second listener, used for a proxy or for different settings.
     pub fn second_address(&self) -> String {
         format!("127.0.0.1:{}", self.read_port("proxied-port"))
+    }
+
+    /// Returns the address of a listener that `--listener` has added.
+    pub(in crate::support) fn listener_address(&self, name: &str) -> String {
+        format!("127.0.0.1:{}", self.read_port(&format!("{name}-port")))
     }
 
     pub fn address(&self) -> String {

@@ -8,7 +8,7 @@ use std::fs::{File, TryLockError};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-use super::{postgres_version, run_dir, set_owner, start_postgres};
+use super::{postgres_version, run_dir, start_postgres};
 
 /// A server reserved for this process until it exits.
 pub(super) struct PooledServer {
@@ -42,7 +42,6 @@ fn try_borrow(index: usize) -> Option<PooledServer> {
     if !dir.join("port").exists() {
         start_postgres(&dir, &["--version", &postgres_version().to_string()], &[]);
     }
-    set_owner(&dir);
     let port = std::fs::read_to_string(dir.join("port")).expect("read the port");
     Some(PooledServer {
         port: port.trim().parse().expect("parse the port"),

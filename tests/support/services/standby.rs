@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use super::{DedicatedPostgres, server_dir};
+use super::{DedicatedPostgres, scratch_dir};
 use crate::support::database::{connect, execute};
 use crate::support::{WAIT_TIMEOUT, sleep_poll_interval};
 
@@ -45,7 +45,7 @@ impl DedicatedPostgres {
 
     /// Starts a standby that streams from this server.
     pub async fn start_standby(&self) -> Self {
-        let dir = server_dir("pg");
+        let dir = scratch_dir("pg");
         let data_dir = dir.join("data");
         std::fs::create_dir(&data_dir).expect("create the standby's data directory");
         self.chown_to_server(&dir);

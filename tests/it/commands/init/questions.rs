@@ -134,7 +134,7 @@ async fn log_mode_sends_pending_rows_but_no_history() {
     let user = NewUser::new(&database);
     user.init_with("--mode log")
         .assert_exit(0, &["Rows are not marked"]);
-    let mut outboxd = user
+    let outboxd = user
         .setup()
         .spawn_command("run", &["--set", "outboxd.sink.type=stdout"]);
     outboxd.wait_for_log("1 row sent and acknowledged").await;

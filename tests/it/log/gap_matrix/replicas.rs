@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::case::{Case, Moment, Topic};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 
 const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
@@ -120,7 +120,7 @@ impl Replicas {
 
 async fn pause(outboxd: &mut Outboxd) {
     outboxd.send_control("pause").await;
-    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_state(State::Paused).await;
 }
 
 async fn wait_for_slot(database: &TestDatabase, is_active: bool) {

@@ -12,7 +12,7 @@ async fn assert_standby_reports_failover(role: Role) {
     let mut fixture = Fixture::create(services, OUTBOX_DDL, role).await;
     let mut active = fixture.setup.start().await;
     fixture.deliver("before").await;
-    let mut standby = fixture.start_standby().await;
+    let standby = fixture.start_standby().await;
 
     // The standby is suspended so that it gets the new slot, and never the old one.
     standby.signal("STOP");
@@ -23,7 +23,6 @@ async fn assert_standby_reports_failover(role: Role) {
     fixture.create_slot().await;
     standby.signal("CONT");
 
-    standby.wait_for_log("Events are missing in gap").await;
     let gap = wait_for_open_gap(&standby, "missing").await;
     assert!(
         gap.description.contains("was moved or recreated"),
@@ -56,7 +55,7 @@ async fn gap_is_not_audited_before_prepared_transaction_ends() {
     ] {
         database.execute(&sql).await;
     }
-    let mut outboxd = fixture.setup.start().await;
+    let outboxd = fixture.setup.start().await;
     let reason = "(prepared) wrote to the outbox and has not ended";
     outboxd.wait_for_log(reason).await;
     let gap = wait_for_open_gap(&outboxd, "checking").await;

@@ -70,7 +70,7 @@ async fn gap_closes_without_error_if_events_were_already_sent() {
         .run_command("audit", &["--all", "--send"])
         .assert_exit(0, &["missing        4\n"]);
 
-    let mut outboxd = fixture.setup.start().await;
+    let outboxd = fixture.setup.start().await;
     outboxd.wait_for_log("closed: no event is missing").await;
     wait_until_gaps_close(&outboxd).await;
     let log = outboxd.log();
@@ -82,7 +82,7 @@ async fn audit_waits_for_unavailable_brokers() {
     let mut fixture = Fixture::new().await;
     let proxy = Proxy::with_target(fixture.kafka(), Framing::Kafka).await;
     fixture.setup.use_kafka_proxy(&proxy);
-    let mut outboxd = pause_with_repaired_gap(&fixture).await;
+    let outboxd = pause_with_repaired_gap(&fixture).await;
 
     proxy.set_fault(Fault::Cut);
     outboxd.send_control("resume").await;

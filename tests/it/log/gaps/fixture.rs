@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use crate::support::database::{OUTBOX_DDL, TestDatabase, execute};
 use crate::support::missing_events::{OpenGap, wait_until_gaps_close};
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
@@ -87,8 +87,8 @@ impl Fixture {
     /// Starts a second process with a log of its own, and waits until it stands by.
     pub(super) async fn start_standby(&self) -> Outboxd {
         let services = self.database.services.clone();
-        let mut standby = Setup::from_connector(self.setup.connector.clone(), services).spawn();
-        standby.wait_for_log("Standing by").await;
+        let standby = Setup::from_connector(self.setup.connector.clone(), services).spawn();
+        standby.wait_for_state(State::Standby).await;
         standby
     }
 
@@ -176,5 +176,5 @@ impl Fixture {
 /// before.
 pub(super) async fn pause(outboxd: &mut Outboxd) {
     outboxd.send_control("pause").await;
-    outboxd.wait_for_log("Paused.").await;
+    outboxd.wait_for_state(State::Paused).await;
 }

@@ -91,7 +91,7 @@ async fn kill_after_rewrite_warns_and_stays_within_memory() {
     })
     .await;
     let idle = kill_after(&fixture, "ALTER TABLE outbox ALTER type TYPE varchar(200)").await;
-    let mut outboxd = fixture.setup.start().await;
+    let outboxd = fixture.setup.start().await;
     let command = assert_unverified(&fixture, &outboxd, "updated or rewritten").await;
     memory::assert_bounded(idle, outboxd.peak_memory_kib());
     outboxd.wait_for_log(&command).await;

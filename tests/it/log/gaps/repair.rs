@@ -66,7 +66,7 @@ async fn assert_repairs_despite_retention(role: Role) {
         .setup
         .set("database.password", "${env:RELAY_PASSWORD}");
     fixture.setup.arguments = vec!["--env-file".to_owned(), file.display().to_string()];
-    let mut outboxd = fixture.start_with_checkpoint().await;
+    let outboxd = fixture.start_with_checkpoint().await;
     fixture.deliver("expired").await;
     topic::delete_all_records(fixture.kafka(), &fixture.topic()).await;
     fixture.deliver("kept").await;

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::compare::{Actual, Expected, Outcome, WORKER, now_millis};
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::Setup;
 use crate::support::services::{Services, postgres_version};
 use crate::support::{eventually, topic};
 
@@ -84,13 +84,13 @@ impl Case {
         }
         let before = self.record_counts(&kafka, prefix);
         let started = now_millis();
-        let mut outboxd = setup.spawn();
+        let outboxd = setup.spawn();
+        outboxd.expect_exit();
         let mut outcome = eventually("outboxd starts streaming or fails", async || {
-            outboxd
-                .log()
-                .contains("Streaming ")
-                .then_some(Outcome::Ok)
-                .or(check_for_failure(&mut outboxd))
+            if outboxd.is_reading().await {
+                return Some(Outcome::Ok);
+            }
+            outboxd.has_failed().await.then_some(Outcome::Failed)
         })
         .await;
         if outcome == Outcome::Ok {
@@ -98,15 +98,13 @@ impl Case {
                 self.execute(database, statement).await;
             }
             let end = database.wal_end().await;
-            outcome =
-                eventually(
-                    "outboxd confirms all events or fails",
-                    async || match check_for_failure(&mut outboxd) {
-                        Some(failure) => Some(failure),
-                        None => database.is_confirmed(&end).await.then_some(Outcome::Ok),
-                    },
-                )
-                .await;
+            outcome = eventually("outboxd confirms all events or fails", async || {
+                if database.is_confirmed(&end).await {
+                    return Some(Outcome::Ok);
+                }
+                outboxd.has_failed().await.then_some(Outcome::Failed)
+            })
+            .await;
         }
         if outcome == Outcome::Failed && self.recording["outcome"] != "ok" {
             // If the broker is slow, outboxd reports the failure before the earlier events arrive.
@@ -224,9 +222,4 @@ impl Case {
         );
         database.execute("ROLLBACK").await;
     }
-}
-
-fn check_for_failure(outboxd: &mut Outboxd) -> Option<Outcome> {
-    let has_failed = outboxd.exit_status().is_some() || outboxd.log().contains("Connector failed.");
-    has_failed.then_some(Outcome::Failed)
 }

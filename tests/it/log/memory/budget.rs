@@ -2,7 +2,7 @@
 
 use crate::support::database::TestDatabase;
 use crate::support::memory::{Allowance, CONNECTOR_MIB, is_full_size};
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
 
@@ -82,10 +82,10 @@ async fn stalled_connectors_stay_within_their_shares() {
             setup.other_connectors.push((name.clone(), other));
         }
         allowance.apply(&mut setup);
-        let mut outboxd = setup.spawn();
+        let outboxd = setup.spawn();
         for (name, _) in &connectors {
             outboxd
-                .wait_for_log(&format!("relay{{connector={name}}}: Streaming "))
+                .wait_for_connector_state(name, State::Streaming)
                 .await;
         }
         // A producer queues records only after its first one has been acknowledged.

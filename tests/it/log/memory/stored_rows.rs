@@ -133,7 +133,7 @@ async fn snapshot_stops_reading_while_broker_is_paused() {
             pause_seconds = 8.0;
         }
         let reader = topic::TopicReader::open(&kafka.address(), &topic);
-        let mut outboxd = setup.spawn();
+        let outboxd = setup.spawn();
         eventually("the snapshot starts", async || {
             (reader.end_offset_sum() > 1).then_some(())
         })
@@ -145,12 +145,12 @@ async fn snapshot_stops_reading_while_broker_is_paused() {
                 let age = outboxd
                     .metric("outboxd_oldest_unacknowledged_age_seconds")
                     .await?;
-                (age > pause_seconds || outboxd.log().contains("Streaming ")).then_some(())
+                (age > pause_seconds || outboxd.is_reading().await).then_some(())
             },
         )
         .await;
         kafka.resume();
-        outboxd.wait_for_log("Streaming ").await;
+        outboxd.wait_until_reading().await;
         assert_eq!(outboxd.log().matches("Snapshot: sending").count(), 1);
         assert!(reader.end_offset_sum() >= rows.into());
         let subject = format!("paused snapshot, {size} bytes in column {column}");

@@ -150,7 +150,7 @@ async fn row_filter_logs_warning_and_delivery_continues() {
     // Row filters require PostgreSQL 15.
     let postgres = DedicatedPostgres::start_version(postgres_version().max(15), &[]);
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let mut outboxd = Setup::new(&database).start().await;
+    let outboxd = Setup::new(&database).start().await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
     database

@@ -4,7 +4,7 @@ use super::{exceed_wal_keep_size, lost_slot_message, replication_state};
 use crate::support::competing_reader::CompetingReader;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedPostgres, Services};
 
 /// Runs the statements, then asserts that `run` exits with code 3, prints the expected text and
@@ -267,8 +267,8 @@ async fn publication_created_after_slot_is_detected() {
         .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
         .await;
     let before = replication_state(&database).await;
-    let mut outboxd = Setup::new(&database).spawn();
-    outboxd.wait_for_log("Connector failed.").await;
+    let outboxd = Setup::new(&database).spawn();
+    outboxd.wait_for_state(State::Failed).await;
     outboxd
         .wait_for_log("which was created or recreated later")
         .await;
@@ -323,11 +323,13 @@ async fn startup_waits_for_slot_creation_in_progress() {
     .await;
     assert_eq!(database.slot_column("confirmed_flush_lsn").await, None);
     let mut outboxd = Setup::new(&database).spawn();
-    outboxd.wait_for_log("is not ready").await;
+    outboxd
+        .wait_for_problem("source_in_use", "is not ready")
+        .await;
     outboxd.wait_for_ready_status(503).await;
     blocker.batch_execute("COMMIT").await.unwrap();
     creation.await.unwrap().unwrap();
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
     outboxd.wait_for_ready_status(200).await;
@@ -347,7 +349,7 @@ async fn publication_recreated_during_downtime_is_detected() {
     database
         .execute(&format!("CREATE PUBLICATION {name} FOR TABLE outbox"))
         .await;
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     outboxd
         .wait_for_log("which was created or recreated later")
         .await;
@@ -364,15 +366,17 @@ async fn startup_waits_for_slot_held_by_another_client() {
     assert_eq!(setup.start().await.stop().await, 0);
     let reader = CompetingReader::start(&database).await;
     let before = replication_state(&database).await;
-    let mut outboxd = setup.spawn();
-    outboxd.wait_for_log("application pg_recvlogical").await;
+    let outboxd = setup.spawn();
+    outboxd
+        .wait_for_problem("source_in_use", "application pg_recvlogical")
+        .await;
     let (code, body) = outboxd.get("/health/ready").await;
     assert_eq!(code, 503);
     assert!(body.contains("pg_terminate_backend("), "{body}");
     assert!(outboxd.metric("outboxd_errors_total,class=\"retry\"").await > Some(0.0));
     assert_eq!(replication_state(&database).await, before);
     drop(reader);
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
 }

@@ -3,7 +3,7 @@
 use super::{Event, failover, load};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::proxy::Proxy;
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 
@@ -113,17 +113,12 @@ impl Deployment {
 
     async fn activate(&mut self, next: Outboxd) {
         self.active = next;
-        self.active.wait_for_log("Streaming ").await;
+        self.active.wait_until_reading().await;
     }
 
     async fn pause_and_resume(&self) {
-        let count_pauses = || self.active.log().matches("Paused.").count();
-        let before = count_pauses();
         self.active.send_control("pause").await;
-        eventually("outboxd pauses", async || {
-            (count_pauses() > before).then_some(())
-        })
-        .await;
+        self.active.wait_for_state(State::Paused).await;
         self.active.send_control("resume").await;
     }
 

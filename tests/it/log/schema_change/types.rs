@@ -124,8 +124,8 @@ async fn unknown_dropped_type_blocks_until_it_is_described() {
         database
             .execute("ALTER TABLE outbox ALTER c0 TYPE text; DROP TYPE former")
             .await;
-        let mut outboxd = setup.spawn();
-        outboxd.wait_for_log(hint).await;
+        let outboxd = setup.spawn();
+        outboxd.wait_for_problem("table_unusable", hint).await;
         let topic = format!("{}.claim.events", database.name);
         assert!(!topic::exists(&database.services.kafka, &topic));
         let log = outboxd.log();

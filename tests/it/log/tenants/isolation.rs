@@ -2,6 +2,7 @@
 
 use super::fixture::{Tenants, insert};
 use crate::support::missing_events::{wait_for_open_gap, wait_until_gaps_close};
+use crate::support::outboxd::State;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_tenant_has_a_gap_with_exactly_its_missed_events() {
@@ -47,15 +48,17 @@ async fn broken_tenant_stops_the_stream_only_at_its_next_event() {
         let mut outboxd = tenants.setup.start().await;
         let rename = format!("ALTER TABLE t1.outbox RENAME {column} TO renamed;");
         tenants.run(&[rename]).await;
-        outboxd.wait_for_log("Delivery continues until").await;
+        outboxd
+            .wait_for_problem("table_at_risk", "Delivery continues until")
+            .await;
         tenants.assert_delivers(&outboxd, 1).await;
         assert_eq!(outboxd.stop().await, 0);
-        let mut outboxd = tenants.setup.start().await;
+        let outboxd = tenants.setup.start().await;
         tenants.assert_delivers(&outboxd, 2).await;
 
         tenants.run(&[insert(1, 1, 1)]).await;
         let end = tenants.database.wal_end().await;
-        outboxd.wait_for_log("Connector failed").await;
+        outboxd.wait_for_state(State::Failed).await;
         assert!(!tenants.database.is_confirmed(&end).await);
     }
 }

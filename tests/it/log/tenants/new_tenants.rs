@@ -65,7 +65,7 @@ async fn open_transaction_delays_only_its_own_tenant() {
         .run_command("check", &[])
         .assert_exit(0, &["does not include the new table t2.outbox"]);
 
-    let mut outboxd = tenants.setup.start().await;
+    let outboxd = tenants.setup.start().await;
     tenants.wait_until_published(3).await;
     assert_eq!(tenants.delivered(3).await, [1, 2]);
     outboxd
@@ -231,7 +231,7 @@ async fn printed_command_sends_the_rows_of_a_renamed_tenant() {
         .query_text("SELECT txid_current()::text")
         .await;
     let written: u64 = written.unwrap().parse().unwrap();
-    let mut outboxd = tenants.setup.start().await;
+    let outboxd = tenants.setup.start().await;
     eventually("the rows are older than the list of outboxes", async || {
         let stored = comment::read(&tenants.database).await?;
         (stored["checkpoint"]["tables"]["since"]["xid"].as_u64()? > written).then_some(())
@@ -255,7 +255,7 @@ async fn printed_command_sends_the_rows_of_a_renamed_tenant() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tenant_published_at_creation_opens_no_gap() {
     let tenants = Tenants::new().await;
-    let mut outboxd = tenants.setup.start().await;
+    let outboxd = tenants.setup.start().await;
     tenants
         .run(&[tenants.readable(2), tenants.publish(2)])
         .await;

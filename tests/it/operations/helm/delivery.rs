@@ -83,7 +83,7 @@ impl Fleet {
             "database-ca": {"ca.crt": std::fs::read_to_string(ca_file).expect("read the CA")},
         });
         let pod = Pod::create(&release, &existing);
-        let mut process = pod.start();
+        let process = pod.start();
         process
             .wait_for_log("Metrics and health at http://0.0.0.0:")
             .await;
@@ -183,8 +183,10 @@ async fn pod_is_live_but_unready_if_no_connector_works() {
     let fleet = Fleet::create().await;
     let revoke = format!("ALTER ROLE {} PASSWORD 'rotated'", fleet.claims.name);
     fleet.claims.execute(&revoke).await;
-    let (pod, mut process, _) = fleet.start_pod(&fleet.values()).await;
-    process.wait_for_log("password authentication failed").await;
+    let (pod, process, _) = fleet.start_pod(&fleet.values()).await;
+    process
+        .wait_for_problem("authentication_failed", "password authentication failed")
+        .await;
     assert_eq!(probe(&pod, "readinessProbe").await.0, 503);
     assert_eq!(probe(&pod, "livenessProbe").await.0, 200);
 }

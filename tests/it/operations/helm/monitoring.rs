@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{Release, items, parse_yaml, read_project_file, text};
 use crate::support::outboxd::CommandOutput;
-use crate::support::services::scratch_dir;
+use crate::support::services::{scratch_dir, tool_path};
 
 const SCOPE: &str = r#"job="relay-outboxd",namespace="events""#;
 
@@ -72,7 +72,7 @@ fn alerts_and_dashboard_are_the_shipped_ones_for_this_release() {
     let dir = scratch_dir("rules");
     std::fs::write(dir.join("rules.json"), spec.to_string()).expect("write the rules");
     std::fs::write(dir.join("test.json"), test.to_string()).expect("write the test");
-    let mut promtool = Command::new("promtool");
+    let mut promtool = Command::new(tool_path("promtool"));
     promtool
         .args(["test", "rules", "test.json"])
         .current_dir(dir);

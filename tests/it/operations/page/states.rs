@@ -164,7 +164,7 @@ async fn page_labels_every_state_correctly() {
     let mut setup = Setup::new(&database);
     setup.set("database.user", "relay");
     setup.set("outboxd.ready.max.unacknowledged.ms", "500");
-    let mut outboxd = setup.spawn();
+    let outboxd = setup.spawn();
     let fragments = [">not delivering<", "is blocked by", "pg_terminate_backend"];
     snapshots
         .capture(
@@ -175,7 +175,7 @@ async fn page_labels_every_state_correctly() {
         )
         .await;
     open.batch_execute("COMMIT").await.expect("COMMIT succeeds");
-    outboxd.wait_for_log("Streaming ").await;
+    outboxd.wait_until_reading().await;
 
     let mut second = setup.spawn();
     let is_standby = field_contains("state", "standby");

@@ -3,6 +3,7 @@
 use super::{READY, keys, setup, wait_for_delivery};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::outboxd::State;
 use crate::support::runbook::RunbookRunner;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
@@ -31,7 +32,7 @@ async fn poison_event_runbook_restores_delivery() {
         RunbookRunner::open("poison-event#an-event-cannot-be-sent", &database, &setup);
     runbook.set_instance(&outboxd).await;
     let id = database.insert_event("CLM-1", &large).await.to_string();
-    outboxd.wait_for_log("Connector failed.").await;
+    outboxd.wait_for_state(State::Failed).await;
     runbook.set_variable("ID", &id);
     runbook.run_next_until(
         "outboxd peek",
@@ -72,14 +73,7 @@ async fn poison_event_runbook_restores_delivery() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_topic_runbook_restores_delivery() {
-    let kafka = DedicatedKafka::start_with(&[
-        "--prop",
-        "auto.create.topics.enable=false",
-        "--prop",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "--prop",
-        "allow.everyone.if.no.acl.found=true",
-    ]);
+    let kafka = DedicatedKafka::shared_without_topic_creation();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let setup = setup(&database);
     let outboxd = setup.start().await;
@@ -102,13 +96,9 @@ async fn missing_topic_runbook_restores_delivery() {
         &[&["--add", "--topic", &topic][..], &readers].concat(),
     );
     runbook.run_next("kafka-acls.sh");
-    let stream_count = || outboxd.log().matches("Streaming ").count();
-    let before = stream_count();
+    let reconnects = outboxd.reconnects().await;
     runbook.run_next("/restart");
-    eventually("streaming restarts", async || {
-        (stream_count() > before).then_some(())
-    })
-    .await;
+    outboxd.wait_for_reconnects(reconnects + 1).await;
     wait_for_delivery(&outboxd, &database).await;
     runbook.run_next("outboxd health");
     runbook.assert_finished();

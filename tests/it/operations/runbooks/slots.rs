@@ -26,10 +26,7 @@ async fn inactive_slot_runbook_restores_delivery() {
     runbook.run_next("/resume");
     wait_for_delivery(&outboxd, &database).await;
     runbook.run_next("/restart");
-    eventually("streaming restarts", async || {
-        (outboxd.log().matches("Streaming ").count() == 3).then_some(())
-    })
-    .await;
+    outboxd.wait_for_reconnects(2).await;
     database.insert_event("CLM-2", "{}").await;
     wait_for_delivery(&outboxd, &database).await;
     runbook.run_next_until("outboxd health", &["read by         outboxd"]);

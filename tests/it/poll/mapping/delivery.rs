@@ -119,10 +119,10 @@ async fn mark_that_leaves_a_row_pending_stops_delivery() {
         MappedTable::create(Shape::Uuid, &[("on.delivered", "status = upper('new')")]).await;
     // Without a pending row, the mark cannot be evaluated at startup.
     let mut outboxd = table.setup.spawn();
-    outboxd.wait_for_log("Publishing").await;
+    outboxd.wait_until_publishing().await;
     table.insert("a1").await;
     outboxd
-        .wait_for_log("still pending after it is marked")
+        .wait_for_problem("other", "still pending after it is marked")
         .await;
     outboxd.wait_for_ready_status(503).await;
     outboxd.kill();
@@ -149,7 +149,9 @@ async fn trigger_that_defeats_the_mark_stops_delivery_without_duplicates() {
         table.database.execute(&trigger).await;
         table.insert("a1").await;
         let mut outboxd = table.setup.spawn();
-        outboxd.wait_for_log("no trigger or rule undoes").await;
+        outboxd
+            .wait_for_problem("other", "no trigger or rule undoes")
+            .await;
         table
             .database
             .execute("DROP TRIGGER defeat ON outbox")

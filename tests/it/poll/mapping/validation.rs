@@ -143,7 +143,7 @@ async fn mark_found_by_name_beside_a_status_is_used_with_a_warning() {
         ("keep.days", "forever"),
     ]);
     table.insert("a1").await;
-    let mut outboxd = table.setup.spawn();
+    let outboxd = table.setup.spawn();
     outboxd
         .wait_for_log("does not use: status, available_at")
         .await;

@@ -60,7 +60,10 @@ async fn changes_arrive_once_and_in_order_across_capture_instances() {
     server.run(ADD_SECOND_INSTANCE).await;
     submit(&mut written).await;
     outboxd
-        .wait_for_log("GRANT SELECT ON [cdc].[dbo_OutboxMessages_2_CT]")
+        .wait_for_problem(
+            "requirement_unmet",
+            "GRANT SELECT ON [cdc].[dbo_OutboxMessages_2_CT]",
+        )
         .await;
     server.enable_cdc().await;
     assert_eq!(arrived(9), written);

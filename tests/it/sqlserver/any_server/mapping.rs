@@ -158,11 +158,11 @@ async fn mark_that_leaves_a_row_pending_is_undone_and_stops_delivery() {
             "Status = 'NEW' OR AggregateId = 'stuck'",
         );
         let first = events.insert("a").await;
-        let mut outboxd = setup.spawn();
+        let outboxd = setup.spawn();
         events.wait_for(SENT, std::slice::from_ref(&first)).await;
         let stuck = events.insert("stuck").await;
         outboxd
-            .wait_for_log("is still pending after it is marked")
+            .wait_for_problem("other", "is still pending after it is marked")
             .await;
         events
             .wait_for(
@@ -228,7 +228,7 @@ async fn retention_deletes_only_expired_delivered_rows() {
                 .await,
             events.insert_with("a", long_ago).await,
         ];
-        let mut outboxd = setup.spawn();
+        let outboxd = setup.spawn();
         outboxd
             .wait_for_log(&format!("will delete {expired} delivered rows"))
             .await;

@@ -51,7 +51,7 @@ async fn masked_payload_is_never_sent_or_marked() {
     server.wait_until_all_marked().await;
     server.run(&mask_sql("dbo.OutboxMessages", "Payload")).await;
     server.write("CLM-2", "ClaimSubmitted").await;
-    outboxd.wait_for_log(MASKED).await;
+    outboxd.wait_for_problem("table_unusable", MASKED).await;
     outboxd.wait_for_ready_status(503).await;
     assert_refused(&setup, &["status", "peek", "replay --all --apply"], MASKED);
     let (code, log) = setup.run_until_exit();
@@ -77,7 +77,7 @@ async fn policy_stops_polling_until_it_is_trusted() {
     // No read returns a row, so only the catalog shows the policy.
     create_policy(&server, "nobody").await;
     server.write("hidden", "ClaimSubmitted").await;
-    outboxd.wait_for_log(HIDDEN).await;
+    outboxd.wait_for_problem("table_unusable", HIDDEN).await;
     outboxd.wait_for_ready_status(503).await;
     outboxd.kill();
     assert_refused(&setup, &["check", "status", "replay --all"], HIDDEN);

@@ -1,20 +1,11 @@
-//! Checks the manual's links, index and length.
+//! Checks the manual's links and index.
 
 use std::path::{Path, PathBuf};
 
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
-use crate::support::guide::project_dir;
+use crate::project_dir;
 
-/// The limit for README.md, SECURITY.md and the pages in `docs` that are not generated.
-const MAX_WORDS: usize = 34_900;
-const GENERATED_PAGES: [&str; 5] = [
-    "docs/reference/causes.md",
-    "docs/reference/commands.md",
-    "docs/reference/debezium-options.md",
-    "docs/reference/metrics.md",
-    "docs/reference/options.md",
-];
 const INDEX: &str = "docs/README.md";
 
 /// Returns the files at or below a path of the project.
@@ -132,22 +123,4 @@ fn readme_links_to_the_index_and_the_index_to_every_page() {
     // A page of one line only forwards the released name of a runbook.
     pages.retain(|page| *page != index && !listed.contains(page) && read(page).lines().count() > 1);
     assert!(pages.is_empty(), "{INDEX} does not list {pages:#?}");
-}
-
-#[test]
-fn manual_stays_within_its_word_limit() {
-    let pages = ["README.md", "SECURITY.md", "docs"]
-        .map(list_pages)
-        .concat();
-    let is_generated = |page: &Path| GENERATED_PAGES.iter().any(|it| page.ends_with(it));
-    let counts: Vec<(usize, &PathBuf)> = pages
-        .iter()
-        .filter(|page| !is_generated(page))
-        .map(|page| (read(page).split_whitespace().count(), page))
-        .collect();
-    let total: usize = counts.iter().map(|(words, _)| words).sum();
-    assert!(
-        total <= MAX_WORDS,
-        "the manual has {total} words, over {MAX_WORDS}; remove repetition: {counts:?}"
-    );
 }

@@ -1,6 +1,6 @@
 //! Checks how the blocks of a guide are extracted and compared.
 
-use crate::support::guide::{Step, find_missing_line, parse_steps};
+use crate::blocks::{Step, find_missing_line, parse_steps};
 
 #[test]
 fn commands_are_paired_with_their_output_and_marked_blocks_are_skipped() {

@@ -1,15 +1,12 @@
 //! Tests of `outboxd completions`.
 
+use std::path::Path;
 use std::process::Command;
 
-use crate::support::outboxd::CommandOutput;
-use crate::support::runbook::create_bin_dir;
-use crate::support::services::scratch_dir;
+use super::{Output, outboxd, run};
 
-fn completions(argument: &str) -> CommandOutput {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
-    let output = command.args(["completions", argument]).output();
-    CommandOutput::from_output(output.expect("run outboxd"))
+fn completions(argument: &str) -> Output {
+    run(outboxd().args(["completions", argument]))
 }
 
 #[test]
@@ -26,7 +23,7 @@ fn line_from_help_enables_completion_in_bash() {
         "${{BASH_REMATCH[1]}}" outboxd "${{COMP_WORDS[-1]}}" "${{COMP_WORDS[-2]}}"
         echo "${{COMPREPLY[*]}}""#
     );
-    let bin_dir = create_bin_dir(&scratch_dir("completions"));
+    let bin_dir = Path::new(env!("CARGO_BIN_EXE_outboxd")).parent().unwrap();
     let path = std::env::var("PATH").expect("PATH");
     for (typed, expected) in [
         ("outboxd ru", "run runbook"),
@@ -37,19 +34,21 @@ fn line_from_help_enables_completion_in_bash() {
         let mut bash = Command::new("bash");
         bash.args(["-c", &script, "bash"]).args(typed.split(' '));
         bash.env("PATH", format!("{}:{path}", bin_dir.display()));
-        let output = CommandOutput::from_output(bash.output().expect("run bash"));
-        assert_eq!(output.stdout.trim(), expected, "{typed}: {output}");
+        let output = run(&mut bash);
+        assert_eq!(output.stdout.trim(), expected, "{typed}: {output:?}");
     }
 }
 
 #[test]
 fn other_shells_get_commands_and_options() {
     for shell in ["zsh", "fish", "powershell", "elvish"] {
-        completions(shell).assert_exit(0, &["replay", "env-file"]);
+        let output = completions(shell);
+        assert_eq!(output.code, 0, "{output:?}");
+        assert!(output.stdout.contains("replay") && output.stdout.contains("env-file"));
     }
     let unknown = completions("csh");
     assert!(
         unknown.code == 2 && unknown.stderr.contains("bash"),
-        "{unknown}"
+        "{unknown:?}"
     );
 }
