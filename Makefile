@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage docs lint bench micro image image-test install-test release
+.PHONY: help build demo test test-all stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage docs lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -11,8 +11,11 @@ build: ## builds target/release/outboxd
 demo: ## demonstrates the outbox pattern on PostgreSQL and Kafka; other demos: DEMO=mysql, rabbitmq, polling or sqlserver-polling (to Azure Service Bus), sqlserver-cdc (to Kafka), cosmos (from Azure Cosmos DB)
 	@dev/demo $(DEMO)
 
-test: ## runs the unit tests, and the functional tests against real PostgreSQL and Kafka servers; PG=all, PG=16 or PG="14 18" selects the PostgreSQL versions
+test: ## runs cargo test, and the main tests of every source and sink on its server or mock; PG=16, PG="14 18" or PG=all selects the PostgreSQL versions
 	@dev/test $(PG)
+
+test-all: ## runs make test, all other functional tests and the stress tests; takes PG like make test
+	@dev/test --all $(PG)
 
 stress: ## runs the chaos, kill, memory, cutover and bulk tests with fixed seeds; T=name selects some, SEED=n or random another seed, PG=16 the version
 	@SEED="$(SEED)" PG="$(PG)" dev/stress $(T)

@@ -1,4 +1,4 @@
-# Runs .ci/run: lint, the tests and the demos.
+# Runs the parts of .ci/run in parallel, and the README's Cargo commands beside them.
 name: CI
 
 on:
@@ -14,11 +14,26 @@ concurrency:
   group: ci-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
+env:
+  # As in .ci/run, so that the caches hold only what it uses.
+  CARGO_INCREMENTAL: 0
+  CARGO_PROFILE_DEV_DEBUG: false
+
 jobs:
   ci:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: cargo-test, command: cargo test }
+          - { name: cargo-install, command: cargo install --path . --locked }
+          - { name: tests, command: .ci/run tests }
+          - { name: stress, command: .ci/run stress }
+          - { name: checks, command: .ci/run checks }
     runs-on: ubuntu-24.04
     timeout-minutes: 90
-    # dev/install uses Debian's packages; Ubuntu's Chromium, for example, is only a snap.
+    # Ubuntu has no package for Chromium, so the status page's tests could be skipped there.
     container:
       image: rust:1.95-bookworm
       # The tests kill servers, which an init process must then reap. PostgreSQL needs shared memory.
@@ -30,4 +45,16 @@ jobs:
       # The checkout belongs to the runner's user, and the container runs as root.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
-      - run: .ci/run
+      - name: Cache the compiled dependencies
+        uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.name }}
+      - name: Cache the servers and tools
+        if: ${{ !startsWith(matrix.name, 'cargo-') }}
+        uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/outboxd
+            /var/cache/outboxd
+          key: servers-${{ matrix.name }}-${{ hashFiles('dev/install*', 'dev/lib.sh', 'dev/*-packages') }}
+      - run: ${{ matrix.command }}
