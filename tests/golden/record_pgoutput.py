@@ -1,4 +1,4 @@
-"""Writes pgoutput.jsonl: what PostgreSQL sends for the recordings. See README.md."""
+"""Writes pgoutput.jsonl and pgoutput-avro.jsonl: what PostgreSQL sends for the recordings. See README.md."""
 
 import base64
 import json
@@ -13,6 +13,8 @@ GOLDEN = Path(__file__).parent
 DECIDED_BY_LOOP = ("delete", "insert-", "publication-", "truncate", "update-")
 # Kafka or its client decides these.
 DECIDED_BY_KAFKA = ("partition-", "timestamp-before-1970", "timestamp-epoch", "timestamp-future", "timestamp-infinity")
+# The schema registry decides these.
+DECIDED_BY_REGISTRY = ("expand-invalid-name", "expand-references", "framing-")
 MAX_CASE_BYTES = 64 * 1024
 FIRST_USER_OID = 16384
 COLUMNS = """
@@ -34,6 +36,8 @@ def execute(session: psycopg.Connection, statements: list[str | list[str]]) -> N
 def needs_servers(recording: dict[str, Any]) -> bool:
     """Returns whether the case shows more than the translation of a stream."""
     if recording["name"].startswith(DECIDED_BY_LOOP + DECIDED_BY_KAFKA) or recording["topics"] or recording.get("sql_errors"):
+        return True
+    if recording.get("subjects_before") or recording["name"].startswith(DECIDED_BY_REGISTRY):
         return True
     # Existing rows need a snapshot, and the recorder has its own schema and publication.
     setup = json.dumps(recording["setup"]).lower()
@@ -57,16 +61,21 @@ def record(session: psycopg.Connection, recording: dict[str, Any]) -> dict[str, 
     return {"name": recording["name"], "columns": columns, "messages": messages}
 
 
+def store(session: psycopg.Connection, directory: str, file: str) -> None:
+    lines = []
+    for path in sorted(GOLDEN.glob(f"{directory}/*.json")):
+        recording = json.loads(path.read_text())
+        if not needs_servers(recording) and (stored := record(session, recording)):
+            lines.append(json.dumps(stored) + "\n")
+    (GOLDEN / file).write_text("".join(lines))
+
+
 def main() -> None:
     address = f"postgres://postgres:postgres@localhost:{os.environ['OUTBOXD_TEST_PG_PORT']}"
-    lines = []
     with psycopg.connect(address, autocommit=True, prepare_threshold=None) as session:
         session.execute("CREATE PUBLICATION golden FOR ALL TABLES")
-        for path in sorted(GOLDEN.glob("recordings/*.json")):
-            recording = json.loads(path.read_text())
-            if not needs_servers(recording) and (stored := record(session, recording)):
-                lines.append(json.dumps(stored) + "\n")
-    (GOLDEN / "pgoutput.jsonl").write_text("".join(lines))
+        store(session, "recordings", "pgoutput.jsonl")
+        store(session, "avro", "pgoutput-avro.jsonl")
 
 
 if __name__ == "__main__":

@@ -33,16 +33,15 @@ enum Verdict {
     Different(String),
 }
 
-/// Returns the cases that need no server, because a unit test replays them from `pgoutput.jsonl`.
+/// Returns the cases that need no server, because a unit test replays them from `file`.
 /// The first case of each family and outcome is left out, so that it also runs on the servers.
-fn list_stored_cases() -> BTreeSet<String> {
-    let text =
-        std::fs::read_to_string(golden_dir().join("pgoutput.jsonl")).expect("pgoutput.jsonl");
+fn list_stored_cases(file: &str, dir: &str) -> BTreeSet<String> {
+    let text = std::fs::read_to_string(golden_dir().join(file)).expect(file);
     let (mut families, mut names) = (BTreeSet::new(), BTreeSet::new());
     for line in text.lines() {
         let stored: serde_json::Value = serde_json::from_str(line).expect("a line of JSON");
         let name = stored["name"].as_str().expect("missing name");
-        let case = Case::load(name);
+        let case = Case::from_file(&golden_dir().join(format!("{dir}/{name}.json")));
         let family = name.split('-').next().map(str::to_owned);
         let is_first = families.insert((family, case.recording["outcome"] == "ok"));
         // Cases that share topics must all be in the same test, which runs them in turn.
@@ -55,13 +54,13 @@ fn list_stored_cases() -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_recordings_on_servers() {
-    let stored = list_stored_cases();
+    let stored = list_stored_cases("pgoutput.jsonl", "recordings");
     assert_matches_recordings(|name| !stored.contains(name)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stored_recordings_match_on_servers_too() {
-    let stored = list_stored_cases();
+    let stored = list_stored_cases("pgoutput.jsonl", "recordings");
     assert_matches_recordings(|name| stored.contains(name)).await;
 }
 

@@ -1,5 +1,6 @@
 //! Compares the records for stored pgoutput with Debezium's; see `tests/golden/README.md`.
 
+mod avro;
 #[path = "../../../../tests/golden/compare.rs"]
 #[allow(dead_code, reason = "shared with the integration tests")]
 mod compare;
@@ -147,18 +148,24 @@ async fn difference(
     Some(format!("=== {}\n{diff}", case.name))
 }
 
+/// Returns the cases in a file of `tests/golden`, each with its recording from `dir`.
+fn read_stored_cases(file: &str, dir: &str) -> Vec<(StoredCase, Value)> {
+    let read = |file: &str| std::fs::read_to_string(golden_dir().join(file)).expect(file);
+    let load = |line: &str| {
+        let case: StoredCase = serde_json::from_str(line).unwrap();
+        let recording = read(&format!("{dir}/{}.json", case.name));
+        (case, serde_json::from_str(&recording).unwrap())
+    };
+    let cases: Vec<_> = read(file).lines().map(load).collect();
+    assert!(!cases.is_empty(), "{file} is empty");
+    cases
+}
+
 #[tokio::test]
 async fn stored_streams_give_the_records_of_debezium() {
-    let read = |file: &str| std::fs::read_to_string(golden_dir().join(file)).expect(file);
-    let stored = read("pgoutput.jsonl");
-    assert!(!stored.is_empty());
     let documented = compare::differences();
-
     let mut diffs = Vec::new();
-    for line in stored.lines() {
-        let case: StoredCase = serde_json::from_str(line).unwrap();
-        let recording = read(&format!("recordings/{}.json", case.name));
-        let recording: Value = serde_json::from_str(&recording).unwrap();
+    for (case, recording) in read_stored_cases("pgoutput.jsonl", "recordings") {
         let expected = match documented.get(&case.name) {
             Some(difference) => difference.expected(),
             None => Expected::from_recording(&recording),

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::case::Case;
 use super::compare::{Actual, Expected};
-use super::{compare, golden_dir, run_concurrently, selected_cases};
+use super::{compare, golden_dir, list_stored_cases, run_concurrently, selected_cases};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::registry::SchemaRegistry;
@@ -19,7 +19,20 @@ pub const RECORDED_REGISTRY: &str = "http://registry";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_apicurio_in_bytes_and_schemas() {
-    let results = run_concurrently(selected_cases("avro"), async |name| replay(&name).await).await;
+    let stored = list_stored_cases("pgoutput-avro.jsonl", "avro");
+    assert_matches_recordings(|name| !stored.contains(name)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_recordings_match_on_servers_too() {
+    let stored = list_stored_cases("pgoutput-avro.jsonl", "avro");
+    assert_matches_recordings(|name| stored.contains(name)).await;
+}
+
+async fn assert_matches_recordings(is_included: impl Fn(&str) -> bool) {
+    let mut names = selected_cases("avro");
+    names.retain(|name| is_included(name));
+    let results = run_concurrently(names, async |name| replay(&name).await).await;
     let count = results.len();
     let diffs: Vec<String> = (results.into_iter())
         .filter_map(|(name, result)| Some(format!("=== {name}\n{}", result.unwrap_or_else(Some)?)))
