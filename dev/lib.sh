@@ -153,6 +153,11 @@ HUGE_PAGES_FOR_RUSTC=thp:always,metadata_thp:always
 install_during() {
   local parts download status=0
   read -ra parts <<<"$1"
+  # Incremental state makes this crate's first build half as long again, and helps only after an edit.
+  # Other Cargo commands create it, and from then on it is used here too.
+  if [[ -z "$(ls "${CARGO_TARGET_DIR:-$DEV/../target}/debug/incremental" 2>/dev/null)" ]]; then
+    export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
+  fi
   "$DEV/install" --packages-only "${parts[@]}" || return
   # A background command would otherwise ignore Ctrl-C.
   env --default-signal=INT "$DEV/install" "${parts[@]}" &
