@@ -2,6 +2,7 @@
 
 use crate::support::backlog::{BacklogLimit, MAX_PENDING_ROWS, MAX_WAL_BYTES};
 use crate::support::database::TestDatabase;
+use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::polled::PolledOutbox;
 use crate::support::services::{DedicatedPostgres, Services};
@@ -49,4 +50,12 @@ async fn servers_of_one_test_have_different_system_identifiers() {
         database.query_text(sql).await
     };
     assert_ne!(identify().await, identify().await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[should_panic(expected = "outboxd exited with code 2")]
+async fn relay_that_exits_with_an_error_fails_any_wait() {
+    let setup = Setup::from_connector(Default::default(), Services::without_postgres());
+    let _outboxd = setup.spawn();
+    eventually("something unrelated happens", async || None::<()>).await;
 }
