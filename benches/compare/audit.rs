@@ -37,7 +37,7 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions) {
     for arguments in [&["--all", "--send"][..], &["--all"]] {
         machine::wait_until_idle(0.3).await;
         let (started, mut megabytes) = (Instant::now(), 0.0);
-        let mut audit = setup.spawn_command("audit", arguments);
+        let audit = setup.spawn_command("audit", arguments);
         let exited = eventually("the audit exits", async || {
             megabytes = machine::peak_megabytes(audit.pid()).unwrap_or(megabytes);
             audit.exit_status()

@@ -123,14 +123,14 @@ async fn translate(
 /// Describes how the case's outcome and records differ from the expected ones, if at all.
 async fn difference(
     case: &StoredCase,
-    config: Result<Connector, String>,
+    config: &Result<Connector, String>,
     expected: &Expected,
 ) -> Option<String> {
     let started = compare::now_millis();
     let mut records = Vec::new();
     let result = match config {
-        Ok(config) => translate(case, &config, &mut records).await,
-        Err(error) => Err(error),
+        Ok(config) => translate(case, config, &mut records).await,
+        Err(error) => Err(error.clone()),
     };
     records.sort_by(|a, b| a.topic.cmp(&b.topic));
 
@@ -170,7 +170,7 @@ async fn stored_streams_give_the_records_of_debezium() {
             Some(difference) => difference.expected(),
             None => Expected::from_recording(&recording),
         };
-        diffs.extend(difference(&case, load_config(&recording), &expected).await);
+        diffs.extend(difference(&case, &load_config(&recording), &expected).await);
     }
     assert!(diffs.is_empty(), "{}", diffs.join("\n"));
 }

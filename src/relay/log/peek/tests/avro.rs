@@ -68,7 +68,7 @@ async fn stored_streams_give_the_records_of_apicurio() {
                 .into();
         }
         let expected = Expected::from_recording(&recording);
-        diffs.extend(difference(&case, load_config(&recording), &expected).await);
+        diffs.extend(difference(&case, &load_config(&recording), &expected).await);
     }
     assert!(diffs.is_empty(), "{}", diffs.join("\n"));
 }

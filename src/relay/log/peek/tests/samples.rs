@@ -117,7 +117,7 @@ async fn every_sample_gives_the_records_of_debezium() {
         let tables = &config.wal().unwrap().source.tables;
         assert_eq!(tables.includes(&other_table), Ok(false), "{name}");
         let expected = Expected::from_recording(&recording);
-        diffs.extend(difference(&two_events(name), Ok(config), &expected).await);
+        diffs.extend(difference(&two_events(name), &Ok(config), &expected).await);
         count += 1;
     }
     assert!(count > 0 && diffs.is_empty(), "{}", diffs.join("\n"));
