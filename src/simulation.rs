@@ -7,13 +7,14 @@
 //! - `scenario` connects the parts, for a plan or for a script. `incidents` and `operator` act on it.
 //! - `replica` restarts a connector's `process`, which can crash or freeze at any step.
 //! - `database` and `broker` are the peers, and `link` is a connection to the database.
-//! - `oracle` judges what the peers see, and `world` holds it, with the history.
+//! - `oracle` judges what the peers see, and `world` holds it, with the history and the `milestone`s.
 
 mod broker;
 mod database;
 mod fault;
 mod incidents;
 mod link;
+mod milestone;
 mod operator;
 mod options;
 mod oracle;

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::fault::Fault;
+use super::milestone::Milestone;
 use super::plan::Plan;
 use super::world::Outcome;
 
@@ -24,6 +25,8 @@ pub(super) struct Summary {
     events: usize,
     virtual_time: Duration,
     pub(super) effects: BTreeMap<Fault, u64>,
+    /// The number of seeds that reached each important state.
+    pub(super) milestones: BTreeMap<Milestone, u64>,
     /// The violation of each failed seed.
     pub(super) failures: BTreeMap<u64, String>,
 }
@@ -35,6 +38,9 @@ impl Summary {
         self.virtual_time += outcome.duration;
         for (fault, count) in outcome.effects {
             *self.effects.entry(fault).or_default() += count;
+        }
+        for milestone in outcome.milestones {
+            *self.milestones.entry(milestone).or_default() += 1;
         }
         (self.failures).extend(outcome.violation.map(|it| (seed, it.to_string())));
     }
@@ -70,12 +76,13 @@ pub(super) fn run(seeds: Range<u64>) -> Summary {
     }
     let (count, faults) = (summary.seeds as f64, summary.effects.values().sum::<u64>());
     println!(
-        "{count} seeds, {:.0} per minute. On average, each had {:.0} events and {:.0} faults in {:.0} virtual seconds.\n{:?}",
+        "{count} seeds, {:.0} per minute. On average, each had {:.0} events and {:.0} faults in {:.0} virtual seconds.\n{:?}\n{:?}",
         count * 60.0 / started.elapsed().as_secs_f64(),
         summary.events as f64 / count,
         faults as f64 / count,
         summary.virtual_time.as_secs_f64() / count,
         summary.effects,
+        summary.milestones,
     );
     for (seed, violation) in &summary.failures {
         let options = Plan::new(*seed).options;

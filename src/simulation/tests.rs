@@ -17,6 +17,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::fault::Fault;
+use super::milestone::Milestone;
 use super::options::Options;
 use super::oracle::EventNumber;
 use super::plan::Plan;
@@ -70,9 +71,17 @@ fn seeded_faults_violate_no_promise() {
         "{:#?}",
         summary.failures.keys()
     );
+    if selected.is_some() {
+        return;
+    }
+
     let mut unused = Fault::ALL.to_vec();
-    unused.retain(|fault| selected.is_none() && !summary.effects.contains_key(fault));
+    unused.retain(|fault| !summary.effects.contains_key(fault));
     assert_eq!(unused, [], "these faults never took effect");
+
+    let mut unreached = Milestone::ALL.to_vec();
+    unreached.retain(|milestone| !summary.milestones.contains_key(milestone));
+    assert_eq!(unreached, [], "no seed reached these states");
 }
 
 #[test]

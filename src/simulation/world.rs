@@ -1,7 +1,7 @@
 //! What all parts of one run share: the oracle, the rates of faults, and the history.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Weak};
@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::fault::{Fault, Kind};
+use super::milestone::Milestone;
 use super::options::Options;
 use super::oracle::{EventNumber, Oracle, Promises, Violation};
 
@@ -46,6 +47,7 @@ pub(super) struct Outcome {
     pub(super) history: Vec<String>,
     /// The number of times that each fault took effect.
     pub(super) effects: BTreeMap<Fault, u64>,
+    pub(super) milestones: BTreeSet<Milestone>,
     pub(super) events: usize,
     pub(super) duration: Duration,
 }
@@ -109,6 +111,17 @@ impl World {
         self.record(actor, format_args!("{fault:?}"));
         *self.outcome.lock().effects.entry(fault).or_default() += 1;
         self.on_cause(fault);
+    }
+
+    /// Records that the run has reached an important state.
+    pub(super) fn on_reached(&self, actor: impl Display, milestone: Milestone) {
+        self.record(actor, format_args!("{milestone:?}"));
+        self.outcome.lock().milestones.insert(milestone);
+    }
+
+    /// Returns whether the run has reached this state.
+    pub(super) fn has_reached(&self, milestone: Milestone) -> bool {
+        self.outcome.lock().milestones.contains(&milestone)
     }
 
     /// Records that a fault can explain duplicates from now on.

@@ -1,0 +1,26 @@
+//! The important states, each of which the default seeds must reach.
+//!
+//! A peer records a state from what it sees. Without this list, a changed threshold or workload could
+//! leave a whole path of the relay untested while every seed passes.
+
+macro_rules! milestones {
+    ($($(#[$doc:meta])* $name:ident,)*) => {
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+        pub(super) enum Milestone {
+            $($(#[$doc])* $name,)*
+        }
+
+        impl Milestone {
+            pub(super) const ALL: &[Self] = &[$(Self::$name,)*];
+        }
+    };
+}
+
+milestones! {
+    /// The WAL loop has detected a backlog, and Kafka has received the records that it gathered.
+    GatheredFromWal,
+    /// The same for the change loop.
+    GatheredFromChanges,
+    /// The same for the polling loop.
+    GatheredFromTable,
+}
