@@ -2,7 +2,7 @@
 
 use super::WalConnector;
 use crate::config::PostgresSettings;
-use crate::model::{Lsn, RateLimit, list_names};
+use crate::model::{RateLimit, list_names};
 use crate::relay::delivery::DeliveryHealth;
 use crate::relay::delivery::exactly_once::WalOrigin;
 use crate::relay::delivery::heartbeat::Heartbeats;
@@ -92,7 +92,6 @@ impl WalConnector<'_> {
             None
         };
         let delivery = self.producer.open(limits, self.status).await?;
-        let start_lsn = prepared.confirmed.unwrap_or(Lsn::ZERO);
         let continuity = delivery.on_connected(system.clone());
         if let Some(reason) = continuity.break_reason() {
             self.progress.reset();
@@ -111,7 +110,7 @@ impl WalConnector<'_> {
             start: prepared.start,
         };
         self.resumption.resume(delivery, origin)?;
-        self.progress.on_stream_start(start_lsn);
+        self.progress.on_stream_start(prepared.start);
         let health = DeliveryHealth::start_stream(
             self.status,
             Some(&self.schema_guard),
@@ -133,7 +132,7 @@ impl WalConnector<'_> {
             // sends nothing during that time, and it would start over after every reconnect.
             response_timeout: prepared.wal_sender_timeout
                 * 2_u32.pow(self.consecutive_timeouts.min(6)),
-            start_lsn,
+            start_lsn: prepared.start,
             disconnect,
             monitor: &self.monitor,
             gaps: &self.gaps,
