@@ -4,15 +4,18 @@
 //! against simulated peers behind the driver interfaces. CONTRIBUTING.md says what this omits.
 //!
 //! - `plan` derives the `options`, the workload and the `fault`s from a seed, and `seeds` runs it.
-//! - `scenario` connects the parts, for a plan or for a script. `incidents` and `operator` act on it.
+//! - `scenario` connects the parts, for a plan or for a script. `incidents`, `reconfiguration` and
+//!   `operator` act on it.
 //! - `replica` restarts a connector's `process`, which can crash or freeze at any step.
 //! - `database` and `broker` are the peers, and `link` is a connection to the database.
 //! - `oracle` judges what the peers see, and `world` holds it, with the history and the `milestone`s.
+//! - `known_loss` lists the only exceptions.
 
 mod broker;
 mod database;
 mod fault;
 mod incidents;
+mod known_loss;
 mod link;
 mod milestone;
 mod operator;
@@ -20,6 +23,7 @@ mod options;
 mod oracle;
 mod plan;
 mod process;
+mod reconfiguration;
 mod replica;
 mod scenario;
 mod seeds;

@@ -108,7 +108,7 @@ impl postgres::Database {
         let mut uuids = ids.1.to_vec();
         uuids.retain(|id| postgres::can_store_uuid(ids.0) && uuid::Uuid::try_parse(id).is_ok());
         let mut versions = Vec::new();
-        let on_row = |version, _: &_| versions.push(version);
+        let on_row = &mut |version, _: &_| versions.push(version);
         self.for_each_event(outbox, (ids.0, &uuids), Some((route, routes.1)), on_row)
             .await?;
         self.delete_versions(outbox, ids.0, &Vec::from_iter(&versions))

@@ -41,7 +41,6 @@ use crate::ops::ConnectorStatus;
 use crate::relay::event::translation;
 use crate::relay::log::gaps::Gaps;
 use crate::sink::{Span, TopicReader, TopicState};
-use crate::source::postgres::Database;
 
 /// The maximum interval between cleanup runs.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
@@ -103,12 +102,12 @@ impl CleanupTask {
     async fn clean(&self, last_success: SystemTime) -> Result<(), Failure> {
         self.require_no_gap()?;
         let source = &self.config.source;
-        let database = Database::connect(source).await?;
+        let database = self.gaps.servers().connect(source, None).await?;
         database.prepare_for_cleaning().await?;
         let until = unix_millis(clock::wall_time()) - self.delay_millis();
         let mut translator = translation::translator(&self.config, "")?;
         let delivered_topics = self.status.delivered_topics();
-        let surveyor = Surveyor::new(self, &database, delivered_topics.len());
+        let surveyor = Surveyor::new(self, &*database, delivered_topics.len());
         let mut tables = surveyor.load_tables(&mut translator).await?;
         for table in &tables {
             table.metrics.record_cleanup(last_success);
@@ -121,7 +120,7 @@ impl CleanupTask {
         {
             let reader = store.open_reader(READ_TIMEOUT, None).await;
             let reader = reader.map_err(read_error)?;
-            let mut deleter = Deleter::new(&database, &mut translator, &mut tables, until);
+            let mut deleter = Deleter::new(&*database, &mut translator, &mut tables, until);
             self.clean_topics(&reader, &mut deleter, &surveyed).await?;
             if let Err(error) = self.clean_topics(&reader, &mut deleter, &learned).await {
                 self.require_no_gap()?;

@@ -18,16 +18,12 @@ pub(crate) async fn run_wal(
     context: RunContext<'_>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
-    let status = context.status;
-    let cleanup_progress = CleanupProgress::default();
-    let gaps = Gaps::new(config, Arc::new(NetworkServer), status);
-    let cleanup = || cleanup::start(config, status, &cleanup_progress, &gaps);
-    let _resolver = gaps::start(config, status, &gaps);
-    let connector = WalConnector::new(config, context, gaps.clone(), &cleanup, None);
-    supervise(connector, process_mode).await.map(drop)
+    let gaps = Gaps::new(config, Arc::new(NetworkServer), context.status);
+    let _resolver = gaps::start(config, context.status, &gaps);
+    stream_wal(config, context, gaps, process_mode).await
 }
 
-/// Runs the WAL loop without the audit and the cleanup, which read tables and so need a real server.
+/// Runs the WAL loop without the automatic audit, which needs a real server.
 #[cfg(test)]
 pub(crate) async fn run_wal_on(
     servers: Arc<dyn crate::source::postgres::SlotServer>,
@@ -35,8 +31,20 @@ pub(crate) async fn run_wal_on(
     context: RunContext<'_>,
 ) -> Result<(), RunFailure> {
     let gaps = Gaps::new(config, servers, context.status);
-    let connector = WalConnector::new(config, context, gaps, &tokio::task::JoinSet::new, None);
-    supervise(connector, ProcessMode::Alone).await.map(drop)
+    stream_wal(config, context, gaps, ProcessMode::Alone).await
+}
+
+async fn stream_wal(
+    config: &PostgresSettings,
+    context: RunContext<'_>,
+    gaps: Gaps,
+    process_mode: ProcessMode,
+) -> Result<(), RunFailure> {
+    let status = context.status;
+    let cleanup_progress = CleanupProgress::default();
+    let cleanup = || cleanup::start(config, status, &cleanup_progress, &gaps);
+    let connector = WalConnector::new(config, context, gaps.clone(), &cleanup, None);
+    supervise(connector, process_mode).await.map(drop)
 }
 
 pub(crate) async fn run_changes(

@@ -2,7 +2,7 @@
 //!
 //! - `kafka` is an idempotent client, and `transactions` adds transactions to it.
 //! - `queue` and `exchange` are transports for the production queued producer.
-//! - `offsets` is the topic with a change log's position.
+//! - `offsets` is the topic with a change log's position, and `records` has those that cleanup reads.
 //! - `meter` shows the oracle what a producer holds.
 
 mod exchange;
@@ -10,6 +10,7 @@ mod kafka;
 mod meter;
 mod offsets;
 mod queue;
+mod records;
 mod transactions;
 
 use std::collections::BTreeMap;
@@ -29,8 +30,8 @@ use super::world::{World, delay, millis};
 use crate::model::OutgoingRecord;
 use crate::sink::queued::QueuedProducer;
 use crate::sink::{
-    Capabilities, Endpoint, NoTransactions, OffsetTopic, PositionTopic, Reports, SinkDriver,
-    SinkError, SinkProducer, TransactionalSink,
+    Capabilities, Endpoint, NoTransactions, OffsetTopic, PositionTopic, RecordStore, Reports,
+    SinkDriver, SinkError, SinkProducer, TransactionalSink,
 };
 use transactions::Coordinator;
 
@@ -277,6 +278,10 @@ impl SinkDriver for BrokerAccess {
     fn offset_topic(&self, _: PositionTopic) -> Option<Arc<dyn OffsetTopic>> {
         let record = self.broker().offset_record.clone()?;
         Some(Arc::new(offsets::Offsets(self.clone(), record)))
+    }
+
+    fn records(&self) -> Result<&dyn RecordStore, &'static str> {
+        Ok(self)
     }
 
     fn transactions(&self) -> Result<&dyn TransactionalSink, NoTransactions> {

@@ -20,6 +20,7 @@ use super::oracle::{EventNumber, Row};
 use super::process::Process;
 use super::world::World;
 use crate::config::PostgresSettings;
+use crate::model::SlotName;
 use crate::relay::{RunContext, RunFailure};
 
 /// What a process needs to run a connector or a command.
@@ -30,7 +31,7 @@ pub(super) struct Launch<'l> {
     pub(super) context: RunContext<'l>,
 }
 
-/// A database with one outbox. It tells the oracle whenever it may forget an event.
+/// A database with one or two outboxes. It tells the oracle whenever it may forget an event.
 #[async_trait(?Send)]
 pub(super) trait Database {
     fn network(&self) -> &Network;
@@ -64,19 +65,29 @@ pub(super) trait Database {
     /// Does what the manual says after the cause of a rejection has been fixed.
     fn retry(&self, _event: EventNumber) {}
 
-    /// Does what the manual says after a connector has failed because events are gone.
-    fn accept_loss(&self) {}
+    /// Runs `outboxd skip` for a stretch of the log that is gone, and returns whether that worked.
+    async fn skip_gap(&self, _launch: Launch<'_>, _place: String) -> bool {
+        false
+    }
+
+    /// Closes the stored gaps that have ended.
+    fn close_gaps(&self) {}
+
+    /// Records that the connector's file now lists this table.
+    fn on_listed(&self, _table: usize) {}
+
+    /// Records that the file names a slot that does not exist yet.
+    fn on_slot_renamed(&self, _slot: &SlotName) {}
 
     /// Injects an incident, unless it can have no effect now.
     fn inject(&self, fault: Fault);
 }
 
-pub(super) fn create(world: &Arc<World>, config: &PostgresSettings) -> Box<dyn Database> {
-    let tables = config.source.tables.clone();
+pub(super) fn create(world: &Arc<World>) -> Box<dyn Database> {
     match world.options.source {
         Source::Wal => Box::new(wal::WalDatabase::new(world)),
-        Source::Changes => Box::new(changes::ChangeDatabase::new(world, tables)),
-        Source::Table(_) => Box::new(table::TableDatabase::new(world, tables)),
+        Source::Changes => Box::new(changes::ChangeDatabase::new(world)),
+        Source::Table(_) => Box::new(table::TableDatabase::new(world)),
     }
 }
 

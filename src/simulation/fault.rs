@@ -71,6 +71,9 @@ faults! {
     RowUpdate: Incident,
     /// An operator makes a delivered row pending again.
     RowReset: Incident,
+    /// The connector is deployed with the second table added to its list, or left out.
+    NewTableList: Incident,
+    NewSlotName: Incident,
 
     /// A transaction commits after one that started later.
     LateCommit: Workload,

@@ -1,23 +1,27 @@
 //! The faults that are injected at a planned time.
 
+use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::fault::Fault;
+use super::milestone::Milestone;
 use super::options::{SESSION_TIMEOUT, Source};
 use super::plan::ROUTES;
 use super::process::Life;
 use super::replica::Instance;
-use super::scenario::{NewEvent, Scenario};
+use super::scenario::{NewEvent, Scenario, event};
 use super::world::{delay, latency, millis};
 
 /// The number of steps within which a process crashes or freezes. An event takes about ten.
 const MAX_STEPS: u32 = 40;
+/// The time in which an undisturbed connector notices a new outbox.
+const MAX_PUBLICATION_DELAY: Duration = Duration::from_secs(12);
 
 impl Scenario {
     /// Injects an incident, and returns once it is over.
-    pub(super) async fn inject(&self, fault: Fault) {
+    pub(super) async fn inject(self: &Rc<Self>, fault: Fault) {
         let duration = if fastrand::bool() {
             delay()
         } else {
@@ -46,6 +50,7 @@ impl Scenario {
                 return;
             }
             Fault::LostPosition => return self.drop_unread_events().await,
+            Fault::NewTableList | Fault::NewSlotName => return self.redeploy(fault).await,
             Fault::Failover => return self.fail_over().await,
             _ => return self.database.inject(fault),
         }
@@ -111,17 +116,34 @@ impl Scenario {
         }
     }
 
+    /// Writes to the second table before and after the connector publishes it, and injects the incident
+    /// while the earlier rows are being sent.
+    pub(super) async fn add_outbox(self: &Rc<Self>, incident: Option<Fault>) {
+        let tenant_event = NewEvent {
+            table: 1,
+            ..event("tenant")
+        };
+        let events = vec![tenant_event; fastrand::usize(1..=5)];
+        self.write(&events, Duration::ZERO).await;
+
+        let published = self.world.wait_for(Milestone::Backfill);
+        if timeout(MAX_PUBLICATION_DELAY, published).await.is_err() {
+            return;
+        }
+
+        self.write(&events, Duration::ZERO).await;
+        sleep(millis(0..=30)).await;
+        if let Some(incident) = incident {
+            self.inject(incident).await;
+        }
+    }
+
     /// Promotes a standby, to which the application writes before the replicas are back.
     async fn fail_over(&self) {
         self.database.inject(Fault::Failover);
         for _ in 0..fastrand::usize(..8) {
-            let event = NewEvent {
-                route: ROUTES[0],
-                key: "promoted".to_owned(),
-                size: 0,
-            };
-            self.write(&vec![event; fastrand::usize(1..=3)], Duration::ZERO)
-                .await;
+            let events = vec![event("promoted"); fastrand::usize(1..=3)];
+            self.write(&events, Duration::ZERO).await;
         }
     }
 

@@ -17,6 +17,19 @@ macro_rules! milestones {
 }
 
 milestones! {
+    CreatedPublication,
+    /// The WAL's snapshot has sent rows, and the slot has been created.
+    SnapshotWithRows,
+    RepeatedSnapshot,
+    /// A running connector has published a new outbox.
+    Backfill,
+    ResumedBackfill,
+    /// Cleanup has deleted a row of a streamed table.
+    CleanedRow,
+    /// Retention has deleted a row of a polled table.
+    ExpiredRow,
+    /// An operator's command has passed a stretch of a change log that was gone.
+    AcceptedGap,
     /// The WAL loop has detected a backlog, and Kafka has received the records that it gathered.
     GatheredFromWal,
     /// The same for the change loop.

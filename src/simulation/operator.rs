@@ -2,12 +2,14 @@
 
 use tokio::time::{sleep, timeout};
 
+use super::database::Launch;
 use super::fault::Fault;
+use super::milestone::Milestone;
 use super::options::{SESSION_TIMEOUT, Sink};
-use super::oracle::EventNumber;
+use super::oracle::{EventNumber, INVALID_ROUTE};
 use super::process::Life;
 use super::replica::Instance;
-use super::scenario::{INVALID_ROUTE, Scenario};
+use super::scenario::Scenario;
 use super::world::millis;
 use crate::config::OnFatal;
 
@@ -17,13 +19,12 @@ impl Scenario {
         let mut last_poisons = Vec::new();
         loop {
             sleep(millis(500..=4000)).await;
-            // Only a connector that has failed has put the loss on record.
-            if self.replicas.iter().any(|replica| {
-                let has_failed = replica.instance().is_some_and(|it| it.status.has_failed());
-                has_failed || replica.has_exited_with_error.get()
-            }) {
-                self.database.accept_loss();
+            self.accept_reported_gap().await;
+            // An open gap would keep cleanup from ever running again.
+            if self.world.options.has_cleanup() && self.database.is_drained() {
+                self.database.close_gaps();
             }
+
             let mut poisons = self.database.pending();
             poisons.retain(|event| self.world.oracle().is_poison(*event));
             // A log stops at the first. In a table, a dead row also blocks earlier rows with its key.
@@ -64,18 +65,48 @@ impl Scenario {
         self.skip(event).await;
     }
 
-    /// Runs `outboxd skip` or its equivalent, and interrupts it if it keeps waiting.
+    /// Runs `outboxd skip` or its equivalent.
     pub(super) async fn skip(&self, event: EventNumber) {
         self.world.record("operator", format_args!("skips {event}"));
         self.world.oracle().excuse(event);
-        let mut instance = Instance::new(self, "skip");
-        instance.config.on_fatal = OnFatal::Exit;
-        self.is_skipping.set(true);
-        let skip = instance.run(async |launch| self.database.skip(launch, event).await);
-        if let Ok(Some(true)) = timeout(2 * SESSION_TIMEOUT, skip).await {
+        if self
+            .run_skip(async |launch| self.database.skip(launch, event).await)
+            .await
+        {
             self.world.on_effect("operator", Fault::Skip);
         }
+    }
+
+    /// Runs the command that a failed connector has printed for a stretch of its log that is gone.
+    async fn accept_reported_gap(&self) {
+        let place = self.replicas.iter().find_map(|replica| {
+            let message = replica.failure()?;
+            let (_, arguments) = message.split_once(" --transaction --position ")?;
+            arguments.split(' ').next().map(str::to_owned)
+        });
+        let Some(place) = place else {
+            return;
+        };
+
+        self.world
+            .record("operator", format_args!("accepts the gap at {place}"));
+        if self
+            .run_skip(async |launch| self.database.skip_gap(launch, place).await)
+            .await
+        {
+            self.world.on_reached("operator", Milestone::AcceptedGap);
+        }
+    }
+
+    /// Runs a command in a process of its own, and returns whether it has succeeded in time.
+    async fn run_skip(&self, command: impl AsyncFnOnce(Launch<'_>) -> bool) -> bool {
+        let mut instance = Instance::new(self, "skip");
+        instance.config.on_fatal = OnFatal::Exit;
+
+        self.is_skipping.set(true);
+        let result = timeout(2 * SESSION_TIMEOUT, instance.run(command)).await;
         instance.process.set_life(Life::Exited, 0);
         self.is_skipping.set(false);
+        result == Ok(Some(true))
     }
 }

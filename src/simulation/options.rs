@@ -5,14 +5,17 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use crate::config::{self, Environment, OnFatal, PoisonPolicy, PostgresSettings};
-use crate::model::TopicName;
+use crate::model::{TableSelection, TopicName};
 use crate::sink::TransactionOptions;
 use crate::source::poll::{Instances, OnRefusal};
+use crate::source::postgres::{PublicationAutocreate, SnapshotMode};
 
 pub(super) const DEAD_LETTER_TOPIC: &str = "dead";
 /// The time after which the database ends the session of a silent instance.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TABLE_COUNT: usize = 2;
+pub(super) const CLEANUP_DELAY: Duration = Duration::from_secs(3);
 
 const SETTINGS: &str = "
 connector.class=io.debezium.connector.postgresql.PostgresConnector
@@ -21,7 +24,6 @@ database.hostname=unused
 database.user=relay
 database.dbname=claims
 topic.prefix=simulated
-table.include.list=public.outbox
 transforms=outbox
 transforms.outbox.type=io.debezium.transforms.outbox.EventRouter
 transforms.outbox.route.topic.replacement=${routedByValue}
@@ -33,8 +35,24 @@ outboxd.sink.type=null
 
 static WAL: LazyLock<PostgresSettings> =
     LazyLock::new(|| load("slot.name=claims\npublication.name=claims_pub"));
-static POLLING: LazyLock<PostgresSettings> =
-    LazyLock::new(|| load("outboxd.source.mode=poll\noutboxd.poll.interval.ms=1000"));
+static POLLING: LazyLock<PostgresSettings> = LazyLock::new(|| {
+    load(
+        "outboxd.source.mode=poll\noutboxd.poll.interval.ms=1000\ntable.include.list=public.outbox",
+    )
+});
+static SELECTIONS: LazyLock<[TableSelection; 3]> = LazyLock::new(|| {
+    let lists = [
+        "public.outbox,public.events",
+        "public.outbox",
+        "public.outbx",
+    ];
+    lists.map(|list| {
+        load(&format!("table.include.list={list}"))
+            .source
+            .tables
+            .clone()
+    })
+});
 
 fn load(source: &str) -> PostgresSettings {
     let mut file = tempfile::NamedTempFile::with_suffix(".properties").unwrap();
@@ -47,6 +65,26 @@ fn load(source: &str) -> PostgresSettings {
 pub(super) fn preload() {
     LazyLock::force(&WAL);
     LazyLock::force(&POLLING);
+    LazyLock::force(&SELECTIONS);
+}
+
+/// The tables that the connector's file lists.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Listing {
+    Both,
+    First,
+    /// A misspelt name.
+    Neither,
+}
+
+impl Listing {
+    pub(super) fn includes(self, table: usize) -> bool {
+        self == Self::Both || self == Self::First && table == 0
+    }
+
+    pub(super) fn selection(self) -> TableSelection {
+        SELECTIONS[self as usize].clone()
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,8 +112,21 @@ pub(super) struct Options {
     pub(super) has_exchanges: bool,
     /// Whether a change log's position is in the broker's offsets topic.
     pub(super) has_offsets_topic: bool,
-    /// Whether a change log's connector starts with a snapshot.
+    /// Whether a log's connector sends the rows from before it had a position (`snapshot.mode`).
     pub(super) has_snapshot: bool,
+    /// Whether a change log's connector takes a snapshot instead of stopping at a gap.
+    pub(super) accepts_gaps: bool,
+    /// Whether the slot and the publication exist before the first start.
+    pub(super) has_slot: bool,
+    pub(super) publishes_all_tables: bool,
+    /// The number of tables at first. On the WAL, the application creates any other when it needs it.
+    pub(super) tables: usize,
+    /// The tables that the file lists at first.
+    pub(super) listing: Listing,
+    /// Whether outboxd deletes delivered rows: cleanup on the WAL, or a polled table's retention.
+    pub(super) deletes_rows: bool,
+    /// Whether a polled table's key is its UUID, instead of a number.
+    pub(super) has_uuid_key: bool,
     pub(super) replicas: usize,
     pub(super) has_dead_letters: bool,
     pub(super) exits_on_fatal: bool,
@@ -106,6 +157,13 @@ impl Options {
             has_exchanges: false,
             has_offsets_topic: false,
             has_snapshot: false,
+            accepts_gaps: false,
+            has_slot: true,
+            publishes_all_tables: false,
+            tables: 1,
+            listing: Listing::Both,
+            deletes_rows: false,
+            has_uuid_key: false,
             replicas: 1,
             has_dead_letters: false,
             exits_on_fatal: false,
@@ -128,6 +186,16 @@ impl Options {
         matches!(self.source, Source::Table(_))
     }
 
+    /// Returns whether the connector would publish the second table once that is created.
+    pub(super) fn can_add_outbox(&self) -> bool {
+        let is_table_awaited = self.tables == 1 && self.listing == Listing::Both;
+        self.source == Source::Wal && is_table_awaited && !self.publishes_all_tables
+    }
+
+    pub(super) fn has_cleanup(&self) -> bool {
+        self.source == Source::Wal && self.deletes_rows
+    }
+
     /// Returns the connector's settings, apart from its sink.
     pub(super) fn settings(&self) -> PostgresSettings {
         let mut config = PostgresSettings::clone(if self.is_polled() { &POLLING } else { &WAL });
@@ -135,6 +203,19 @@ impl Options {
             (polling.instances, polling.on_refusal) = (instances, self.on_refusal);
             polling.queue.max_attempts = self.max_attempts;
         }
+
+        config.source.tables = self.listing.selection();
+        config.source.snapshot_order = vec!["id".to_owned()];
+        if !self.has_snapshot {
+            config.source.snapshot = SnapshotMode::NoData;
+        }
+        config.source.autocreate = if self.publishes_all_tables {
+            PublicationAutocreate::AllTables
+        } else {
+            PublicationAutocreate::Filtered
+        };
+        config.cleanup_after = self.has_cleanup().then_some(CLEANUP_DELAY);
+
         config.delivery.max_queue_size = self.max_events;
         config.delivery.max_queue_bytes = self.max_bytes;
         config.delivery.shutdown_timeout = SHUTDOWN_TIMEOUT;

@@ -3,7 +3,11 @@
 //! It knows what the application has committed, and sees what the broker stores and what the
 //! database may forget. It uses no code of the relay's, and never asks the relay anything.
 
+use std::collections::BTreeSet;
 use std::fmt;
+
+/// The route that no topic can have.
+pub(super) const INVALID_ROUTE: &str = "not a topic!";
 
 /// The index of an event, in the order of insertion.
 pub(super) type EventNumber = usize;
@@ -16,6 +20,17 @@ pub(super) struct Row {
     pub(super) route: String,
     pub(super) key: String,
     pub(super) payload: String,
+    /// The index of its table.
+    pub(super) table: usize,
+    /// Whether the transaction that inserts it also deletes it.
+    pub(super) is_deleted: bool,
+}
+
+impl Row {
+    /// Returns the values of the columns.
+    pub(super) fn values(&self) -> [&str; 4] {
+        [&self.id, &self.route, &self.key, &self.payload]
+    }
 }
 
 /// A record, as a consumer reads it.
@@ -36,6 +51,8 @@ pub(super) struct Promises {
     /// Whether later events may pass one that was refused.
     pub(super) passes_refused: bool,
     pub(super) has_no_duplicates: bool,
+    /// Whether a skipped or dead-lettered event's row is kept too.
+    pub(super) keeps_unsent_rows: bool,
     pub(super) max_events: usize,
     pub(super) max_bytes: usize,
 }
@@ -54,6 +71,8 @@ pub(super) enum Violation {
     /// The database was told to forget an event that the broker does not have.
     ConfirmedEarly(EventNumber),
     ConfirmedBackwards,
+    /// outboxd deleted a row that is still needed to send its event.
+    DeletedEarly(EventNumber),
     OverBudget {
         events: usize,
         bytes: usize,
@@ -74,6 +93,7 @@ impl fmt::Display for Violation {
             Self::Duplicated(event) => write!(f, "event {event} was duplicated"),
             Self::ConfirmedEarly(event) => write!(f, "event {event} was confirmed undelivered"),
             Self::ConfirmedBackwards => f.write_str("a connection confirmed an earlier position"),
+            Self::DeletedEarly(event) => write!(f, "event {event} was deleted undelivered"),
             Self::OverBudget { events, bytes } => {
                 write!(f, "{events} events with {bytes} bytes exceed the budget")
             }
@@ -94,7 +114,11 @@ struct Event {
     is_committed: bool,
     /// Whether the current version has yet to be delivered.
     is_owed: bool,
-    /// Whether its loss is on record, or the database itself has lost it.
+    /// Whether it is in its own topic.
+    has_record: bool,
+    /// Whether outboxd has deleted its row.
+    is_cleaned: bool,
+    /// Whether a stored gap covers it, a user has given it up, or the database itself has lost it.
     is_excused: bool,
     may_be_passed: bool,
     deliveries: usize,
@@ -106,6 +130,8 @@ struct Event {
 pub(super) struct Oracle {
     promises: Promises,
     events: Vec<Event>,
+    /// The tables that the connector's file does not list. Their events are owed once it does.
+    unlisted_tables: BTreeSet<usize>,
 }
 
 impl Oracle {
@@ -113,13 +139,13 @@ impl Oracle {
         Self {
             promises,
             events: Vec::new(),
+            unlisted_tables: BTreeSet::new(),
         }
     }
 
     // === The application and the operator ===
 
-    /// Records an uncommitted row. Rows with the same key must commit in this order, and have one topic
-    /// unless they are poison.
+    /// Records an uncommitted row. Rows with the same key must commit in this order, and be in one table.
     pub(super) fn on_inserted(&mut self, row: Row, is_poison: bool) {
         let Promises {
             has_dead_letters,
@@ -132,6 +158,8 @@ impl Oracle {
             is_poison,
             is_committed: false,
             is_owed: false,
+            has_record: false,
+            is_cleaned: false,
             is_excused: false,
             may_be_passed: is_poison && (has_dead_letters || passes_refused),
             deliveries: 0,
@@ -166,6 +194,14 @@ impl Oracle {
         self.promises.has_no_duplicates = false;
     }
 
+    pub(super) fn set_listed(&mut self, table: usize, is_listed: bool) {
+        if is_listed {
+            self.unlisted_tables.remove(&table);
+        } else {
+            self.unlisted_tables.insert(table);
+        }
+    }
+
     /// Records that an event need not be delivered.
     pub(super) fn excuse(&mut self, number: EventNumber) {
         self.events[number].is_excused = true;
@@ -191,13 +227,17 @@ impl Oracle {
             return Err(Violation::DeadLettered(number));
         }
         event.is_owed &= !is_current && !record.is_dead_letter;
+        event.has_record |= !record.is_dead_letter;
         event.deliveries += 1;
         if self.promises.has_no_duplicates && event.deliveries > event.max_deliveries {
             return Err(Violation::Duplicated(number));
         }
         let is_ahead = |other: &&Event| {
             let is_awaited = other.is_committed && !other.is_excused && !other.may_be_passed;
-            is_awaited && other.deliveries == 0 && other.row.key == event.row.key
+            // An event without a destination holds back its key in every topic.
+            let shares_topic =
+                [event.row.route.as_str(), INVALID_ROUTE].contains(&other.row.route.as_str());
+            is_awaited && other.deliveries == 0 && other.row.key == event.row.key && shares_topic
         };
         let is_ordered = self.promises.has_key_order && !record.is_dead_letter;
         match earlier.iter().find(is_ahead) {
@@ -257,6 +297,22 @@ impl Oracle {
         }
     }
 
+    /// Judges that outboxd has deleted a row.
+    pub(super) fn on_deleted(&mut self, number: EventNumber) -> Verdict {
+        let event = &mut self.events[number];
+        event.is_cleaned = true;
+
+        let is_needed = if self.promises.keeps_unsent_rows {
+            !event.has_record
+        } else {
+            event.is_owed && !event.is_excused
+        };
+        if is_needed {
+            return Err(Violation::DeletedEarly(number));
+        }
+        Ok(())
+    }
+
     /// Judges the end of a run, at which the database has nothing pending.
     pub(super) fn on_drained(&self) -> Verdict {
         let lost = (0..self.events.len()).find(|number| self.is_owed(*number));
@@ -265,9 +321,19 @@ impl Oracle {
 
     // === Accessors ===
 
-    fn is_owed(&self, number: EventNumber) -> bool {
+    pub(super) fn is_owed(&self, number: EventNumber) -> bool {
         let event = &self.events[number];
-        event.is_owed && !event.is_excused
+        event.is_owed && !event.is_excused && self.is_listed(event.row.table)
+    }
+
+    /// Returns the events whose rows outboxd has deleted.
+    pub(super) fn cleaned(&self) -> Vec<EventNumber> {
+        let events = self.events.iter().filter(|event| event.is_cleaned);
+        events.map(|event| event.row.number).collect()
+    }
+
+    pub(super) fn is_listed(&self, table: usize) -> bool {
+        !self.unlisted_tables.contains(&table)
     }
 
     /// Returns the event with this ID, which ends with its number.
@@ -298,6 +364,7 @@ mod tests {
         has_dead_letters: true,
         passes_refused: false,
         has_no_duplicates: true,
+        keeps_unsent_rows: true,
         max_events: 2,
         max_bytes: 100,
     };
@@ -323,6 +390,8 @@ mod tests {
                 route,
                 key,
                 payload,
+                table: 0,
+                is_deleted: false,
             };
             oracle.on_inserted(row, false);
         }
@@ -373,6 +442,21 @@ mod tests {
         assert_eq!(oracle.on_drained(), Ok(()));
         oracle.on_reset(1);
         assert_eq!(oracle.on_drained(), Err(Violation::Lost(1)));
+    }
+
+    #[test]
+    fn row_is_deleted_only_once_it_is_not_needed() {
+        let mut oracle = oracle();
+        oracle.on_stored(&record(0)).unwrap();
+        assert_eq!(oracle.on_deleted(0), Ok(()));
+
+        oracle.excuse(1);
+        assert_eq!(oracle.on_deleted(1), Err(Violation::DeletedEarly(1)));
+        oracle.promises.keeps_unsent_rows = false;
+        assert_eq!(oracle.on_deleted(1), Ok(()));
+
+        oracle.on_reset(0);
+        assert_eq!(oracle.on_deleted(0), Err(Violation::DeletedEarly(0)));
     }
 
     #[test]

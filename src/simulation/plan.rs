@@ -13,8 +13,9 @@ use tokio::time::sleep;
 
 use super::broker::SIZE_LIMIT;
 use super::fault::{Fault, Kind};
-use super::options::{Options, Sink, Source};
-use super::scenario::{INVALID_ROUTE, NewEvent, harmless_faults, simulate};
+use super::options::{Listing, Options, Sink, Source};
+use super::oracle::INVALID_ROUTE;
+use super::scenario::{NewEvent, harmless_faults, simulate};
 use super::world::Outcome;
 use crate::source::poll::{Instances, OnRefusal};
 
@@ -25,6 +26,8 @@ enum Action {
     /// A transaction, and the time for which it stays open.
     Write(Vec<NewEvent>, Duration),
     Inject(Fault),
+    /// The creation of the second table, and an incident during its backfill.
+    AddOutbox(Option<Fault>),
 }
 
 pub(super) struct Plan {
@@ -53,13 +56,21 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
     };
     let (sink, replicas) = (pick(rng, sinks), rng.usize(1..=2));
     let has_dead_letters = rng.u8(..3) == 0;
+    let has_snapshot = !matches!(source, Table(_)) && rng.bool();
+    let has_uuids = rng.u8(..4) > 0;
     Options {
         source,
         sink,
         has_exchanges: seed % 2 == 1,
         has_offsets_topic: source == Changes && sink == Kafka && !seed.is_multiple_of(3),
-        // Without dead letters, only the deletion of a poison row lets a snapshot complete.
-        has_snapshot: source == Changes && has_dead_letters && !seed.is_multiple_of(5),
+        has_snapshot,
+        accepts_gaps: source == Changes && has_snapshot && rng.bool(),
+        has_slot: source != Wal || rng.bool(),
+        publishes_all_tables: rng.u8(..4) == 0,
+        tables: rng.usize(1..=2),
+        listing: pick(rng, &[Listing::Both, Listing::Both, Listing::First]),
+        deletes_rows: (sink != Queued || source != Wal) && rng.u8(..3) == 0,
+        has_uuid_key: has_uuids && rng.bool(),
         replicas,
         has_dead_letters,
         exits_on_fatal: rng.u8(..4) == 0,
@@ -67,7 +78,7 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
         max_attempts: rng.i32(1..=3),
         max_events: pick(rng, &[1, 3, 8, 64, 64]),
         max_bytes: pick(rng, &[600, 2000, 1 << 20]),
-        has_uuids: rng.u8(..4) > 0,
+        has_uuids,
         partitions: rng.u8(1..=4),
         batch_size: pick(rng, &[1, 3, 16]),
         client_queue: pick(rng, &[2, 1000, 1000]),
@@ -84,7 +95,12 @@ fn can_occur(fault: Fault, options: Options) -> bool {
         Fault::RowUpdate | Fault::RowReset => options.is_polled(),
         Fault::StalePosition | Fault::LostPosition => !options.is_polled(),
         Fault::MissingBinding => options.sink == Sink::Queued && options.has_exchanges,
-        Fault::Failover => options.source == Source::Wal,
+        Fault::Failover | Fault::NewSlotName => options.source == Source::Wal,
+        Fault::NewTableList => options.source == Source::Wal || options.tables > 1,
+        // Without dead letters, only the deletion of a poison row lets a snapshot complete.
+        Fault::OversizedEvent | Fault::UnroutableEvent => {
+            options.has_dead_letters || !options.has_snapshot
+        }
         _ => fault.kind() != Kind::Consequence,
     }
 }
@@ -104,14 +120,28 @@ fn choose_faults(rng: &mut Rng, options: Options) -> BTreeSet<Fault> {
                 fault,
                 Fault::DelayedRequest | Fault::Failover | Fault::RowReset
             );
-        can_occur(*fault, options) && rng.f32() < if is_favoured { 0.6 } else { share }
+        let probability = match fault {
+            _ if is_favoured => 0.6,
+            // A new slot ends whatever the old one was in the middle of.
+            Fault::NewSlotName => share / 4.0,
+            _ => share,
+        };
+        can_occur(*fault, options) && rng.f32() < probability
     };
     candidates.into_iter().filter(is_chosen).collect()
 }
 
 /// Returns the transactions. Like an application that locks its aggregates, it never has two open
 /// transactions with the same key.
-fn choose_workload(rng: &mut Rng, faults: &BTreeSet<Fault>) -> Vec<(u64, Action)> {
+fn choose_workload(
+    rng: &mut Rng,
+    options: Options,
+    faults: &BTreeSet<Fault>,
+) -> Vec<(u64, Action)> {
+    let has_second_table = options.tables > 1 || options.source == Source::Wal && rng.bool();
+    let has_key_with_two_topics = rng.u8(..3) == 0;
+    let deletes_at_once = !options.is_polled() && rng.u8(..4) == 0;
+
     let (mut time, mut locked_until) = (0, vec![0; rng.usize(2..=8)]);
     let mut actions = Vec::new();
     for _ in 0..rng.usize(6..=20) {
@@ -130,7 +160,13 @@ fn choose_workload(rng: &mut Rng, faults: &BTreeSet<Fault>) -> Vec<(u64, Action)
             let key = pick(rng, &keys);
             locked_until[key] = time + duration;
             events.push(NewEvent {
-                route: ROUTES[key % 3 / 2],
+                route: if has_key_with_two_topics && key < 2 {
+                    pick(rng, &ROUTES)
+                } else {
+                    ROUTES[key % 3 / 2]
+                },
+                table: if has_second_table { key % 2 } else { 0 },
+                is_deleted: deletes_at_once,
                 key: format!("k{key}"),
                 size: pick(rng, &[0, 20, 20, 300]),
             });
@@ -172,7 +208,7 @@ impl Plan {
         let rng = &mut Rng::with_seed(seed);
         let options = choose_options(rng, seed);
         let faults = choose_faults(rng, options);
-        let (mut actions, mut rates) = (choose_workload(rng, &faults), BTreeMap::new());
+        let (mut actions, mut rates) = (choose_workload(rng, options, &faults), BTreeMap::new());
         let writes = Vec::from_iter(actions.iter().map(|(time, _)| *time));
         for &fault in &faults {
             match fault.kind() {
@@ -188,10 +224,10 @@ impl Plan {
                 Kind::Request => drop(rates.insert(fault, pick(rng, &[0.02, 0.05, 0.2]))),
                 // Most incidents come just after a transaction, while its events are in flight.
                 Kind::Incident => {
-                    let max_count = if matches!(fault, Fault::RowUpdate | Fault::RowReset) {
-                        8
-                    } else {
-                        3
+                    let max_count = match fault {
+                        Fault::RowUpdate | Fault::RowReset => 8,
+                        Fault::NewSlotName => 1,
+                        _ => 3,
                     };
                     for _ in 0..rng.usize(1..=max_count) {
                         let max_delay = pick(rng, &[10, 40, 40, 400, 3000]);
@@ -202,6 +238,13 @@ impl Plan {
                 Kind::Workload | Kind::Consequence => {}
             }
         }
+        if options.can_add_outbox() {
+            let incidents = faults.iter().filter(|fault| fault.kind() == Kind::Incident);
+            let incident = rng.choice(Vec::from_iter(incidents.copied()));
+            let time = pick(rng, &writes) + rng.u64(..400);
+            actions.push((time, Action::AddOutbox(incident)));
+        }
+
         actions.sort_by_key(|(time, _)| *time);
         Self {
             seed,
@@ -223,11 +266,12 @@ impl Plan {
                         .set_harmless_faults(harmless_faults(self.options));
                 }
                 scenario.world.set_rates(self.rates.clone());
+                scenario.world.excuse_known_losses();
                 let starter = Rc::clone(&scenario);
                 let start = move || (0..starter.replicas.len()).for_each(|it| starter.start(it));
                 match self.actions.get(self.actions.len() / 3) {
-                    // A snapshot needs rows that predate the connector.
-                    Some(&(time, _)) if self.options.has_snapshot => {
+                    // A first start needs rows that predate the connector.
+                    Some(&(time, _)) if self.options.has_snapshot || !self.options.has_slot => {
                         drop(spawn_local(async move {
                             sleep(Duration::from_millis(time)).await;
                             start();
@@ -245,6 +289,7 @@ impl Plan {
                             Action::Write(events, duration) => {
                                 scenario.write(&events, duration).await
                             }
+                            Action::AddOutbox(incident) => scenario.add_outbox(incident).await,
                             Action::Inject(fault) => scenario.inject(fault).await,
                         }
                     })

@@ -31,7 +31,7 @@ pub(super) struct Instance {
 impl Instance {
     pub(super) fn new(scenario: &Scenario, name: &str) -> Self {
         let process = Process::new(name, &scenario.world);
-        let mut config = scenario.config.clone();
+        let mut config = scenario.config.borrow().clone();
         config.sink = Arc::new(BrokerAccess {
             broker: Arc::clone(&scenario.broker),
             process: Arc::clone(&process),
@@ -67,8 +67,8 @@ pub(super) struct Replica {
     pub(super) is_retired: Cell<bool>,
     /// Whether it has a process, or is about to start one.
     pub(super) is_scheduled: Cell<bool>,
-    /// Whether its last process has exited with an error.
-    pub(super) has_exited_with_error: Cell<bool>,
+    /// The error with which its last process has exited.
+    exit_error: RefCell<Option<String>>,
 }
 
 impl Replica {
@@ -81,6 +81,17 @@ impl Replica {
         Some(self.instance()?.status.readiness())
     }
 
+    /// Returns the message with which the connector has failed or exited.
+    pub(super) fn failure(&self) -> Option<String> {
+        match self
+            .instance()
+            .filter(|instance| instance.status.has_failed())
+        {
+            Some(instance) => Some(instance.status.readiness().err()?.detail),
+            None => self.exit_error.borrow().clone(),
+        }
+    }
+
     /// Runs one process after another, until the replica is retired.
     pub(super) async fn run(&self, scenario: &Scenario, name: &str) {
         while !self.is_retired.get() {
@@ -90,12 +101,14 @@ impl Replica {
             let result = instance.run(async |launch| scenario.database.run(launch).await);
             let result = result.await;
             self.instance.take();
-            (self.has_exited_with_error).set(matches!(result, Some(Err(_))));
+            self.exit_error.take();
             match result {
                 None => {}
                 Some(Ok(())) => scenario.world.record(name, "has stopped"),
                 Some(Err(error)) => {
-                    (scenario.world).record(name, format_args!("exits: {}", ErrorChain(&error)));
+                    let error = ErrorChain(&error).to_string();
+                    scenario.world.record(name, format_args!("exits: {error}"));
+                    self.exit_error.replace(Some(error));
                     sleep(millis(1000..=2000)).await;
                 }
             }

@@ -1,6 +1,6 @@
 //! One run: a database, a broker and replicas, which a script writes to, disturbs and observes.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::{Arc, Once};
@@ -14,15 +14,13 @@ use super::broker::{Broker, SIZE_LIMIT};
 use super::database::{self, Database};
 use super::fault::Fault;
 use super::options::{self, Options, Sink, Source};
-use super::oracle::{Promises, Row, Violation};
+use super::oracle::{INVALID_ROUTE, Promises, Row, Violation};
 use super::replica::Replica;
 use super::world::{CURRENT, Outcome, World};
 use crate::config::PostgresSettings;
 use crate::model::Cause;
 use crate::source::poll::{Instances, OnRefusal};
 
-/// The route that no topic can have.
-pub(super) const INVALID_ROUTE: &str = "not a topic!";
 /// The time in which an expected state must be reached. It allows for several retries of a failed
 /// connector, which are 30 s apart.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -34,16 +32,31 @@ pub(super) struct NewEvent {
     pub(super) key: String,
     /// The size of the payload.
     pub(super) size: usize,
+    pub(super) table: usize,
+    /// Whether its transaction also deletes the row.
+    pub(super) is_deleted: bool,
+}
+
+/// Returns a small event with this key, in the first table and for the topic `claims`.
+pub(super) fn event(key: &str) -> NewEvent {
+    NewEvent {
+        route: "claims",
+        key: key.to_owned(),
+        size: 0,
+        table: 0,
+        is_deleted: false,
+    }
 }
 
 pub(super) struct Scenario {
     pub(super) world: Arc<World>,
-    pub(super) config: PostgresSettings,
+    pub(super) config: RefCell<PostgresSettings>,
     pub(super) database: Box<dyn Database>,
     pub(super) broker: Arc<Mutex<Broker>>,
     pub(super) replicas: Vec<Replica>,
     /// Whether `outboxd skip` is running.
     pub(super) is_skipping: Cell<bool>,
+    pub(super) is_redeploying: Cell<bool>,
 }
 
 /// Runs a script until it ends or the oracle objects. The faults decide whether duplicates may occur.
@@ -68,19 +81,16 @@ pub(super) fn simulate(
     let runtime = builder.enable_time().start_paused(true).build().unwrap();
     LocalSet::new().block_on(&runtime, async {
         let world = World::new(options, promises(options, faults));
-        let config = options.settings();
-        let (database, broker) = (
-            database::create(&world, &config),
-            Arc::<Mutex<Broker>>::default(),
-        );
+        let (database, broker) = (database::create(&world), Arc::<Mutex<Broker>>::default());
         broker.lock().offset_record = database.offset_record();
         let scenario = Rc::new(Scenario {
             database,
             broker,
             is_skipping: Cell::new(false),
+            is_redeploying: Cell::new(false),
             replicas: (0..options.replicas).map(|_| Replica::default()).collect(),
             world: Arc::clone(&world),
-            config,
+            config: RefCell::new(options.settings()),
         });
         (world.has_failed.run_until_cancelled(script(scenario))).await;
         world.take_outcome()
@@ -118,6 +128,7 @@ fn promises(options: Options, faults: &BTreeSet<Fault>) -> Promises {
         has_dead_letters: options.has_dead_letters,
         passes_refused: options.is_polled() && options.on_refusal == OnRefusal::Skip,
         has_no_duplicates: is_exactly_once || harmless_faults(options).iter().any(has_all_faults),
+        keeps_unsent_rows: !options.is_polled(),
         // One transaction is read while another is committed.
         max_events: options.max_events * if is_exactly_once { 2 } else { 1 },
         max_bytes: options.max_bytes,
@@ -159,6 +170,8 @@ impl Scenario {
             route: event.route.to_owned(),
             key: event.key.clone(),
             payload: format!("{number}{}", ".".repeat(event.size)),
+            table: event.table,
+            is_deleted: event.is_deleted,
         }));
         for row in &rows {
             let is_poison = row.route == INVALID_ROUTE || row.payload.len() > SIZE_LIMIT;

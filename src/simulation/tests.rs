@@ -2,6 +2,9 @@
 
 mod blocked_rows;
 mod contract;
+mod deletion;
+mod first_start;
+mod known_losses;
 mod missing_bindings;
 mod missing_topics;
 mod outages;
@@ -21,7 +24,7 @@ use super::milestone::Milestone;
 use super::options::Options;
 use super::oracle::EventNumber;
 use super::plan::Plan;
-use super::scenario::{NewEvent, Scenario, simulate};
+use super::scenario::{NewEvent, Scenario, event, simulate};
 use super::seeds;
 
 const CI_SEEDS: std::ops::Range<u64> = 0..2500;
@@ -33,15 +36,6 @@ fn check(options: Options, faults: &[Fault], script: impl AsyncFn(Rc<Scenario>))
         let faults = faults.iter().copied().collect();
         let outcome = simulate(seed, (options, &faults), &script);
         assert_eq!(outcome.violation, None, "{}", outcome.history.join("\n"));
-    }
-}
-
-/// Returns a small event with this key, for the topic `claims`.
-fn event(key: &str) -> NewEvent {
-    NewEvent {
-        route: "claims",
-        key: key.to_owned(),
-        size: 0,
     }
 }
 

@@ -4,16 +4,19 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::RangeInclusive;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::fault::{Fault, Kind};
+use super::known_loss::KnownLoss;
 use super::milestone::Milestone;
-use super::options::Options;
+use super::options::{Options, TABLE_COUNT};
 use super::oracle::{EventNumber, Oracle, Promises, Violation};
 
 thread_local! {
@@ -60,19 +63,28 @@ pub(super) struct World {
     rates: Mutex<BTreeMap<Fault, f32>>,
     /// If set, duplicates are allowed once none of these groups has every fault that took effect.
     harmless_faults: Mutex<Option<Vec<Vec<Fault>>>>,
+    excuses_known_losses: AtomicBool,
     outcome: Mutex<Outcome>,
+    on_milestone: Notify,
     pub(super) has_failed: CancellationToken,
 }
 
 impl World {
     pub(super) fn new(options: Options, promises: Promises) -> Arc<Self> {
+        let mut oracle = Oracle::new(promises);
+        for table in 0..TABLE_COUNT {
+            oracle.set_listed(table, options.listing.includes(table));
+        }
+
         let world = Arc::new(Self {
             options,
             started: Instant::now(),
-            oracle: Mutex::new(Oracle::new(promises)),
+            oracle: Mutex::new(oracle),
             rates: Mutex::default(),
             harmless_faults: Mutex::default(),
+            excuses_known_losses: AtomicBool::new(false),
             outcome: Mutex::default(),
+            on_milestone: Notify::new(),
             has_failed: CancellationToken::new(),
         });
         CURRENT.set(Arc::downgrade(&world));
@@ -117,11 +129,19 @@ impl World {
     pub(super) fn on_reached(&self, actor: impl Display, milestone: Milestone) {
         self.record(actor, format_args!("{milestone:?}"));
         self.outcome.lock().milestones.insert(milestone);
+        self.on_milestone.notify_waiters();
     }
 
     /// Returns whether the run has reached this state.
     pub(super) fn has_reached(&self, milestone: Milestone) -> bool {
         self.outcome.lock().milestones.contains(&milestone)
+    }
+
+    /// Returns as soon as the run has reached this state.
+    pub(super) async fn wait_for(&self, milestone: Milestone) {
+        while !self.has_reached(milestone) {
+            self.on_milestone.notified().await;
+        }
     }
 
     /// Records that a fault can explain duplicates from now on.
@@ -148,6 +168,32 @@ impl World {
     pub(super) fn on_confirmed(&self, event: EventNumber) {
         let verdict = self.oracle().on_confirmed(event);
         self.judge(verdict);
+    }
+
+    /// Judges that outboxd has deleted an event's row.
+    pub(super) fn on_deleted(&self, event: EventNumber) {
+        self.record("database", format_args!("deletes {event}"));
+        let verdict = self.oracle().on_deleted(event);
+        self.judge(verdict);
+    }
+
+    /// Records that these events need not be delivered. The reason completes "events that".
+    pub(super) fn excuse(&self, reason: impl Display, events: &[EventNumber]) {
+        if !events.is_empty() {
+            self.record("oracle", format_args!("excuses {events:?}, which {reason}"));
+        }
+        events.iter().for_each(|event| self.oracle().excuse(*event));
+    }
+
+    pub(super) fn excuse_known_losses(&self) {
+        self.excuses_known_losses.store(true, Ordering::Relaxed);
+    }
+
+    /// Records that outboxd is known to lose these events, unless they are delivered already.
+    pub(super) fn on_known_loss(&self, loss: KnownLoss, events: &[EventNumber]) {
+        if self.excuses_known_losses.load(Ordering::Relaxed) {
+            self.excuse(format_args!("can be lost by {loss:?}"), events);
+        }
     }
 
     /// Ends the run if the verdict is a violation.

@@ -87,7 +87,7 @@ pub struct BrokerError {
 }
 
 impl BrokerError {
-    pub(super) fn refusal(reason: impl std::fmt::Display) -> Self {
+    pub(crate) fn refusal(reason: impl std::fmt::Display) -> Self {
         Self {
             kind: BrokerErrorKind::Refused,
             reasons: reason.to_string(),

@@ -1,13 +1,14 @@
 //! An in-memory polled table for testing the loop without servers.
 //!
 //! It is compiled only into test builds and passes the same contract tests as the databases. Its
-//! rows are numbered, and are read through the same cursor as a numbered SQL table. `changes` is a
-//! change log of that table, and `application` has the statements of other sessions.
+//! rows are read through the same cursor as those of an SQL table, by number or as in `ordered`.
+//! `changes` is a change log of such tables, and `application` has the statements of other sessions.
 
 #[cfg(test)]
 mod application;
 #[cfg(test)]
 pub(crate) mod changes;
+mod ordered;
 mod reader;
 mod session;
 #[cfg(test)]
@@ -29,6 +30,8 @@ use session::MemorySession;
 #[cfg(test)]
 pub(crate) use session::table;
 use state::MemoryState;
+#[cfg(test)]
+pub(crate) use state::Shape;
 
 /// The table `public.outbox`, with the columns `id`, `aggregatetype`, `aggregateid` and `payload`.
 /// Clones share it.

@@ -12,7 +12,7 @@ use crate::relay::audit::proof::{Digest, Evidence};
 use crate::relay::error::Failure;
 use crate::relay::event::{RecordDecoder, event_from_row, selected};
 use crate::sink::ConsumedRecord;
-use crate::source::postgres::{Database, RowVersion, StoredRow};
+use crate::source::postgres::{RowVersion, SlotSession, StoredRow};
 use crate::translate::avro::{Form, UnresolvedSchema};
 use crate::translate::{EventTranslator, Position, TranslationFailure};
 
@@ -39,7 +39,7 @@ pub(super) struct Batcher {
 
 /// The deletions of one cleanup run.
 pub(super) struct Deleter<'a> {
-    database: &'a Database,
+    database: &'a dyn SlotSession,
     translator: &'a mut EventTranslator,
     pub(super) tables: &'a mut [CleanupTable],
     /// The time before which a record must have been delivered, in Unix milliseconds.
@@ -101,7 +101,7 @@ impl Batcher {
 
 impl<'a> Deleter<'a> {
     pub(super) fn new(
-        database: &'a Database,
+        database: &'a dyn SlotSession,
         translator: &'a mut EventTranslator,
         tables: &'a mut [CleanupTable],
         until: i64,
@@ -196,7 +196,7 @@ impl<'a> Deleter<'a> {
             if ids.is_empty() {
                 continue;
             }
-            let on_row = |version, row: &StoredRow| {
+            let on_row = &mut |version, row: &StoredRow| {
                 let id = table.outbox.table.id;
                 candidates.extend(to_candidate(
                     self.translator,

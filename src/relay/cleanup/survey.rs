@@ -10,7 +10,7 @@ use crate::ops::TableMetrics;
 use crate::relay::audit::TIME_ZONE_MS;
 use crate::relay::error::Failure;
 use crate::relay::replay::sole_timestamp_column;
-use crate::source::postgres::{Database, OutboxFacts};
+use crate::source::postgres::{OutboxFacts, SlotSession};
 use crate::translate::EventTranslator;
 
 /// The interval between surveys while the delivered topics reveal every new topic.
@@ -47,7 +47,7 @@ pub(super) struct CleanupTable {
 /// The surveys of one cleanup run.
 pub(super) struct Surveyor<'a> {
     task: &'a CleanupTask,
-    database: &'a Database,
+    database: &'a dyn SlotSession,
     interval: Duration,
 }
 
@@ -59,7 +59,11 @@ impl Survey {
 }
 
 impl<'a> Surveyor<'a> {
-    pub(super) fn new(task: &'a CleanupTask, database: &'a Database, topic_count: usize) -> Self {
+    pub(super) fn new(
+        task: &'a CleanupTask,
+        database: &'a dyn SlotSession,
+        topic_count: usize,
+    ) -> Self {
         let interval = match topic_count < MAX_DELIVERED_TOPICS {
             true => SURVEY_INTERVAL,
             false => FULL_LIST_SURVEY_INTERVAL,

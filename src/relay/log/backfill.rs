@@ -16,7 +16,9 @@ use crate::ops::ConnectorStatus;
 use crate::relay::delivery::DeliveryHealth;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
-use crate::source::postgres::{Database, OutboxFacts, RowReader, Server, SourceError, StreamFacts};
+use crate::source::postgres::{
+    OutboxFacts, Server, SlotReader, SlotSession, SourceError, StreamFacts,
+};
 
 /// The maximum number of tables that one transaction locks.
 const MAX_BATCH: usize = 200;
@@ -33,11 +35,11 @@ pub(crate) struct Backfiller<'c> {
 
 /// An open transaction that publishes tables.
 struct Uncommitted<'o> {
-    session: Database,
+    session: Box<dyn SlotSession>,
     outboxes: Vec<&'o OutboxFacts>,
     gap: Gap,
     /// A reader that sees exactly the rows that the stream will not contain.
-    reader: RowReader,
+    reader: Box<dyn SlotReader>,
 }
 
 impl Backfiller<'_> {
@@ -58,7 +60,7 @@ impl Backfiller<'_> {
         let gaps = stored.open.iter();
         for gap in gaps.filter(|gap| gap.has_backfill(BackfillState::Pending)) {
             // The original snapshot is gone, so rows that are also in the stream become duplicates.
-            let reader = RowReader::begin_current(self.connect().await?).await?;
+            let reader = self.connect().await?.begin_reading(None).await?;
             self.complete(gap, &stream, reader, health).await?;
         }
         let new_outboxes = NewOutboxes::find(&stream, self.config);
@@ -78,8 +80,11 @@ impl Backfiller<'_> {
         Ok(())
     }
 
-    async fn connect(&self) -> Result<Database, SourceError> {
-        Database::connect_to(&self.config.source, self.server).await
+    async fn connect(&self) -> Result<Box<dyn SlotSession>, SourceError> {
+        let servers = self.gaps.servers();
+        servers
+            .connect(&self.config.source, Some(self.server))
+            .await
     }
 
     async fn inspect(&self) -> Result<StreamFacts, SourceError> {
@@ -139,12 +144,11 @@ impl Backfiller<'_> {
         let source = &self.config.source;
         // Everything that does not need the locks comes first.
         let (session, reader) = (self.connect().await?, self.connect().await?);
-        let version = reader.server_facts().await?.major_version();
         let now = reader.observe(source, &[]).await?;
         let Some(addition) = session.begin_addition(source, batch).await? else {
             return Ok(None);
         };
-        let reader = RowReader::begin(reader, version, Some(&addition.snapshot)).await?;
+        let reader = reader.begin_reading(Some(&addition.snapshot)).await?;
         let tables = addition.outboxes.iter().map(|outbox| &outbox.table);
         let ids: Vec<RelationId> = tables.clone().map(|table| table.id).collect();
         let unused = session.unused_tables(&ids).await?;
@@ -170,7 +174,7 @@ impl Backfiller<'_> {
             tables,
             ..gap
         };
-        Stored::update(&session, source, |stored| stored.gaps.put(&gap)).await?;
+        Stored::update(&*session, source, |stored| stored.gaps.put(&gap)).await?;
         Ok(Some(Uncommitted {
             session,
             outboxes: addition.outboxes,
@@ -184,13 +188,13 @@ impl Backfiller<'_> {
         &self,
         gap: &Gap,
         stream: &StreamFacts,
-        reader: RowReader,
+        reader: Box<dyn SlotReader>,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<(), Failure> {
         let (source, names) = (&self.config.source, list_names(&gap.tables));
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         self.gaps.on_backfill(position.unwrap_or_default());
-        let state = match self.send_rows(gap, stream, &reader, health).await {
+        let state = match self.send_rows(gap, stream, &*reader, health).await {
             Ok(rows::Sent { rows, is_complete }) => {
                 tracing::info!(
                     "Rows sent that were written to {names} before it was published: {rows}."
@@ -220,7 +224,7 @@ impl Backfiller<'_> {
                 open.is_tentative = state == BackfillState::Sent;
             }
         };
-        Stored::update(&self.connect().await?, source, finish).await?;
+        Stored::update(&*self.connect().await?, source, finish).await?;
         Ok(())
     }
 

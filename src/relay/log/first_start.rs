@@ -9,11 +9,11 @@ use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, quantity
 use crate::ops;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
-use crate::source::postgres::lock_wait::with_blocker_reports;
 use crate::source::postgres::{
-    Database, OutboxFacts, PublicationAutocreate, Server, Snapshot, SnapshotMode, SnapshotSession,
-    SourceError, SourceOptions, StreamFacts, add_to_publication, create_publication, remember_slot,
+    OutboxFacts, PublicationAutocreate, SlotSession, SlotSnapshot, SnapshotMode, SourceError,
+    SourceOptions, StreamFacts,
 };
+use crate::source::report_during;
 
 /// The maximum number of existing rows to count.
 pub(super) const COUNT_LIMIT: i64 = 1_000_000;
@@ -27,7 +27,7 @@ pub(crate) struct PendingSnapshot {
     /// A lower bound of the row count.
     pub(crate) total: u64,
     /// The session that has claimed the slot, which prevents other instances from sending the rows.
-    session: Database,
+    session: Box<dyn SlotSession>,
 }
 
 /// Creates the publication, and also the slot unless existing rows must be sent first.
@@ -39,15 +39,15 @@ pub(crate) struct PendingSnapshot {
 /// Fails if the server rejects a statement.
 pub(crate) async fn run_first_start(
     config: &PostgresSettings,
-    session: Database,
+    session: Box<dyn SlotSession>,
     stream: &StreamFacts,
     status: &ops::ConnectorStatus,
 ) -> Result<Option<PendingSnapshot>, Failure> {
     let (source, identity) = (&config.source, config.identity());
-    let backend = session.backend().await?;
+    let lock_waits = session.lock_waits(source).await?;
     let setup = async {
-        let (existing_rows, total) = count_existing_rows(&session, source, &stream.tables).await?;
-        prepare_publication(&session, source, stream).await?;
+        let (existing_rows, total) = count_existing_rows(&*session, source, &stream.tables).await?;
+        prepare_publication(&*session, source, stream).await?;
         session.record_slot_owner(source, &identity, true).await?;
         if source.snapshot != SnapshotMode::NoData && !stream.tables.is_empty() {
             // Take the snapshot even if there are no rows: slot creation waits for open
@@ -58,13 +58,15 @@ pub(crate) async fn run_first_start(
             )));
         }
         let lsn = session.create_slot(source).await?;
-        remember_slot(&session, source).await?;
+        session.remember_slot(source).await?;
         status.record_unsent(UnsentReason::NotInSnapshot, total);
         log_slot_created(source, lsn, existing_rows.as_deref());
         Ok::<_, Failure>(None)
     };
-    let count = await_reporting_blockers(source, session.server(), backend, status, setup).await?;
-    Ok(count.map(|(count, total)| PendingSnapshot {
+    let count = report_during(lock_waits, blocker_reporter(source, status), setup).await;
+    status.set_starting();
+
+    Ok(count?.map(|(count, total)| PendingSnapshot {
         count,
         total,
         session,
@@ -80,12 +82,11 @@ impl PendingSnapshot {
         self,
         source: &SourceOptions,
         status: &ops::ConnectorStatus,
-    ) -> Result<Snapshot, Failure> {
-        let server = self.session.server().clone();
-        let snapshot_session = SnapshotSession::open(source, &server).await?;
-        let backend = snapshot_session.backend();
-        let start_snapshot = snapshot_session.begin(self.session);
-        Ok(await_reporting_blockers(source, &server, backend, status, start_snapshot).await?)
+    ) -> Result<Box<dyn SlotSnapshot>, Failure> {
+        let report_blocker = blocker_reporter(source, status);
+        let snapshot = self.session.begin_snapshot(source, &report_blocker).await;
+        status.set_starting();
+        Ok(snapshot?)
     }
 }
 
@@ -97,16 +98,17 @@ impl PendingSnapshot {
 /// # Errors
 /// Fails if the position is lost, for example on a disconnect, or if a stop is requested.
 pub(crate) async fn persist_slot(
-    snapshot: Snapshot,
+    mut snapshot: Box<dyn SlotSnapshot>,
     source: &SourceOptions,
     stop: &Stop,
     status: &ops::ConnectorStatus,
-) -> Result<Database, Failure> {
+) -> Result<Box<dyn SlotSession>, Failure> {
     let slot = &source.slot;
-    let (mut temporary_slot, session) = snapshot.finish().await?;
+    snapshot.end_reading().await?;
+
     let mut last_message = String::new();
     loop {
-        let Err(error) = temporary_slot.keep_as(slot, &session).await else {
+        let Err(error) = snapshot.create_slot(slot).await else {
             break;
         };
         let message = match error.sqlstate() {
@@ -140,7 +142,7 @@ pub(crate) async fn persist_slot(
         }
     }
     if source.failover
-        && let Err(error) = temporary_slot.enable_failover(slot).await
+        && let Err(error) = snapshot.enable_failover(slot).await
     {
         // Only a warning, because the slot exists and the snapshot is complete.
         tracing::warn!(
@@ -148,45 +150,38 @@ pub(crate) async fn persist_slot(
         );
     }
     status.set_starting();
-    Ok(session)
+    Ok(snapshot.into_session())
 }
 
-/// Awaits `work`, and reports any session that blocks its server process `backend`.
-async fn await_reporting_blockers<T>(
-    source: &SourceOptions,
-    server: &Server,
-    backend: i32,
-    status: &ops::ConnectorStatus,
-    work: impl Future<Output = T>,
-) -> T {
-    let report = |blocker: &str| {
+/// Returns a callback that reports a session that blocks the first start.
+fn blocker_reporter(source: &SourceOptions, status: &ops::ConnectorStatus) -> impl Fn(&str) + Sync {
+    move |blocker| {
         let message = format!(
             "Creation of publication {} and replication slot {} is blocked by {blocker}",
             source.publication, source.slot
         );
         status.report_waiting(Problem::new(Cause::StartBlocked, &message));
         tracing::warn!(cause = %Cause::StartBlocked, "{message}");
-    };
-    let result = with_blocker_reports(source, server, backend, report, work).await;
-    status.set_starting();
-    result
+    }
 }
 
 /// Creates the publication or adds its missing tables. This must precede slot creation, or the slot
 /// would not see the change.
 async fn prepare_publication(
-    database: &Database,
+    database: &dyn SlotSession,
     options: &SourceOptions,
     stream: &StreamFacts,
 ) -> Result<(), SourceError> {
     let Some(publication) = &stream.publication else {
-        create_publication(database, options, &stream.tables).await?;
+        database.create_publication(options, &stream.tables).await?;
         tracing::info!("Created publication {}.", options.publication);
         return Ok(());
     };
     let missing_tables = publication.lacks(&stream.tables);
     if options.autocreate == PublicationAutocreate::Filtered && !missing_tables.is_empty() {
-        add_to_publication(database, options, &missing_tables).await?;
+        database
+            .add_to_publication(options, &missing_tables)
+            .await?;
         tracing::warn!(
             "Added the missing tables from table.include.list to publication {}.",
             options.publication
@@ -198,7 +193,7 @@ async fn prepare_publication(
 /// Counts the existing rows, which the future slot will never deliver. Returns their description and
 /// a lower bound of their number.
 async fn count_existing_rows(
-    database: &Database,
+    database: &dyn SlotSession,
     options: &SourceOptions,
     tables: &[OutboxFacts],
 ) -> Result<(Option<String>, u64), Failure> {

@@ -96,7 +96,7 @@ impl Gaps {
     }
 
     /// Returns the servers that are observed, which the stream and the monitor must use too.
-    pub(super) fn servers(&self) -> &dyn SlotServer {
+    pub(in crate::relay) fn servers(&self) -> &dyn SlotServer {
         &*self.0.servers
     }
 

@@ -113,8 +113,7 @@ pub(crate) async fn prepare(
     let start = Occasion::Start { is_takeover };
     let pending_snapshot = match &stream.slot {
         None => {
-            let pending_snapshot =
-                run_first_start(config, database.into_database()?, stream, status).await?;
+            let pending_snapshot = run_first_start(config, database, stream, status).await?;
             if pending_snapshot.is_none() {
                 gaps.on_slot_created();
                 let database = gaps.servers().connect(options, Some(&server)).await?;

@@ -1,6 +1,6 @@
 //! Chooses the order in which stored rows are sent, as close to commit order as possible.
 
-use crate::source::postgres::{OrderFacts, RowReader, SourceError};
+use crate::source::postgres::{OrderFacts, SlotReader, SourceError};
 use crate::source::table::{RowSelection, Table};
 
 /// The order of one table's rows.
@@ -14,7 +14,7 @@ pub(in crate::relay) struct RowOrder {
 impl RowOrder {
     /// Returns the best order for the selected rows of one table.
     pub(in crate::relay) async fn for_rows(
-        reader: &RowReader,
+        reader: &dyn SlotReader,
         (table, selection): (&Table, &RowSelection),
         configured: &[String],
         mut facts: OrderFacts,

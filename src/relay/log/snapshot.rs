@@ -13,7 +13,7 @@ use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::stop::Stop;
-use crate::source::postgres::{RowSelection, Snapshot, SourceOptions, remember_slot};
+use crate::source::postgres::{RowSelection, SlotSnapshot, SourceOptions};
 use crate::translate::EventTranslator;
 
 /// The interval between progress messages.
@@ -75,13 +75,13 @@ impl InitialSnapshot<'_> {
             result = status.alive_during(start_snapshot) => result?,
             () = self.stop.requested() => return Err(Failure::Overdue),
         };
-        let lsn = snapshot.consistent_point();
+        let lsn = snapshot.position();
         tracing::info!(
             "Snapshot: sending {count}, as of {lsn}, before the slot is created. If interrupted, the snapshot will restart from the beginning."
         );
         status.set_snapshot_running(true);
         let outcome = self
-            .send_rows(&snapshot, delivery, translator, sent_rows)
+            .send_rows(&*snapshot, delivery, translator, sent_rows)
             .await;
         status.set_snapshot_running(false);
         outcome?;
@@ -92,7 +92,7 @@ impl InitialSnapshot<'_> {
         if self.filter.is_some() {
             status.record_unsent(UnsentReason::NotInSnapshot, total.saturating_sub(sent_rows));
         }
-        status.alive_during(remember_slot(&session, source)).await?;
+        status.alive_during(session.remember_slot(source)).await?;
         tracing::warn!(
             slot = %source.slot,
             lsn = %lsn,
@@ -106,17 +106,15 @@ impl InitialSnapshot<'_> {
 
     async fn send_rows(
         &mut self,
-        snapshot: &Snapshot,
+        snapshot: &dyn SlotSnapshot,
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
         sent_rows: &mut u64,
     ) -> Result<(), Failure> {
         let publication = self.prepared.publication.as_ref();
-        let outboxes = snapshot
-            .rows()
-            .session()
-            .outboxes_with_data(&self.prepared.tables)
-            .await?;
+        let session = snapshot.reader().session();
+        let outboxes = session.outboxes_with_data(&self.prepared.tables).await?;
+
         let filter = self.filter;
         let selections = outboxes.iter().map(|outbox| RowSelection {
             conditions: (publication.and_then(|publication| publication.row_filter(outbox)))
@@ -138,11 +136,8 @@ impl InitialSnapshot<'_> {
                 status: self.status,
             },
         };
-        let scan_sender = ScanSender::new(
-            sender,
-            EventLocation::Snapshot,
-            Some(snapshot.consistent_point()),
-        );
+        let scan_sender =
+            ScanSender::new(sender, EventLocation::Snapshot, Some(snapshot.position()));
         let (mut last_logged_at, mut rows_read) = (clock::now(), 0);
         let mut on_progress = |progress: ScanProgress<'_>| {
             *sent_rows = progress.rows_acknowledged;
@@ -161,7 +156,11 @@ impl InitialSnapshot<'_> {
                 );
             }
         };
-        let rows = RowScan::new(snapshot.rows(), tables.iter().zip(&selections), self.limits);
+        let rows = RowScan::new(
+            snapshot.reader(),
+            tables.iter().zip(&selections),
+            self.limits,
+        );
         scan_sender.send_all(rows, &mut on_progress, None).await
     }
 }

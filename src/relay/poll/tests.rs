@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
+use super::retention::preview_retention;
 use super::{Publisher, peek_pending_rows};
 use crate::config::{self, Environment, PollConfig, PostgresSettings};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
-use crate::source::memory::{InjectedFault, MemorySource};
+use crate::source::memory::{InjectedFault, MemorySource, Shape};
 
 const SETTINGS: &str = "
 connector.class=io.debezium.connector.postgresql.PostgresConnector
@@ -205,4 +206,25 @@ async fn peek_shows_each_pending_row_once_and_marks_none() {
         .unwrap();
     assert_eq!(payloads, ids);
     assert!(connector.table.ids_marked().is_empty());
+}
+
+#[tokio::test]
+async fn preview_of_retention_counts_every_page_and_deletes_nothing() {
+    let mut connector = TestConnector::new(&[]);
+    connector.table = connector.table.with_shape(Shape {
+        has_retention: true,
+        ..Shape::default()
+    });
+    let ids = connector.insert_many(5);
+    for id in &ids {
+        connector.table.set_marked(id, true);
+    }
+
+    let findings = preview_retention(connector.poll_config()).await.unwrap();
+
+    assert!(
+        findings[0].what.contains("5 delivered rows"),
+        "{findings:?}"
+    );
+    assert_eq!(connector.table.ids(true), ids);
 }

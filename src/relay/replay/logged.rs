@@ -14,8 +14,8 @@ pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Resul
     let database = Database::connect(&config.source).await?;
     let stream = database.facts(&config.source).await?.stream;
     let publication = stream.publication.as_ref();
-    let ids = stream.tables.iter().map(|outbox| outbox.table.id);
-    let mut order_facts = database.order_facts(ids).await?;
+    let ids = Vec::from_iter(stream.tables.iter().map(|outbox| outbox.table.id));
+    let mut order_facts = database.order_facts(&ids).await?;
     let tables = stream.tables.into_iter();
     let tables = tables.map(|outbox| select_rows(config, filter, outbox, publication));
     let mut tables: Vec<SelectedRows> = tables.collect::<Result<_, _>>()?;
@@ -24,7 +24,7 @@ pub(super) async fn find(config: &PostgresSettings, filter: &Selection) -> Resul
     for rows in &mut tables {
         let facts = order_facts.remove(&rows.table.relation.id);
         let order = RowOrder::for_rows(
-            &reader,
+            &*reader,
             (&rows.table, &rows.selection),
             &config.source.snapshot_order,
             facts.unwrap_or_default(),

@@ -13,12 +13,13 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{Database, Launch, execute};
 use crate::config::Settings;
-use crate::model::{Finding, TableSelection};
-use crate::relay::changes::ChangeConfig;
+use crate::model::Finding;
+use crate::relay::changes::{ChangeConfig, skip_obstacle};
 use crate::relay::run::run_changes;
-use crate::relay::{ChangeSkipRequest, ProcessMode, RunFailure, skip_changes};
+use crate::relay::{ChangeSkipRequest, ProcessMode, RunContext, RunFailure, skip_changes};
 use crate::simulation::broker::OffsetRecord;
 use crate::simulation::fault::Fault;
+use crate::simulation::known_loss::KnownLoss;
 use crate::simulation::link::{Network, Session};
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
@@ -36,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 struct Server {
     world: Arc<World>,
     network: Network,
-    log: MemoryLog,
+    state: watch::Sender<LogState>,
     committed: Notify,
     /// The furthest position so far. A delayed write to the topic can replace it with an earlier one.
     furthest: Mutex<usize>,
@@ -44,14 +45,14 @@ struct Server {
 
 impl OffsetRecord for Server {
     fn get(&self) -> Option<Vec<u8>> {
-        let offset = self.log.state.borrow().offset()?;
+        let offset = self.state.borrow().offset()?;
         Some(offset.to_json().to_string().into_bytes())
     }
 
     fn set(&self, value: &[u8]) {
         let offset = Offset::from_json(&serde_json::from_slice(value).unwrap()).unwrap();
         let before = self.stored();
-        self.log.state.send_modify(|state| state.set_offset(offset));
+        self.state.send_modify(|state| state.set_offset(offset));
         self.on_stored("broker", before);
     }
 }
@@ -59,7 +60,7 @@ impl OffsetRecord for Server {
 impl Server {
     /// Returns the number of transactions that a new instance would not send.
     fn stored(&self) -> usize {
-        let offset = self.log.state.borrow().offset();
+        let offset = self.state.borrow().offset();
         offset.filter(|it| !it.1).map_or(0, |it| it.0)
     }
 
@@ -72,9 +73,23 @@ impl Server {
         (events.into_iter()).for_each(|event| self.world.on_confirmed(event));
     }
 
+    /// Excuses the rows that are gone before the connector has stored its first position.
+    fn on_first_position(&self) {
+        if self.state.borrow().stored.is_none() {
+            self.world
+                .excuse("predate the connector", &self.deleted_events());
+        }
+    }
+
+    fn deleted_events(&self) -> Vec<EventNumber> {
+        let mut events = self.events(0, usize::MAX);
+        events.retain(|event| self.world.oracle().row(*event).is_deleted);
+        events
+    }
+
     /// Returns the events of these transactions.
     fn events(&self, first: usize, end: usize) -> Vec<EventNumber> {
-        let (state, oracle) = (self.log.state.borrow(), self.world.oracle());
+        let (state, oracle) = (self.state.borrow(), self.world.oracle());
         let rows = state.transactions.iter().take(end).skip(first).flatten();
         rows.filter_map(|[id, ..]| oracle.find(id)).collect()
     }
@@ -82,15 +97,17 @@ impl Server {
 
 pub(super) struct ChangeDatabase {
     server: Arc<Server>,
-    open_transactions: Mutex<BTreeMap<u64, Vec<[String; 4]>>>,
+    open_transactions: Mutex<BTreeMap<u64, Vec<Row>>>,
 }
 
 impl ChangeDatabase {
-    pub(super) fn new(world: &Arc<World>, tables: TableSelection) -> Self {
+    pub(super) fn new(world: &Arc<World>) -> Self {
         let state = watch::Sender::new(LogState {
             read_ahead: world.options.batch_size - 1,
             stored: (!world.options.has_snapshot).then_some(0),
             starts_with_snapshot: world.options.has_snapshot,
+            accepts_gaps: world.options.accepts_gaps,
+            second_table: (world.options.tables > 1).then(Vec::new),
             uses_topic: world.options.has_offsets_topic,
             ..LogState::default()
         });
@@ -98,7 +115,7 @@ impl ChangeDatabase {
             server: Arc::new(Server {
                 world: Arc::clone(world),
                 network: Network::default(),
-                log: MemoryLog { tables, state },
+                state,
                 committed: Notify::new(),
                 furthest: Mutex::default(),
             }),
@@ -106,8 +123,16 @@ impl ChangeDatabase {
         }
     }
 
-    fn config<'c>(&self, launch: Launch<'c>) -> Config<'c> {
-        let client = Client(Arc::clone(&self.server), Arc::clone(launch.process));
+    fn config<'c>(&self, launch: Launch<'c>, skips_gap: bool) -> Config<'c> {
+        let client = Client {
+            server: Arc::clone(&self.server),
+            process: Arc::clone(launch.process),
+            log: MemoryLog {
+                tables: launch.config.source.tables.clone(),
+                state: self.server.state.clone(),
+            },
+            skips_gap,
+        };
         Config(launch.config, Arc::new(client))
     }
 }
@@ -120,15 +145,23 @@ impl Database for ChangeDatabase {
 
     fn begin(&self, rows: &[Row]) -> u64 {
         let id = rows[0].number as u64;
-        let values = |it: &Row| [&it.id, &it.route, &it.key, &it.payload].map(String::clone);
-        (self.open_transactions.lock()).insert(id, rows.iter().map(values).collect());
+        self.open_transactions.lock().insert(id, rows.to_vec());
         id
     }
 
     fn commit(&self, transaction: u64) -> bool {
-        let rows = self.open_transactions.lock().remove(&transaction);
-        self.server.log.state.send_modify(|state| {
-            state.transactions.extend(rows);
+        let rows = self.open_transactions.lock().remove(&transaction).unwrap();
+        self.server.state.send_modify(|state| {
+            for row in &rows {
+                if row.is_deleted {
+                    state.deleted.push(row.id.clone());
+                }
+                if row.table == 1 {
+                    state.second_table.as_mut().unwrap().push(row.id.clone());
+                }
+            }
+            let values = rows.iter().map(|row| row.values().map(str::to_owned));
+            state.transactions.push(values.collect());
             // Another table's transaction.
             (state.transactions).extend((fastrand::u8(..4) == 0).then(Vec::new));
         });
@@ -146,7 +179,7 @@ impl Database for ChangeDatabase {
             true => server.stored().max(*server.furthest.lock()),
             false => server.stored(),
         };
-        stored == server.log.state.borrow().transactions.len()
+        stored == server.state.borrow().transactions.len()
     }
 
     fn offset_record(&self) -> Option<Arc<dyn OffsetRecord>> {
@@ -155,7 +188,12 @@ impl Database for ChangeDatabase {
     }
 
     async fn run(&self, launch: Launch<'_>) -> std::result::Result<(), RunFailure> {
-        run_changes(&self.config(launch), launch.context, ProcessMode::Alone).await
+        run_changes(
+            &self.config(launch, false),
+            launch.context,
+            ProcessMode::Alone,
+        )
+        .await
     }
 
     async fn skip(&self, launch: Launch<'_>, event: EventNumber) -> bool {
@@ -164,28 +202,28 @@ impl Database for ChangeDatabase {
             commit: None,
             reason: "simulated".to_owned(),
         };
-        let (config, context) = (self.config(launch), launch.context);
+        let (config, context) = (self.config(launch, false), launch.context);
         let skip = skip_changes(&config, context.stop, context.status, request);
         skip.await.is_ok()
     }
 
-    fn accept_loss(&self) {
-        let server = &self.server;
-        let (stored, removed) = {
-            let state = server.log.state.borrow();
-            (state.stored, state.removed)
-        };
-        if let Some(stored) = stored.filter(|it| *it < removed) {
-            let events = server.events(stored, removed);
-            (server.world).record("operator", format_args!("accepts the loss of {events:?}"));
-            (events.into_iter()).for_each(|event| server.world.oracle().excuse(event));
-            (server.log.state).send_modify(|state| state.stored = Some(removed));
-        }
+    async fn skip_gap(&self, launch: Launch<'_>, place: String) -> bool {
+        let config = self.config(launch, true);
+        let RunContext { stop, status, .. } = launch.context;
+        let skip = skip_obstacle(&config, stop, status, place, "simulated".to_owned());
+        skip.await.is_ok()
+    }
+
+    fn on_listed(&self, table: usize) {
+        let world = &self.server.world;
+        let mut events = self.server.events(0, usize::MAX);
+        events.retain(|event| world.oracle().row(*event).table == table);
+        world.on_known_loss(KnownLoss::OutboxListedLater, &events);
     }
 
     fn inject(&self, fault: Fault) {
         let server = &self.server;
-        let has_changed = server.log.state.send_if_modified(|state| {
+        let has_changed = server.state.send_if_modified(|state| {
             let (stored, end) = (state.stored.unwrap_or(0), state.transactions.len());
             match fault {
                 Fault::StalePosition if state.removed < stored && !state.is_snapshot_due => {
@@ -217,36 +255,61 @@ impl ChangeConfig for Config<'_> {
     }
 }
 
-struct Client(Arc<Server>, Arc<Process>);
+#[derive(Clone)]
+struct Client {
+    server: Arc<Server>,
+    process: Arc<Process>,
+    /// The log, with the tables that this process's file lists.
+    log: MemoryLog,
+    /// Whether the process is the command with which an operator accepts a gap.
+    skips_gap: bool,
+}
+
+impl Client {
+    /// Excuses the events that are lost once this process passes the gap after a position.
+    fn on_gap(&self, stored: usize) {
+        let server = &self.server;
+        if self.skips_gap {
+            let removed = server.state.borrow().removed;
+            server
+                .world
+                .excuse("an operator has given up", &server.events(stored, removed));
+        } else if server.world.options.accepts_gaps {
+            server
+                .world
+                .on_known_loss(KnownLoss::ForgottenGap, &server.deleted_events());
+        }
+    }
+}
 
 #[async_trait]
 impl ChangeSource for Client {
     fn location(&self) -> String {
-        self.0.log.location()
+        self.log.location()
     }
 
     fn origin(&self) -> SourceOrigin<'_> {
-        self.0.log.origin()
+        self.log.origin()
     }
 
     fn describe_retention(&self) -> &'static str {
-        self.0.log.describe_retention()
+        self.log.describe_retention()
     }
 
     async fn connect(&self) -> Result<Box<dyn ChangeSession>> {
-        let link = self.0.network.connect(&self.1).await?;
+        let link = self.server.network.connect(&self.process).await?;
         Ok(Box::new(LogSession {
-            session: Session::new(link, execute(self.0.log.connect())?),
-            server: Arc::clone(&self.0),
+            session: Session::new(link, execute(self.log.connect())?),
+            client: self.clone(),
             last_read: Instant::now(),
         }))
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
         // The log repeats the rows that were committed after the position.
-        self.0.world.oracle().allow_duplicates();
-        let link = self.0.network.connect(&self.1).await?;
-        let rows = link.request(|| execute(self.0.log.open_snapshot())).await;
+        self.server.world.oracle().allow_duplicates();
+        let link = self.server.network.connect(&self.process).await?;
+        let rows = link.request(|| execute(self.log.open_snapshot())).await;
         link.close();
         rows?
     }
@@ -254,7 +317,7 @@ impl ChangeSource for Client {
 
 struct LogSession {
     session: Session<dyn ChangeSession>,
-    server: Arc<Server>,
+    client: Client,
     last_read: Instant,
 }
 
@@ -267,7 +330,7 @@ impl ChangeSession for LogSession {
     }
 
     fn position_store(&mut self) -> Option<&mut dyn PositionStore> {
-        (!self.server.world.options.has_offsets_topic).then_some(self as _)
+        (!self.client.server.world.options.has_offsets_topic).then_some(self as _)
     }
 
     fn encode_offset(&mut self, position: &SourcePosition) -> Result<Value> {
@@ -283,20 +346,26 @@ impl ChangeSession for LogSession {
         stored: Option<&SourcePosition>,
         context: &mut dyn ChangeContext,
     ) -> Result<Continuity> {
-        (self
-            .session
-            .request(|it| execute(it.check_position(stored, context))))
-        .await
+        let check = self.session.request(|session| {
+            let continuity = execute(session.check_position(stored, context))?;
+            if let Some(stored) = stored.filter(|_| continuity.gap.is_some()) {
+                self.client.on_gap(stored.get::<Offset>()?.0);
+            }
+            Ok(continuity)
+        });
+        check.await
     }
 
     async fn first_position(&self) -> Result<Option<SourcePosition>> {
-        self.session
-            .request(|it| execute(it.first_position()))
-            .await
+        let find = self.session.request(|session| {
+            self.client.server.on_first_position();
+            execute(session.first_position())
+        });
+        find.await
     }
 
     fn describe(&self) -> String {
-        self.server.log.location()
+        self.client.log.location()
     }
 
     async fn claim(&mut self) -> Result<bool> {
@@ -312,8 +381,8 @@ impl ChangeSession for LogSession {
     }
 
     async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()> {
-        let verdict = self.server.world.oracle().on_read(0, max_bytes);
-        self.server.world.judge(verdict);
+        let verdict = self.client.server.world.oracle().on_read(0, max_bytes);
+        self.client.server.world.judge(verdict);
         (self
             .session
             .request(|it| execute(it.follow(after, max_bytes))))
@@ -332,7 +401,7 @@ impl ChangeSession for LogSession {
         if self.session.peek(has_entries) != Some(true) {
             tokio::select! {
                 biased;
-                () = self.server.committed.notified() => {}
+                () = self.client.server.committed.notified() => {}
                 () = sleep_until(self.last_read + POLL_INTERVAL) => {}
             }
         }
@@ -361,7 +430,7 @@ impl PositionStore for LogSession {
     }
 
     async fn store(&mut self, previous: &SourcePosition, position: &SourcePosition) -> Result<()> {
-        let (server, process) = (&self.server, &self.session.link.process);
+        let (server, process) = (&self.client.server, &self.session.link.process);
         let store = self.session.request(|it| {
             let before = server.stored();
             execute(it.position_store().unwrap().store(previous, position))?;

@@ -1,5 +1,6 @@
-//! A polled table: the in-memory one, behind a network.
+//! Polled tables: the in-memory ones, behind a network.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -9,16 +10,17 @@ use parking_lot::Mutex;
 
 use super::{Database, Launch, execute};
 use crate::config::PollConfig;
-use crate::model::{ErrorClass, Finding, TableSelection};
+use crate::model::{ErrorClass, Finding, RelationId, TableSelection};
 use crate::relay::run::run_polling;
 use crate::relay::{ProcessMode, RunFailure};
 use crate::simulation::fault::Fault;
 use crate::simulation::link::{Network, Session};
+use crate::simulation::milestone::Milestone;
 use crate::simulation::options::Sink;
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
 use crate::simulation::world::World;
-use crate::source::memory::MemorySource;
+use crate::source::memory::{self, MemorySource, Shape};
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
     PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
@@ -32,27 +34,46 @@ type Result<T, E = DatabaseError> = std::result::Result<T, E>;
 pub(super) struct TableDatabase {
     world: Arc<World>,
     network: Network,
-    /// The table, in which each row's index is its event's number.
-    table: MemorySource,
+    tables: Vec<MemorySource>,
+    /// The part of each open transaction in each table.
+    open_transactions: Mutex<BTreeMap<u64, Vec<u64>>>,
     /// The rows of marks that have missed another row. Exactly-once delivery may take such a row for
     /// the missed one if it is reset (see `relay::delivery::exactly_once::rows`).
     partly_marked: Arc<Mutex<Vec<EventNumber>>>,
 }
 
 impl TableDatabase {
-    pub(super) fn new(world: &Arc<World>, tables: TableSelection) -> Self {
+    pub(super) fn new(world: &Arc<World>) -> Self {
+        let options = world.options;
+        let create_table = |table| {
+            MemorySource::new(options.listing.selection()).with_shape(Shape {
+                table,
+                has_uuid_key: options.has_uuid_key,
+                has_retention: options.deletes_rows,
+            })
+        };
         Self {
             world: Arc::clone(world),
             network: Network::default(),
-            table: MemorySource::new(tables),
+            tables: (0..options.tables).map(create_table).collect(),
+            open_transactions: Mutex::default(),
             partly_marked: Arc::default(),
         }
     }
 
+    /// Returns the committed rows of the listed tables that are marked, or those that are not.
     fn rows(&self, is_marked: bool) -> Vec<EventNumber> {
-        let rows = 0..self.world.oracle().event_count();
-        rows.filter(|row| self.table.is_marked(*row) == Some(is_marked))
-            .collect()
+        let oracle = self.world.oracle();
+        let ids = self.tables.iter().flat_map(|table| table.ids(is_marked));
+        let mut events = Vec::from_iter(ids.filter_map(|id| oracle.find(&id)));
+        events.retain(|event| oracle.is_listed(oracle.row(*event).table));
+        events.sort_unstable();
+        events
+    }
+
+    fn set_marked(&self, event: EventNumber, is_marked: bool) {
+        let row = self.world.oracle().row(event).clone();
+        self.tables[row.table].set_marked(&row.id, is_marked);
     }
 }
 
@@ -63,12 +84,23 @@ impl Database for TableDatabase {
     }
 
     fn begin(&self, rows: &[Row]) -> u64 {
-        let rows = rows.iter();
-        (self.table).begin(rows.map(|it| [&*it.id, &it.route, &it.key, &it.payload]))
+        let parts = self.tables.iter().enumerate().map(|(index, table)| {
+            table.begin(
+                rows.iter()
+                    .filter(|row| row.table == index)
+                    .map(Row::values),
+            )
+        });
+        let id = rows[0].number as u64;
+        self.open_transactions.lock().insert(id, parts.collect());
+        id
     }
 
     fn commit(&self, transaction: u64) -> bool {
-        self.table.commit(transaction);
+        let parts = self.open_transactions.lock().remove(&transaction).unwrap();
+        for (table, part) in self.tables.iter().zip(parts) {
+            table.commit(part);
+        }
         true
     }
 
@@ -81,18 +113,22 @@ impl Database for TableDatabase {
             common: launch.config,
             polling: launch.config.polling.as_ref().unwrap(),
             mapping: &launch.config.source.mapping,
-            source: &Client(self, launch.process),
+            source: &Client {
+                database: self,
+                process: launch.process,
+                selection: &launch.config.source.tables,
+            },
         };
         run_polling(config, launch.context, ProcessMode::Alone).await
     }
 
     async fn skip(&self, _: Launch<'_>, event: EventNumber) -> bool {
-        self.table.set_marked(event, true);
+        self.set_marked(event, true);
         true
     }
 
     fn retry(&self, event: EventNumber) {
-        self.table.set_marked(event, false);
+        self.set_marked(event, false);
         let mut oracle = self.world.oracle();
         let payload = oracle.row(event).payload.clone();
         oracle.on_updated(event, &payload);
@@ -110,34 +146,40 @@ impl Database for TableDatabase {
             return;
         };
         self.world.on_effect(format_args!("row {event}"), fault);
-        let mut oracle = self.world.oracle();
         if fault == Fault::RowReset {
-            self.table.set_marked(event, false);
-            return oracle.on_reset(event);
+            self.set_marked(event, false);
+            return self.world.oracle().on_reset(event);
         }
-        let Row {
-            id, mut payload, ..
-        } = oracle.row(event).clone();
-        payload.extend(fastrand::bool().then_some('+'));
-        self.table.update(&id, &payload);
-        oracle.on_updated(event, &payload);
+
+        let mut row = self.world.oracle().row(event).clone();
+        row.payload.extend(fastrand::bool().then_some('+'));
+        self.tables[row.table].update(&row.id, &row.payload);
+        self.world.oracle().on_updated(event, &row.payload);
     }
 }
 
-struct Client<'c>(&'c TableDatabase, &'c Arc<Process>);
+struct Client<'c> {
+    database: &'c TableDatabase,
+    process: &'c Arc<Process>,
+    /// The tables that this process's file lists.
+    selection: &'c TableSelection,
+}
 
 #[async_trait]
 impl PollSource for Client<'_> {
     fn database(&self) -> &str {
-        self.0.table.database()
+        self.database.tables[0].database()
     }
 
     fn location(&self) -> String {
-        self.0.table.location()
+        self.database.tables[0].location()
     }
 
     fn origin(&self) -> SourceOrigin<'_> {
-        self.0.table.origin()
+        SourceOrigin {
+            tables: self.selection,
+            ..self.database.tables[0].origin()
+        }
     }
 
     fn token_expiry(&self) -> Option<SystemTime> {
@@ -145,33 +187,46 @@ impl PollSource for Client<'_> {
     }
 
     async fn connect(&self) -> Result<Box<dyn PollSession>> {
-        let link = self.0.network.connect(self.1).await?;
+        let link = self.database.network.connect(self.process).await?;
+
+        let mut parts = BTreeMap::new();
+        for (index, table) in self.database.tables.iter().enumerate() {
+            let relation = memory::table(index).relation;
+            if self.selection.includes(&relation.table).unwrap() {
+                parts.insert(relation.id, (table.clone(), execute(table.connect())?));
+            }
+        }
         Ok(Box::new(TableSession {
-            session: Session::new(link, execute(self.0.table.connect())?),
-            table: self.0.table.clone(),
-            partly_marked: Arc::clone(&self.0.partly_marked),
+            session: Session::new(link, Box::new(parts)),
+            partly_marked: Arc::clone(&self.database.partly_marked),
         }))
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Finding {
-        self.0.table.diagnose(error, class)
+        self.database.tables[0].diagnose(error, class)
     }
 }
 
+/// Each listed table, with a session on it.
+type Parts = BTreeMap<RelationId, (MemorySource, Box<dyn PollSession>)>;
+
 struct TableSession {
-    session: Session<dyn PollSession>,
+    session: Session<Parts>,
     partly_marked: Arc<Mutex<Vec<EventNumber>>>,
-    table: MemorySource,
 }
 
-/// Implements [`PollSession`], with the listed methods as plain requests.
+/// Implements [`PollSession`], with the listed methods as plain requests about one table.
 macro_rules! poll_session {
-    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $output:ty;)*) => {
+    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $output:ty, for $id:expr;)*) => {
         #[async_trait]
         impl PollSession for TableSession {
             $(async fn $name(&self, $($argument: $type),*) -> Result<$output> {
-                self.session.request(|it| execute(it.$name($($argument),*))).await
+                self.request($id, |_, session| execute(session.$name($($argument),*))).await
             })*
+
+            async fn inspect(&self, polling: &Polling, planner: &mut dyn EventPlanner) -> Result<Inspection> {
+                self.session.request(|parts| inspect(parts, polling, planner)).await
+            }
 
             async fn read(
                 &self,
@@ -180,14 +235,34 @@ macro_rules! poll_session {
                 cursor: &mut Cursor,
                 request: ReadRequest<'_>,
             ) -> Result<Batch> {
-                let world = &self.session.link.process.world;
-                let verdict = world.oracle().on_read(request.limit, request.max_bytes);
-                world.judge(verdict);
-                self.session.request(|it| execute(it.read(table, share, cursor, request))).await
+                let verdict = self.world().oracle().on_read(request.limit, request.max_bytes);
+                self.world().judge(verdict);
+                let read = |_: &_, session: &dyn PollSession| execute(session.read(table, share, cursor, request));
+                self.request(id(table), read).await
             }
 
             async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
-                self.session.request(|it| self.mark(it, table, rows)).await
+                let mark = self.request(id(table), |source, session| {
+                    let count = execute(session.mark_delivered(table, rows))?;
+                    self.on_marked(source, rows.len());
+                    Ok(count)
+                });
+                mark.await
+            }
+
+            async fn purge(&self, table: &TableMapping, after: Option<&RowId>, purge: Purge) -> Result<PurgedPage> {
+                let purge = self.request(id(table), |source, session| {
+                    let marked = source.ids(true);
+                    let page = execute(session.purge(table, after, purge))?;
+                    self.on_purged(source, marked);
+                    Ok(page)
+                });
+                purge.await
+            }
+
+            async fn unlock_rows(&self) -> Result<()> {
+                let unlock = |parts: &mut Parts| parts.values().try_for_each(|(_, session)| execute(session.unlock_rows()));
+                self.session.request(unlock).await
             }
 
             fn server(&self) -> String {
@@ -214,37 +289,77 @@ macro_rules! poll_session {
 }
 
 poll_session! {
-    fn inspect(polling: &Polling, planner: &mut dyn EventPlanner) -> Inspection;
-    fn record_rejection(table: &TableMapping, row: &RowHandle, rejection: Rejection<'_>) -> Option<i32>;
-    fn dead_keys(table: &TableMapping, limit: usize) -> Vec<String>;
-    fn purge(table: &TableMapping, after: Option<&RowId>, purge: Purge) -> PurgedPage;
-    fn register(table: &TableMapping, sharing: Sharing) -> Share;
-    fn claim(share: &mut Share) -> usize;
-    fn release(share: &mut Share, parts: usize) -> ();
-    fn unlock_rows() -> ();
-    fn backlog(table: &TableMapping) -> Backlog;
-    fn dead_rows(table: &TableMapping, selection: &DeadSelection, limit: usize) -> Vec<DeadRow>;
-    fn retry(table: &TableMapping, selection: &DeadSelection) -> Vec<DeadRow>;
-    fn discard(table: &TableMapping, selection: &DeadSelection, reason: &str) -> Vec<DeadRow>;
+    fn record_rejection(table: &TableMapping, row: &RowHandle, rejection: Rejection<'_>) -> Option<i32>, for id(table);
+    fn dead_keys(table: &TableMapping, limit: usize) -> Vec<String>, for id(table);
+    fn register(table: &TableMapping, sharing: Sharing) -> Share, for id(table);
+    fn claim(share: &mut Share) -> usize, for share.table();
+    fn release(share: &mut Share, parts: usize) -> (), for share.table();
+    fn backlog(table: &TableMapping) -> Backlog, for id(table);
+    fn dead_rows(table: &TableMapping, selection: &DeadSelection, limit: usize) -> Vec<DeadRow>, for id(table);
+    fn retry(table: &TableMapping, selection: &DeadSelection) -> Vec<DeadRow>, for id(table);
+    fn discard(table: &TableMapping, selection: &DeadSelection, reason: &str) -> Vec<DeadRow>, for id(table);
+}
+
+fn id(table: &TableMapping) -> RelationId {
+    table.relation().id
+}
+
+fn inspect(parts: &Parts, polling: &Polling, planner: &mut dyn EventPlanner) -> Result<Inspection> {
+    let mut inspection = Inspection::default();
+    for (_, session) in parts.values() {
+        let part = execute(session.inspect(polling, planner))?;
+        inspection.tables.extend(part.tables);
+        inspection.findings.extend(part.findings);
+    }
+    Ok(inspection)
 }
 
 impl TableSession {
-    fn mark(
+    fn world(&self) -> &World {
+        &self.session.link.process.world
+    }
+
+    /// Has the server run a statement on one table.
+    async fn request<T>(
         &self,
-        session: &dyn PollSession,
-        table: &TableMapping,
-        rows: &[RowHandle],
-    ) -> Result<u64> {
-        let count = execute(session.mark_delivered(table, rows))?;
-        let (process, ids) = (&self.session.link.process, self.table.take_marked());
-        let world = &process.world;
-        let events = Vec::from_iter(ids.iter().filter_map(|id| world.oracle().find(id)));
-        let missed = rows.len() - events.len();
+        table: RelationId,
+        statement: impl FnOnce(&MemorySource, &dyn PollSession) -> Result<T>,
+    ) -> Result<T> {
+        let request = self.session.request(|parts| {
+            let (source, session) = &parts[&table];
+            statement(source, &**session)
+        });
+        request.await
+    }
+
+    fn events(&self, ids: &[String]) -> Vec<EventNumber> {
+        let oracle = self.world().oracle();
+        ids.iter().filter_map(|id| oracle.find(id)).collect()
+    }
+
+    /// Has the oracle judge a statement that was to mark this many rows.
+    fn on_marked(&self, table: &MemorySource, count: usize) {
+        let events = self.events(&table.take_marked());
+        let missed = count - events.len();
         if missed > 0 {
             self.partly_marked.lock().extend(&events);
         }
-        world.record(process, format_args!("marks {events:?}, misses {missed}"));
-        events.into_iter().for_each(|it| world.on_confirmed(it));
-        Ok(count)
+
+        let process = &self.session.link.process;
+        self.world()
+            .record(process, format_args!("marks {events:?}, misses {missed}"));
+        events
+            .into_iter()
+            .for_each(|event| self.world().on_confirmed(event));
+    }
+
+    /// Has the oracle judge the deletion of any of these marked rows.
+    fn on_purged(&self, table: &MemorySource, mut ids: Vec<String>) {
+        let remaining = table.ids(true);
+        ids.retain(|id| !remaining.contains(id));
+        for event in self.events(&ids) {
+            self.world().on_deleted(event);
+            self.world().on_reached("database", Milestone::ExpiredRow);
+        }
     }
 }

@@ -1,10 +1,15 @@
-//! PostgreSQL with one existing slot and publication.
+//! PostgreSQL with one slot and one publication.
 //!
-//! - `state` is the WAL and the slot.
+//! - `state` is the WAL and the slot, and `catalog` has the tables and the publication.
 //! - `sender` streams them over a pipe, in the `pgoutput` format.
-//! - `session` answers the catalog queries.
+//! - `session` runs the other statements, with the `facts` that they report, and a `reader` for rows.
+//! - `losses` decides which events need not be delivered.
 
+mod catalog;
+mod facts;
+mod losses;
 mod pgoutput;
+mod reader;
 mod sender;
 mod session;
 mod state;
@@ -17,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{Database, Launch};
-use crate::model::{ConnectorIdentity, Lsn};
+use crate::model::{ConnectorIdentity, Lsn, SlotName};
 use crate::relay::run::run_wal_on;
 use crate::relay::{self, RunFailure, SkipRequest};
 use crate::simulation::fault::Fault;
@@ -76,12 +81,16 @@ impl Database for WalDatabase {
 
     fn pending(&self) -> Vec<EventNumber> {
         let state = self.0.state.lock();
-        state.events(state.confirmed..u64::MAX).collect()
+        let start = if state.has_slot { state.confirmed } else { 0 };
+        state.streamed_events(start..u64::MAX).collect()
     }
 
     fn is_drained(&self) -> bool {
         let state = self.0.state.lock();
-        state.confirmed == state.wal_end
+        let awaits_backfill = |(_, row): &(_, Row)| self.0.world.oracle().is_owed(row.number);
+        state.has_slot
+            && state.confirmed == state.wal_end
+            && !state.bypassed.iter().any(awaits_backfill)
     }
 
     async fn run(&self, launch: Launch<'_>) -> Result<(), RunFailure> {
@@ -100,6 +109,18 @@ impl Database for WalDatabase {
         let (stop, status) = (launch.context.stop, launch.context.status);
         let skip = relay::log::skip(self.client(launch), launch.config, stop, status, request);
         matches!(skip.await, Ok(true))
+    }
+
+    fn close_gaps(&self) {
+        self.0.state.lock().close_gaps();
+    }
+
+    fn on_listed(&self, table: usize) {
+        self.0.state.lock().on_listed(table);
+    }
+
+    fn on_slot_renamed(&self, slot: &SlotName) {
+        self.0.state.lock().abandon_slot(slot);
     }
 
     fn inject(&self, fault: Fault) {

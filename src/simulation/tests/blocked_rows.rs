@@ -11,7 +11,7 @@ use super::{check, event};
 use crate::model::Cause;
 use crate::simulation::fault::Fault::*;
 use crate::simulation::options::{Options, Sink};
-use crate::simulation::scenario::INVALID_ROUTE;
+use crate::simulation::oracle::INVALID_ROUTE;
 
 /// Only the broker can tell that a row is too large, and it may do so often.
 const fn options(sink: Sink) -> Options {

@@ -5,7 +5,8 @@ use super::{check, event};
 use crate::model::Cause;
 use crate::simulation::fault::Fault::*;
 use crate::simulation::options::{DEAD_LETTER_TOPIC, Sink, Source};
-use crate::simulation::scenario::{INVALID_ROUTE, NewEvent};
+use crate::simulation::oracle::INVALID_ROUTE;
+use crate::simulation::scenario::NewEvent;
 
 /// Returns events of one key, with an oversized one after the first `count`.
 fn with_poison_after(count: usize) -> Vec<NewEvent> {

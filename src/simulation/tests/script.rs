@@ -4,11 +4,12 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use tokio::task::spawn_local;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::event;
 use crate::model::Cause;
 use crate::simulation::broker::SIZE_LIMIT;
+use crate::simulation::milestone::Milestone;
 use crate::simulation::options::{Options, Sink, Source};
 use crate::simulation::oracle::EventNumber;
 use crate::simulation::process::Life;
@@ -43,6 +44,21 @@ pub(super) fn oversized(key: &str) -> NewEvent {
 pub(super) fn routed(route: &'static str, key: &str) -> NewEvent {
     NewEvent {
         route,
+        ..event(key)
+    }
+}
+
+/// Returns an event whose transaction also deletes its row.
+pub(super) fn deleted(key: &str) -> NewEvent {
+    NewEvent {
+        is_deleted: true,
+        ..event(key)
+    }
+}
+
+pub(super) fn in_second_table(key: &str) -> NewEvent {
+    NewEvent {
+        table: 1,
         ..event(key)
     }
 }
@@ -107,6 +123,11 @@ impl Scenario {
     pub(super) async fn wait_for_cause(&self, cause: Cause) {
         let expected = format!("readiness fails with {cause}");
         (self.wait_until(&expected, || self.cause() == Some(cause))).await;
+    }
+
+    pub(super) async fn wait_for_milestone(&self, milestone: Milestone) {
+        let reached = timeout(Duration::from_secs(60), self.world.wait_for(milestone)).await;
+        assert!(reached.is_ok(), "{milestone:?} was not reached");
     }
 
     pub(super) async fn wait_for_in_flight(&self, count: usize) {

@@ -7,8 +7,8 @@ use super::{check, event};
 use crate::model::Cause;
 use crate::simulation::fault::Fault::*;
 use crate::simulation::options::{Options, Sink, Source};
+use crate::simulation::oracle::INVALID_ROUTE;
 use crate::simulation::process::{Life, Peer};
-use crate::simulation::scenario::INVALID_ROUTE;
 
 /// They would follow the newer events of their keys.
 #[test]

@@ -8,7 +8,7 @@ use super::script::routed;
 use super::{check, event};
 use crate::simulation::fault::Fault;
 use crate::simulation::options::{Options, Sink, Source};
-use crate::simulation::scenario::INVALID_ROUTE;
+use crate::simulation::oracle::INVALID_ROUTE;
 
 const OPTIONS: Options = Options::new(Source::Wal, Sink::Kafka);
 

@@ -1,9 +1,15 @@
 //! The statements that an application or an operator runs on the in-memory table.
 
 use super::MemorySource;
-use super::state::MemoryRow;
+use super::state::Shape;
 
 impl MemorySource {
+    /// Changes the shape of an empty table.
+    pub(crate) fn with_shape(self, shape: Shape) -> Self {
+        self.state().shape = shape;
+        self
+    }
+
     /// Inserts rows in a transaction that stays open, and returns its ID.
     pub(crate) fn begin<'r>(&self, rows: impl Iterator<Item = [&'r str; 4]>) -> u64 {
         let mut state = self.state();
@@ -22,18 +28,22 @@ impl MemorySource {
         }
     }
 
-    /// Returns whether the row with this index is marked, or `None` if it is not committed.
-    pub(crate) fn is_marked(&self, index: usize) -> Option<bool> {
+    /// Returns the IDs of the committed rows that are marked, or of those that are not.
+    pub(crate) fn ids(&self, is_marked: bool) -> Vec<String> {
         let state = self.state();
-        let row = state.rows.get(index).filter(|it| it.transaction.is_none());
-        row.map(|row| row.is_delivered)
+        let rows = state.rows.iter();
+        rows.filter(|row| row.transaction.is_none() && row.is_delivered == is_marked)
+            .map(|row| row.id.clone())
+            .collect()
     }
 
     /// Marks a row or makes it pending, with no attempts.
-    pub(crate) fn set_marked(&self, index: usize, is_marked: bool) {
-        let row: &mut MemoryRow = &mut self.state().rows[index];
-        (row.is_delivered, row.attempts) = (is_marked, 0);
-        row.version += 1;
+    pub(crate) fn set_marked(&self, id: &str, is_marked: bool) {
+        for row in self.state().rows.iter_mut().filter(|row| row.id == id) {
+            row.is_delivered = is_marked;
+            row.attempts = 0;
+            row.version += 1;
+        }
     }
 
     /// Returns the IDs that were marked since the last call.

@@ -81,6 +81,8 @@ pub(crate) struct LogState {
     pub(crate) obstacles: Vec<usize>,
     /// The IDs of the events whose rows have been deleted from the table.
     pub(crate) deleted: Vec<String>,
+    /// The IDs of the events that are in the second table, which exists only if this is set.
+    pub(crate) second_table: Option<Vec<String>>,
     /// Whether a new connector starts with a snapshot, and whether it takes one after a gap.
     pub(crate) starts_with_snapshot: bool,
     pub(crate) accepts_gaps: bool,
@@ -116,8 +118,17 @@ impl LogState {
         })
     }
 
+    fn table_of(&self, [id, ..]: &[String; 4]) -> usize {
+        usize::from(self.second_table.iter().flatten().any(|other| other == id))
+    }
+
     /// Adds the event or the end of a transaction at this place, if there is one, and moves on.
-    fn read_entry(&self, (number, index): &mut (usize, usize), changes: &mut Vec<Change>) {
+    fn read_entry(
+        &self,
+        (number, index): &mut (usize, usize),
+        outboxes: &[usize],
+        changes: &mut Vec<Change>,
+    ) {
         let Some(events) = self.transactions.get(*number) else {
             return;
         };
@@ -133,17 +144,29 @@ impl LogState {
             position: position(*number + 1),
             committed: Timestamp(0),
         }));
-        let row = StoredRow::from_texts(values.clone().map(Some).into());
-        changes.push(Change::Insert(table().relation.id, row));
+        let table_index = self.table_of(values);
+        if outboxes.contains(&table_index) {
+            let row = StoredRow::from_texts(values.clone().map(Some).into());
+            changes.push(Change::Insert(table(table_index).relation.id, row));
+        }
         *index += 1;
     }
 }
 
-/// The log of the table `public.outbox`. Clones share it.
+/// The log of the in-memory tables. Clones share it.
 #[derive(Clone)]
 pub(crate) struct MemoryLog {
     pub(crate) tables: TableSelection,
     pub(crate) state: watch::Sender<LogState>,
+}
+
+impl MemoryLog {
+    /// Returns the indexes of the tables that exist and are listed.
+    fn outboxes(&self) -> Vec<usize> {
+        let count = 1 + usize::from(self.state.borrow().second_table.is_some());
+        let is_listed = |index: &usize| self.tables.includes(table(*index).name()).unwrap();
+        (0..count).filter(is_listed).collect()
+    }
 }
 
 #[async_trait]
@@ -167,6 +190,7 @@ impl ChangeSource for MemoryLog {
     async fn connect(&self) -> Result<Box<dyn ChangeSession>> {
         Ok(Box::new(MemoryLogSession {
             log: self.clone(),
+            outboxes: self.outboxes(),
             has_claim: false,
             is_lost: false,
             next: (0, 0),
@@ -174,15 +198,24 @@ impl ChangeSource for MemoryLog {
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
+        let outboxes = self.outboxes();
         let state = self.state.borrow();
-        let rows = state.transactions.iter().flatten();
-        let rows = Vec::from_iter(rows.filter(|[id, ..]| !state.deleted.contains(id)).cloned());
-        Ok(Box::new(MemorySnapshot(rows.into_iter().into())))
+        let rows_of = |index| {
+            let rows = state.transactions.iter().flatten();
+            let rows =
+                rows.filter(|row| state.table_of(row) == index && !state.deleted.contains(&row[0]));
+            (table(index), rows.cloned().collect())
+        };
+        Ok(Box::new(MemorySnapshot {
+            tables: outboxes.into_iter().map(rows_of).collect(),
+            unfetched: Default::default(),
+        }))
     }
 }
 
 struct MemoryLogSession {
     log: MemoryLog,
+    outboxes: Vec<usize>,
     has_claim: bool,
     is_lost: bool,
     /// The index of the next transaction to read, and of its next event.
@@ -221,11 +254,13 @@ impl Drop for MemoryLogSession {
 #[async_trait]
 impl ChangeSession for MemoryLogSession {
     async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection> {
-        let is_outbox = context.register(&table())?.is_some();
-        Ok(Inspection {
-            tables: Vec::from_iter(is_outbox.then(table)),
-            ..Inspection::default()
-        })
+        let mut inspection = Inspection::default();
+        for table in self.outboxes.iter().copied().map(table) {
+            if context.register(&table)?.is_some() {
+                inspection.tables.push(table);
+            }
+        }
+        Ok(inspection)
     }
 
     fn position_store(&mut self) -> Option<&mut dyn PositionStore> {
@@ -256,7 +291,7 @@ impl ChangeSession for MemoryLogSession {
             findings: Vec::new(),
             gap: stored.filter(|it| *it < state.removed).map(|it| LogGap {
                 obstacle: obstacle(it),
-                resume: state.start(state.accepts_gaps),
+                resume: state.start(state.accepts_gaps || state.is_snapshot_due),
                 is_accepted: state.accepts_gaps,
             }),
         })
@@ -319,7 +354,7 @@ impl ChangeSession for MemoryLogSession {
         let changes = self.execute(|state| {
             let mut changes = Vec::new();
             for _ in 0..=state.read_ahead {
-                state.read_entry(&mut next, &mut changes);
+                state.read_entry(&mut next, &self.outboxes, &mut changes);
             }
             let events = changes.iter().filter(|it| matches!(it, Change::Insert(..)));
             state.events_read += events.count() * usize::from(self.has_claim);

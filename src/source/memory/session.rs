@@ -8,8 +8,9 @@ use super::{InjectedFault, MemorySource};
 use crate::model::{Column, ErrorClass, Relation, RelationId, TableFacts, TableName, TypeOid};
 use crate::source::DatabaseError;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession, Polling,
-    Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Keep, PollSession,
+    Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
+    TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, Table, TableReader};
 
@@ -59,7 +60,8 @@ impl Drop for MemorySession {
     }
 }
 
-pub(crate) fn table() -> Table {
+/// Returns `public.outbox` for index 0, and otherwise `public.events`.
+pub(crate) fn table(index: usize) -> Table {
     let column = |name: &str| Column {
         name: name.to_owned(),
         type_oid: TypeOid::TEXT,
@@ -68,10 +70,10 @@ pub(crate) fn table() -> Table {
     };
     Table {
         relation: Relation {
-            id: RelationId(1),
+            id: RelationId(index as u32 + 1),
             table: TableName {
                 schema: "public".to_owned(),
-                name: "outbox".to_owned(),
+                name: if index == 0 { "outbox" } else { "events" }.to_owned(),
             },
             columns: COLUMNS.map(column).into(),
         },
@@ -91,10 +93,19 @@ impl PollSession for MemorySession {
         polling: &Polling,
         planner: &mut dyn EventPlanner,
     ) -> Result<Inspection> {
-        let (table, mut inspection) = (table(), Inspection::default());
+        let shape = self.source.state().shape;
+        let table = table(shape.table);
+        let mut inspection = Inspection::default();
         if let Some(events) = planner.plan(&table, &mut inspection.findings) {
             let mut mapping =
                 TableMapping::without_sql(table, &events.key, polling.queue.max_attempts);
+            if shape.has_uuid_key {
+                mapping.keys.identity = vec![0];
+                mapping.keys.order = vec![0];
+            }
+            if shape.has_retention {
+                mapping.keep = Keep::Days(1);
+            }
             mapping.set_event_columns(events);
             inspection.tables.push(mapping);
         }
@@ -108,8 +119,13 @@ impl PollSession for MemorySession {
         cursor: &mut Cursor,
         request: ReadRequest<'_>,
     ) -> Result<Batch> {
+        let mut state = self.source.state();
+        if state.shape.has_uuid_key {
+            return state.read_in_order(self.id, (table, share), cursor, &request);
+        }
+
         let query = cursor.plan(&request);
-        let result = (self.source.state()).select(self.id, (table, share), &query, &request);
+        let result = state.select(self.id, (table, share), &query, &request);
         Ok(cursor.advance(result, &request))
     }
 
@@ -157,9 +173,27 @@ impl PollSession for MemorySession {
         Ok(rows.into_iter().filter_map(|row| row.key).collect())
     }
 
-    /// Purges nothing, because rows have no timestamp and never expire.
-    async fn purge(&self, _: &TableMapping, _: Option<&RowId>, _: Purge) -> Result<PurgedPage> {
-        Ok(PurgedPage::default())
+    async fn purge(
+        &self,
+        table: &TableMapping,
+        after: Option<&RowId>,
+        purge: Purge,
+    ) -> Result<PurgedPage> {
+        const PAGE_ROWS: usize = 2;
+        let mut state = self.source.state();
+        let after = after.and_then(RowId::number);
+        let is_expired = |row: &&MemoryRow| row.is_delivered && table.keep != Keep::Forever;
+        let numbers = state.rows.iter().filter(is_expired).map(|row| row.number);
+        let numbers = numbers.filter(|number| Some(*number) > after);
+        let page = Vec::from_iter(numbers.take(PAGE_ROWS));
+
+        if purge == Purge::Delete {
+            state.rows.retain(|row| !page.contains(&row.number));
+        }
+        Ok(PurgedPage {
+            resume_after: page.get(PAGE_ROWS - 1).copied().map(RowId::from_number),
+            rows: page.len() as u64,
+        })
     }
 
     async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share> {

@@ -3,14 +3,16 @@
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
-use super::session::table;
 use crate::model::ErrorClass;
 use crate::source::DatabaseError;
 use crate::source::changes::{Result, SnapshotRows};
 use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
 
-/// The rows that are still to be returned.
-pub(super) struct MemorySnapshot(pub(super) Mutex<std::vec::IntoIter<[String; 4]>>);
+/// The rows of the outboxes, and those of the open scan that are still to be returned.
+pub(super) struct MemorySnapshot {
+    pub(super) tables: Vec<(Table, Vec<[String; 4]>)>,
+    pub(super) unfetched: Mutex<std::vec::IntoIter<[String; 4]>>,
+}
 
 fn unsupported<T>() -> Result<T> {
     Err(DatabaseError::new(
@@ -39,12 +41,17 @@ impl TableReader for MemorySnapshot {
         unsupported()
     }
 
-    async fn open(&self, _: &Table, _: &RowSelection) -> Result<()> {
+    async fn open(&self, table: &Table, _: &RowSelection) -> Result<()> {
+        let mut tables = self.tables.iter();
+        let (_, rows) = tables
+            .find(|(known, _)| known.name() == table.name())
+            .unwrap();
+        *self.unfetched.lock() = rows.clone().into_iter();
         Ok(())
     }
 
     async fn fetch(&self, _: &mut FetchSize) -> Result<Vec<StoredRow>> {
-        let row = self.0.lock().next();
+        let row = self.unfetched.lock().next();
         Ok(Vec::from_iter(row.map(|values| {
             StoredRow::from_texts(values.map(Some).into())
         })))
@@ -53,6 +60,9 @@ impl TableReader for MemorySnapshot {
 
 impl SnapshotRows for MemorySnapshot {
     fn tables(&self) -> Vec<(Table, RowSelection)> {
-        vec![(table(), RowSelection::default())]
+        let tables = self.tables.iter();
+        tables
+            .map(|(table, _)| (table.clone(), RowSelection::default()))
+            .collect()
     }
 }

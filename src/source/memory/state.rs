@@ -13,8 +13,23 @@ pub(super) const COLUMNS: [&str; 4] = ["id", "aggregatetype", "aggregateid", "pa
 
 pub(super) type SessionId = u32;
 
+/// The properties in which in-memory tables differ.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Shape {
+    /// The argument of [`table`](super::session::table).
+    pub(crate) table: usize,
+    /// Whether the ID identifies and orders the rows, instead of a number.
+    pub(crate) has_uuid_key: bool,
+    /// Whether there is a retention period, which every delivered row has exceeded.
+    pub(crate) has_retention: bool,
+}
+
 #[derive(Default)]
 pub(super) struct MemoryState {
+    pub(super) shape: Shape,
+    last_number: i64,
+    /// The number of reads, if the key is a UUID.
+    pub(super) reads: u64,
     /// The rows, in insertion order.
     pub(super) rows: Vec<MemoryRow>,
     /// The transactions that have inserted rows and have not committed.
@@ -34,8 +49,17 @@ impl MemoryState {
     /// Appends a row, which is visible unless it belongs to an open transaction.
     pub(super) fn insert(&mut self, values: [&str; 4], transaction: Option<u64>) {
         let [id, route, key, payload] = values.map(str::to_owned);
+        self.last_number += 1;
+        let row_id = if self.shape.has_uuid_key {
+            RowId::from_values([id.as_str()])
+        } else {
+            RowId::from_number(self.last_number)
+        };
+
         self.rows.push(MemoryRow {
-            number: self.rows.len() as i64 + 1,
+            number: self.last_number,
+            row_id,
+            first_visible: None,
             transaction,
             id,
             route,
@@ -49,6 +73,29 @@ impl MemoryState {
         });
     }
 
+    /// Returns the indexes of the pending rows that a session may read, whatever its position.
+    pub(super) fn find_readable(
+        &self,
+        session: SessionId,
+        (table, share): (&TableMapping, &Share),
+        request: &ReadRequest<'_>,
+    ) -> Vec<usize> {
+        let parts: Option<Vec<i32>> = share.key_parts().map(Iterator::collect);
+        let is_readable = |row: &MemoryRow| {
+            row.is_pending(table.max_attempts)
+                && row.locked_by.is_none_or(|owner| owner == session)
+                && (parts.as_ref()).is_none_or(|parts| parts.contains(&row.part(Share::PARTS)))
+                && !request.blocked_rows.contains(&&row.row_id)
+                && !request.blocked_keys.contains(&row.key.as_str())
+        };
+
+        let rows = self.rows.iter().zip(self.find_held(&request.held, table));
+        rows.enumerate()
+            .filter(|(_, (row, is_held))| !is_held && is_readable(row))
+            .map(|(index, _)| index)
+            .collect()
+    }
+
     /// Returns the rows that a session's query selects, and locks them if its share requires that.
     pub(super) fn select(
         &mut self,
@@ -57,18 +104,9 @@ impl MemoryState {
         query: &RowQuery<'_>,
         request: &ReadRequest<'_>,
     ) -> QueryResult {
-        let parts: Option<Vec<i32>> = share.key_parts().map(Iterator::collect);
         let is_locked = |row: &MemoryRow| row.locked_by.is_some_and(|owner| owner != session);
         let is_known = |number| query.known.iter().any(|it| (it.0..=it.1).contains(&number));
-        let is_eligible = |row: &MemoryRow| {
-            row.number > query.after
-                && row.is_pending(table.max_attempts)
-                && !is_locked(row)
-                && (parts.as_ref()).is_none_or(|parts| parts.contains(&row.part(Share::PARTS)))
-                && !is_known(row.number)
-                && !query.without.contains(&row.number)
-                && !query.without_keys.contains(&row.key.as_str())
-        };
+        let is_eligible = |row: &MemoryRow| row.number > query.after && !is_known(row.number);
         let oldest_open = self.open_transactions.first().copied();
         let mut result = QueryResult {
             rows: Vec::new(),
@@ -80,9 +118,10 @@ impl MemoryState {
             },
             begun_below: self.next_transaction,
         };
-        let (held, mut bytes) = (self.find_held(&request.held, table), 0);
-        let rows = self.rows.iter_mut().zip(held);
-        for (row, _) in rows.filter(|(row, is_held)| !is_held && is_eligible(row)) {
+        let readable = self.find_readable(session, (table, share), request);
+        let mut bytes = 0;
+        let rows = self.rows.iter_mut().enumerate();
+        for (_, row) in rows.filter(|(index, row)| readable.contains(index) && is_eligible(row)) {
             row.locked_by = share.locks_rows().then_some(session);
             let values = row.values(&COLUMNS);
             if !request.in_flight.contains(row.handle().id()) {
@@ -144,7 +183,10 @@ impl MemoryState {
 }
 
 pub(super) struct MemoryRow {
-    number: i64,
+    pub(super) number: i64,
+    pub(super) row_id: RowId,
+    /// A version of the row, and the first read that could see it.
+    pub(super) first_visible: Option<(i64, u64)>,
     /// The open transaction that has inserted the row, which no other session sees.
     pub(super) transaction: Option<u64>,
     pub(super) id: String,
@@ -161,7 +203,7 @@ pub(super) struct MemoryRow {
 
 impl MemoryRow {
     pub(super) fn handle(&self) -> RowHandle {
-        RowHandle::new(RowId::from_number(self.number), self.version)
+        RowHandle::new(self.row_id.clone(), self.version)
     }
 
     pub(super) fn value(&self, column: &str) -> Option<&String> {

@@ -75,7 +75,7 @@ impl Share {
         Self::new(table, Sharing::One)
     }
 
-    pub(in crate::source) const fn table(&self) -> RelationId {
+    pub(crate) const fn table(&self) -> RelationId {
         self.table
     }
 

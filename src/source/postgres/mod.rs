@@ -18,6 +18,7 @@ mod pooler;
 mod queue;
 mod session;
 mod settings;
+mod slot_rows;
 mod slot_server;
 mod stream;
 
@@ -53,11 +54,12 @@ pub(crate) use polling::coordination::check_pooler;
 pub(crate) use pooler::Backend;
 pub(crate) use queue::LeaseTable;
 pub use queue::PlannedQueue;
+pub(crate) use session::addition::Addition;
 pub use session::admin::password_verifier;
 pub use session::blockers::Blocker;
 pub(crate) use session::catalog_writes::CatalogWrites;
-pub(crate) use session::cleanup::RowVersion;
 pub use session::cleanup::{CleaningFacts, RouteStats, can_store_uuid};
+pub(crate) use session::cleanup::{RowVersion, VersionVisitor};
 pub(crate) use session::gap::{not_written_by, written_before};
 pub use session::horizon::Horizon;
 pub use session::inspect::{
@@ -76,6 +78,7 @@ pub use session::publication::{
     remember_external_slot, remember_slot, slot_marking,
 };
 pub(crate) use session::publication::{ignore_deferrable_error, wrap_in_do_block};
+pub(crate) use session::restored::RestoredRows;
 pub(crate) use session::row_order::OrderFacts;
 pub use session::rows::RowReader;
 pub(crate) use session::slot_owner::{SlotOwner, owner_record_sql};
@@ -85,6 +88,7 @@ pub use session::slot_record::{
 };
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
+pub(crate) use slot_rows::{SlotReader, SlotSnapshot};
 #[cfg(test)]
 pub(crate) use slot_server::WaitReporter;
 pub(crate) use slot_server::{NetworkServer, SlotServer, SlotSession};

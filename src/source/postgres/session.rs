@@ -1,6 +1,6 @@
 //! Inspection, setup and read operations on ordinary SQL sessions.
 
-mod addition;
+pub(super) mod addition;
 pub(super) mod admin;
 pub(super) mod blockers;
 pub(super) mod catalog;
@@ -18,7 +18,7 @@ pub(super) mod ownership;
 pub(super) mod pages;
 pub(super) mod publication;
 pub(super) mod publication_start;
-mod restored;
+pub(super) mod restored;
 pub(super) mod row_order;
 pub(super) mod row_security;
 pub(super) mod rows;

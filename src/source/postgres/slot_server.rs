@@ -1,20 +1,26 @@
 //! The interface between the WAL loop and its server, which tests replace with a simulated one.
 //!
-//! It covers the stream, the preflight, the monitor, gap detection and the lookup of tables. No
-//! method is called per message: a stream reads bytes from whatever its server connects it to.
-//! Work that reads a table's rows or creates the slot needs a real [`Database`].
+//! It covers the stream, the preflight, the first start, the monitor, gap detection, backfills and
+//! cleanup. No method is called per message: a stream reads bytes from whatever its server connects
+//! it to. Audits and commands need a real [`Database`].
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::stream::{BoxStream, StreamExt};
 
 use super::{
-    CatalogWrites, Database, Facts, Horizon, Inbound, Observation, ReplicationStream, Server,
-    SlotFacts, SlotHistory, SlotOwner, SourceError, SourceOptions, Standbys, StreamFacts,
-    SystemIdentity, TableHistories, TimelineSwitch, lock_wait,
+    Addition, CatalogWrites, Database, Facts, Horizon, Inbound, Observation, OrderFacts,
+    ReplicationStream, RestoredRows, RouteStats, RowReader, RowVersion, Server, SlotFacts,
+    SlotHistory, SlotOwner, SlotReader, SlotSnapshot, SnapshotSession, SourceError, SourceOptions,
+    Standbys, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, VersionVisitor,
+    lock_wait,
 };
-use crate::model::{ConnectorIdentity, Relation, RelationId, SlotName, TableFacts, TypeNames, Xid};
+use crate::model::{
+    Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TypeNames, Xid,
+};
+use crate::source::table::{CapturedTable, OutboxFacts, Table};
 
 type Result<T> = std::result::Result<T, SourceError>;
 
@@ -95,16 +101,19 @@ impl SlotServer for NetworkServer {
     }
 }
 
-/// Defines [`SlotSession`] with the listed methods of [`Database`], and implements it.
+/// Defines [`SlotSession`], and implements it for [`Database`]. `methods` are those of that type, and
+/// `functions` are those of this module that take it as their first argument.
 macro_rules! slot_session {
-    ($(fn $name:ident($($argument:ident: $type:ty),*) -> $output:ty;)*) => {
-        /// A regular session on the slot's server. [`Database`] documents each method.
+    (
+        methods { $(fn $name:ident $(<$life:lifetime>)? ($($argument:ident: $type:ty),*) -> $output:ty;)* }
+        functions { $(fn $function:ident($($parameter:ident: $parameter_type:ty),*);)* }
+    ) => {
+        /// A regular session on the slot's server. [`Database`] documents the listed methods.
+        ///
+        /// Dropping it ends the session, which releases its claim and rolls its transaction back.
         #[async_trait]
         pub(crate) trait SlotSession: Send + Sync {
             fn server(&self) -> &Server;
-
-            /// Returns the real session, and fails if there is none.
-            fn into_database(self: Box<Self>) -> Result<Database>;
 
             async fn ended(&mut self) -> bool;
 
@@ -115,24 +124,28 @@ macro_rules! slot_session {
                 report_wait: &WaitReporter<'_>,
             ) -> Result<Facts>;
 
-            /// See [`super::remember_external_slot`].
-            async fn remember_external_slot(
-                &self,
-                options: &SourceOptions,
-                stream: &StreamFacts,
-            ) -> Result<()>;
+            /// Returns a stream that describes the sessions that block this one, whenever they change.
+            async fn lock_waits(&self, options: &SourceOptions) -> Result<BoxStream<'static, String>>;
 
-            $(async fn $name(&self, $($argument: $type),*) -> Result<$output>;)*
+            /// Takes a snapshot, and reports the sessions that it has to wait for.
+            async fn begin_snapshot(
+                self: Box<Self>,
+                options: &SourceOptions,
+                report_blocker: &WaitReporter<'_>,
+            ) -> Result<Box<dyn SlotSnapshot>>;
+
+            /// Starts to read the rows of an [`Addition`]'s snapshot, or else the current rows.
+            async fn begin_reading(self: Box<Self>, snapshot: Option<&str>) -> Result<Box<dyn SlotReader>>;
+
+            $(async fn $name $(<$life>)? (&self, $($argument: $type),*) -> Result<$output>;)*
+
+            $(async fn $function(&self, $($parameter: $parameter_type),*) -> Result<()>;)*
         }
 
         #[async_trait]
         impl SlotSession for Database {
             fn server(&self) -> &Server {
                 Database::server(self)
-            }
-
-            fn into_database(self: Box<Self>) -> Result<Database> {
-                Ok(*self)
             }
 
             async fn ended(&mut self) -> bool {
@@ -147,53 +160,103 @@ macro_rules! slot_session {
                 lock_wait::inspect_server(options, self, report_wait).await
             }
 
-            async fn remember_external_slot(
-                &self,
-                options: &SourceOptions,
-                stream: &StreamFacts,
-            ) -> Result<()> {
-                super::remember_external_slot(self, options, stream).await
+            async fn lock_waits(&self, options: &SourceOptions) -> Result<BoxStream<'static, String>> {
+                let backend = self.backend().await?;
+                Ok(lock_wait::lock_waits(options, Database::server(self), backend).boxed())
             }
 
-            $(async fn $name(&self, $($argument: $type),*) -> Result<$output> {
+            async fn begin_snapshot(
+                self: Box<Self>,
+                options: &SourceOptions,
+                report_blocker: &WaitReporter<'_>,
+            ) -> Result<Box<dyn SlotSnapshot>> {
+                let server = Database::server(&self).clone();
+                let exporter = SnapshotSession::open(options, &server).await?;
+                let backend = exporter.backend();
+
+                let begin = exporter.begin(*self);
+                let begin = lock_wait::with_blocker_reports(options, &server, backend, report_blocker, begin);
+                Ok(Box::new(begin.await?))
+            }
+
+            async fn begin_reading(self: Box<Self>, snapshot: Option<&str>) -> Result<Box<dyn SlotReader>> {
+                Ok(Box::new(RowReader::begin(*self, 0, snapshot).await?))
+            }
+
+            $(async fn $name $(<$life>)? (&self, $($argument: $type),*) -> Result<$output> {
                 Database::$name(self, $($argument),*).await
+            })*
+
+            $(async fn $function(&self, $($parameter: $parameter_type),*) -> Result<()> {
+                super::$function(self, $($parameter),*).await
             })*
         }
     };
 }
 
-/// A callback that receives the reason for which an inspection is waiting.
+/// A callback that receives the reason for which a statement is waiting.
 pub(crate) type WaitReporter<'r> = dyn Fn(&str) + Sync + 'r;
 
 slot_session! {
-    // The slot
-    fn facts(options: &SourceOptions) -> Facts;
-    fn claim_slot(slot: &SlotName) -> ();
-    fn slot_owner(options: &SourceOptions) -> SlotOwner;
-    fn record_slot_owner(options: &SourceOptions, owner: &ConnectorIdentity, may_replace: bool) -> ();
-    fn slot_history(options: &SourceOptions, stream: &StreamFacts) -> SlotHistory;
-    fn stand_by(options: &SourceOptions) -> ();
-    fn drop_slot(slot: &SlotName) -> ();
+    methods {
+        // The slot
+        fn facts(options: &SourceOptions) -> Facts;
+        fn stream_facts(options: &SourceOptions) -> StreamFacts;
+        fn claim_slot(slot: &SlotName) -> ();
+        fn slot_owner(options: &SourceOptions) -> SlotOwner;
+        fn record_slot_owner(options: &SourceOptions, owner: &ConnectorIdentity, may_replace: bool) -> ();
+        fn slot_history(options: &SourceOptions, stream: &StreamFacts) -> SlotHistory;
+        fn stand_by(options: &SourceOptions) -> ();
+        fn create_slot(options: &SourceOptions) -> Lsn;
+        fn drop_slot(slot: &SlotName) -> ();
 
-    // The monitor
-    fn limit_statements(limit: Duration) -> ();
-    fn slot_facts(slot: &SlotName) -> Option<SlotFacts>;
-    fn stream_facts_with_slot(options: &SourceOptions, slot: Option<SlotFacts>) -> StreamFacts;
-    fn standbys(slot: &SlotName) -> Standbys;
-    fn request_standby_feedback() -> ();
+        // The monitor
+        fn limit_statements(limit: Duration) -> ();
+        fn slot_facts(slot: &SlotName) -> Option<SlotFacts>;
+        fn stream_facts_with_slot(options: &SourceOptions, slot: Option<SlotFacts>) -> StreamFacts;
+        fn standbys(slot: &SlotName) -> Standbys;
+        fn request_standby_feedback() -> ();
 
-    // Gaps
-    fn observe(options: &SourceOptions, tables: &[RelationId]) -> Observation;
-    fn catalog_writes(xids: &[u32]) -> Vec<CatalogWrites>;
-    fn horizon(options: &SourceOptions) -> Horizon;
-    fn read_comment(options: &SourceOptions) -> Option<String>;
-    fn replace_comment(options: &SourceOptions, old: Option<&str>, new: &str) -> bool;
+        // Gaps
+        fn observe(options: &SourceOptions, tables: &[RelationId]) -> Observation;
+        fn catalog_writes(xids: &[u32]) -> Vec<CatalogWrites>;
+        fn horizon(options: &SourceOptions) -> Horizon;
+        fn read_comment(options: &SourceOptions) -> Option<String>;
+        fn replace_comment(options: &SourceOptions, old: Option<&str>, new: &str) -> bool;
 
-    // The stream's tables
-    fn wait_for_catalog(streamed: Option<Xid>) -> ();
-    fn invisible_schema_changes() -> Vec<Xid>;
-    fn table_facts(id: RelationId) -> TableFacts;
-    fn tables_facts(ids: &[RelationId]) -> HashMap<RelationId, TableFacts>;
-    fn add_former_types(facts: TableFacts, relation: &Relation, names: &TypeNames) -> TableFacts;
-    fn histories(tables: &[RelationId], slot: &SlotName, event: Option<Xid>) -> TableHistories;
+        // The stream's tables
+        fn wait_for_catalog(streamed: Option<Xid>) -> ();
+        fn invisible_schema_changes() -> Vec<Xid>;
+        fn table_facts(id: RelationId) -> TableFacts;
+        fn tables_facts(ids: &[RelationId]) -> HashMap<RelationId, TableFacts>;
+        fn add_former_types(facts: TableFacts, relation: &Relation, names: &TypeNames) -> TableFacts;
+        fn histories(tables: &[RelationId], slot: &SlotName, event: Option<Xid>) -> TableHistories;
+
+        // Snapshots and backfills
+        fn outboxes_with_data<'o>(outboxes: &'o [OutboxFacts]) -> Vec<&'o OutboxFacts>;
+        fn count_rows(table: &CapturedTable, limit: i64) -> i64;
+        fn begin_addition<'o>(options: &SourceOptions, outboxes: &[&'o OutboxFacts]) -> Option<Addition<'o>>;
+        fn commit_addition() -> ();
+        fn unused_tables(tables: &[RelationId]) -> HashSet<RelationId>;
+        fn order_facts(tables: &[RelationId]) -> HashMap<RelationId, OrderFacts>;
+        fn restored_rows(table: &Table) -> Option<RestoredRows>;
+
+        // Cleanup
+        fn prepare_for_cleaning() -> ();
+        fn table_sizes(tables: &[OutboxFacts]) -> Vec<i64>;
+        fn rows_by_route(outbox: &OutboxFacts, route: &str, time: Option<&str>) -> Vec<RouteStats>;
+        fn for_each_event(
+            outbox: &OutboxFacts,
+            ids: (&Column, &[String]),
+            routes: Option<(&Column, &[String])>,
+            on_row: &mut VersionVisitor<'_>
+        ) -> ();
+        fn delete_versions(outbox: &OutboxFacts, id: &Column, versions: &[&RowVersion]) -> u64;
+    }
+    functions {
+        fn create_publication(options: &SourceOptions, tables: &[OutboxFacts]);
+        fn add_to_publication(options: &SourceOptions, tables: &[&OutboxFacts]);
+        fn remember_slot(options: &SourceOptions);
+        fn remember_external_slot(options: &SourceOptions, stream: &StreamFacts);
+    }
 }

@@ -10,7 +10,7 @@ use crate::relay::log::first_start::COUNT_LIMIT;
 use crate::relay::log::gaps::{Gap, Stored};
 use crate::relay::log::row_order::RowOrder;
 use crate::relay::recovery_command;
-use crate::source::postgres::{RowCondition, RowReader, RowSelection, SnapshotMode, StreamFacts};
+use crate::source::postgres::{RowCondition, RowSelection, SlotReader, SnapshotMode, StreamFacts};
 use crate::source::table::Table;
 
 /// The result of sending a gap's rows.
@@ -26,7 +26,7 @@ impl Backfiller<'_> {
         &self,
         gap: &Gap,
         stream: &StreamFacts,
-        reader: &RowReader,
+        reader: &dyn SlotReader,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<Sent, Failure> {
         let (config, status) = (self.config, self.status);
@@ -92,12 +92,12 @@ impl Backfiller<'_> {
         &self,
         gap: &Gap,
         stream: &StreamFacts,
-        reader: &RowReader,
+        reader: &dyn SlotReader,
     ) -> Result<Vec<(Table, RowSelection)>, Failure> {
         let (source, router) = (&self.config.source, &self.config.router);
         let outboxes = stream.tables.iter().filter(|it| gap.covers(&it.table.name));
-        let ids = outboxes.clone().map(|outbox| outbox.table.id);
-        let mut order_facts = reader.session().order_facts(ids).await?;
+        let ids = Vec::from_iter(outboxes.clone().map(|outbox| outbox.table.id));
+        let mut order_facts = reader.session().order_facts(&ids).await?;
         let first_xid = gap
             .since
             .xid
@@ -115,7 +115,7 @@ impl Backfiller<'_> {
                     .session()
                     .count_rows(&outbox.table, COUNT_LIMIT)
                     .await?;
-                let selected = reader.count_rows(&table, &selection).await?;
+                let selected = reader.count(&table, &selection).await?;
                 let count = total.unsigned_abs().saturating_sub(selected);
                 if count > 0 {
                     let bound = if total < COUNT_LIMIT { "" } else { "at least " };

@@ -1,5 +1,8 @@
 //! The messages of a walsender (PostgreSQL documentation, "Logical Replication Message Formats").
 
+use std::collections::BTreeSet;
+
+use super::facts::OUTBOXES;
 use super::state::{RECORD_BYTES, Transaction};
 use crate::model::Relation;
 use crate::simulation::oracle::Row;
@@ -32,28 +35,31 @@ fn describe(relation: &Relation) -> Vec<u8> {
     wal_data(0, &[b"R", &id, name.as_bytes(), &columns])
 }
 
-fn insert(relation: &Relation, lsn: u64, row: &Row) -> Vec<u8> {
+fn insert(lsn: u64, row: &Row) -> Vec<u8> {
     let mut tuple = 4_u16.to_be_bytes().to_vec();
-    for value in [&row.id, &row.route, &row.key, &row.payload] {
+    for value in row.values() {
         let length = (value.len() as u32).to_be_bytes();
         tuple.extend_from_slice(&[b"t", &length[..], value.as_bytes()].concat());
     }
-    wal_data(lsn, &[b"I", &relation.id.0.to_be_bytes(), b"N", &tuple])
+    let table = OUTBOXES[row.table].table.id.0.to_be_bytes();
+    wal_data(lsn, &[b"I", &table, b"N", &tuple])
 }
 
-/// Returns the messages of a transaction. The first of a stream also describes the table.
+/// Returns the messages of a transaction, and describes each table before its first row in a stream.
 pub(super) fn transaction(
-    relation: &Relation,
     transaction: &Transaction,
-    is_first: bool,
+    described: &mut BTreeSet<usize>,
 ) -> Vec<Vec<u8>> {
     let (commit, end) = (transaction.commit, transaction.commit + RECORD_BYTES);
     let (lsn, time) = (commit.to_be_bytes(), transaction.time.to_be_bytes());
     let begin: [&[u8]; 4] = [b"B", &lsn, &time, &transaction.xid.to_be_bytes()];
     let mut messages = vec![wal_data(transaction.rows[0].0, &begin)];
-    messages.extend(is_first.then(|| describe(relation)));
-    let rows = transaction.rows.iter();
-    messages.extend(rows.map(|(lsn, row)| insert(relation, *lsn, row)));
+    for (lsn, row) in &transaction.rows {
+        if described.insert(row.table) {
+            messages.push(describe(&OUTBOXES[row.table].relation()));
+        }
+        messages.push(insert(*lsn, row));
+    }
     messages.push(wal_data(end, &[b"C\0", &lsn, &end.to_be_bytes(), &time]));
     messages
 }

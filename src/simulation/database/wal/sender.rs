@@ -1,13 +1,12 @@
 //! A walsender, which speaks the replication protocol over a pipe.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 use tokio::time::timeout;
 
-use super::session::FACTS;
 use super::state::{Holder, RECORD_BYTES};
 use super::{Postgres, pgoutput};
 use crate::simulation::fault::Fault;
@@ -103,10 +102,11 @@ impl Sender {
             self.start
         };
         unsent.extend(pgoutput::keepalive(progress, false));
-        let (mut position, mut is_first) = (self.start, true);
+        let mut position = self.start;
+        let mut described = BTreeSet::new();
         loop {
             if unsent.len() < PIPE_BYTES {
-                self.decode(&mut position, &mut is_first, unsent);
+                self.decode(&mut position, &mut described, unsent);
             }
             if unsent.is_empty() {
                 self.server.changed.notified().await;
@@ -121,9 +121,14 @@ impl Sender {
     }
 
     /// Decodes the next transaction, or else reports the end of the WAL if that is due.
-    fn decode(&self, position: &mut u64, is_first: &mut bool, unsent: &mut VecDeque<u8>) {
+    fn decode(
+        &self,
+        position: &mut u64,
+        described: &mut BTreeSet<usize>,
+        unsent: &mut VecDeque<u8>,
+    ) {
         let state = &mut *self.server.state.lock();
-        let Some(next) = state.committed.iter().find(|it| it.commit >= *position) else {
+        let Some(next) = state.next_streamed(*position) else {
             let holder = state.holder.as_mut();
             let is_requested = holder.is_some_and(|it| std::mem::take(&mut it.is_reply_requested));
             if is_requested || *position < state.wal_end {
@@ -132,8 +137,7 @@ impl Sender {
             }
             return;
         };
-        let relation = FACTS.stream.tables[0].relation();
-        for message in pgoutput::transaction(&relation, next, std::mem::take(is_first)) {
+        for message in pgoutput::transaction(&next, described) {
             // While the commit record is being decoded, the server is at its start.
             if fastrand::u8(..8) == 0 {
                 unsent.extend(pgoutput::keepalive(next.commit, fastrand::bool()));

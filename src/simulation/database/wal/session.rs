@@ -1,105 +1,43 @@
-//! A regular session on the simulated PostgreSQL, whose catalog never changes.
+//! A regular session on the simulated PostgreSQL.
 
-use std::collections::HashMap;
-use std::sync::{Arc, LazyLock};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures_util::stream::{self, BoxStream, StreamExt};
+use tokio::time::sleep;
 
-use super::state::{SYSTEM_ID, State};
+use super::facts::{OUTBOXES, index_of};
+use super::reader::{Reader, Snapshot, to_stored};
+use super::state::State;
 use super::{Postgres, Result};
 use crate::model::{
-    ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TypeNames, Xid,
+    Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TypeNames, Xid,
 };
-use crate::relay::log::findings::samples;
 use crate::simulation::link::Link;
-use crate::simulation::options::SESSION_TIMEOUT;
-use crate::source::memory;
+use crate::simulation::milestone::Milestone;
+use crate::simulation::world::World;
 use crate::source::postgres::{
-    APPLICATION_NAME, CatalogWrites, Database, Facts, Fingerprint, Horizon, Observation,
-    ObservedPublication, ObservedSlot, OutboxColumn, Server, SlotFacts, SlotHistory, SlotHolder,
-    SlotOwner, SlotReads, SlotSession, SourceOptions, Standbys, StreamFacts, TableActivity,
-    TableHistories, WaitReporter,
+    Addition, CapturedTable, CatalogWrites, Facts, Horizon, Observation, OrderFacts, OutboxFacts,
+    RestoredRows, RouteStats, RowVersion, Server, SlotFacts, SlotHistory, SlotOwner, SlotReader,
+    SlotSession, SlotSnapshot, SourceError, SourceOptions, Standbys, StreamFacts, TableHistories,
+    VersionVisitor, WaitReporter,
 };
+use crate::source::table::Table;
 
-/// A valid catalog, whose outbox has the columns of the in-memory table.
-pub(super) static FACTS: LazyLock<Facts> = LazyLock::new(|| {
-    let (mut facts, columns) = (samples::facts(), memory::table().relation.columns);
-    let timeout = SESSION_TIMEOUT.as_millis().to_string();
-    (facts.server.settings).insert("wal_sender_timeout".to_owned(), (timeout.clone(), timeout));
-    let publication = facts.stream.publication.as_mut().unwrap();
-    publication.may_alter = true;
-    publication.tables[0].columns = Some(columns.iter().map(|it| it.name.clone()).collect());
-    let published = |column| OutboxColumn {
-        column,
-        generated: None,
-        published: true,
-    };
-    facts.stream.tables[0].columns = columns.into_iter().map(published).collect();
-    facts
-});
-
-fn slot_facts(state: &State) -> Option<SlotFacts> {
-    Some(SlotFacts {
-        active: state.holder.is_some(),
-        holder: state.holder.as_ref().map(|holder| SlotHolder {
-            pid: holder.pid,
-            application: Some(APPLICATION_NAME.to_owned()),
-            role: None,
-            client: None,
-            sent_lsn: None,
-        }),
-        confirmed_flush_lsn: Some(Lsn::new(state.confirmed)),
-        server_lsn: Some(Lsn::new(state.wal_end)),
-        ..FACTS.stream.slot.clone()?
-    })
-}
-
-fn facts(state: &State) -> Facts {
-    let mut facts = FACTS.clone();
-    facts.stream.slot = slot_facts(state);
-    facts.stream.publication.as_mut().unwrap().comment = Some(state.comment.clone());
-    facts
-}
-
-fn observe(state: &State, time: Duration) -> Observation {
-    Observation {
-        oldest_running: Xid(state.oldest_running()),
-        next_xid: Xid(state.next_xid),
-        log_end: Lsn::new(state.wal_end),
-        time: time.as_millis() as i64,
-        recovery_end: state.recovery_end.map(Lsn::new),
-        timelines: Vec::new(),
-        slot: Some(ObservedSlot {
-            confirmed: Lsn::new(state.confirmed),
-            catalog_xmin: Some(Xid(state.oldest_needed())),
-            is_synced: !state.timelines.is_empty(),
-            holder: state.holder.as_ref().map(|holder| holder.pid),
-            is_held_by_relay: state.holder.is_some(),
-        }),
-        reads: SlotReads {
-            transactions: state.reads,
-            system: SYSTEM_ID.to_owned(),
-            since: state.resets,
-        },
-        publication: Some(ObservedPublication {
-            comment: Some(state.comment.clone()),
-            may_alter: true,
-            fingerprint: Fingerprint {
-                publication: (1, 1),
-                ..Fingerprint::default()
-            },
-            changed_by: 1,
-            ..ObservedPublication::default()
-        }),
-        activity: TableActivity::default(),
-    }
-}
+/// The interval at which a statement checks whether a lock is free.
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(super) struct CatalogSession {
     server: Arc<Postgres>,
     link: Arc<Link>,
     address: Server,
+}
+
+fn indexes<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<usize> {
+    let outboxes = outboxes.into_iter();
+    outboxes.map(|outbox| index_of(outbox.table.id)).collect()
 }
 
 impl CatalogSession {
@@ -115,9 +53,55 @@ impl CatalogSession {
         }
     }
 
-    async fn query<T>(&self, query: impl FnOnce(&mut State) -> T) -> Result<T> {
-        let query = || query(&mut self.server.state.lock());
+    pub(super) fn world(&self) -> &World {
+        &self.server.world
+    }
+
+    pub(super) async fn query<T>(&self, query: impl FnOnce(&mut State) -> T) -> Result<T> {
+        let query = || {
+            let mut state = self.server.state.lock();
+            let wal_end = state.wal_end;
+            let result = query(&mut state);
+            if state.wal_end != wal_end {
+                self.server.changed.notify_waiters();
+            }
+            result
+        };
         Ok(self.link.request(query).await?)
+    }
+
+    /// Runs a statement that changes the publication, once no other session's addition locks it.
+    async fn alter_publication<T>(&self, statement: impl Fn(&mut State) -> T) -> Result<T> {
+        loop {
+            let attempt = self.query(|state| {
+                let holder = state.catalog.addition().map(|addition| &addition.link);
+                let is_free = holder.is_none_or(|holder| Arc::ptr_eq(holder, &self.link));
+                is_free.then(|| statement(state))
+            });
+            if let Some(result) = attempt.await? {
+                return Ok(result);
+            }
+            sleep(LOCK_CHECK_INTERVAL).await;
+        }
+    }
+
+    async fn publish(&self, tables: Vec<usize>) -> Result<()> {
+        let publish = self.alter_publication(|state| {
+            let xid = state.assign_xid();
+            state.publish(xid, &tables);
+        });
+        publish.await
+    }
+
+    /// Returns the comment of this session's open addition, if it has one.
+    fn uncommitted_comment<'s>(&self, state: &'s mut State) -> Option<&'s mut String> {
+        let addition = state.catalog.addition()?;
+        Arc::ptr_eq(&addition.link, &self.link).then_some(&mut addition.comment)
+    }
+
+    fn visible_comment(&self, state: &mut State) -> String {
+        let uncommitted = self.uncommitted_comment(state).cloned();
+        uncommitted.unwrap_or_else(|| state.catalog.comment.clone())
     }
 }
 
@@ -139,12 +123,31 @@ impl SlotSession for CatalogSession {
         false
     }
 
+    // === The slot and the publication ===
+
     async fn inspect(&self, options: &SourceOptions, _: &WaitReporter<'_>) -> Result<Facts> {
         self.facts(options).await
     }
 
-    async fn facts(&self, _: &SourceOptions) -> Result<Facts> {
-        self.query(|state| facts(state)).await
+    async fn facts(&self, options: &SourceOptions) -> Result<Facts> {
+        self.query(|state| state.facts(options)).await
+    }
+
+    async fn stream_facts(&self, options: &SourceOptions) -> Result<StreamFacts> {
+        Ok(self.facts(options).await?.stream)
+    }
+
+    async fn stream_facts_with_slot(
+        &self,
+        options: &SourceOptions,
+        slot: Option<SlotFacts>,
+    ) -> Result<StreamFacts> {
+        let stream = self.stream_facts(options).await?;
+        Ok(StreamFacts { slot, ..stream })
+    }
+
+    async fn slot_facts(&self, _: &SlotName) -> Result<Option<SlotFacts>> {
+        self.query(|state| state.slot_facts()).await
     }
 
     async fn stand_by(&self, _: &SourceOptions) -> Result<()> {
@@ -161,21 +164,42 @@ impl SlotSession for CatalogSession {
         Ok(())
     }
 
-    async fn slot_facts(&self, _: &SlotName) -> Result<Option<SlotFacts>> {
-        self.query(|state| slot_facts(state)).await
+    async fn claim_slot(&self, _: &SlotName) -> Result<()> {
+        if self.query(|state| state.claim(&self.link)).await? {
+            return Ok(());
+        }
+        let reason = "another instance is creating the slot";
+        Err(SourceError::NotYet(reason.to_owned()))
     }
 
-    async fn stream_facts_with_slot(
-        &self,
-        options: &SourceOptions,
-        slot: Option<SlotFacts>,
-    ) -> Result<StreamFacts> {
-        let stream = self.facts(options).await?.stream;
-        Ok(StreamFacts { slot, ..stream })
+    async fn create_slot(&self, _: &SourceOptions) -> Result<Lsn> {
+        let create = self.query(|state| {
+            state.on_new_position();
+            state.create_slot(state.wal_end);
+            Lsn::new(state.wal_end)
+        });
+        create.await
     }
 
-    async fn observe(&self, _: &SourceOptions, _: &[RelationId]) -> Result<Observation> {
-        (self.query(|state| observe(state, self.server.world.elapsed()))).await
+    async fn create_publication(&self, _: &SourceOptions, tables: &[OutboxFacts]) -> Result<()> {
+        self.publish(indexes(tables)).await?;
+        self.world()
+            .on_reached("database", Milestone::CreatedPublication);
+        Ok(())
+    }
+
+    async fn add_to_publication(&self, _: &SourceOptions, tables: &[&OutboxFacts]) -> Result<()> {
+        self.publish(indexes(tables.iter().copied())).await
+    }
+
+    async fn remember_slot(&self, _: &SourceOptions) -> Result<()> {
+        self.alter_publication(State::remember_slot).await
+    }
+
+    // === Gaps ===
+
+    async fn observe(&self, _: &SourceOptions, tables: &[RelationId]) -> Result<Observation> {
+        self.query(|state| state.observe(tables)).await
     }
 
     async fn catalog_writes(&self, _: &[u32]) -> Result<Vec<CatalogWrites>> {
@@ -183,18 +207,11 @@ impl SlotSession for CatalogSession {
     }
 
     async fn horizon(&self, _: &SourceOptions) -> Result<Horizon> {
-        let horizon = self.query(|state| Horizon {
-            oldest_running: Xid(state.oldest_running()),
-            log_end: Lsn::new(state.wal_end),
-            publication: None,
-            changed_since_mark: false,
-            changed_since_slot: false,
-        });
-        horizon.await
+        self.query(|state| state.horizon()).await
     }
 
     async fn read_comment(&self, _: &SourceOptions) -> Result<Option<String>> {
-        self.query(|state| Some(state.comment.clone())).await
+        self.query(|state| Some(self.visible_comment(state))).await
     }
 
     async fn replace_comment(
@@ -203,20 +220,167 @@ impl SlotSession for CatalogSession {
         old: Option<&str>,
         new: &str,
     ) -> Result<bool> {
-        let replace = self.query(|state| {
-            let is_unchanged = old == Some(&state.comment);
-            is_unchanged.then(|| state.set_comment(new)).is_some()
+        let replace = self.alter_publication(|state| {
+            if old != Some(&self.visible_comment(state)) {
+                return false;
+            }
+            match self.uncommitted_comment(state) {
+                Some(comment) => new.clone_into(comment),
+                None => state.set_comment(new.to_owned()),
+            }
+            true
         });
         replace.await
     }
 
-    async fn table_facts(&self, _: RelationId) -> Result<TableFacts> {
-        self.query(|_| FACTS.stream.tables[0].facts.clone()).await
+    // === Snapshots and backfills ===
+
+    async fn begin_snapshot(
+        self: Box<Self>,
+        _: &SourceOptions,
+        _: &WaitReporter<'_>,
+    ) -> Result<Box<dyn SlotSnapshot>> {
+        let begin = self.query(|state| {
+            if state.next_position_loss.is_some() {
+                state
+                    .world
+                    .on_reached("database", Milestone::RepeatedSnapshot);
+                state.world.oracle().allow_duplicates();
+            }
+            state.on_new_position();
+            (state.wal_end, state.existing_rows(u64::MAX))
+        });
+        let (position, rows) = begin.await?;
+        let reader = Reader::new(*self, rows);
+        Ok(Box::new(Snapshot { reader, position }))
+    }
+
+    /// The name of an exported snapshot is its position.
+    async fn begin_reading(self: Box<Self>, snapshot: Option<&str>) -> Result<Box<dyn SlotReader>> {
+        let begin = self.query(|state| {
+            if snapshot.is_none() {
+                state
+                    .world
+                    .on_reached("database", Milestone::ResumedBackfill);
+                state.world.oracle().allow_duplicates();
+            }
+            state.existing_rows(snapshot.map_or(u64::MAX, |name| name.parse().unwrap()))
+        });
+        let rows = begin.await?;
+        Ok(Box::new(Reader::new(*self, rows)))
+    }
+
+    async fn begin_addition<'o>(
+        &self,
+        _: &SourceOptions,
+        outboxes: &[&'o OutboxFacts],
+    ) -> Result<Option<Addition<'o>>> {
+        let begin = self.alter_publication(|state| {
+            let snapshot = state.wal_end.to_string();
+            let open = state.begin_addition(&self.link, indexes(outboxes.iter().copied()))?;
+            let mut outboxes = outboxes.to_vec();
+            outboxes.retain(|outbox| open.tables.contains(&index_of(outbox.table.id)));
+            Some(Addition {
+                outboxes,
+                xid: Xid(open.xid),
+                snapshot,
+            })
+        });
+        begin.await
+    }
+
+    async fn commit_addition(&self) -> Result<()> {
+        let commit = self.query(|state| {
+            state.commit_addition();
+            state.world.on_reached("database", Milestone::Backfill);
+        });
+        commit.await
+    }
+
+    async fn outboxes_with_data<'o>(
+        &self,
+        outboxes: &'o [OutboxFacts],
+    ) -> Result<Vec<&'o OutboxFacts>> {
+        let ids = Vec::from_iter(outboxes.iter().map(|outbox| outbox.table.id));
+        let unused = self.unused_tables(&ids).await?;
+        let has_data = |outbox: &&OutboxFacts| !unused.contains(&outbox.table.id);
+        Ok(outboxes.iter().filter(has_data).collect())
+    }
+
+    async fn unused_tables(&self, tables: &[RelationId]) -> Result<HashSet<RelationId>> {
+        let find = self.query(|state| {
+            let is_used = |table| state.committed_rows().any(|(_, row)| row.table == table);
+            let tables = tables.iter().copied();
+            tables.filter(|id| !is_used(index_of(*id))).collect()
+        });
+        find.await
+    }
+
+    async fn count_rows(&self, table: &CapturedTable, _: i64) -> Result<i64> {
+        self.query(|state| state.rows_of(index_of(table.id)).len() as i64)
+            .await
+    }
+
+    // === Cleanup ===
+
+    async fn rows_by_route(
+        &self,
+        outbox: &OutboxFacts,
+        _: &str,
+        _: Option<&str>,
+    ) -> Result<Vec<RouteStats>> {
+        let rows = self.query(|state| state.rows_of(index_of(outbox.table.id)));
+        let mut rows = rows.await?;
+        rows.sort_by(|left, right| left.route.cmp(&right.route));
+        let groups = rows.chunk_by(|left, right| left.route == right.route);
+        let stats = groups.map(|rows| RouteStats {
+            route: Some(rows[0].route.clone()),
+            rows: rows.len() as u64,
+            oldest: None,
+        });
+        Ok(stats.collect())
+    }
+
+    /// A row's version is its event's number.
+    async fn for_each_event(
+        &self,
+        outbox: &OutboxFacts,
+        (_, ids): (&Column, &[String]),
+        _: Option<(&Column, &[String])>,
+        on_row: &mut VersionVisitor<'_>,
+    ) -> Result<()> {
+        let rows = self.query(|state| state.rows_of(index_of(outbox.table.id)));
+        for row in rows.await?.iter().filter(|row| ids.contains(&row.id)) {
+            on_row(RowVersion(row.number.to_string()), &to_stored(row));
+        }
+        Ok(())
+    }
+
+    async fn delete_versions(
+        &self,
+        _: &OutboxFacts,
+        _: &Column,
+        versions: &[&RowVersion],
+    ) -> Result<u64> {
+        let delete = self.query(|state| {
+            for version in versions {
+                state.world.on_deleted(version.0.parse().unwrap());
+                state.world.on_reached("database", Milestone::CleanedRow);
+            }
+            versions.len() as u64
+        });
+        delete.await
+    }
+
+    // === What never changes ===
+
+    async fn table_facts(&self, id: RelationId) -> Result<TableFacts> {
+        self.query(|_| OUTBOXES[index_of(id)].facts.clone()).await
     }
 
     async fn tables_facts(&self, ids: &[RelationId]) -> Result<HashMap<RelationId, TableFacts>> {
-        let facts = self.table_facts(FACTS.stream.tables[0].table.id).await?;
-        Ok(ids.iter().map(|id| (*id, facts.clone())).collect())
+        let facts = |id: &RelationId| (*id, OUTBOXES[index_of(*id)].facts.clone());
+        self.query(|_| ids.iter().map(facts).collect()).await
     }
 
     async fn add_former_types(
@@ -226,6 +390,35 @@ impl SlotSession for CatalogSession {
         _: &TypeNames,
     ) -> Result<TableFacts> {
         Ok(facts)
+    }
+
+    async fn histories(
+        &self,
+        _: &[RelationId],
+        _: &SlotName,
+        _: Option<Xid>,
+    ) -> Result<TableHistories> {
+        Ok(TableHistories::unchanged(&*OUTBOXES))
+    }
+
+    async fn order_facts(&self, _: &[RelationId]) -> Result<HashMap<RelationId, OrderFacts>> {
+        Ok(HashMap::new())
+    }
+
+    async fn restored_rows(&self, _: &Table) -> Result<Option<RestoredRows>> {
+        Ok(None)
+    }
+
+    async fn table_sizes(&self, tables: &[OutboxFacts]) -> Result<Vec<i64>> {
+        Ok(vec![0; tables.len()])
+    }
+
+    async fn prepare_for_cleaning(&self) -> Result<()> {
+        Ok(())
+    }
+
+    async fn lock_waits(&self, _: &SourceOptions) -> Result<BoxStream<'static, String>> {
+        Ok(stream::empty().boxed())
     }
 
     async fn remember_external_slot(&self, _: &SourceOptions, _: &StreamFacts) -> Result<()> {
@@ -269,24 +462,7 @@ impl SlotSession for CatalogSession {
         Ok(Vec::new())
     }
 
-    fn into_database(self: Box<Self>) -> Result<Database> {
-        unimplemented!("the simulated slot always exists")
-    }
-
-    async fn claim_slot(&self, _: &SlotName) -> Result<()> {
-        unimplemented!("the simulated slot always exists")
-    }
-
     async fn drop_slot(&self, _: &SlotName) -> Result<()> {
-        unimplemented!("the simulated slot always exists")
-    }
-
-    async fn histories(
-        &self,
-        _: &[RelationId],
-        _: &SlotName,
-        _: Option<Xid>,
-    ) -> Result<TableHistories> {
-        unimplemented!("the simulated table is never renamed")
+        unimplemented!("the simulated connector keeps its slot")
     }
 }

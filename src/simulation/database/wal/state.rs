@@ -1,13 +1,15 @@
-//! The WAL, the slot and the publication's comment of the simulated PostgreSQL.
+//! The WAL, the rows and the slot of the simulated PostgreSQL.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use serde_json::Value;
-
-use crate::model::Lsn;
+use super::catalog::Catalog;
+use crate::model::{Lsn, SlotName};
 use crate::simulation::fault::Fault;
+use crate::simulation::known_loss::KnownLoss;
+use crate::simulation::link::Link;
+use crate::simulation::options::TABLE_COUNT;
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::world::World;
 use crate::source::postgres::{SystemIdentity, TimelineSwitch};
@@ -36,14 +38,22 @@ pub(super) struct Holder {
 }
 
 pub(super) struct State {
-    world: Arc<World>,
+    pub(super) world: Arc<World>,
+    pub(super) catalog: Catalog,
     pub(super) wal_end: u64,
+    /// The position up to which a standby is known to have the WAL.
+    replicated: u64,
     pub(super) committed: Vec<Transaction>,
     open: BTreeMap<u64, Transaction>,
     pub(super) next_xid: u32,
     /// The timelines before the current one.
     pub(super) timelines: Vec<TimelineSwitch>,
     pub(super) recovery_end: Option<u64>,
+    /// The slot that the connector's file names, which may not exist yet.
+    pub(super) slot_name: String,
+    pub(super) has_slot: bool,
+    /// The session that has claimed the right to create the slot.
+    claimant: Option<Arc<Link>>,
     pub(super) confirmed: u64,
     /// The slot's earlier positions, to which a restart can move it back.
     earlier_positions: Vec<u64>,
@@ -52,29 +62,39 @@ pub(super) struct State {
     /// The transactions that the slot has decoded, and the number of resets of that statistic.
     pub(super) reads: u64,
     pub(super) resets: i64,
-    pub(super) comment: String,
-    /// The events that an operator has moved the slot past, with their transactions.
-    bypassed: Vec<(EventNumber, u32)>,
+    /// The committed rows that the stream lacks and no gap has excused, with their transactions.
+    pub(super) bypassed: Vec<(u32, Row)>,
+    /// The loss that a new position would cause, unless it is the connector's first.
+    pub(super) next_position_loss: Option<KnownLoss>,
+    /// Whether each table has ever been listed.
+    pub(super) was_listed: [bool; TABLE_COUNT],
 }
 
 impl State {
     pub(super) fn new(world: &Arc<World>) -> Self {
+        let options = world.options;
         Self {
             world: Arc::clone(world),
+            catalog: Catalog::new(options),
             wal_end: FIRST_LSN,
+            replicated: FIRST_LSN,
             committed: Vec::new(),
             open: BTreeMap::new(),
             next_xid: FIRST_XID,
             timelines: Vec::new(),
             recovery_end: None,
+            slot_name: "claims".to_owned(),
+            has_slot: options.has_slot,
+            claimant: None,
             confirmed: FIRST_LSN,
             earlier_positions: Vec::new(),
             holder: None,
             last_pid: 100,
             reads: 0,
             resets: 0,
-            comment: "outboxd slot=claims".to_owned(),
             bypassed: Vec::new(),
+            next_position_loss: options.has_slot.then_some(KnownLoss::NewSlotName),
+            was_listed: std::array::from_fn(|table| options.listing.includes(table)),
         }
     }
 
@@ -84,17 +104,31 @@ impl State {
         self.wal_end - RECORD_BYTES
     }
 
+    /// Like [`Self::append`], for a record that no failover takes back.
+    pub(super) fn append_replicated(&mut self) -> u64 {
+        self.replicated = self.wal_end + RECORD_BYTES;
+        self.append()
+    }
+
+    pub(super) fn assign_xid(&mut self) -> u32 {
+        self.next_xid += 1;
+        self.next_xid - 1
+    }
+
     pub(super) fn begin(&mut self, rows: &[Row]) -> u64 {
+        for row in rows {
+            self.catalog.prepare_for_write(row.table);
+        }
+
         // COPY writes all rows in one record.
         let copy = (fastrand::u8(..5) == 0).then(|| self.append());
         let place = |row: &Row| (copy.unwrap_or_else(|| self.append()), row.clone());
         let transaction = Transaction {
             rows: rows.iter().map(place).collect(),
-            xid: self.next_xid,
+            xid: self.assign_xid(),
             commit: 0,
             time: 0,
         };
-        self.next_xid += 1;
         self.open.insert(rows[0].number as u64, transaction);
         rows[0].number as u64
     }
@@ -108,7 +142,14 @@ impl State {
             time: self.world.elapsed().as_micros() as i64,
             ..transaction
         };
+        for (_, row) in &transaction.rows {
+            if !self.catalog.is_streamed(row, transaction.commit) {
+                self.bypassed.push((transaction.xid, row.clone()));
+            }
+        }
+        self.excuse_events_in_gaps();
         self.committed.push(transaction);
+
         if fastrand::u8(..4) == 0 {
             // Another table's change.
             self.append();
@@ -120,10 +161,57 @@ impl State {
         (self.committed.iter()).filter(move |it| commits.contains(&it.commit))
     }
 
-    /// Returns the events of the transactions that commit in this range.
-    pub(super) fn events(&self, commits: Range<u64>) -> impl Iterator<Item = EventNumber> {
-        let rows = self.transactions(commits).flat_map(|it| &it.rows);
-        rows.map(|(_, row)| row.number)
+    /// Returns the rows of the transactions that commit in this range, each with its transaction.
+    fn rows(&self, commits: Range<u64>) -> impl Iterator<Item = (&Transaction, &Row)> {
+        self.transactions(commits).flat_map(|transaction| {
+            transaction
+                .rows
+                .iter()
+                .map(move |(_, row)| (transaction, row))
+        })
+    }
+
+    /// Returns every row that was committed, even if it has been deleted.
+    pub(super) fn committed_rows(&self) -> impl Iterator<Item = (&Transaction, &Row)> {
+        self.rows(0..u64::MAX)
+    }
+
+    /// Returns the events that the stream has in this range.
+    pub(super) fn streamed_events(&self, commits: Range<u64>) -> impl Iterator<Item = EventNumber> {
+        self.rows(commits)
+            .filter(|(transaction, row)| self.catalog.is_streamed(row, transaction.commit))
+            .map(|(_, row)| row.number)
+    }
+
+    /// Returns the first transaction from this position that has published rows, with only those.
+    pub(super) fn next_streamed(&self, position: u64) -> Option<Transaction> {
+        let mut transactions = self.transactions(position..u64::MAX).cloned();
+        transactions.find_map(|mut transaction| {
+            let commit = transaction.commit;
+            transaction
+                .rows
+                .retain(|(_, row)| self.catalog.is_streamed(row, commit));
+            (!transaction.rows.is_empty()).then_some(transaction)
+        })
+    }
+
+    /// Returns the rows that were committed before a position and still exist, with their transactions.
+    pub(super) fn existing_rows(&self, position: u64) -> Vec<(u32, Row)> {
+        let cleaned = self.world.oracle().cleaned();
+        self.rows(0..position)
+            .filter(|(_, row)| !row.is_deleted && !cleaned.contains(&row.number))
+            .map(|(transaction, row)| (transaction.xid, row.clone()))
+            .collect()
+    }
+
+    pub(super) fn rows_of(&self, table: usize) -> Vec<Row> {
+        let rows = self.existing_rows(u64::MAX).into_iter().map(|(_, row)| row);
+        rows.filter(|row| row.table == table).collect()
+    }
+
+    pub(super) fn has_open_writer(&self, table: usize) -> bool {
+        let mut rows = self.open.values().flat_map(|transaction| &transaction.rows);
+        rows.any(|(_, row)| row.table == table)
     }
 
     pub(super) fn commit_of(&self, event: EventNumber) -> Option<u64> {
@@ -152,9 +240,37 @@ impl State {
         }
     }
 
+    /// Gives a session the right to create the slot, unless another one has it.
+    pub(super) fn claim(&mut self, link: &Arc<Link>) -> bool {
+        self.claimant
+            .take_if(|claimant| claimant.server_end.is_cancelled());
+        Arc::ptr_eq(self.claimant.get_or_insert_with(|| Arc::clone(link)), link)
+    }
+
+    pub(super) fn create_slot(&mut self, position: u64) {
+        assert!(!self.has_slot, "two sessions have created the slot");
+        self.has_slot = true;
+        self.confirmed = position;
+        self.replicated = self.wal_end;
+        self.world
+            .record("database", format_args!("creates the slot at {position:X}"));
+    }
+
+    /// Forgets the slot, which nothing will read again, in favour of one that does not exist yet.
+    pub(super) fn abandon_slot(&mut self, new_name: &SlotName) {
+        if std::mem::take(&mut self.has_slot) {
+            self.next_position_loss = Some(KnownLoss::NewSlotName);
+        }
+        self.slot_name = new_name.to_string();
+        self.holder = None;
+        self.earlier_positions.clear();
+        self.reads = 0;
+    }
+
     /// Moves the slot to a position that its client has confirmed.
     pub(super) fn confirm(&mut self, position: u64) {
-        (self.events(self.confirmed..position)).for_each(|event| self.world.on_confirmed(event));
+        self.streamed_events(self.confirmed..position)
+            .for_each(|event| self.world.on_confirmed(event));
         self.earlier_positions.push(self.confirmed);
         self.confirmed = position;
     }
@@ -163,16 +279,15 @@ impl State {
     /// run before.
     pub(super) fn advance_slot(&mut self) {
         let pending = Vec::from_iter(self.transactions(self.confirmed..u64::MAX));
-        if pending.is_empty() || self.stored_gaps()["checkpoint"].is_null() {
+        if !self.has_slot || pending.is_empty() || self.stored_gaps()["checkpoint"].is_null() {
             return;
         }
         let skipped = &pending[..fastrand::usize(1..=pending.len())];
         // No relay confirms this position. After a failover, one that did would look unmoved.
         let position = skipped[skipped.len() - 1].commit + 1;
-        let events = (skipped.iter())
-            .flat_map(|it| it.rows.iter().map(|(_, row)| (row.number, it.xid)))
-            .collect::<Vec<_>>();
-        self.bypassed.extend(events);
+        let rows = self.rows(self.confirmed..position);
+        let rows = Vec::from_iter(rows.map(|(transaction, row)| (transaction.xid, row.clone())));
+        self.bypassed.extend(rows);
         self.confirmed = position;
         (self.world).on_effect(format_args!("slot at {position:X}"), Fault::LostPosition);
     }
@@ -189,8 +304,10 @@ impl State {
     pub(super) fn fail_over(&mut self) {
         let replayed = self.committed.len().saturating_sub(fastrand::usize(..4));
         let start = self.timelines.last().map_or(0, |it| it.end.offset());
+        let start = start.max(self.replicated);
         let end = (self.committed.get(replayed)).map_or(self.wal_end, |it| it.commit.max(start));
-        (self.events(end..u64::MAX)).for_each(|event| self.world.oracle().excuse(event));
+        let lost = Vec::from_iter(self.rows(end..u64::MAX).map(|(_, row)| row.number));
+        self.world.excuse("the standby lacks", &lost);
         let kept = self.committed.partition_point(|it| it.commit < end);
         let unwritten = self
             .committed
@@ -216,29 +333,5 @@ impl State {
         self.holder = None;
         (self.reads, self.resets) = (0, self.resets + 1);
         self.recovery_end = Some(self.wal_end);
-    }
-
-    fn stored_gaps(&self) -> Value {
-        let mut parts = self.comment.split("; ");
-        let json = parts.find_map(|part| part.strip_prefix("outboxd gaps of claims: "));
-        json.map_or(Value::Null, |json| serde_json::from_str(json).unwrap())
-    }
-
-    /// Replaces the comment. The loss of a bypassed event is on record once a gap covers its
-    /// transaction, so that an audit would look for it.
-    pub(super) fn set_comment(&mut self, comment: &str) {
-        comment.clone_into(&mut self.comment);
-        if self.bypassed.is_empty() {
-            return;
-        }
-        for gap in self.stored_gaps()["open"].as_array().into_iter().flatten() {
-            let since = gap["since"]["xid"].as_u64().unwrap_or(0);
-            let xids = since..gap["until_xid"].as_u64().unwrap_or(0);
-            let is_covered = |(_, xid): &mut (_, u32)| xids.contains(&u64::from(*xid));
-            for (event, _) in self.bypassed.extract_if(.., is_covered) {
-                (self.world).record("database", format_args!("has {event} in a gap"));
-                self.world.oracle().excuse(event);
-            }
-        }
     }
 }

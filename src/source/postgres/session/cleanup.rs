@@ -21,7 +21,10 @@ pub struct RouteStats {
 /// A row version that does not rely on a key. It consists of the `ctid` followed by the other
 /// fields of [`row_version`], separated by spaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RowVersion(String);
+pub(crate) struct RowVersion(pub(crate) String);
+
+/// A callback that receives each row with its version.
+pub(crate) type VersionVisitor<'v> = dyn FnMut(RowVersion, &StoredRow) + Send + 'v;
 
 /// The privileges and scheduled jobs that affect the cleanup of a table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -133,7 +136,7 @@ impl Database {
         outbox: &OutboxFacts,
         (id, ids): (&Column, &[String]),
         routes: Option<(&Column, &[String])>,
-        mut on_row: impl FnMut(RowVersion, &StoredRow),
+        on_row: &mut VersionVisitor<'_>,
     ) -> Result<(), SourceError> {
         let mut condition = one_of_condition(id, ids);
         if let Some((route, routes)) = routes {

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use postgres_protocol::escape::escape_identifier;
 
+use super::gap::oids;
 use super::rows::RowReader;
 use crate::model::RelationId;
 use crate::source::postgres::{Database, SourceError};
@@ -69,9 +70,9 @@ impl Database {
     /// Returns the ways in which each table can be ordered, using one statement.
     pub(crate) async fn order_facts(
         &self,
-        tables: impl Iterator<Item = RelationId>,
+        tables: &[RelationId],
     ) -> Result<HashMap<RelationId, OrderFacts>, SourceError> {
-        let ids: Vec<u32> = tables.map(|id| id.0).collect();
+        let ids = oids(tables);
         let operation = "determining the order of the outbox table's rows";
         let rows = self.query(operation, ORDER_FACTS, &[&ids]).await?;
         let entry = |row: &tokio_postgres::Row| {

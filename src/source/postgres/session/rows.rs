@@ -256,14 +256,17 @@ impl RowReader {
             .await
     }
 
-    /// Ends the read transaction and returns the session for reuse.
+    /// Ends the read transaction.
     ///
     /// # Errors
     /// Fails if the connection is lost.
-    pub(crate) async fn end(self) -> Result<Database, SourceError> {
-        drop(self.unread_rows);
-        self.session.commit(OPERATION).await?;
-        Ok(self.session)
+    pub(super) async fn end(&self) -> Result<(), SourceError> {
+        *self.unread_rows.lock().await = None;
+        self.session.commit(OPERATION).await
+    }
+
+    pub(super) fn into_session(self) -> Database {
+        self.session
     }
 }
 

@@ -1,5 +1,6 @@
 //! The initial snapshot and its temporary replication slot.
 
+use async_trait::async_trait;
 use postgres_protocol::escape::escape_literal;
 
 use crate::model::{Lsn, SlotName};
@@ -8,7 +9,9 @@ use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::session::rows::RowReader;
 use crate::source::postgres::session::slot::DEAD_CLIENT_DETECTION;
 use crate::source::postgres::stream::session_settings;
-use crate::source::postgres::{Database, Server, SourceError, SourceOptions};
+use crate::source::postgres::{
+    Database, Server, SlotReader, SlotSession, SlotSnapshot, SourceError, SourceOptions,
+};
 
 /// A replication connection that can own a temporary slot, which is dropped when it closes.
 pub struct SnapshotSession {
@@ -123,7 +126,35 @@ impl Snapshot {
     /// # Errors
     /// Fails if the connection is lost.
     pub async fn finish(self) -> Result<(TemporarySlot, Database), SourceError> {
-        Ok((self.slot, self.rows.end().await?))
+        self.rows.end().await?;
+        Ok((self.slot, self.rows.into_session()))
+    }
+}
+
+#[async_trait]
+impl SlotSnapshot for Snapshot {
+    fn position(&self) -> Lsn {
+        self.consistent_point
+    }
+
+    fn reader(&self) -> &dyn SlotReader {
+        &self.rows
+    }
+
+    async fn end_reading(&mut self) -> Result<(), SourceError> {
+        self.rows.end().await
+    }
+
+    async fn create_slot(&self, slot: &SlotName) -> Result<(), SourceError> {
+        self.slot.keep_as(slot, self.rows.session()).await
+    }
+
+    async fn enable_failover(&mut self, slot: &SlotName) -> Result<(), SourceError> {
+        self.slot.enable_failover(slot).await
+    }
+
+    fn into_session(self: Box<Self>) -> Box<dyn SlotSession> {
+        Box::new(self.rows.into_session())
     }
 }
 

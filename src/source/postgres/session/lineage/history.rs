@@ -41,6 +41,31 @@ pub(super) struct TableHistory {
     pub(super) schema_altered_age: Option<Age>,
 }
 
+#[cfg(test)]
+impl TableHistories {
+    /// Returns the histories of tables that have not changed since long before the slot's position.
+    pub(crate) fn unchanged(tables: &[crate::source::table::OutboxFacts]) -> Self {
+        let histories = tables.iter().map(|outbox| {
+            let history = TableHistory {
+                name: outbox.table.name.clone(),
+                columns: Vec::new(),
+                is_partitioned: false,
+                ancestors: Vec::new(),
+                primary_key: None,
+                name_age: Age::MAX,
+                was_renamed: false,
+                altered_age: Age::MAX,
+                schema_altered_age: None,
+            };
+            (outbox.table.id, history)
+        });
+        Self {
+            tables: histories.collect(),
+            ..Self::default()
+        }
+    }
+}
+
 /// Reads table histories. A table's row type is rewritten when its name, schema or owner changes,
 /// but not by routine commands such as TRUNCATE, GRANT or ADD COLUMN. A rename can be told apart
 /// because the type's dependency on the table is written only once, and an owner change also

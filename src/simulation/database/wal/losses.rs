@@ -1,0 +1,119 @@
+//! Decides which events of the simulated PostgreSQL need not be delivered.
+//!
+//! That takes a stored gap, a setting that leaves them out, or a row that was gone before the connector
+//! had a position for its table.
+
+use serde_json::Value;
+
+use super::facts::OUTBOXES;
+use super::state::State;
+use crate::simulation::known_loss::KnownLoss;
+use crate::simulation::oracle::{EventNumber, Row};
+
+impl State {
+    /// Returns the committed events that no snapshot or backfill can send, or is meant to.
+    fn unreadable_events(&self, is_selected: impl Fn(&Row) -> bool) -> Vec<EventNumber> {
+        let sends_rows = self.world.options.has_snapshot;
+        let rows = self.committed_rows().map(|(_, row)| row);
+        rows.filter(|row| is_selected(row) && (row.is_deleted || !sends_rows))
+            .map(|row| row.number)
+            .collect()
+    }
+
+    /// Records that a snapshot or a slot begins at the end of the WAL.
+    pub(super) fn on_new_position(&mut self) {
+        let events = self.unreadable_events(|row| self.world.oracle().is_listed(row.table));
+        match self
+            .next_position_loss
+            .replace(KnownLoss::InterruptedSnapshot)
+        {
+            None => self.world.excuse("predate the connector", &events),
+            Some(loss) => self.world.on_known_loss(loss, &events),
+        }
+    }
+
+    /// Records that a table has been added to the connector's list.
+    pub(super) fn on_listed(&mut self, table: usize) {
+        let was_listed_before = std::mem::replace(&mut self.was_listed[table], true);
+        let unreadable = self.unreadable_events(|row| row.table == table);
+        if !was_listed_before {
+            self.world.excuse("predate their outbox", &unreadable);
+        }
+
+        // Only a table that is not published yet gets a backfill.
+        let lost = if self.has_slot && self.catalog.published(table).is_some() {
+            let rows = self.committed_rows().filter(|(_, row)| row.table == table);
+            rows.map(|(_, row)| row.number).collect()
+        } else {
+            unreadable
+        };
+        self.world
+            .on_known_loss(KnownLoss::OutboxListedLater, &lost);
+    }
+
+    fn gaps_json(&self) -> Option<&str> {
+        let prefix = format!("outboxd gaps of {}: ", self.slot_name);
+        let mut parts = self.catalog.comment.split("; ");
+        parts.find_map(|part| part.strip_prefix(&prefix))
+    }
+
+    pub(super) fn stored_gaps(&self) -> Value {
+        let json = self.gaps_json();
+        json.map_or(Value::Null, |json| serde_json::from_str(json).unwrap())
+    }
+
+    pub(super) fn set_comment(&mut self, comment: String) {
+        self.catalog.comment = comment;
+        self.excuse_events_in_gaps();
+    }
+
+    /// Excuses the bypassed events that a stored gap covers, so that an audit would look for them.
+    pub(super) fn excuse_events_in_gaps(&mut self) {
+        if self.bypassed.is_empty() {
+            return;
+        }
+
+        for gap in self.stored_gaps()["open"].as_array().into_iter().flatten() {
+            let is_covered = |(xid, row): &mut (u32, Row)| {
+                let is_sendable = !row.is_deleted && !self.world.oracle().is_poison(row.number);
+                covers(gap, *xid, row) && !(is_sendable && promises_rows(gap))
+            };
+            let covered = self.bypassed.extract_if(.., is_covered);
+            let events = Vec::from_iter(covered.map(|(_, row)| row.number));
+            self.world.excuse("are in a gap", &events);
+        }
+    }
+
+    /// Closes the gaps that have ended, as their audits or an operator would.
+    pub(super) fn close_gaps(&mut self) {
+        let mut gaps = self.stored_gaps();
+        let (Some(json), Some(open)) = (self.gaps_json(), gaps["open"].as_array_mut()) else {
+            return;
+        };
+        open.retain(|gap| gap["ongoing"].is_string() || gap["backfill"]["state"] == "pending");
+
+        let remaining = gaps.to_string().replace(';', r"\u003b");
+        self.catalog.comment = self.catalog.comment.replace(json, &remaining);
+    }
+}
+
+fn covers(gap: &Value, xid: u32, row: &Row) -> bool {
+    let name = OUTBOXES[row.table].table.name.to_string();
+    let tables = gap["tables"].as_array().unwrap();
+    let has_all_tables = tables.is_empty() && gap["backfill"].is_null();
+    let has_table = has_all_tables || tables.iter().any(|table| *table == name);
+
+    let since = gap["since"]["xid"].as_u64().unwrap_or(0);
+    let until = if gap["ongoing"].is_string() {
+        u64::MAX
+    } else {
+        gap["until_xid"].as_u64().unwrap()
+    };
+    has_table && (since..until).contains(&u64::from(xid))
+}
+
+/// Returns whether the gap says that the existing rows are sent, or will be.
+fn promises_rows(gap: &Value) -> bool {
+    let state = &gap["backfill"]["state"];
+    state == "pending" || state == "sent"
+}

@@ -1,0 +1,155 @@
+//! Read transactions and snapshots on the simulated PostgreSQL.
+
+use async_trait::async_trait;
+use parking_lot::Mutex;
+
+use super::Result;
+use super::facts::index_of;
+use super::session::CatalogSession;
+use crate::model::{Lsn, SlotName};
+use crate::simulation::milestone::Milestone;
+use crate::simulation::oracle::Row;
+use crate::source::DatabaseError;
+use crate::source::postgres::{SlotReader, SlotSession, SlotSnapshot};
+use crate::source::table::{
+    FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
+};
+
+/// A session that sees a fixed set of rows, each with the ID of its transaction.
+pub(super) struct Reader {
+    session: CatalogSession,
+    rows: Vec<(u32, Row)>,
+    unfetched: Mutex<Vec<Row>>,
+}
+
+impl Reader {
+    pub(super) fn new(session: CatalogSession, rows: Vec<(u32, Row)>) -> Self {
+        Self {
+            session,
+            rows,
+            unfetched: Mutex::default(),
+        }
+    }
+
+    fn select(&self, table: &Table, selection: &RowSelection) -> Vec<Row> {
+        let is_selected = |xid: u32| {
+            selection
+                .conditions
+                .iter()
+                .all(|condition| match condition {
+                    RowCondition::SinceTransaction(first) => xid >= first.0,
+                    _ => unimplemented!("the simulation sets no filter"),
+                })
+        };
+        let table = index_of(table.relation.id);
+        let rows = self.rows.iter();
+        let rows = rows.filter(|(xid, row)| row.table == table && is_selected(*xid));
+        let mut rows = Vec::from_iter(rows.map(|(_, row)| row.clone()));
+
+        // New rows take the places of deleted ones, so the physical order can be any.
+        if selection.order_by.is_empty() {
+            fastrand::shuffle(&mut rows);
+        } else {
+            rows.sort_by_key(|row| row.number);
+        }
+        rows
+    }
+
+    async fn round_trip(&self) -> Result<()> {
+        self.session.query(|_| ()).await
+    }
+}
+
+pub(super) fn to_stored(row: &Row) -> StoredRow {
+    StoredRow::from_texts(row.values().map(|value| Some(value.to_owned())).into())
+}
+
+#[async_trait]
+impl TableReader for Reader {
+    fn max_listed_ids(&self) -> usize {
+        usize::MAX
+    }
+
+    async fn count(&self, table: &Table, selection: &RowSelection) -> Result<u64, DatabaseError> {
+        self.round_trip().await?;
+        Ok(self.select(table, selection).len() as u64)
+    }
+
+    async fn visit(
+        &self,
+        _: &Table,
+        _: &[&str],
+        _: &RowSelection,
+        _: &mut RowVisitor<'_>,
+    ) -> Result<(), DatabaseError> {
+        unimplemented!("the simulation runs no audit")
+    }
+
+    async fn open(&self, table: &Table, selection: &RowSelection) -> Result<(), DatabaseError> {
+        *self.unfetched.lock() = self.select(table, selection);
+        Ok(self.round_trip().await?)
+    }
+
+    async fn fetch(&self, _: &mut FetchSize) -> Result<Vec<StoredRow>, DatabaseError> {
+        self.round_trip().await?;
+        let mut rows = self.unfetched.lock();
+        let count = rows.len().min(self.session.world().options.batch_size);
+        Ok(rows.drain(..count).map(|row| to_stored(&row)).collect())
+    }
+}
+
+#[async_trait]
+impl SlotReader for Reader {
+    fn session(&self) -> &dyn SlotSession {
+        &self.session
+    }
+
+    async fn has_all_commit_times(&self, _: &Table, _: &RowSelection) -> Result<bool> {
+        unimplemented!("the simulated server tracks no commit times")
+    }
+}
+
+/// The rows at a position, which the server holds for as long as the session lasts.
+pub(super) struct Snapshot {
+    pub(super) reader: Reader,
+    pub(super) position: u64,
+}
+
+#[async_trait]
+impl SlotSnapshot for Snapshot {
+    fn position(&self) -> Lsn {
+        Lsn::new(self.position)
+    }
+
+    fn reader(&self) -> &dyn SlotReader {
+        &self.reader
+    }
+
+    async fn end_reading(&mut self) -> Result<()> {
+        self.reader.round_trip().await
+    }
+
+    async fn create_slot(&self, _: &SlotName) -> Result<()> {
+        let create = self.reader.session.query(|state| {
+            state.create_slot(self.position);
+            // From now on, nothing would send these rows.
+            let rows = self.reader.rows.iter().map(|(_, row)| row);
+            let published = rows.filter(|row| state.catalog.entries[row.table].is_some());
+            published.for_each(|row| state.world.on_confirmed(row.number));
+            if !self.reader.rows.is_empty() {
+                state
+                    .world
+                    .on_reached("database", Milestone::SnapshotWithRows);
+            }
+        });
+        create.await
+    }
+
+    async fn enable_failover(&mut self, _: &SlotName) -> Result<()> {
+        self.reader.round_trip().await
+    }
+
+    fn into_session(self: Box<Self>) -> Box<dyn SlotSession> {
+        Box::new(self.reader.session)
+    }
+}
