@@ -13,7 +13,9 @@ use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::stop::Stop;
-use crate::source::postgres::{RowSelection, SlotSnapshot, SourceOptions};
+use crate::source::postgres::{
+    OutboxFacts, RowSelection, SlotServer, SlotSnapshot, SourceOptions, StreamFacts,
+};
 use crate::translate::EventTranslator;
 
 /// The interval between progress messages.
@@ -23,6 +25,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// (`snapshot.mode=initial`). An interrupted snapshot restarts on the next attempt, because the
 /// slot is created only after every row is acknowledged.
 pub(crate) struct InitialSnapshot<'c> {
+    pub(crate) servers: &'c dyn SlotServer,
     pub(crate) source: &'c SourceOptions,
     /// The condition on the rows to send (`outboxd.snapshot.filter`).
     pub(crate) filter: Option<&'c Predicate>,
@@ -104,6 +107,27 @@ impl InitialSnapshot<'_> {
         Ok(())
     }
 
+    /// Inspects the outboxes again. A table can have been created while the snapshot waited for open
+    /// transactions, and if the publication covers it, nothing else would send its first rows.
+    async fn inspect_outboxes(&self) -> Result<StreamFacts, Failure> {
+        let prepared = self.prepared;
+        let session = self
+            .servers
+            .connect(self.source, Some(&prepared.server))
+            .await?;
+        let mut stream = session.stream_facts(self.source).await?;
+
+        // A backfill sends the rows of a new outbox that is not published.
+        let is_in_snapshot = |outbox: &OutboxFacts| {
+            let mut known = prepared.tables.iter();
+            let publication = stream.publication.as_ref();
+            known.any(|known| known.table.id == outbox.table.id)
+                || publication.is_some_and(|publication| publication.published_as(outbox).is_some())
+        };
+        stream.tables.retain(is_in_snapshot);
+        Ok(stream)
+    }
+
     async fn send_rows(
         &mut self,
         snapshot: &dyn SlotSnapshot,
@@ -111,9 +135,10 @@ impl InitialSnapshot<'_> {
         translator: &mut EventTranslator,
         sent_rows: &mut u64,
     ) -> Result<(), Failure> {
-        let publication = self.prepared.publication.as_ref();
+        let stream = self.status.alive_during(self.inspect_outboxes()).await?;
+        let publication = stream.publication.as_ref();
         let session = snapshot.reader().session();
-        let outboxes = session.outboxes_with_data(&self.prepared.tables).await?;
+        let outboxes = session.outboxes_with_data(&stream.tables).await?;
 
         let filter = self.filter;
         let selections = outboxes.iter().map(|outbox| RowSelection {

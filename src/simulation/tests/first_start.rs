@@ -31,6 +31,22 @@ fn events_during_the_snapshot_follow_its_rows_once_each() {
 }
 
 #[test]
+fn table_that_is_created_just_before_the_snapshot_is_part_of_it() {
+    let options = Options {
+        publishes_all_tables: true,
+        ..FIRST_START
+    };
+    check(options, &[], async |run| {
+        run.start(0);
+        run.wait_for_milestone(Milestone::CreatedPublication).await;
+
+        run.commit(&[in_second_table("k")]).await;
+        run.finish().await;
+        assert_eq!(run.stored("claims"), [0]);
+    });
+}
+
+#[test]
 fn rows_of_a_new_outbox_still_come_first_after_a_crash() {
     check(RUNNING, &[Fault::Crash], async |run| {
         run.start(0);

@@ -194,6 +194,7 @@ impl WalConnector<'_> {
         resumption::before_snapshot(&mut self.producer, context, (self.config, prepared)).await?;
         let delivery = self.producer.open(limits, self.status).await?;
         let snapshot = InitialSnapshot {
+            servers: self.gaps.servers(),
             source,
             filter: self.config.snapshot_filter.as_ref(),
             prepared,
