@@ -255,6 +255,13 @@ impl MockSqlServer {
         self.state().cdc.capture();
     }
 
+    /// Returns whether the stored position has reached the last captured commit.
+    pub fn has_stored_last_commit(&self) -> bool {
+        let cdc = &self.state().cdc;
+        let stored = cdc.positions.iter().flat_map(|row| row.values()).min();
+        stored >= cdc.commit_times.keys().next_back()
+    }
+
     /// Adds `claims` changes, each with its own commit, directly to the change table. The rows are
     /// not stored in the source table.
     pub fn capture_many(&self, claims: u64, kind: &str, payload: &str) {

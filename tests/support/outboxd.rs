@@ -251,7 +251,8 @@ impl Setup {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Spawns `outboxd run` and waits until it is streaming.
+    /// Spawns `outboxd run` and waits until it is streaming. If a pending event will stop it, use
+    /// [`Self::spawn`] instead.
     pub async fn start(&self) -> Outboxd {
         let outboxd = self.spawn();
         outboxd.wait_until_started().await;

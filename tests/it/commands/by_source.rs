@@ -327,7 +327,9 @@ async fn dead_suggests_setting_that_unblocks_change_table() {
     captured.mock.write("CLM-1", "no topic has this name");
     captured.submit(2..3);
     let mut blocked = captured.setup.spawn();
-    blocked.wait_for_cause("event_rejected").await;
+    blocked
+        .wait_for_problem("event_rejected", "cannot be sent")
+        .await;
     blocked.kill();
 
     let output = captured.setup.run_subcommand(&["dead", "list"], &[]);

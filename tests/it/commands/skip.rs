@@ -200,7 +200,7 @@ async fn unsendable_transaction_is_reported_and_can_be_skipped() {
 
     // A transaction that the server can send is not skipped as a whole.
     insert_events(&database).await;
-    let mut outboxd = setup.start().await;
+    let mut outboxd = setup.spawn();
     let lsn = wait_for_poison_lsn(&mut outboxd).await;
     outboxd.kill();
     let output = skip(&lsn);

@@ -68,7 +68,8 @@ async fn commands_work_with_whole_documents_and_nested_state() {
         .assert_exit(0, &["first", "Paid"]);
 
     let mut outboxd = setup.spawn();
-    outboxd.wait_for_error("event_rejected").await;
+    outboxd.wait_for_cause("rows_dead").await;
+    outboxd.wait_for_log("was marked as dead").await;
     let is_marked = |it: &Value| it["outbox"]["sentAt"].is_i64();
     let first = wait_for_document(&cosmos, "first", is_marked).await;
     assert_eq!(first.get("ttl"), None);

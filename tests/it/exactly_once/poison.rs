@@ -69,6 +69,7 @@ async fn dead_letter_that_waits_for_its_topic_is_reported_and_committed_once() {
     insert_events(&outbox).await;
     let outboxd = setup.spawn();
     outboxd.wait_for_cause("event_rejected").await;
+    outboxd.wait_for_log("is being sent to dead-letter").await;
     outbox.create_topic("dead").await;
     assert_replaced_by_one_dead_letter(&outbox).await;
 }

@@ -46,6 +46,7 @@ async fn one_instance_takes_over_all_tables_and_marks_committed_rows() {
         }
         let [active, standby] = &mut instances;
         standby.wait_for_cause("standby").await;
+        standby.wait_for_log("publishing public.outbox_2").await;
         assert!(!standby.log().contains("Publishing "), "{}", standby.log());
         assert_eq!(active.stop().await, 0);
         outbox.insert("claim", 10).await;

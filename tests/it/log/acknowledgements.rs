@@ -90,6 +90,7 @@ async fn confirmed_lsn_does_not_pass_event_in_flight() {
     ] {
         assert!(body.contains(expected), "{body}");
     }
+    outboxd.wait_for_log("Not delivering").await;
 
     tokio::task::block_in_place(|| cluster.broker(stopped_broker).restart());
     database.wait_until_confirmed().await;

@@ -167,7 +167,7 @@ async fn assert_smart_shutdown_completes(
     let mut instances = setups.each_ref().map(Setup::spawn);
     eventually("one instance stands by", async || {
         for instance in &instances {
-            if instance.has_problem("standby").await {
+            if instance.find_problem("standby").await.is_some() {
                 return Some(());
             }
         }

@@ -155,7 +155,7 @@ async fn publication_creation_reports_lock_holder_and_retries() {
     let holder = format!("server process {}", backend_pid(&other).await);
     let outboxd = Setup::new(&database).spawn();
     outboxd.wait_for_problem("start_blocked", &holder).await;
-    outboxd.wait_for_error("other").await;
+    outboxd.wait_for_error("other", "lock timeout").await;
     execute(&other, "COMMIT").await;
     outboxd.wait_until_reading().await;
 }

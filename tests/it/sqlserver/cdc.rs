@@ -321,12 +321,9 @@ async fn commands_show_pending_events_and_required_database_setup() {
     fixture.submit(1..3);
     let mut outboxd = fixture.setup.spawn();
     fixture.wait_for_ids();
-    // The position is stored only after the broker has acknowledged the events.
-    let status = eventually("no event is pending", async || {
-        let status = fixture.setup.run_command("status", &[]);
-        Some(status).filter(|status| status.stdout.contains("pending         0 events"))
-    })
-    .await;
+    let is_stored = async || fixture.mock.has_stored_last_commit().then_some(());
+    eventually("the position is stored", is_stored).await;
+    let status = fixture.setup.run_command("status", &[]);
     status.assert_exit(
         0,
         &[

@@ -87,6 +87,8 @@ async fn killed_session_and_read_only_database_are_retried() {
             })
             .await;
         }
+        // An alert tells the operator to search the log for this word.
+        outboxd.wait_for_log("Interrupted").await;
         outboxd.wait_for_log("(error 3906)").await;
         outboxd.wait_for_ready_status(200).await;
         fixture.submit(1..2);

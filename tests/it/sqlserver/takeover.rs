@@ -63,7 +63,9 @@ async fn replace_frozen_instance(instances: &str) {
     }
 
     first.signal("CONT");
-    first.wait_for_error("database_unavailable").await;
+    first
+        .wait_for_error("database_unavailable", "the connection to SQL Server")
+        .await;
     mock.assert_no_unknown_statements();
 }
 

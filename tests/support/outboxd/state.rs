@@ -107,19 +107,19 @@ impl Outboxd {
         tables.any(|table| table.is_ours)
     }
 
-    /// Returns whether a connector has a problem with this cause.
-    pub async fn has_problem(&self, cause: &str) -> bool {
+    /// Returns the detail of a connector's problem with this cause, if it has one.
+    pub async fn find_problem(&self, cause: &str) -> Option<String> {
         let reports: Vec<Report> = self.list_connectors("/report").await;
-        let mut problems = reports.iter().flat_map(|report| &report.problems);
-        problems.any(|problem| problem.cause == cause)
+        let mut problems = reports.into_iter().flat_map(|report| report.problems);
+        Some(problems.find(|problem| problem.cause == cause)?.detail)
     }
 
-    /// Waits until the connector has begun to read. Its first event may have stopped it since; a
-    /// connector that fails any earlier ends the process.
-    pub async fn wait_until_started(&self) {
+    /// Like [`Self::wait_until_reading`], but panics at once if the connector has failed.
+    pub(super) async fn wait_until_started(&self) {
         self.wait_while_running("the connector has started", async || {
             let state = self.state().await?;
-            matches!(state, State::Streaming | State::Degraded | State::Failed).then_some(())
+            assert_ne!(state, State::Failed, "the connector failed as it started");
+            matches!(state, State::Streaming | State::Degraded).then_some(())
         })
         .await;
     }
@@ -170,7 +170,9 @@ impl Outboxd {
     /// Waits until a connector has a problem with a cause from `docs/reference/causes.md`, and
     /// returns its detail.
     pub async fn wait_for_cause(&self, cause: &str) -> String {
-        self.wait_for_report(cause, |report| report.problems).await
+        let check = async || self.find_problem(cause).await;
+        self.wait_while_running(&format!("{cause} is reported"), check)
+            .await
     }
 
     /// Like [`Self::wait_for_cause`], and asserts that the detail contains `text`.
@@ -179,17 +181,13 @@ impl Outboxd {
         assert!(detail.contains(text), "{cause} lacks '{text}': {detail}");
     }
 
-    /// Like [`Self::wait_for_cause`], for an error from which the connector may have recovered.
-    pub async fn wait_for_error(&self, cause: &str) -> String {
-        self.wait_for_report(cause, |report| report.errors).await
-    }
-
-    async fn wait_for_report(&self, cause: &str, select: fn(Report) -> Vec<Problem>) -> String {
-        self.wait_while_running(&format!("{cause} is reported"), async || {
+    /// Waits for an error with this cause and text, from which the connector may have recovered.
+    pub async fn wait_for_error(&self, cause: &str, text: &str) {
+        self.wait_while_running(&format!("{cause} reports '{text}'"), async || {
             let reports: Vec<Report> = self.list_connectors("/report").await;
-            let mut problems = reports.into_iter().flat_map(select);
-            Some(problems.find(|problem| problem.cause == cause)?.detail)
+            let mut errors = reports.into_iter().flat_map(|report| report.errors);
+            errors.find(|error| error.cause == cause && error.detail.contains(text))
         })
-        .await
+        .await;
     }
 }

@@ -144,8 +144,23 @@ async fn difference(
         time_range: started..=compare::now_millis(),
         log: result.err().unwrap_or_default(),
     };
-    let diff = compare::difference(expected, &actual)?;
+    let diff = compare::difference(expected, &actual).or_else(|| wrong_reason(case, &actual))?;
     Some(format!("=== {}\n{diff}", case.name))
+}
+
+/// Describes the error of a failed case, unless it has the reason that `failures.json` requires.
+fn wrong_reason(case: &StoredCase, actual: &Actual) -> Option<String> {
+    if actual.outcome == Outcome::Ok {
+        return None;
+    }
+
+    let text = std::fs::read(golden_dir().join("failures.json")).expect("failures.json");
+    let reasons: Value = serde_json::from_slice(&text).unwrap();
+    let reason = &reasons[&case.name];
+    let has_reason = reason
+        .as_str()
+        .is_some_and(|part| actual.log.contains(part));
+    (!has_reason).then(|| format!("- reason {reason}\n+ reason {}", actual.log))
 }
 
 /// Returns the cases in a file of `tests/golden`, each with its recording from `dir`.

@@ -24,6 +24,7 @@ async fn assert_standby_reports_failover(role: Role) {
     standby.signal("CONT");
 
     let gap = wait_for_open_gap(&standby, "missing").await;
+    standby.wait_for_log("Events are missing in gap").await;
     assert!(
         gap.description.contains("was moved or recreated"),
         "{gap:?}"

@@ -99,10 +99,10 @@ impl Case {
             }
             let end = database.wal_end().await;
             outcome = eventually("outboxd confirms all events or fails", async || {
-                if database.is_confirmed(&end).await {
-                    return Some(Outcome::Ok);
+                if outboxd.has_failed().await {
+                    return Some(Outcome::Failed);
                 }
-                outboxd.has_failed().await.then_some(Outcome::Failed)
+                database.is_confirmed(&end).await.then_some(Outcome::Ok)
             })
             .await;
         }

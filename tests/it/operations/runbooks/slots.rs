@@ -29,6 +29,7 @@ async fn inactive_slot_runbook_restores_delivery() {
     outboxd.wait_for_reconnects(2).await;
     database.insert_event("CLM-2", "{}").await;
     wait_for_delivery(&outboxd, &database).await;
+    assert_eq!(outboxd.reconnects().await, 2);
     runbook.run_next_until("outboxd health", &["read by         outboxd"]);
     runbook.assert_finished();
     assert_eq!(keys(&database), ["CLM-1", "CLM-2"]);

@@ -78,9 +78,7 @@ impl Log for MockSqlServer {
     }
 
     async fn is_confirmed(&self) -> bool {
-        let cdc = &self.state().cdc;
-        let stored = cdc.positions.iter().flat_map(|it| it.values()).min();
-        stored >= cdc.commit_times.keys().next_back()
+        self.has_stored_last_commit()
     }
 }
 
