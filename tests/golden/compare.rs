@@ -16,6 +16,9 @@ use super::Record;
 pub const WORKER: &str = "key.converter=org.apache.kafka.connect.json.JsonConverter\n\
                       value.converter=org.apache.kafka.connect.json.JsonConverter\n";
 
+/// The address of the registry in the recordings.
+pub const RECORDED_REGISTRY: &str = "http://registry";
+
 pub fn golden_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden")
 }

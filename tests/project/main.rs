@@ -9,6 +9,8 @@
 
 #[path = "../support/guide/blocks.rs"]
 mod blocks;
+#[path = "../support/vector_files.rs"]
+mod vector_files;
 
 mod architecture;
 mod cli;

@@ -4,26 +4,19 @@
 //! connector converts values. `make vectors` repeats the first comparison with random patterns.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use outboxd::convert::{Column, Converter, DecimalFormat, Modes, TimeMode};
 use outboxd::model::{Case, ColumnType, JavaPattern, JavaReplacement};
 use outboxd::source::sqlserver::to_postgres_type;
 use serde_json::Value;
 
-use crate::project_dir;
-
-fn vectors_dir() -> PathBuf {
-    let override_dir = std::env::var_os("OUTBOXD_VECTORS").map(PathBuf::from);
-    override_dir.unwrap_or_else(|| project_dir().join("tests/vectors"))
-}
+use crate::{project_dir, vector_files};
 
 /// An accepted pattern must give the same result as in Java. The few patterns that only outboxd
 /// rejects are printed.
 #[test]
 fn regex_patterns_match_java_or_are_rejected() {
-    let lines =
-        std::fs::read_to_string(vectors_dir().join("regex.jsonl")).expect("read the test vectors");
+    let lines = vector_files::read("regex.jsonl");
     let (mut equal, mut rejected_by_both, mut mismatches) = (0, 0, Vec::new());
     let mut rejected_by_outboxd: BTreeMap<String, usize> = BTreeMap::new();
     for line in lines.lines() {

@@ -110,13 +110,6 @@ pub fn delivered_keys(database: &TestDatabase) -> Vec<String> {
     records.iter().map(|record| record.key_text()).collect()
 }
 
-/// Returns the first connector's part of `/overview`.
-pub async fn connector_overview(outboxd: &Outboxd) -> Value {
-    let (_, overview) = outboxd.get("/overview").await;
-    let overview: Value = serde_json::from_str(&overview).expect("JSON");
-    overview["connectors"][0].clone()
-}
-
 /// An open gap, as `/overview` shows it.
 #[derive(Debug)]
 pub struct OpenGap {
@@ -137,7 +130,7 @@ impl OpenGap {
 /// Waits until outboxd has looked for gaps, and returns the open ones, whether stored or not.
 pub async fn open_gaps(outboxd: &Outboxd) -> Vec<OpenGap> {
     let connector = eventually("outboxd has looked for gaps", async || {
-        Some(connector_overview(outboxd).await).filter(|it| it["gaps_stored"].is_boolean())
+        Some(outboxd.overview().await).filter(|it| it["gaps_stored"].is_boolean())
     })
     .await;
     let text = |value: &Value| value.as_str().expect("a string").to_owned();

@@ -34,6 +34,7 @@ pub mod services;
 pub mod tls_gateway;
 pub mod token_server;
 pub mod topic;
+pub mod vector_files;
 pub mod worker;
 pub mod workload;
 

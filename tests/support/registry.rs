@@ -1,7 +1,6 @@
 //! A real schema registry: Apicurio Registry, which also implements Confluent's API.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::path::PathBuf;
 
 use base64::Engine;
@@ -9,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::http;
-use super::services::{run_dev_script, run_dir, scratch_dir};
+use super::services::{run_dev_script, scratch_dir, shared_dir};
 use super::topic::Record;
 
 pub const CONFLUENT_CONVERTER: &str = "io.confluent.connect.avro.AvroConverter";
@@ -28,11 +27,10 @@ impl SchemaRegistry {
     /// Returns the registry that all tests share, which the first of them starts. Subjects must be
     /// unique to the test. To simulate an outage, put a proxy in front of it.
     pub fn shared() -> Self {
-        let dir = run_dir().join("registry");
-        let lock = File::create(dir.with_extension("lock")).expect("create the lock file");
-        lock.lock().expect("lock the registry");
-        let port = std::fs::read_to_string(dir.join("port"))
-            .unwrap_or_else(|_| run_dev_script("registry", &["start", dir.to_str().unwrap()]));
+        let dir = shared_dir("registry", |dir| {
+            run_dev_script("registry", &["start", dir.to_str().unwrap()]);
+        });
+        let port = std::fs::read_to_string(dir.join("port")).expect("read the port");
         Self {
             dir,
             address: format!("127.0.0.1:{}", port.trim()),

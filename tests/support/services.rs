@@ -108,7 +108,7 @@ pub(super) fn required_env(name: &str) -> String {
 }
 
 /// Returns the directory that `dev/with-services` has created for this run.
-pub(super) fn run_dir() -> PathBuf {
+fn run_dir() -> PathBuf {
     required_env("OUTBOXD_TEST_DIR").into()
 }
 
@@ -119,14 +119,18 @@ pub fn scratch_dir(name: &str) -> PathBuf {
     dir
 }
 
-/// Returns a directory that all tests of this run share. The first caller fills it.
+/// Returns a directory that all tests of this run share. The first caller fills it. If it fails
+/// or is skipped, the next one tries again.
 pub fn shared_dir(name: &str, fill: impl FnOnce(&Path)) -> PathBuf {
     let dir = run_dir().join(name);
     let lock = File::create(dir.with_extension("lock")).expect("create the lock file");
     lock.lock().expect("lock the directory");
-    if !dir.exists() {
-        std::fs::create_dir(&dir).expect("create the shared directory");
+
+    let marker = dir.with_extension("filled");
+    if !marker.exists() {
+        std::fs::create_dir_all(&dir).expect("create the shared directory");
         fill(&dir);
+        File::create(marker).expect("create the marker");
     }
     dir
 }

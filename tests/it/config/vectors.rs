@@ -3,7 +3,6 @@
 //! `make vectors` repeats the comparison with random keys.
 
 use std::collections::{BTreeSet, HashMap};
-use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,18 +10,12 @@ use base64::engine::general_purpose::STANDARD;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
-use crate::support::topic;
-
-fn vectors_dir() -> PathBuf {
-    let override_dir = std::env::var_os("OUTBOXD_VECTORS").map(PathBuf::from);
-    override_dir.unwrap_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/vectors"))
-}
+use crate::support::{topic, vector_files};
 
 /// Arbitrary binary keys are assigned to the same partitions as by the Java client.
 #[tokio::test(flavor = "multi_thread")]
 async fn key_partitioning_matches_java_client() {
-    let lines =
-        std::fs::read_to_string(vectors_dir().join("keys.csv")).expect("read the test vectors");
+    let lines = vector_files::read("keys.csv");
     let vectors: Vec<(Vec<u8>, [i32; 2])> = lines
         .lines()
         .map(|line| {

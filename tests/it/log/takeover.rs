@@ -202,14 +202,8 @@ async fn instances_report_each_other_and_ignore_sighup() {
     let setup = Setup::new(&database);
     let mut second = setup.spawn();
     second.wait_for_state(State::Standby).await;
-    let overview = async |outboxd: &Outboxd| {
-        let (_, overview) = outboxd.get("/overview").await;
-        let overview: serde_json::Value =
-            serde_json::from_str(&overview).expect("the overview should be valid JSON");
-        overview["connectors"][0].clone()
-    };
     let notes = eventually("the active instance reports the standby", async || {
-        let notes = overview(&first).await["notes"].to_string();
+        let notes = first.overview().await["notes"].to_string();
         notes.contains("is on standby").then_some(notes)
     })
     .await;
@@ -217,7 +211,7 @@ async fn instances_report_each_other_and_ignore_sighup() {
         notes.contains("at 127.0.0.1") || notes.contains("at ::1"),
         "{notes}"
     );
-    let standby = overview(&second).await;
+    let standby = second.overview().await;
     assert_eq!(standby["headline"], "stand-by", "{standby}");
     let reason = standby["reason"]
         .as_str()

@@ -11,8 +11,10 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::sync::Mutex;
 
-use crate::log::golden::avro::{self, RECORDED_REGISTRY};
-use crate::log::golden::compare::{self, Actual, Expected, Outcome, WORKER, now_millis};
+use crate::log::golden::avro;
+use crate::log::golden::compare::{
+    self, Actual, Expected, Outcome, RECORDED_REGISTRY, WORKER, now_millis,
+};
 use crate::log::golden::{golden_dir, run_concurrently, selected_cases};
 use crate::support::mysql::{Database, Server, Session};
 use crate::support::outboxd::{Outboxd, Setup};

@@ -1,10 +1,9 @@
 //! A MySQL or MariaDB server of `dev/mysql`.
 
-use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::super::services::{run_dev_script, run_dir, scratch_dir, send_signal, skip_test};
+use super::super::services::{run_dev_script, scratch_dir, send_signal, shared_dir, skip_test};
 use super::Session;
 
 const MARIADB: &str = "mariadb";
@@ -34,12 +33,9 @@ impl Server {
 
     /// Like [`Self::shared`], for the server of this name, which has these options of `dev/mysql`.
     pub fn shared_in(name: &str, arguments: &[&str]) -> Self {
-        let dir = run_dir().join(name);
-        let lock = File::create(dir.with_extension("lock")).expect("create the lock file");
-        lock.lock().expect("lock the server");
-        if !dir.join("port").exists() {
-            run("start", &dir, arguments);
-        }
+        let dir = shared_dir(name, |dir| {
+            run("start", dir, arguments);
+        });
         Self::running_in(dir, true)
     }
 

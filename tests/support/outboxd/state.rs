@@ -2,6 +2,7 @@
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::Outboxd;
 use crate::support::{eventually, http};
@@ -29,17 +30,6 @@ struct Response<T> {
 struct Liveness {
     connector: String,
     state: State,
-}
-
-/// A connector in `/overview`.
-#[derive(Deserialize)]
-struct Overview {
-    tables: Vec<PolledTable>,
-}
-
-#[derive(Deserialize)]
-struct PolledTable {
-    is_ours: bool,
 }
 
 /// A connector in `/report`.
@@ -100,11 +90,24 @@ impl Outboxd {
         self.exit_status().is_some() || self.state().await == Some(State::Failed)
     }
 
+    /// Returns the connectors in `/overview`, or none while the process does not listen.
+    async fn list_overviews(&self) -> Vec<Value> {
+        self.list_connectors("/overview").await
+    }
+
+    /// Returns the first connector's part of `/overview`, once the process listens.
+    pub async fn overview(&self) -> Value {
+        let check = async || self.list_overviews().await.into_iter().next();
+        self.wait_while_running("the overview is served", check)
+            .await
+    }
+
     /// Returns whether this instance polls a table, or a share of one.
     pub async fn is_publishing(&self) -> bool {
-        let connectors: Vec<Overview> = self.list_connectors("/overview").await;
-        let mut tables = connectors.iter().flat_map(|connector| &connector.tables);
-        tables.any(|table| table.is_ours)
+        let connectors = self.list_overviews().await;
+        let mut tables = (connectors.iter())
+            .flat_map(|connector| connector["tables"].as_array().expect("a list of tables"));
+        tables.any(|table| table["is_ours"] == true)
     }
 
     /// Returns the detail of a connector's problem with this cause, if it has one.

@@ -1,9 +1,8 @@
 //! A RabbitMQ node of `dev/rabbitmq`.
 
-use std::fs::File;
 use std::path::PathBuf;
 
-use super::super::services::{run_dev_script, run_dir, scratch_dir};
+use super::super::services::{run_dev_script, scratch_dir, shared_dir};
 
 /// The largest body that the nodes accept. The default of 16 MiB would only make tests slower.
 pub const MAX_BODY_BYTES: usize = 300_000;
@@ -17,13 +16,10 @@ pub struct Node {
 impl Node {
     /// Returns the node that all tests share, which the first of them starts.
     pub fn shared() -> Self {
-        let dir = run_dir().join("rabbitmq");
-        let lock = File::create(dir.with_extension("lock")).expect("create the lock file");
-        lock.lock().expect("lock the node");
-        match dir.join("port").exists() {
-            true => Self { dir },
-            false => Self::start_in(dir),
-        }
+        let dir = shared_dir("rabbitmq", |dir| {
+            Self::start_in(dir.to_owned());
+        });
+        Self { dir }
     }
 
     /// Starts a node for a test that kills it or raises an alarm, which affects all connections.
@@ -32,7 +28,6 @@ impl Node {
     }
 
     fn start_in(dir: PathBuf) -> Self {
-        std::fs::create_dir_all(&dir).expect("create the node's directory");
         let settings = format!("max_message_size = {MAX_BODY_BYTES}");
         std::fs::write(dir.join("settings.conf"), settings).expect("write the settings");
         let node = Self { dir };

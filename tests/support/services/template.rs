@@ -1,11 +1,10 @@
 //! An initialised PostgreSQL cluster, which is several times cheaper to copy than to create.
 
-use std::fs::File;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::{run_dev_script, run_dir, start_postgres};
+use super::{run_dev_script, shared_dir, start_postgres};
 
 /// Copies the cluster into `dir` on the first call in a process. Copies have the same system
 /// identifier, by which outboxd distinguishes clusters, so a test's further servers need `initdb`.
@@ -14,16 +13,15 @@ pub(super) fn copy_once(version: &str, dir: &Path) {
     if IS_USED.swap(true, Ordering::Relaxed) {
         return;
     }
-    let template = run_dir().join(format!("pg-template-{version}"));
-    let lock = File::create(template.with_extension("lock")).expect("create the lock file");
-    lock.lock().expect("lock the template");
-    if !template.exists() {
-        start_postgres(&template, &["--version", version], &[]);
+
+    let template = shared_dir(&format!("pg-template-{version}"), |template| {
+        start_postgres(template, &["--version", version], &[]);
         run_dev_script("postgres", &["stop", template.to_str().unwrap()]);
         for file in ["port", "log"] {
             std::fs::remove_file(template.join(file)).expect(file);
         }
-    }
+    });
+
     let copied = Command::new("cp")
         .arg("-aT")
         .args([&template, dir])

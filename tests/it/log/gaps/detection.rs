@@ -3,7 +3,7 @@
 use super::fixture::{Fixture, Role, insert};
 use crate::support::database::OUTBOX_DDL;
 use crate::support::eventually;
-use crate::support::missing_events::{connector_overview, wait_for_open_gap};
+use crate::support::missing_events::wait_for_open_gap;
 use crate::support::services::{DedicatedPostgres, Services};
 
 async fn assert_standby_reports_failover(role: Role) {
@@ -84,7 +84,7 @@ async fn failing_check_is_shown_and_does_not_vouch_for_its_period() {
         .execute(&format!("REVOKE {PRIVILEGE} FROM PUBLIC"))
         .await;
     eventually("the headline is 'unchecked'", async || {
-        let overview = connector_overview(&outboxd).await;
+        let overview = outboxd.overview().await;
         overview["headline"]
             .as_str()?
             .starts_with("unchecked")

@@ -5,9 +5,7 @@ use serde_json::Value;
 use super::fixture::{Fixture, Role, insert, keys};
 use crate::log::gap_matrix::comment;
 use crate::support::database::OUTBOX_DDL;
-use crate::support::missing_events::{
-    connector_overview, open_gaps, run_as_printed, wait_for_open_gap,
-};
+use crate::support::missing_events::{open_gaps, run_as_printed, wait_for_open_gap};
 use crate::support::outboxd::Outboxd;
 use crate::support::services::Services;
 use crate::support::{eventually, memory, topic};
@@ -95,10 +93,7 @@ async fn kill_after_rewrite_warns_and_stays_within_memory() {
     let command = assert_unverified(&fixture, &outboxd, "updated or rewritten").await;
     memory::assert_bounded(idle, outboxd.peak_memory_kib());
     outboxd.wait_for_log(&command).await;
-    assert_eq!(
-        connector_overview(&outboxd).await["headline"],
-        "unverified period"
-    );
+    assert_eq!(outboxd.overview().await["headline"], "unverified period");
 
     let setup = &fixture.setup;
     setup

@@ -1,7 +1,7 @@
 //! A known loss is a state until the printed command has sent exactly the missing events.
 
 use super::fixture::{Fixture, PASSWORD, Role, insert};
-use crate::support::missing_events::{OpenGap, connector_overview, open_gaps, wait_for_open_gap};
+use crate::support::missing_events::{OpenGap, open_gaps, wait_for_open_gap};
 use crate::support::outboxd::Outboxd;
 use crate::support::services::{Services, scratch_dir};
 use crate::support::{eventually, topic};
@@ -15,7 +15,7 @@ async fn assert_shows(outboxd: &Outboxd, gap: &OpenGap) {
     let gaps = open_gaps(outboxd).await;
     let is_same = |other: &OpenGap| other.id == gap.id && other.missing == gap.missing;
     assert!(gaps.iter().any(is_same), "{gaps:?}");
-    let overview = connector_overview(outboxd).await;
+    let overview = outboxd.overview().await;
     assert_ne!(
         overview["tone"].as_str().expect("a tone"),
         "good",
@@ -74,7 +74,7 @@ async fn assert_repairs_despite_retention(role: Role) {
 
     let gap = wait_for_open_gap(&outboxd, "missing").await;
     outboxd.wait_for_log(&gap.description).await;
-    let is_stored = &connector_overview(&outboxd).await["gaps_stored"];
+    let is_stored = &outboxd.overview().await["gaps_stored"];
     assert_eq!(*is_stored, role == Role::Owner);
     // Without what the gap records, an audit cannot tell, and does not succeed.
     fixture

@@ -6,16 +6,13 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
 use super::case::Case;
-use super::compare::{Actual, Expected};
+use super::compare::{Actual, Expected, RECORDED_REGISTRY};
 use super::{compare, golden_dir, list_stored_cases, run_concurrently, selected_cases};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::registry::SchemaRegistry;
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
-
-/// The address of the registry in the recordings.
-pub const RECORDED_REGISTRY: &str = "http://registry";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn output_matches_apicurio_in_bytes_and_schemas() {

@@ -5,14 +5,14 @@ use serde_json::Value;
 use super::site::Site;
 use crate::log::tenants::fixture::insert;
 use crate::support::eventually;
-use crate::support::missing_events::{connector_overview, wait_for_open_gap};
+use crate::support::missing_events::wait_for_open_gap;
 use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
 
 async fn assert_pages(site: &Site, cause: &str, runbook: &str) {
     site.wait_for_pages(&[runbook]).await;
     let (_, probe) = site.active.get("/health/ready").await;
     let probe = serde_json::from_str::<Value>(&probe).expect("JSON")["connectors"][0].take();
-    for surface in [probe, connector_overview(&site.active).await] {
+    for surface in [probe, site.active.overview().await] {
         assert_eq!(
             [&surface["cause"], &surface["severity"]],
             [cause, "page"],
@@ -48,7 +48,7 @@ async fn each_incident_pages_with_its_runbook() {
         let output = site.run_command(command, arguments).await;
         output.assert_exit(1, &["page: event_rejected", &format!("event {id}")]);
     }
-    let reason = connector_overview(&site.active).await["reason"].take();
+    let reason = site.active.overview().await["reason"].take();
     let (_, lsn) = reason
         .as_str()
         .and_then(|it| it.split_once("commits at "))

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::log::tenants::fixture::Tenants;
 use crate::support::eventually;
-use crate::support::missing_events::connector_overview;
 use crate::support::outboxd::{CommandOutput, Outboxd};
 use crate::support::prometheus::Prometheus;
 use crate::support::proxy::{Framing, Proxy};
@@ -97,7 +96,7 @@ impl Site {
         }
         self.tenants.database.wait_for_confirmed_lsn().await;
         eventually("no gap is open", async || {
-            let overview = connector_overview(&self.active).await;
+            let overview = self.active.overview().await;
             let problems = overview["problems"].as_array().expect("a list of problems");
             assert!(
                 problems.iter().all(|it| it["cause"] != "gap_open"),

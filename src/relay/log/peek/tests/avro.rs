@@ -9,10 +9,8 @@ use axum::http::StatusCode;
 use axum::routing::post;
 use tokio::net::TcpListener;
 
+use super::compare::RECORDED_REGISTRY;
 use super::*;
-
-/// The address of the registry in the recordings.
-const RECORDED_REGISTRY: &str = "http://registry";
 
 /// The ID of each pair of subject and schema.
 type SchemaIds = HashMap<(String, String), u64>;
