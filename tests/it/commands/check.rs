@@ -276,30 +276,3 @@ async fn unsuitable_server_settings_are_reported() {
         .execute("SELECT pg_drop_replication_slot('taken')")
         .await;
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn lost_slot_is_reported_with_gap_size() {
-    let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
-    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
-    let setup = Setup::new(&database);
-    let mut outboxd = setup.start().await;
-    assert_eq!(outboxd.stop().await, 0);
-    database.insert_event("CLM-1", "{}").await;
-    database
-        .execute("CREATE TABLE filler AS SELECT repeat('x', 1000) FROM generate_series(1, 60000)")
-        .await;
-    database.execute("SELECT pg_switch_wal()").await;
-    database.execute("CHECKPOINT").await;
-    check(&setup).assert_exit(
-        3,
-        &[
-            &format!("Replication slot {} is lost", database.name),
-            "The slot was confirmed up to",
-            "bytes may be missing",
-            "pg_drop_replication_slot",
-        ],
-    );
-    setup
-        .run_command("status", &[])
-        .assert_exit(1, &["wal_status      lost", "is lost"]);
-}

@@ -73,31 +73,6 @@ async fn upgrade_is_safe_only_without_pending_events() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn open_transaction_increases_retained_wal_but_not_lag() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::new(&database);
-    let mut outboxd = setup.start().await;
-    database.execute("CREATE TABLE other (t text)").await;
-    let open = database.open_session().await;
-    open.batch_execute("BEGIN; INSERT INTO other VALUES ('open')")
-        .await
-        .unwrap();
-    for _ in 0..4 {
-        database
-            .execute("INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 5000)")
-            .await;
-    }
-    database.insert_event("CLM-1", "{}").await;
-    database.wait_until_confirmed().await;
-    let status = status_json(&setup);
-    let number = |key: &str| status[key].as_u64().unwrap();
-    assert!(number("retained_wal_bytes") > 10_000_000, "{status}");
-    assert!(number("confirmed_lag_bytes") < 10_000_000, "{status}");
-    open.batch_execute("ROLLBACK").await.unwrap();
-    assert_eq!(outboxd.stop().await, 0);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn decoding_error_is_reported_with_its_cause() {
     let mut database = TestDatabase::empty(Services::shared()).await;
     let (name, server) = (

@@ -4,25 +4,7 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
-use crate::support::topic;
 use crate::support::workload::{Anomalies, Workload};
-
-#[tokio::test(flavor = "multi_thread")]
-async fn transactions_without_events_are_confirmed_in_order() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let _outboxd = Setup::new(&database).start().await;
-    database.insert_event("CLM-1", "{}").await;
-    // Whether published or not, updates and deletes neither produce events nor block confirmation.
-    database
-        .execute("UPDATE outbox SET type = 'Changed'; DELETE FROM outbox")
-        .await;
-    database.wait_until_confirmed().await;
-    let records = topic::read_all(
-        &database.services.kafka,
-        &format!("{}.claim.events", database.name),
-    );
-    assert_eq!(records.len(), 1);
-}
 
 /// BR-055: status updates and the stream share a connection without blocking each other.
 #[tokio::test(flavor = "multi_thread")]

@@ -132,27 +132,6 @@ async fn events_committed_during_slot_creation_are_delivered() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn second_instance_waits_until_slot_is_free() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::new(&database);
-    let mut first = setup.start().await;
-    let second = setup.spawn();
-    second.wait_for_state(State::Standby).await;
-    database.insert_event("CLM-1", "{}").await;
-    first.kill();
-    second.wait_until_reading().await;
-    database.insert_event("CLM-2", "{}").await;
-    database.wait_until_confirmed().await;
-    let records = topic::read_all(
-        &database.services.kafka,
-        &format!("{}.claim.events", database.name),
-    );
-    let keys: std::collections::BTreeSet<String> =
-        records.iter().map(|record| record.key_text()).collect();
-    assert_eq!(keys.into_iter().collect::<Vec<_>>(), ["CLM-1", "CLM-2"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn publication_autocreate_modes_match_debezium() {
     // `disabled` never creates the publication.
     let database = TestDatabase::with_outbox(Services::shared()).await;

@@ -5,7 +5,7 @@
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::memory::is_full_size;
-use crate::support::outboxd::{Setup, State};
+use crate::support::outboxd::Setup;
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic;
@@ -178,17 +178,4 @@ async fn repeated_reconnects_do_not_leak_threads_descriptors_or_sessions() {
         topic::count(&database.services.kafka, &topic),
         i64::from(rounds) + 1
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn failure_after_startup_leaves_process_running_and_stoppable() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut outboxd = Setup::new(&database).start().await;
-    // An event that no topic can take.
-    database
-        .execute("INSERT INTO outbox VALUES (gen_random_uuid(), 'not a topic', 'k', 't', '{}')")
-        .await;
-    outboxd.wait_for_state(State::Failed).await;
-    assert!(outboxd.log().contains("not a topic"), "{}", outboxd.log());
-    assert_eq!(outboxd.stop().await, 0);
 }

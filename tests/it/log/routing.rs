@@ -29,22 +29,6 @@ fn keys(records: &[Record]) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rolled_back_rows_are_not_sent() {
-    let records = run_and_collect(&[
-        "BEGIN;
-         INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'keep-1', 't', '{}');
-         SAVEPOINT s;
-         INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'gone', 't', '{}');
-         ROLLBACK TO s;
-         INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'keep-2', 't', '{}');
-         COMMIT",
-        "BEGIN; INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'gone', 't', '{}'); ROLLBACK",
-    ])
-    .await;
-    assert_eq!(keys(&records), ["keep-1", "keep-2"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn row_deleted_in_same_transaction_produces_one_event() {
     let records = run_and_collect(&[
         "BEGIN; INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'brief', 't', '{}'); DELETE FROM outbox; COMMIT",

@@ -4,7 +4,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Setup, State};
+use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, http};
 
@@ -36,22 +36,6 @@ async fn readiness_fails_while_broker_is_halted_and_recovers() {
     );
     kafka.resume();
     outboxd.wait_for_ready_status(200).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn standby_waiting_for_slot_is_live_but_not_ready() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::new(&database);
-    let mut first = setup.start().await;
-    first.wait_for_ready_status(200).await;
-    let second = setup.spawn();
-    second.wait_for_state(State::Standby).await;
-    let body = second.wait_for_ready_status(503).await;
-    assert!(body.contains("is in use by server process"), "{body}");
-    assert!(body.contains(r#""state":"standby""#), "{body}");
-    assert_eq!(second.get("/health/live").await.0, 200);
-    assert_eq!(first.stop().await, 0);
-    second.wait_for_ready_status(200).await;
 }
 
 /// BR-117.

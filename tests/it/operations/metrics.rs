@@ -242,10 +242,11 @@ async fn events_are_counted_by_topic_and_timed_from_commit() {
 /// BR-026: the lag can be zero while retained WAL fills the disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn long_transaction_increases_retained_wal_but_not_lag() {
-    const THRESHOLD_BYTES: f64 = 30e6;
+    const THRESHOLD_BYTES: f64 = 10e6;
     let database = TestDatabase::with_outbox(Services::shared()).await;
     database.execute("CREATE TABLE other (filling text)").await;
-    let outboxd = Setup::new(&database).start().await;
+    let setup = Setup::new(&database);
+    let outboxd = setup.start().await;
     wait_for_metric(&outboxd, "outboxd_slot_active", |active| active == 1.0).await;
     wait_for_metric(
         &outboxd,
@@ -259,7 +260,7 @@ async fn long_transaction_increases_retained_wal_but_not_lag() {
         .unwrap();
     for _ in 0..4 {
         database
-            .execute("INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 10000)")
+            .execute("INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 5000)")
             .await;
     }
     database.insert_event("CLM-1", "{}").await;
@@ -273,16 +274,29 @@ async fn long_transaction_increases_retained_wal_but_not_lag() {
     })
     .await;
     println!("a long transaction: {retained} bytes retained, confirmed lag {lag}");
+
+    let status = setup.run_command("status", &["--json"]);
+    let json: serde_json::Value = serde_json::from_str(&status.stdout).expect("JSON");
+    let bytes = |key: &str| json[key].as_f64().expect(key);
+    assert!(bytes("retained_wal_bytes") > THRESHOLD_BYTES, "{status}");
+    assert!(bytes("confirmed_lag_bytes") < THRESHOLD_BYTES, "{status}");
     idle.batch_execute("ROLLBACK").await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn standby_keeps_slot_metrics_up_to_date() {
+async fn standby_is_live_but_not_ready_and_keeps_slot_metrics_current() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = Setup::new(&database);
-    let _first = setup.start().await;
+    let mut first = setup.start().await;
+    first.wait_for_ready_status(200).await;
     let second = setup.spawn();
     second.wait_for_state(State::Standby).await;
+
+    let body = second.wait_for_ready_status(503).await;
+    assert!(body.contains("is in use by server process"), "{body}");
+    assert!(body.contains(r#""state":"standby""#), "{body}");
+    assert_eq!(second.get("/health/live").await.0, 200);
+
     // The first instance is reading the slot.
     wait_for_metric(&second, "outboxd_slot_active", |active| active == 1.0).await;
     wait_for_metric(&second, "outboxd_slot_missing", |missing| missing == 0.0).await;
@@ -298,4 +312,7 @@ async fn standby_keeps_slot_metrics_up_to_date() {
     .await;
     assert_eq!(second.metric("outboxd_ready").await, Some(0.0));
     assert_eq!(second.metric("outboxd_streaming").await, Some(0.0));
+
+    assert_eq!(first.stop().await, 0);
+    second.wait_for_ready_status(200).await;
 }

@@ -265,6 +265,35 @@ mod tests {
     }
 
     #[test]
+    fn no_autocreate_mode_changes_the_publication_of_an_existing_slot() {
+        use PublicationAutocreate::{AllTables, Disabled, Filtered};
+        for mode in [AllTables, Disabled, Filtered] {
+            let missing = findings_with(|stream, source| {
+                stream.publication = None;
+                source.autocreate = mode;
+            });
+            assert_single_finding(
+                &missing,
+                Severity::Error,
+                &["Publication claims_pub does not exist, although replication slot claims does"],
+            );
+
+            let without_outbox = findings_with(|stream, source| {
+                stream.publication.as_mut().unwrap().tables.clear();
+                source.autocreate = mode;
+            });
+            assert_single_finding(
+                &without_outbox,
+                Severity::Error,
+                &[
+                    "does not include table public.outbox",
+                    r#"ADD TABLE "public"."outbox""#,
+                ],
+            );
+        }
+    }
+
+    #[test]
     fn partition_published_via_root_suggests_listing_root() {
         assert_single_finding(
             &findings_with(|stream, _| {

@@ -296,10 +296,14 @@ mod tests {
         assert_single_finding(
             &findings_with(make_physical),
             Error,
-            &["physical", "slot.name"],
+            &["slot claims is a physical slot", "slot.name"],
         );
         let plugin = |slot: &mut SlotFacts| slot.plugin = Some("test_decoding".to_owned());
-        assert_single_finding(&findings_with(plugin), Error, &["test_decoding"]);
+        assert_single_finding(
+            &findings_with(plugin),
+            Error,
+            &["slot claims uses the plugin test_decoding"],
+        );
         let database = |slot: &mut SlotFacts| slot.database = Some("other".to_owned());
         assert_single_finding(
             &findings_with(database),

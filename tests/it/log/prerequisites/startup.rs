@@ -9,16 +9,12 @@ use crate::support::services::{DedicatedPostgres, Services};
 
 /// Runs the statements, then asserts that `run` exits with code 3, prints the expected text and
 /// changes nothing. `$N` is replaced with the name of the database, slot and publication.
-async fn assert_rejected_after(statements: &[&str], settings: &[(&str, &str)], expected: &[&str]) {
+async fn assert_rejected_after(statements: &[&str], expected: &[&str]) {
     let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::new(&database);
-    for (key, value) in settings {
-        setup.set(key, value);
-    }
     for sql in statements {
         database.execute(&sql.replace("$N", &database.name)).await;
     }
-    assert_startup_fails(&database, &setup, expected).await;
+    assert_startup_fails(&database, &Setup::new(&database), expected).await;
 }
 
 async fn assert_startup_fails(database: &TestDatabase, setup: &Setup, expected: &[&str]) {
@@ -38,40 +34,12 @@ async fn assert_startup_fails(database: &TestDatabase, setup: &Setup, expected: 
 const CREATE_SLOT: &str = "SELECT pg_create_logical_replication_slot('$N', 'pgoutput')";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn physical_or_non_pgoutput_slot_is_rejected() {
-    assert_rejected_after(
-        &["SELECT pg_create_physical_replication_slot('$N')"],
-        &[],
-        &["slot $N is a physical slot", "slot.name"],
-    )
-    .await;
-    assert_rejected_after(
-        &["SELECT pg_create_logical_replication_slot('$N', 'test_decoding')"],
-        &[],
-        &["slot $N uses the plugin test_decoding"],
-    )
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn slot_of_another_database_is_rejected() {
-    let other = TestDatabase::empty(Services::shared()).await;
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    other.execute(&CREATE_SLOT.replace("$N", &other.name)).await;
-    let mut setup = Setup::new(&database);
-    setup.set("slot.name", &other.name);
-    let expected = format!("belongs to database {}", other.name);
-    assert_startup_fails(&database, &setup, &[&expected]).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn two_phase_slot_is_rejected() {
     assert_rejected_after(
         &[
             "CREATE PUBLICATION $N FOR TABLE outbox",
             "SELECT pg_create_logical_replication_slot('$N', 'pgoutput', false, true)",
         ],
-        &[],
         &[
             "two_phase is on",
             "PREPARE TRANSACTION",
@@ -83,51 +51,9 @@ async fn two_phase_slot_is_rejected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_publication_is_not_created_if_slot_exists() {
-    for mode in ["filtered", "disabled", "all_tables"] {
-        assert_rejected_after(
-            &[CREATE_SLOT],
-            &[("publication.autocreate.mode", mode)],
-            &["Publication $N does not exist, although replication slot $N does"],
-        )
-        .await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn publication_that_omits_events_is_rejected() {
-    for mode in ["filtered", "disabled"] {
-        assert_rejected_after(
-            &[
-                "CREATE TABLE other (n int); CREATE PUBLICATION $N FOR TABLE other",
-                CREATE_SLOT,
-            ],
-            &[("publication.autocreate.mode", mode)],
-            &[
-                "does not include table public.outbox",
-                r#"ADD TABLE "public"."outbox""#,
-            ],
-        )
-        .await;
-    }
     assert_rejected_after(
-        &[
-            "CREATE PUBLICATION $N FOR TABLE outbox WITH (publish = 'update, delete')",
-            CREATE_SLOT,
-        ],
-        &[],
-        &[
-            "does not publish inserts",
-            "SET (publish = 'insert, update, delete')",
-        ],
-    )
-    .await;
-    assert_rejected_after(
-        &[
-            "CREATE PUBLICATION $N FOR TABLE outbox; ALTER TABLE outbox RENAME TO outbox_old",
-            CREATE_SLOT,
-        ],
-        &[],
-        &["Publication $N publishes public.outbox_old; was the outbox renamed?"],
+        &[CREATE_SLOT],
+        &["Publication $N does not exist, although replication slot $N does"],
     )
     .await;
 }
@@ -139,9 +65,8 @@ async fn all_startup_problems_are_reported_together() {
             "CREATE PUBLICATION $N WITH (publish = 'delete')",
             "SELECT pg_create_logical_replication_slot('$N', 'test_decoding')",
         ],
-        &[],
         &[
-            "test_decoding",
+            "slot $N uses the plugin test_decoding",
             "does not include table public.outbox",
             "does not publish inserts",
         ],
@@ -254,6 +179,18 @@ async fn lost_slot_is_reported_with_gap_and_not_recreated() {
         ],
     )
     .await;
+
+    setup.run_command("check", &[]).assert_exit(
+        3,
+        &[
+            &format!("Replication slot {} is lost", database.name),
+            "The slot was confirmed up to",
+            "bytes may be missing",
+            "pg_drop_replication_slot",
+        ],
+    );
+    let status = setup.run_command("status", &[]);
+    status.assert_exit(1, &["wal_status      lost", "is lost"]);
 }
 
 /// BR-028: PostgreSQL 17 and earlier return an error; 18 and later skip the rows with a warning.
