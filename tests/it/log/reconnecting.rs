@@ -2,6 +2,8 @@
 //!
 //! The same process resumes streaming and skips the events that the server resends.
 
+use std::time::Duration;
+
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::memory::is_full_size;
@@ -10,6 +12,9 @@ use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic;
 use crate::support::workload::{Anomalies, Workload};
+
+/// The interval at which sessions are counted. A leaked one stays for much longer.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// An external cause of a lost connection.
 #[derive(Debug, Clone, Copy)]
@@ -132,7 +137,9 @@ async fn repeated_reconnects_do_not_leak_threads_descriptors_or_sessions() {
     let name = database.name.clone();
     let watch_task = tokio::spawn(async move {
         let mut max_sessions = 0_i64;
+        let mut ticker = tokio::time::interval(SAMPLE_INTERVAL);
         while stop_rx.try_recv() == Err(tokio::sync::oneshot::error::TryRecvError::Empty) {
+            ticker.tick().await;
             let sessions = watcher
                 .query_one(
                     "SELECT count(*) FROM pg_stat_activity WHERE datname = $1 AND application_name = 'outboxd'",

@@ -14,6 +14,8 @@ use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
 const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(6);
+/// The interval between the events that are written during an outage.
+const WRITE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Pauses the broker for longer than `wal_sender_timeout`. Once `max.queue.size` events are in
 /// flight, outboxd stops reading from the socket.
@@ -47,8 +49,10 @@ async fn paused_broker_with_full_queue_loses_neither_connection_nor_events() {
     let started = Instant::now();
     let mut samples = 0;
     let mut confirmed = None;
+    let mut ticker = tokio::time::interval(WRITE_INTERVAL);
     // The duration of the outage is what is being tested.
-    while started.elapsed() < 3 * WAL_SENDER_TIMEOUT {
+    while started.elapsed() < 3 * WAL_SENDER_TIMEOUT || written.len() < 1000 {
+        ticker.tick().await;
         let number = written.len();
         written.push(
             database
@@ -151,8 +155,10 @@ async fn client_rediscovers_brokers_after_fencing() {
     for _ in 0..ROUNDS {
         kafka.suspend();
         let started = Instant::now();
+        let mut ticker = tokio::time::interval(WRITE_INTERVAL);
         // Stay paused long enough for the controller to fence the broker.
         while started.elapsed() < 2 * SESSION_TIMEOUT {
+            ticker.tick().await;
             let key = format!("CLM-{}", written.len());
             written.push(database.insert_event(&key, "{}").await.to_string());
         }
