@@ -1,10 +1,12 @@
 //! Optional headers carry each event's WAL position so consumers can detect gaps and duplicates.
 
 use crate::support::database::TestDatabase;
-use crate::support::eventually;
 use crate::support::outboxd::Setup;
+use crate::support::proxy::{Fault, Proxy};
 use crate::support::services::Services;
 use crate::support::topic::{self, Record};
+
+const ROWS: usize = 5000;
 
 fn position(record: &Record) -> [String; 3] {
     ["lsn", "sequence", "commit.time"].map(|name| {
@@ -17,32 +19,36 @@ fn position(record: &Record) -> [String; 3] {
 async fn sequence_numbers_continue_across_reconnect_within_transaction() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let topic = format!("{}.claim.events", database.name);
+    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
     let mut setup = Setup::new(&database);
+    setup.use_database_proxy(&proxy);
     setup.set("outboxd.position.headers", "true");
     let mut outboxd = setup.start().await;
+
+    // At this rate, the transaction would take over a minute.
+    proxy.set_fault(Fault::Throttled(8000));
     // Updates, deletes and rows of other tables do not count as events.
     database
-        .execute(
+        .execute(&format!(
             "CREATE TABLE other (n int);
-             INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'k', 't', '{}' FROM generate_series(1, 100000);
+             INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'k', 't', '{{}}' FROM generate_series(1, {ROWS});
              INSERT INTO other VALUES (1);
              DELETE FROM outbox WHERE aggregate_type = 'claim';
-             INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'k', 't', '{}')",
-        )
-        .await;
-    let has_records = async || (topic::count(&database.services.kafka, &topic) > 0).then_some(());
-    eventually("the first events arrive", has_records).await;
-    database
-        .execute(&format!(
-            "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{}' AND active",
-            database.name
+             INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'k', 't', '{{}}')"
         ))
         .await;
+    topic::read_until(&database.services.kafka, &topic, |records| {
+        !records.is_empty()
+    });
+
+    proxy.set_fault_for_new_connections(Fault::None);
+    proxy.cut();
+    outboxd.wait_for_reconnects(1).await;
     database.insert_event("k", "{}").await;
     database.wait_until_confirmed().await;
 
     let records = topic::read_all(&database.services.kafka, &topic);
-    assert_eq!(records.len(), 100_002, "there should be no duplicates");
+    assert_eq!(records.len(), ROWS + 2, "there should be no duplicates");
     let positions: Vec<_> = records.iter().map(position).collect();
     let (last, first_transaction) = positions.split_last().unwrap();
     let [lsn, _, time] = &first_transaction[0];

@@ -11,16 +11,11 @@ use crate::commands::skip::ADD_UNSENDABLE_COLUMN;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedKafka, Services};
-use crate::support::{eventually, topic};
+use crate::support::{eventually, size_from_env, topic};
 
-/// Returns the number of existing rows, which `OUTBOXD_SNAPSHOT_ROWS` overrides.
+/// Returns the number of existing rows. By default, they fill the queue more than twice.
 fn row_count() -> u64 {
-    let row_count = std::env::var("OUTBOXD_SNAPSHOT_ROWS").ok();
-    row_count.map_or(100_000, |row_count| {
-        row_count
-            .parse()
-            .expect("OUTBOXD_SNAPSHOT_ROWS must be a number")
-    })
+    size_from_env("OUTBOXD_SNAPSHOT_ROWS", 20_000) as u64
 }
 
 /// Returns a statement that inserts numbered rows with the payload `{"n": number}`.
@@ -117,13 +112,16 @@ async fn interrupted_snapshot_restarts_without_losing_rows() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let row_count = row_count();
     database.execute(&insert_sql(1, row_count)).await;
-    let setup = setup(&database);
+    // At most 500 rows a second are acknowledged, so that the snapshot cannot end first.
+    let mut slow_setup = setup(&database);
+    slow_setup.set("max.queue.size", "100");
+    slow_setup.set("producer.override.linger.ms", "200");
     for signal in ["KILL", "TERM"] {
-        let mut outboxd = setup.spawn();
+        let mut outboxd = slow_setup.spawn();
         eventually("some rows are sent", async || {
             outboxd.http_address()?;
             let sent = outboxd.metric("outboxd_snapshot_rows_total").await?;
-            (sent > row_count as f64 / 20.0).then_some(())
+            (sent > 500.0).then_some(())
         })
         .await;
         match signal {
@@ -136,7 +134,7 @@ async fn interrupted_snapshot_restarts_without_losing_rows() {
     database
         .execute(&insert_sql(row_count + 1, row_count + 10))
         .await;
-    let mut outboxd = setup.start().await;
+    let mut outboxd = setup(&database).start().await;
     database
         .execute(&insert_sql(row_count + 11, row_count + 20))
         .await;
