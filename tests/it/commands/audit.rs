@@ -74,16 +74,9 @@ async fn lose_events(database: &TestDatabase, setup: &Setup, sql: [&str; 2]) -> 
 async fn audit_sends_exactly_the_missing_events() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::new(&database);
-    let withhold = (
-        "FAILPOINTS".to_owned(),
-        "withhold-event=10%1000*return".to_owned(),
-    );
-    setup.environment.push(withhold);
     let mut outboxd = setup.start().await;
-    setup.environment.clear();
-    insert_events(&database, 20_000).await;
+    insert_events(&database, 10).await;
     database.wait_until_confirmed().await;
-    assert_sends_only_missing(&database, &setup, 1000).await;
     assert_eq!(outboxd.stop().await, 0);
 
     // The table is temporarily removed from the publication.
@@ -119,6 +112,19 @@ async fn audit_sends_exactly_the_missing_events() {
     setup
         .run_command("audit", &["--all"])
         .assert_exit(0, &["pending        5\n", "missing        0\n"]);
+
+    // Many scattered events are withheld. This comes last, because every audit reads all rows.
+    let withhold = (
+        "FAILPOINTS".to_owned(),
+        "withhold-event=10%1000*return".to_owned(),
+    );
+    setup.environment.push(withhold);
+    let mut outboxd = setup.start().await;
+    setup.environment.clear();
+    insert_events(&database, 20_000).await;
+    database.wait_until_confirmed().await;
+    assert_sends_only_missing(&database, &setup, 1000).await;
+    assert_eq!(outboxd.stop().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -21,6 +21,7 @@ use self::sampler::Sampler;
 use self::schedule::{Fault, GAP_KINDS};
 use self::testbed::Testbed;
 use crate::support::chaos::brokers::Brokers;
+use crate::support::chaos::connections::{Disruption, Endpoint};
 use crate::support::chaos::lanes::{Faults, alternate, run_each_kind, run_lanes};
 use crate::support::chaos::supervisor::Supervisor;
 use crate::support::chaos::{is_exactly_once, setting};
@@ -74,6 +75,14 @@ impl ChaosRun {
     }
 
     async fn run(&self) -> Outcome {
+        self.run_with(|random| self.lanes(random)).await
+    }
+
+    /// Runs the faults that `plan` generates.
+    async fn run_with(
+        &self,
+        plan: impl FnOnce(&mut fastrand::Rng) -> Vec<Faults<Fault>>,
+    ) -> Outcome {
         println!("to reproduce: {self}");
         let mut random = fastrand::Rng::with_seed(self.seed);
         let (testbed, mut database) = Testbed::start(self).await;
@@ -88,7 +97,7 @@ impl ChaosRun {
         let sampler = Sampler::start(&database, &testbed.topic, testbed::PARTITIONS);
 
         let started = Instant::now();
-        let lanes = self.lanes(&mut random);
+        let lanes = plan(&mut random);
         let faults = match self.minutes.filter(|_| self.gaps != GapMode::Only) {
             Some(minutes) => {
                 let planned = Duration::from_secs_f64(60.0 * minutes);
@@ -244,13 +253,17 @@ async fn stream_gaps_are_reported_as_missing_events() {
 async fn sampler_detects_confirmation_before_acknowledgement() {
     let chaos_run = ChaosRun {
         seed: 1,
-        minutes: Some(0.2),
+        minutes: None,
         brokers: 1,
         gaps: GapMode::Never,
         is_exactly_once: false,
         failpoint: Some("confirm-on-enqueue".to_owned()),
     };
-    let outcome = chaos_run.run().await;
+    // No record reaches the broker during the stall, and the sampler does not use the proxy.
+    let duration = Duration::from_secs(4);
+    let stall = Fault::Connections(Endpoint::Kafka, Disruption::Stall(duration));
+    let lane: Faults<Fault> = Box::new(std::iter::repeat((Duration::from_secs(1), stall)));
+    let outcome = chaos_run.run_with(|_| vec![lane]).await;
     outcome.print();
     println!("violations: {:?}", outcome.violations());
     assert!(

@@ -7,8 +7,8 @@ use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedPostgres, Services};
 
-/// The amount of unrelated WAL to write, in MB.
-const UNRELATED_WAL_MB: i64 = 500;
+/// The amount of unrelated WAL to write, in MB. The half in either database is twice the limit.
+const UNRELATED_WAL_MB: i64 = 4 * MAX_LAG_MB;
 /// The maximum amount of WAL that may be unconfirmed or retained by the slot, in MB.
 const MAX_LAG_MB: i64 = 32;
 

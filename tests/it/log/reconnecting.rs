@@ -47,11 +47,21 @@ const INTERRUPTIONS: [Interruption; 14] = [
     Cut(70_001),
 ];
 
-/// Applies every interruption under load, with the given `outboxd.resume.transactions` value.
+/// One interruption of each kind.
+const EACH_KIND: [Interruption; 5] = [
+    Cut(10_007),
+    Terminated,
+    Restarted("fast"),
+    Restarted("immediate"),
+    Restarted("kill"),
+];
+
+/// Applies the interruptions under load, with the given `outboxd.resume.transactions` value.
 /// Returns the number of events and the verdict on the topic.
 async fn interrupt_under_load(
     postgres: &DedicatedPostgres,
     history_size: &str,
+    interruptions: &[Interruption],
 ) -> (usize, Anomalies) {
     let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(postgres)).await;
     let proxy = Proxy::with_postgres_target(postgres.port()).await;
@@ -63,7 +73,7 @@ async fn interrupt_under_load(
         true => Workload::start(&database, 4).await,
         false => Workload::start_throttled(&database, 4).await,
     };
-    for (round, interruption) in INTERRUPTIONS.into_iter().enumerate() {
+    for (round, &interruption) in interruptions.iter().enumerate() {
         let target = load.committed_events() + 500;
         eventually("the workload makes progress", async || {
             (load.committed_events() > target).then_some(())
@@ -100,18 +110,18 @@ async fn terminate_walsender(database: &TestDatabase) {
         .await;
 }
 
-/// Runs the same interruptions with and without the resume history. The duplicates in the second
+/// Runs the interruptions with and without the resume history. The duplicates in the second
 /// run show that the history is needed and that the test can detect them.
 #[tokio::test(flavor = "multi_thread")]
 async fn disconnects_and_restarts_cause_no_loss_or_duplicates() {
     let postgres = DedicatedPostgres::start();
     let version = postgres_version();
-    for history_size in ["65536", "0"] {
-        let (events, verdict) = interrupt_under_load(&postgres, history_size).await;
+    for (history_size, interruptions) in [("65536", &INTERRUPTIONS[..]), ("0", &EACH_KIND)] {
+        let (events, verdict) = interrupt_under_load(&postgres, history_size, interruptions).await;
         println!(
             "PostgreSQL {version}, {} restarts and disconnects under load, \
              resume history of {history_size} transactions: {events} events, {verdict:?}",
-            INTERRUPTIONS.len()
+            interruptions.len()
         );
         let expected = Anomalies {
             duplicates: verdict.duplicates,

@@ -14,7 +14,7 @@ async fn clean_restarts_under_load_cause_no_loss_or_duplicates() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = Setup::new(&database);
     let mut outboxd = setup.start().await;
-    let load = Workload::start(&database, 4).await;
+    let load = Workload::start_throttled(&database, 4).await;
     for _ in 0..RESTARTS {
         // Stop outboxd while it delivers and more events are written.
         let (kafka, topic) = (

@@ -12,12 +12,17 @@ fn insert(id: u64) -> String {
 
 /// Returns a statement that inserts `count` events of about 400 bytes, from `first` on.
 fn insert_many(first: u64, count: u64) -> String {
+    insert_with_text(first, count, 300)
+}
+
+/// Like [`insert_many`], with this many bytes of text in each payload.
+fn insert_with_text(first: u64, count: u64, bytes: u64) -> String {
     format!(
         "SET cte_max_recursion_depth = {count}; \
          INSERT INTO outbox (id, aggregatetype, aggregateid, payload) \
          WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i + 1 < {count}) \
          SELECT {first} + i, 'order', CONCAT('k', i % 1000), \
-                JSON_OBJECT('n', i, 'text', REPEAT('x', 300)) FROM n"
+                JSON_OBJECT('n', i, 'text', REPEAT('x', {bytes})) FROM n"
     )
 }
 

@@ -1,11 +1,11 @@
 //! Memory use is bounded regardless of a transaction's size (rule R5).
 
-use super::insert_many;
+use super::insert_with_text;
 use crate::support::mysql::{Outbox, Server};
 use crate::support::outboxd::release_binary;
 use crate::support::{eventually, memory, topic};
 
-/// Returns the size of each transaction. Even the smaller one has twice the bytes of the allowance.
+/// Returns the rows of the first transaction. Even the smaller one has twice the bytes of the allowance.
 fn row_count() -> u64 {
     match memory::is_full_size() || release_binary().is_some() {
         true => 1_000_000,
@@ -20,18 +20,21 @@ async fn large_transactions_fit_in_64_mib_whether_compressed_or_not() {
     let outboxd = outbox.start().await;
     let idle = outboxd.peak_memory_kib();
     let reader = topic::TopicReader::open(&outbox.kafka, &outbox.topic);
+    let mut written = 0;
     let mut arrived = 0;
-    for (index, compression) in (0..).zip(["OFF", "ON"]) {
-        let insert = insert_many(1 + index * rows, rows);
+    // Small rows show what is kept per row. Decompression depends only on the bytes.
+    for (compression, count, text_bytes) in [("OFF", rows, 300), ("ON", rows / 10, 4000)] {
+        let insert = insert_with_text(1 + written, count, text_bytes);
+        written += count;
         let sql = format!("SET binlog_transaction_compression = {compression}; {insert}");
         outbox.execute(&sql).await;
         // Only a lack of progress times out, because machine speeds vary.
-        while arrived < (index + 1) * rows {
+        while arrived < written {
             let count = async || Some(reader.end_offset_sum() as u64).filter(|it| *it > arrived);
             arrived = eventually("more records arrive", count).await;
         }
         memory::assert_bounded(idle, outboxd.peak_memory_kib());
     }
     outbox.wait_until_stored().await;
-    assert_eq!(topic::count(&outbox.kafka, &outbox.topic) as u64, 2 * rows);
+    assert_eq!(topic::count(&outbox.kafka, &outbox.topic) as u64, written);
 }
