@@ -195,9 +195,10 @@ async fn unresolved_gap_and_missing_event_fire_alerts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_and_throttling_broker_fire_alerts() {
-    let kafka = DedicatedKafka::start_suspendable();
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);
+    setup.set("producer.override.client.id", &database.name);
     // The metric shows a throttled response for one statistics interval, which must be longer than
     // the scrape interval.
     setup.set("producer.override.statistics.interval.ms", "2000");
@@ -213,9 +214,7 @@ async fn stalled_and_throttling_broker_fire_alerts() {
     database.wait_until_confirmed().await;
     wait_for_alerts(&prometheus, &["OutboxdLatencyHigh"]).await;
 
-    let quota = ["--alter", "--add-config", "producer_byte_rate=20000"];
-    let all_clients = ["--entity-type", "clients", "--entity-default"];
-    kafka.run_tool("configs", &[quota.as_slice(), &all_clients].concat());
+    kafka.limit_producers(&database.name, 20_000);
     let payload = format!(r#"{{"text": "{}"}}"#, "x".repeat(20_000));
     let writer = async {
         loop {

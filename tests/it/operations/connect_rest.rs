@@ -81,7 +81,8 @@ async fn kafka_connect_script_manages_outboxd() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn same_script_manages_kafka_connect() {
-    let kafka = DedicatedKafka::start();
+    // Kafka Connect leaves its topics behind, but no other test runs it on a borrowed broker.
+    let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);
     setup.connector.remove("outboxd.http.port");

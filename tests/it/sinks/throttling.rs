@@ -63,17 +63,17 @@ async fn wait_for_throttling_report(outboxd: &mut Outboxd) {
     outboxd.wait_for_log("is throttling this client").await;
 }
 
-/// Starts a broker with a quota per client ID, in bytes per second, and
-/// a database whose topic has 3 partitions.
-async fn start_with_quota(rate: u32) -> (DedicatedKafka, TestDatabase) {
-    let kafka = DedicatedKafka::start();
-    let quota = format!("producer_byte_rate={rate}");
-    let entity = ["--entity-type", "clients", "--entity-default"];
-    let arguments = [["--alter", "--add-config", &quota].as_slice(), &entity].concat();
-    kafka.run_tool("configs", &arguments);
-    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    topic::create(&kafka.address(), &topic_name(&database), 3).await;
-    (kafka, database)
+/// Creates the database's topic with 3 partitions, and gives its connector a quota in bytes per
+/// second.
+async fn apply_quota(
+    kafka: &DedicatedKafka,
+    database: &TestDatabase,
+    setup: &mut Setup,
+    rate: u32,
+) {
+    topic::create(&kafka.address(), &topic_name(database), 3).await;
+    kafka.limit_producers(&database.name, rate);
+    setup.set("producer.override.client.id", &database.name);
 }
 
 /// The first event is throttled for about 50 s, which is longer than a producer may be silent.
@@ -85,15 +85,15 @@ async fn long_throttle_is_reported_and_causes_no_duplicates() {
         let (count, rate) = text.split_once(',').expect("EVENTS,RATE");
         return measure_backlog_under_quota(count.parse().unwrap(), rate.parse().unwrap()).await;
     }
-    let (kafka, streamed) = start_with_quota(2000).await;
+    let kafka = DedicatedKafka::shared_without_topic_creation();
+    let streamed = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let polled = PolledOutbox::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    topic::create(&kafka.address(), &topic_name(&polled.database), 3).await;
     let mut connectors = Vec::new();
     for (database, mut setup) in [
         (&streamed, Setup::new(&streamed)),
         (&polled.database, polled.instance_setup("single")),
     ] {
-        setup.set("producer.override.client.id", &database.name);
+        apply_quota(&kafka, database, &mut setup, 2000).await;
         setup.set("outboxd.ready.max.unacknowledged.ms", "1000");
         let outboxd = setup.spawn();
         outboxd.wait_for_ready_status(200).await;
@@ -121,8 +121,10 @@ async fn long_throttle_is_reported_and_causes_no_duplicates() {
 }
 
 async fn measure_backlog_under_quota(count: usize, rate: u32) {
-    let (kafka, database) = start_with_quota(rate).await;
+    let kafka = DedicatedKafka::shared_without_topic_creation();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let mut setup = Setup::new(&database);
+    apply_quota(&kafka, &database, &mut setup, rate).await;
     setup.use_real_timers();
     let outboxd = setup.start().await;
     let started = Instant::now();

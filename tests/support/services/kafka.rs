@@ -39,11 +39,6 @@ impl DedicatedKafka {
         Self::start_with(&[])
     }
 
-    /// Starts a broker that can be suspended for up to a minute, and also reconfigured.
-    pub fn start_suspendable() -> Self {
-        Self::start_with(&["--prop", LONG_SESSION])
-    }
-
     /// Borrows a broker that can be suspended for up to a minute, but not stopped or reconfigured.
     /// It may have the topics of earlier tests.
     pub fn borrow() -> Self {
@@ -169,6 +164,18 @@ impl DedicatedKafka {
             self.reuse != Reuse::Pooled,
             "later tests need this broker unchanged"
         );
+        self.run_tool_unchecked(name, arguments);
+    }
+
+    /// Sets a quota in bytes per second for the producers with this client ID, which must be unique
+    /// to the test.
+    pub fn limit_producers(&self, client_id: &str, rate: u32) {
+        let quota = format!("producer_byte_rate={rate}");
+        let arguments = ["--alter", "--add-config", &quota, "--client", client_id];
+        self.run_tool_unchecked("configs", &arguments);
+    }
+
+    fn run_tool_unchecked(&self, name: &str, arguments: &[&str]) {
         let address = self.address();
         let prefix = [name, "--bootstrap-server", &address];
         run_dev_script("kafka-tool", &[&prefix, arguments].concat());
