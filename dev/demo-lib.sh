@@ -6,6 +6,7 @@
 # demos and tests share one build.
 build() {
   echo "Building (the first build takes 7 to 15 minutes on two cores) ..."
+  avoid_incremental_first_build
   cargo build --features failpoints "$@"
 }
 

@@ -148,16 +148,19 @@ run_live_tests() {
 # As MALLOC_CONF, this has rustc's allocator use huge pages, which saves about a tenth of its time.
 HUGE_PAGES_FOR_RUSTC=thp:always,metadata_thp:always
 
+# avoid_incremental_first_build: exports CARGO_INCREMENTAL=0 while there is no incremental state, which makes
+# this crate's first build half as long again. Other Cargo commands create it, and from then on it is used.
+avoid_incremental_first_build() {
+  if [[ -z "$(ls "${CARGO_TARGET_DIR:-$DEV/../target}/debug/incremental" 2>/dev/null)" ]]; then
+    export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
+  fi
+}
+
 # install_during "PART..." COMMAND...: downloads those parts while the command compiles. Debian packages come
 # first, because the compiler needs some, and sudo may ask for a password.
 install_during() {
   local parts download status=0
   read -ra parts <<<"$1"
-  # Incremental state makes this crate's first build half as long again, and helps only after an edit.
-  # Other Cargo commands create it, and from then on it is used here too.
-  if [[ -z "$(ls "${CARGO_TARGET_DIR:-$DEV/../target}/debug/incremental" 2>/dev/null)" ]]; then
-    export CARGO_INCREMENTAL="${CARGO_INCREMENTAL:-0}"
-  fi
   "$DEV/install" --packages-only "${parts[@]}" || return
   # A background command would otherwise ignore Ctrl-C.
   env --default-signal=INT "$DEV/install" "${parts[@]}" &

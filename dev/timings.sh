@@ -15,6 +15,9 @@ if [[ -z "${OUTBOXD_TIMINGS:-}" ]]; then
   trap 'print_timings; rm -r "$OUTBOXD_TIMINGS"' EXIT
 fi
 
+# is_outermost: this script prints the table.
+is_outermost() { [[ -n "${CPU_AT_START:-}" ]]; }
+
 # timed NAME COMMAND...: runs the command as a step and returns its exit status.
 timed() {
   local started=$SECONDS cpu status=0 verdict=passed
