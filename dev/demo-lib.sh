@@ -5,7 +5,7 @@
 # build CARGO_ARGUMENTS...: the programs that they name. With the tests' profile and features, so that
 # demos and tests share one build.
 build() {
-  echo "Building (the first build takes 7 to 15 minutes on two cores) ..."
+  echo "Building (the first build takes several minutes) ..."
   avoid_incremental_first_build
   cargo build --features failpoints "$@"
 }
