@@ -30,8 +30,8 @@ unit: ## runs the unit tests whose names contain T=name; installs and starts not
 it: ## runs the integration tests whose names contain T=name, such as T=commands::skip; PG=16 selects the PostgreSQL version; see dev/it --help
 	@$(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it $(T)
 
-test-full-size: ## runs the memory and reconnection tests with the documented numbers of rows and rounds; not part of CI
-	@OUTBOXD_TEST_FULL_SIZE=1 $(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it log::memory:: log::reconnecting:: --show-output
+test-full-size: ## runs the memory, reconnection and idle-outbox tests with the documented numbers of rows and rounds; not part of CI
+	@OUTBOXD_TEST_FULL_SIZE=1 $(if $(PG),OUTBOXD_TEST_PG_VERSION=$(PG)) dev/it log::memory:: log::reconnecting:: log::idle_outbox:: --show-output
 
 # As it is written: a password can have a $.
 test-sqlserver: export OUTBOXD_TEST_SQLSERVER := $(value URL)

@@ -4,11 +4,10 @@ use std::time::Instant;
 
 use crate::support::database::{OUTBOX_DDL, TestDatabase};
 use crate::support::eventually;
+use crate::support::memory::is_full_size;
 use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedPostgres, Services};
 
-/// The amount of unrelated WAL to write, in MB. The half in either database is twice the limit.
-const UNRELATED_WAL_MB: i64 = 4 * MAX_LAG_MB;
 /// The maximum amount of WAL that may be unconfirmed or retained by the slot, in MB.
 const MAX_LAG_MB: i64 = 32;
 
@@ -61,11 +60,13 @@ async fn idle_outbox_does_not_retain_wal_on_busy_server() {
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
 
+    // Even the smaller amount is twice the limit in either database.
+    let unrelated_mb = if is_full_size() { 500 } else { 4 * MAX_LAG_MB };
     let start_lsn = database.wal_end().await;
     let started = Instant::now();
     let (mut samples, mut max_unconfirmed, mut max_retained) = (0, 0, 0);
     let end = "pg_current_wal_lsn()";
-    while lsn_diff_kib(&database, end, &format!("'{start_lsn}'")).await < UNRELATED_WAL_MB * 1024 {
+    while lsn_diff_kib(&database, end, &format!("'{start_lsn}'")).await < unrelated_mb * 1024 {
         write_unrelated_wal(if samples % 2 == 0 { &database } else { &other }).await;
         let unconfirmed = lsn_diff_kib(&database, end, "confirmed_flush_lsn").await;
         assert!(
@@ -93,7 +94,7 @@ async fn idle_outbox_does_not_retain_wal_on_busy_server() {
     })
     .await;
     println!(
-        "{UNRELATED_WAL_MB} MB of unrelated WAL written in {written:.1?} ({samples} samples): \
+        "{unrelated_mb} MB of unrelated WAL written in {written:.1?} ({samples} samples): \
          at most {max_unconfirmed} KiB unconfirmed and {max_retained} KiB retained; \
          {retained} KiB retained {:.1?} after the last write",
         started.elapsed()

@@ -116,7 +116,12 @@ async fn terminate_walsender(database: &TestDatabase) {
 async fn disconnects_and_restarts_cause_no_loss_or_duplicates() {
     let postgres = DedicatedPostgres::start();
     let version = postgres_version();
-    for (history_size, interruptions) in [("65536", &INTERRUPTIONS[..]), ("0", &EACH_KIND)] {
+    let control: &[Interruption] = if is_full_size() {
+        &INTERRUPTIONS
+    } else {
+        &EACH_KIND
+    };
+    for (history_size, interruptions) in [("65536", &INTERRUPTIONS[..]), ("0", control)] {
         let (events, verdict) = interrupt_under_load(&postgres, history_size, interruptions).await;
         println!(
             "PostgreSQL {version}, {} restarts and disconnects under load, \
