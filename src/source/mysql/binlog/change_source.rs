@@ -5,7 +5,7 @@ use std::error::Error;
 use async_trait::async_trait;
 
 use super::session::BinlogSession;
-use super::snapshot::TableSnapshot;
+use super::snapshot;
 use super::source::BinlogSource;
 use crate::model::{ErrorClass, Finding};
 use crate::source::SourceOrigin;
@@ -40,7 +40,7 @@ impl ChangeSource for BinlogSource {
     }
 
     async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
-        Ok(Box::new(TableSnapshot::open(self).await?))
+        snapshot::open(self).await
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Option<Finding> {

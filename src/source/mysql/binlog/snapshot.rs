@@ -5,24 +5,25 @@
 //! last at its start: a later row could overtake one that commits behind the scan.
 
 mod commits;
+mod survey;
+#[cfg(test)]
+mod tests;
 
 use std::collections::HashMap;
 
 use async_trait::async_trait;
 
 use super::source::BinlogSource;
-use crate::model::RelationId;
+use crate::model::{RelationId, TableName};
 use crate::source::changes::{Result, SnapshotRows};
 use crate::source::mysql::catalog::{self, TableDefinition};
-use crate::source::mysql::connection::{Connection, TextRow, quote_table};
+use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
-use crate::source::mysql::queue::{Layout, SortKey};
-use crate::source::mysql::stored_tables::{RowReader, row_order};
-use crate::source::table::{
-    FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
-};
+use crate::source::mysql::stored_tables::RowReader;
+use crate::source::table::{FetchSize, RowSelection, RowVisitor, StoredRow, Table, TableReader};
 use commits::CommitWait;
+use survey::Survey;
 
 /// Both sessions compare `TIMESTAMP` values in a zone in which no hour occurs twice. Each is idle
 /// while the other works, or the broker is slow.
@@ -30,42 +31,56 @@ const SESSION_SQL: &str = "SET SESSION time_zone = '+00:00', wait_timeout = 6048
 /// The second session finds the rows that are not committed yet, and waits for each only briefly.
 const SURVEY_SQL: &str = "SET SESSION innodb_lock_wait_timeout = 1; SET SESSION TRANSACTION ISOLATION LEVEL READ UNCOMMITTED";
 
-pub(super) struct TableSnapshot {
-    reader: RowReader,
+struct TableSnapshot<S: Survey> {
+    reader: Box<dyn TableReader>,
     /// The session for everything but the rows.
-    survey: Connection,
+    survey: S,
     tables: Vec<(Table, RowSelection)>,
     definitions: HashMap<RelationId, TableDefinition>,
     /// The table that is being scanned.
     scanned: parking_lot::Mutex<Option<RelationId>>,
-    wait: Option<CommitWait>,
+    wait: Option<CommitWait<S>>,
 }
 
-impl TableSnapshot {
-    pub(super) async fn open(source: &BinlogSource) -> Result<Self> {
-        let options = &source.options;
-        let (rows, survey) = (
-            Connection::open(options).await?,
-            Connection::open(options).await?,
-        );
-        rows.execute(SESSION_SQL).await?;
-        let settings = format!("{SESSION_SQL}; {SURVEY_SQL}");
-        survey.execute(&settings).await?;
-        let mut outboxes = catalog::outboxes(&survey, options).await?;
-        outboxes.retain(|it| Some(&it.name) != source.position_table.as_ref());
-        let (mut tables, mut definitions) = (Vec::new(), HashMap::new());
+/// Opens the two sessions of a snapshot.
+pub(super) async fn open(source: &BinlogSource) -> Result<Box<dyn SnapshotRows>> {
+    let options = &source.options;
+    let rows = Connection::open(options).await?;
+    let survey = Connection::open(options).await?;
+    rows.execute(SESSION_SQL).await?;
+    let settings = format!("{SESSION_SQL}; {SURVEY_SQL}");
+    survey.execute(&settings).await?;
+
+    let reader = Box::new(RowReader::new(rows));
+    let outboxes = catalog::outboxes(&survey, options).await?;
+    let position_table = source.position_table.as_ref();
+    let snapshot = TableSnapshot::new(reader, survey, outboxes, position_table, options);
+    Ok(Box::new(snapshot.await?))
+}
+
+impl<S: Survey> TableSnapshot<S> {
+    async fn new(
+        reader: Box<dyn TableReader>,
+        survey: S,
+        mut outboxes: Vec<TableDefinition>,
+        position_table: Option<&TableName>,
+        options: &MySqlOptions,
+    ) -> Result<Self> {
+        outboxes.retain(|outbox| Some(&outbox.name) != position_table);
+
+        let mut tables = Vec::new();
+        let mut definitions = HashMap::new();
         for (definition, id) in outboxes.into_iter().zip((1..).map(RelationId)) {
             let selection = RowSelection {
                 conditions: Vec::new(),
-                order_by: Vec::from_iter(
-                    Box::pin(find_order(&survey, &definition, options)).await?,
-                ),
+                order_by: Vec::from_iter(find_order(&survey, &definition, options).await?),
             };
             tables.push((definition.to_table(id, options), selection));
             definitions.insert(id, definition);
         }
+
         Ok(Self {
-            reader: RowReader::new(rows),
+            reader,
             survey,
             tables,
             definitions,
@@ -80,13 +95,13 @@ impl TableSnapshot {
             return Ok(());
         };
         let name = &registered.name;
-        match catalog::describe(&self.survey, name).await?.as_ref() == Some(registered) {
-            true => Ok(()),
-            false => Err(MySqlError::NotYet(format!(
-                "table {name} was altered during the snapshot, which will start again"
-            ))
-            .into()),
+        if self.survey.describe(name).await?.as_ref() == Some(registered) {
+            return Ok(());
         }
+
+        let message =
+            format!("table {name} was altered during the snapshot, which will start again");
+        Err(MySqlError::NotYet(message).into())
     }
 
     /// Replaces a permanent error by a transient one if a migration explains it.
@@ -98,21 +113,11 @@ impl TableSnapshot {
     }
 
     async fn open_scan(&self, table: &Table, selection: &RowSelection) -> Result<()> {
-        let layout = Layout::load(&self.survey, table.name()).await?;
+        let order = selection.order_by.first().map(String::as_str);
+        let limit = self.survey.limit_scan(table.name(), order).await?;
+
         let mut selection = selection.clone();
-        let order = match selection.order_by.first() {
-            Some(column) => Some(vec![column.clone()]),
-            None => commits::find_key(&layout).map(|index| index.columns.clone()),
-        };
-        if let Some(order) = order {
-            let key = sort_key(&layout, &order)?;
-            let source = quote_table(table.name());
-            let condition = match last_values(&self.survey, &source, &key).await? {
-                Some(last) => format!("{} IS NOT TRUE", key.follows(&last, false)),
-                None => "FALSE".to_owned(),
-            };
-            (selection.conditions).push(RowCondition::any_of([condition].into_iter()));
-        }
+        selection.conditions.extend(limit);
         self.reader.open(table, &selection).await
     }
 }
@@ -120,52 +125,24 @@ impl TableSnapshot {
 /// Returns the column that records the order in which the rows were written. A scan could miss a
 /// row whose value changes.
 async fn find_order(
-    connection: &Connection,
+    survey: &impl Survey,
     table: &TableDefinition,
     options: &MySqlOptions,
 ) -> Result<Option<String>> {
-    let number = table.columns.iter().find(|it| it.is_auto_increment);
-    let (None, Some(first)) = (number, table.columns.first()) else {
-        return Ok(number.map(|it| it.name.clone()));
+    if let Some(number) = table.columns.iter().find(|column| column.is_auto_increment) {
+        return Ok(Some(number.name.clone()));
+    }
+
+    let is_stable = |name: &String| {
+        table
+            .column(name)
+            .is_some_and(|column| !column.has_on_update)
     };
-    // The order does not depend on which column has the record's key.
-    let facts = table.to_facts(RelationId(0), options);
-    let order = row_order(connection, &facts, &first.name).await?;
-    let is_stable = |name: &String| table.column(name).is_some_and(|it| !it.has_on_update);
-    Ok(order.map(|it| it.order_column).filter(is_stable))
-}
-
-fn sort_key(layout: &Layout, columns: &[String]) -> std::result::Result<SortKey, MySqlError> {
-    let names = Vec::from_iter(columns.iter().map(String::as_str));
-    SortKey::new(layout, &names, true)
-}
-
-/// Returns the key's values in the first row of a query, given the part after its `FROM`.
-async fn first_values(
-    connection: &Connection,
-    key: &SortKey,
-    rest: &str,
-) -> std::result::Result<Option<Vec<Option<String>>>, MySqlError> {
-    let sql = format!("SELECT {} FROM {rest}", key.select_list());
-    let rows = connection.query(&sql).await?;
-    let values = |row: &TextRow| {
-        Vec::from_iter((0..key.len()).map(|index| row.text(index).map(str::to_owned)))
-    };
-    Ok(rows.first().map(values))
-}
-
-/// Returns the key's values in the last row, or `None` if there are no rows.
-async fn last_values(
-    connection: &Connection,
-    source: &str,
-    key: &SortKey,
-) -> std::result::Result<Option<Vec<Option<String>>>, MySqlError> {
-    let rest = format!("{source} ORDER BY {} LIMIT 1", key.order_list(true));
-    first_values(connection, key, &rest).await
+    Ok(survey.infer_order(table, options).await?.filter(is_stable))
 }
 
 #[async_trait]
-impl SnapshotRows for TableSnapshot {
+impl<S: Survey> SnapshotRows for TableSnapshot<S> {
     fn tables(&self) -> Vec<(Table, RowSelection)> {
         self.tables.clone()
     }
@@ -186,7 +163,7 @@ impl SnapshotRows for TableSnapshot {
 }
 
 #[async_trait]
-impl TableReader for TableSnapshot {
+impl<S: Survey> TableReader for TableSnapshot<S> {
     fn max_listed_ids(&self) -> usize {
         self.reader.max_listed_ids()
     }
