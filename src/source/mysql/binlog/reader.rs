@@ -10,7 +10,7 @@ mod maps;
 mod naming;
 mod reports;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

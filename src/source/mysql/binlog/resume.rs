@@ -3,30 +3,35 @@
 //! The server itself accepts any file and offset that exist, and any GTID set that it can complete,
 //! also after a reset or on an unrelated server (rule R8).
 //!
+//! - `interface` supplies the facts. Nothing else here does I/O, so a model can replace the server.
+//! - `start` decides what a start must check.
 //! - `route` decides from the server's files and GTIDs how the position can be found.
 //! - `dump` opens the binlog, and reads the header of a file.
 //! - `gap` describes a position that cannot be found, and selects where to resume.
 
 mod dump;
 mod gap;
+mod interface;
 mod route;
+mod start;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use dump::Dump;
 use gap::GAP_RUNBOOK;
-pub(super) use route::Gap;
-use route::Route;
+pub(super) use interface::{LogServer, LogStream};
+use route::{Gap, Route};
+pub(super) use start::{Start, decode_offset};
 
-use super::columns::KnownTables;
 use super::event::Body;
 use super::position::{BinlogFile, BinlogPosition, FIRST_EVENT};
 use super::server::{LogEnd, LogState};
-use super::source::{BinlogSource, BinlogStart};
-use super::stream::{DumpStart, EventStream};
+use super::source::BinlogStart;
+use super::stream::DumpStart;
 use crate::model::{Finding, advice};
-use crate::source::changes::ChangeContext;
-use crate::source::mysql::connection::Connection;
+use crate::source::changes::{ChangeContext, Continuity};
 use crate::source::mysql::error::{DumpRefusal, MySqlError};
 use crate::source::mysql::gtid::GtidSet;
 
@@ -34,10 +39,9 @@ use crate::source::mysql::gtid::GtidSet;
 const CLOCK_TOLERANCE: u32 = 60;
 
 /// The binlog of one server.
-pub(super) struct Log<'s> {
-    source: &'s BinlogSource,
-    connection: &'s Connection,
-    pub(super) state: LogState,
+pub(super) struct Log<'s, S> {
+    server: &'s S,
+    state: LogState,
 }
 
 /// A position that has been verified in a [`Log`].
@@ -57,45 +61,57 @@ pub(super) enum Remark {
     Unverified,
 }
 
-impl<'s> Log<'s> {
-    pub(super) async fn read(
-        source: &'s BinlogSource,
-        connection: &'s Connection,
-    ) -> Result<Self, MySqlError> {
-        Ok(Self {
-            source,
-            connection,
-            state: LogState::read(connection).await?,
-        })
+impl<'s, S: LogServer> Log<'s, S> {
+    pub(super) async fn read(server: &'s S) -> Result<Self, MySqlError> {
+        let state = server.read_state().await?;
+        Ok(Self { server, state })
     }
 
     /// Returns the position of a connector that has none.
-    pub(super) async fn first_position(&self) -> Result<BinlogPosition, MySqlError> {
-        if self.source.start == BinlogStart::Oldest {
+    pub(super) async fn first_position(
+        &self,
+        mode: BinlogStart,
+    ) -> Result<BinlogPosition, MySqlError> {
+        if mode == BinlogStart::Oldest {
             return self.oldest_position().await;
         }
-        let (connection, options) = (self.connection, &self.source.options);
-        let tables = KnownTables::read(connection, options).await?;
-        let end = LogEnd::read(connection).await?;
-        let tables = tables.confirm(connection, options).await?;
+
+        let (end, tables) = self.server.read_end().await?;
         let mut position = self.start_of(&end.file).await?;
         position.offset = end.offset;
         position.gtids = position.gtids.union(&end.gtids);
         position.time = position.time.max(Some(self.state.now));
-        position.is_snapshot_due = self.source.start.takes_snapshot();
+        position.is_snapshot_due = mode.takes_snapshot();
         position.tables = Arc::new(tables);
         Ok(position)
     }
 
-    pub(super) async fn oldest_position(&self) -> Result<BinlogPosition, MySqlError> {
+    /// Reports whether the binlog continues from a stored position, and otherwise where it does.
+    pub(super) async fn check(
+        &self,
+        stored: &BinlogPosition,
+        mode: BinlogStart,
+        context: &mut dyn ChangeContext,
+    ) -> Result<Continuity, MySqlError> {
+        Ok(match self.locate(stored).await? {
+            Ok(located) => to_findings(&located.remarks, self.server.address(), context).into(),
+            Err(gap) => Continuity {
+                findings: Vec::new(),
+                gap: Some(self.describe_gap(stored, &gap, mode).await?),
+            },
+        })
+    }
+
+    pub(super) async fn has_gap(&self, position: &BinlogPosition) -> Result<bool, MySqlError> {
+        Ok(self.locate(position).await?.is_err())
+    }
+
+    async fn oldest_position(&self) -> Result<BinlogPosition, MySqlError> {
         self.start_of(self.state.oldest()?).await
     }
 
     /// Verifies a position. On another server, or in another file, the result has a later epoch.
-    pub(super) async fn locate(
-        &self,
-        position: &BinlogPosition,
-    ) -> Result<Result<Located, Gap>, MySqlError> {
+    async fn locate(&self, position: &BinlogPosition) -> Result<Result<Located, Gap>, MySqlError> {
         let state = &self.state;
         let mut remarks = Vec::new();
         let mut found = match route::select(position, state) {
@@ -129,24 +145,34 @@ impl<'s> Log<'s> {
         }))
     }
 
-    /// Opens the binlog at a located position, and checks that this connection has reached the same
-    /// server and file. With a replica id, the stream waits for new events.
+    /// Verifies a position, or else takes the oldest, and opens the binlog there. With a replica id,
+    /// the stream waits for new events. A gap is an error to retry, because the next attempt's
+    /// checks explain it.
     pub(super) async fn open(
         &self,
-        position: &BinlogPosition,
+        after: Option<&BinlogPosition>,
         server_id: Option<u32>,
-    ) -> Result<EventStream, MySqlError> {
+    ) -> Result<(Located, S::Stream), MySqlError> {
+        let located = match after {
+            Some(after) => (self.locate(after).await?).map_err(|_| interruption(after))?,
+            None => Located {
+                position: self.oldest_position().await?,
+                remarks: Vec::new(),
+            },
+        };
+
+        let position = &located.position;
         let start = at(&position.file, position.offset);
-        let dump = Dump::open(&self.source.options, &self.state.server, start, server_id).await?;
+        let dump = Dump::open(self.server, &self.state.server, start, server_id).await?;
         if position.file_created != Some(dump.created) {
             let message = format!("{} was replaced while it was being opened", position.file);
             return Err(MySqlError::NotYet(message));
         }
-        Ok(dump.stream)
+        Ok((located, dump.stream))
     }
 
-    async fn probe(&self, start: DumpStart) -> Result<Dump, MySqlError> {
-        Dump::open(&self.source.options, &self.state.server, start, None).await
+    async fn probe(&self, start: DumpStart) -> Result<Dump<S>, MySqlError> {
+        Dump::open(self.server, &self.state.server, start, None).await
     }
 
     /// Returns the position before a file's first transaction.
@@ -228,8 +254,40 @@ impl<'s> Log<'s> {
     }
 }
 
+/// Fails if the binlog was reset under a stream that has reached this position. A stream does not
+/// notice a reset while it waits, and one that was held up can go on with a file of the new log.
+pub(super) async fn ensure_not_reset(
+    server: &impl LogServer,
+    position: &BinlogPosition,
+    end: &LogEnd,
+    was_stalled: bool,
+) -> Result<(), MySqlError> {
+    if end.place() < (position.file.number(), position.offset) {
+        return Err(interruption(position));
+    }
+
+    if was_stalled && Log::read(server).await?.locate(position).await?.err() == Some(Gap::Rewritten)
+    {
+        return Err(interruption(position));
+    }
+    Ok(())
+}
+
+pub(super) fn interruption(position: &BinlogPosition) -> MySqlError {
+    MySqlError::NotYet(format!("the binlog no longer continues from {position}"))
+}
+
+pub(super) fn to_findings(
+    remarks: &[Remark],
+    server: &str,
+    context: &dyn ChangeContext,
+) -> Vec<Finding> {
+    let to_finding = |remark: &Remark| remark.to_finding(server, context);
+    remarks.iter().map(to_finding).collect()
+}
+
 impl Remark {
-    pub(super) fn to_finding(&self, server: &str, context: &dyn ChangeContext) -> Finding {
+    fn to_finding(&self, server: &str, context: &dyn ChangeContext) -> Finding {
         let audit = context.recovery_command(None);
         let compare = format!("to compare the tables with the destination, run `{audit}`");
         let finding = match self {

@@ -1,5 +1,6 @@
 //! A connection to the server of a binlog, as a [`ChangeSession`].
 
+mod facts;
 mod reading;
 
 use std::future::pending;
@@ -15,10 +16,10 @@ use super::findings::{self, Logging};
 use super::headroom::LagMeter;
 use super::position::BinlogPosition;
 use super::position_table::{self, PositionTable};
-use super::resume::{Gap, Log, Remark};
+use super::resume::{self, Log, Start};
 use super::retention::Retention;
 use super::server::Variables;
-use super::source::{BinlogSource, BinlogStart};
+use super::source::BinlogSource;
 use crate::model::{CaptureView, ErrorClass, Finding, MatchError, RelationId, Severity, TableName};
 use crate::source::DatabaseError;
 use crate::source::changes::{
@@ -69,17 +70,8 @@ impl BinlogSession {
         })
     }
 
-    async fn log(&self) -> Result<Log<'_>> {
-        Ok(Log::read(&self.source, &self.connection).await?)
-    }
-
-    async fn find_gap(&self, position: &BinlogPosition) -> Result<Option<Gap>> {
-        Ok(self.log().await?.locate(position).await?.err())
-    }
-
-    fn to_findings(&self, remarks: &[Remark], context: &dyn ChangeContext) -> Vec<Finding> {
-        let server = &self.connection.server().address;
-        Vec::from_iter(remarks.iter().map(|it| it.to_finding(server, context)))
+    async fn log(&self) -> Result<Log<'_, Self>> {
+        Ok(Log::read(self).await?)
     }
 
     /// Warns once about each holder of the claim that is not a replica of this connector.
@@ -160,14 +152,12 @@ impl ChangeSession for BinlogSession {
     }
 
     async fn decode_offset(&mut self, offset: &Value) -> Result<SourcePosition> {
-        let Some(mut position) = BinlogPosition::from_offset(offset) else {
+        let Some(position) = resume::decode_offset(offset, self.source.start) else {
             let message = "the stored offset is not a position in MySQL's binlog, or a later \
                 release of outboxd has written it; use that release, or give this connector its \
                 own name";
             return Err(DatabaseError::new(ErrorClass::Fatal, message));
         };
-        // Debezium also marks the time in which it reads only the tables' definitions.
-        position.is_snapshot_due &= position.server.is_some() || self.source.start.takes_snapshot();
         Ok(SourcePosition::new(position))
     }
 
@@ -180,35 +170,28 @@ impl ChangeSession for BinlogSession {
         stored: Option<&SourcePosition>,
         context: &mut dyn ChangeContext,
     ) -> Result<Continuity> {
-        let stored: Option<&BinlogPosition> = stored.map(SourcePosition::get).transpose()?;
-        let takes_snapshot =
-            stored.map_or(self.source.start.takes_snapshot(), |it| it.is_snapshot_due);
-        if takes_snapshot && !self.invisible.is_empty() {
-            return Ok(self.invisible.clone().into());
-        }
-        let Some(stored) = stored else {
-            if self.source.start == BinlogStart::Refused {
-                return Ok(vec![findings::no_position_to_recover()].into());
-            }
-            if self.source.start == BinlogStart::End {
-                let rows = findings::check_unproven_rows(&self.connection, &self.outboxes, context);
-                let finding = rows.await?;
-                self.warnings.lock().extend(finding);
-            }
-            return Ok(Continuity::default());
-        };
-        let log = self.log().await?;
-        Ok(match log.locate(stored).await? {
-            Ok(located) => self.to_findings(&located.remarks, context).into(),
-            Err(gap) => Continuity {
-                findings: Vec::new(),
-                gap: Some(log.describe_gap(stored, &gap).await?),
+        let stored = stored.map(SourcePosition::get).transpose()?;
+        let mode = self.source.start;
+
+        Ok(
+            match Start::select(stored, mode, !self.invisible.is_empty()) {
+                Start::IncompleteSnapshot => self.invisible.clone().into(),
+                Start::Refused => vec![findings::no_position_to_recover()].into(),
+                Start::WithoutRows => {
+                    let rows =
+                        findings::check_unproven_rows(&self.connection, &self.outboxes, context);
+                    let finding = rows.await?;
+                    self.warnings.lock().extend(finding);
+                    Continuity::default()
+                }
+                Start::First => Continuity::default(),
+                Start::Stored(stored) => self.log().await?.check(stored, mode, context).await?,
             },
-        })
+        )
     }
 
     async fn first_position(&self) -> Result<Option<SourcePosition>> {
-        let position = self.log().await?.first_position().await?;
+        let position = self.log().await?.first_position(self.source.start).await?;
         Ok(Some(SourcePosition::new(position)))
     }
 
@@ -345,7 +328,7 @@ impl ChangeSession for BinlogSession {
 
     async fn count_pending(&self, after: &SourcePosition) -> Result<Option<u64>> {
         let after: &BinlogPosition = after.get()?;
-        if after.is_snapshot_due || self.find_gap(after).await?.is_some() {
+        if after.is_snapshot_due || self.log().await?.has_gap(after).await? {
             return Ok(None);
         }
         self.count_after(after).await

@@ -1,14 +1,16 @@
 //! Tests of the state machine, with events that are built by hand.
 
+use std::sync::LazyLock;
+
 use super::assembler::{Assembler, Need};
 use super::naming::Registrar;
-use crate::model::{TableFilter, TableSelection};
 use crate::source::changes::{Change, ChangeContext, Result};
 use crate::source::mysql::binlog::columns::tests::{define, encode_map, table};
 use crate::source::mysql::binlog::columns::{ColumnNames, KnownTables, Outboxes};
 use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
 use crate::source::mysql::binlog::lookahead::OutcomeFinder;
 use crate::source::mysql::binlog::position::{BinlogFile, BinlogPosition};
+use crate::source::mysql::binlog::resume::LogStream;
 use crate::source::mysql::binlog::table_map::TableMap;
 use crate::source::mysql::gtid::{Gtid, GtidSet, Origin};
 use crate::source::mysql::options::MySqlOptions;
@@ -16,13 +18,15 @@ use crate::source::table::Table;
 
 const SMALL_BUDGET: usize = 600;
 
+static OPTIONS: LazyLock<MySqlOptions> = LazyLock::new(MySqlOptions::example);
+
 fn gtid(number: u8) -> Gtid {
     let origin = Origin::new(uuid::Uuid::max(), b"").unwrap();
     Gtid::new(origin, number.into()).unwrap()
 }
 
 /// A connector that uses every column.
-struct Connector;
+pub(in crate::source::mysql::binlog) struct Connector;
 
 impl ChangeContext for Connector {
     fn register(&mut self, table: &Table) -> Result<Option<Vec<bool>>> {
@@ -32,6 +36,41 @@ impl ChangeContext for Connector {
     fn recovery_command(&self, _: Option<(&str, &str)>) -> String {
         String::new()
     }
+}
+
+/// Returns the changes in a stream whose events arrive in groups of this size.
+pub(in crate::source::mysql::binlog) async fn read_stream(
+    after: BinlogPosition,
+    mut stream: impl LogStream,
+    group: usize,
+) -> Vec<Change> {
+    let outboxes = Outboxes::new(OPTIONS.tables.clone(), false);
+    let mut assembler = Assembler::new(after, outboxes, None, ColumnNames::default(), 1 << 20);
+    let map = TableMap::parse(&encode_map("id")).unwrap();
+
+    let mut changes = Vec::new();
+    let mut count = 0;
+    while let Some(event) = stream.next().await.unwrap() {
+        assembler.on_event(&event).unwrap();
+        count += 1;
+        if count % group == 0 {
+            changes.extend(assembler.take_batch().changes);
+        }
+
+        if assembler.need().is_some() {
+            let columns = Ok(define("id"));
+            let answer = Registrar::default().answer(
+                &table("outbox"),
+                &map,
+                columns,
+                &OPTIONS,
+                &mut Connector,
+            );
+            assembler.on_answer(answer.unwrap());
+        }
+    }
+    changes.extend(assembler.take_batch().changes);
+    changes
 }
 
 /// Reads a log whose entries are separated by `|`. Entry N, from 1, has the offset 10 N.
@@ -125,8 +164,7 @@ impl Run {
         let mut tables = KnownTables::default();
         tables.define(&table("outbox"), &define("id"));
         position.tables = tables.into();
-        let lists = TableFilter::new(Some("app.outbox"), None).unwrap();
-        let outboxes = Outboxes::new(TableSelection::new(lists), ignores_case);
+        let outboxes = Outboxes::new(OPTIONS.tables.clone(), ignores_case);
         let (own, names) = (table("position"), ColumnNames::parse(column_names).unwrap());
         Self {
             assembler: Assembler::new(position, outboxes, Some(&own), names, max_bytes),
@@ -163,8 +201,7 @@ impl Run {
         let question = self.assembler.question().unwrap();
         let map = TableMap::parse(question.table.columns.as_ref().unwrap()).unwrap();
         let (name, resolution) = (&question.table.name, question.to_evidence(&map).resolve());
-        let options = MySqlOptions::example();
-        let answer = Registrar::default().answer(name, &map, resolution, &options, &mut Connector);
+        let answer = Registrar::default().answer(name, &map, resolution, &OPTIONS, &mut Connector);
         self.assembler.on_answer(answer.unwrap());
     }
 

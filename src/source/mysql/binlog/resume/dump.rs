@@ -1,25 +1,25 @@
 //! A stream of the binlog whose server and first file are known.
 
+use super::interface::{LogServer, LogStream};
 use crate::source::mysql::binlog::event::Body;
 use crate::source::mysql::binlog::position::BinlogFile;
-use crate::source::mysql::binlog::stream::{DumpRequest, DumpStart, EventStream};
+use crate::source::mysql::binlog::stream::{DumpRequest, DumpStart};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::gtid::GtidSet;
-use crate::source::mysql::options::MySqlOptions;
 
 /// A stream after the rotation and the format description with which it begins.
-pub(super) struct Dump {
-    pub(super) stream: EventStream,
+pub(super) struct Dump<S: LogServer> {
+    pub(super) stream: S::Stream,
     pub(super) file: BinlogFile,
     /// The time at which the file was created.
     pub(super) created: u32,
 }
 
-impl Dump {
+impl<S: LogServer> Dump<S> {
     /// Opens a stream on the server with this UUID. Without a replica id, it ends with the log.
     pub(super) async fn open(
-        options: &MySqlOptions,
-        server: &str,
+        server: &S,
+        uuid: &str,
         start: DumpStart,
         server_id: Option<u32>,
     ) -> Result<Self, MySqlError> {
@@ -28,12 +28,12 @@ impl Dump {
             server_id: server_id.unwrap_or_default(),
             follows: server_id.is_some(),
         };
-        let mut stream = Box::pin(EventStream::open(options, request)).await?;
-        if stream.server_uuid() != server {
+        let mut stream = server.dump(request).await?;
+        if stream.server_uuid() != uuid {
             return Err(MySqlError::NotYet(format!(
-                "two connections to {} reached different servers, {server} and {}; this is expected \
+                "two connections to {} reached different servers, {uuid} and {}; this is expected \
                  during a failover; otherwise, set database.hostname to a name of one server",
-                options.host,
+                server.address(),
                 stream.server_uuid()
             )));
         }

@@ -1,6 +1,7 @@
 //! Describes a gap in the binlog, and selects the position at which delivery can resume.
 
 use super::Log;
+use super::interface::LogServer;
 use super::route::Gap;
 use crate::model::Timestamp;
 use crate::source::changes::{LogGap, Obstacle, SourcePosition};
@@ -13,18 +14,19 @@ pub(super) const GAP_RUNBOOK: &str = "binlog-gap";
 /// The allowance for the difference between two servers' clocks, in seconds.
 const CLOCK_MARGIN: u32 = 3600;
 
-impl Log<'_> {
-    pub(in crate::source::mysql::binlog) async fn describe_gap(
+impl<S: LogServer> Log<'_, S> {
+    pub(super) async fn describe_gap(
         &self,
         stored: &BinlogPosition,
         gap: &Gap,
+        mode: BinlogStart,
     ) -> Result<LogGap, MySqlError> {
         let mut resume = match gap {
             Gap::Purged => self.oldest_position().await?,
             Gap::Unavailable(_) | Gap::Behind => self.translate(stored).await?,
             Gap::Rewritten | Gap::OtherServer => self.start_before(stored.time).await?,
         };
-        let is_accepted = self.source.start == BinlogStart::SnapshotWhenNeeded
+        let is_accepted = mode == BinlogStart::SnapshotWhenNeeded
             || *gap == Gap::Behind
             // Debezium, too, would start its unfinished snapshot again at a new position.
             || stored.is_snapshot_due && stored.server.is_none();
@@ -57,7 +59,8 @@ impl Log<'_> {
     /// Returns what happened, and how to avoid it.
     fn explain(&self, stored: &BinlogPosition, gap: &Gap) -> (String, &'static str) {
         const POINT_BACK: &str = "if the former server still exists, point database.hostname at it";
-        let (server, uuid) = (&self.connection.server().address, &self.state.server);
+        let server = self.server.address();
+        let uuid = &self.state.server;
         match gap {
             Gap::Purged => (
                 format!(

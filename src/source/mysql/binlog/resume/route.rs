@@ -14,7 +14,7 @@ pub(super) enum Route {
 
 /// The reason why the binlog does not continue from a position.
 #[derive(Debug, Clone, PartialEq)]
-pub(in crate::source::mysql::binlog) enum Gap {
+pub(super) enum Gap {
     /// The position's file has been removed.
     Purged,
     /// The binlog does not contain what was read from it.
@@ -74,115 +74,4 @@ fn by_gtids(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
 fn has_purged_only_read(position: &BinlogPosition, state: &LogState) -> bool {
     let remaining = state.executed.difference(&state.purged);
     state.purged.is_subset(&position.gtids) && remaining.difference(&position.gtids) == remaining
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::source::mysql::binlog::position::BinlogFile;
-
-    const A: &str = "aaaaaaaa-0000-0000-0000-000000000000";
-    const B: &str = "bbbbbbbb-0000-0000-0000-000000000000";
-
-    fn set(text: &str) -> GtidSet {
-        text.replace('A', A).replace('B', B).parse().unwrap()
-    }
-
-    fn file(number: u64) -> BinlogFile {
-        BinlogFile::parse(&format!("binlog.{number:06}")).unwrap()
-    }
-
-    /// Returns offset 500 of file 3.
-    fn position(server: Option<&str>, gtids: &str) -> BinlogPosition {
-        BinlogPosition {
-            server: server.map(Into::into),
-            gtids: set(gtids),
-            has_complete_gtids: !gtids.is_empty(),
-            ..BinlogPosition::new(file(3), 500)
-        }
-    }
-
-    fn state(server: &str, files: &[(u64, u64)], executed: &str, purged: &str) -> LogState {
-        LogState {
-            server: server.into(),
-            files: files.iter().map(|it| (file(it.0), it.1)).collect(),
-            has_gtids: !executed.is_empty(),
-            executed: set(executed),
-            purged: set(purged),
-            now: 0,
-        }
-    }
-
-    #[test]
-    fn without_gtids_only_the_same_file_continues() {
-        for server in [Some(A), None] {
-            for (files, expected) in [
-                (&[(3, 500)][..], Ok(Route::File)),
-                (&[(3, 499), (4, 900)], Err(Gap::Rewritten)),
-                (&[(1, 900)], Err(Gap::Rewritten)),
-                (&[(4, 900)], Err(Gap::Purged)),
-            ] {
-                let route = select(&position(server, ""), &state(A, files, "", ""));
-                assert_eq!(route, expected, "{files:?}");
-            }
-        }
-        let other = state(B, &[(3, 500)], "", "");
-        assert_eq!(
-            select(&position(Some(A), ""), &other),
-            Err(Gap::OtherServer)
-        );
-    }
-
-    #[test]
-    fn purge_is_no_gap_if_the_gtids_show_that_all_was_read() {
-        for (executed, purged, expected) in [
-            ("A:1-12", "A:1-10", Ok(Route::Gtids)),
-            ("A:1-12", "A:1-11", Err(Gap::Purged)),
-            // Both were reset.
-            ("A:1-12", "A:1-8", Err(Gap::Purged)),
-            ("A:1-8", "A:1-8", Err(Gap::Rewritten)),
-        ] {
-            let state = state(A, &[(4, 900)], executed, purged);
-            let route = select(&position(Some(A), "A:1-10"), &state);
-            assert_eq!(route, expected, "{executed} {purged}");
-        }
-    }
-
-    #[test]
-    fn another_server_needs_a_common_history_and_all_unread_transactions() {
-        for server in [Some(A), None] {
-            for (executed, purged, expected) in [
-                ("A:1-12,B:1", "A:1-10", Ok(Route::Gtids)),
-                ("A:1-8", "", Ok(Route::Gtids)),
-                ("A:1-12", "A:1-11", Err(Gap::Unavailable(set("A:11")))),
-                ("B:1-20", "", Err(Gap::OtherServer)),
-            ] {
-                let state = state(B, &[(3, 500)], executed, purged);
-                let route = select(&position(server, "A:1-10"), &state);
-                assert_eq!(route, expected, "{executed} {purged}");
-            }
-        }
-    }
-
-    #[test]
-    fn gtids_are_used_only_while_both_sides_have_them() {
-        let on = state(B, &[(3, 500)], "A:1-12", "");
-        let off = LogState {
-            has_gtids: false,
-            ..on.clone()
-        };
-        let mut position = position(Some(A), "A:1-10");
-        assert_eq!(select(&position, &off), Err(Gap::OtherServer));
-        position.has_complete_gtids = false;
-        assert_eq!(select(&position, &on), Err(Gap::OtherServer));
-    }
-
-    #[test]
-    fn server_that_has_lost_its_own_transactions_is_a_gap() {
-        let state = state(A, &[(3, 900)], "A:1-3", "");
-        assert_eq!(
-            select(&position(None, "A:1-10"), &state),
-            Err(Gap::Rewritten)
-        );
-    }
 }

@@ -13,7 +13,9 @@ use crate::source::changes::{Batch, Change, ChangeContext, ChangeSession, Result
 use crate::source::mysql::binlog::findings::Logging;
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::reader::BinlogReader;
-use crate::source::mysql::binlog::resume::{Gap, Located, Remark};
+use crate::source::mysql::binlog::resume::{
+    Located, LogServer, Remark, ensure_not_reset, interruption, to_findings,
+};
 use crate::source::mysql::binlog::source::BinlogSource;
 use crate::source::mysql::error::{DumpRefusal, MySqlError};
 use crate::source::table::{FetchSize, Table};
@@ -36,8 +38,7 @@ pub(super) struct Reading {
 }
 
 impl BinlogSession {
-    /// Verifies a position and opens the binlog there. With a replica id, the stream has no end. A
-    /// gap is an error to retry, because the next attempt's checks explain it.
+    /// Verifies a position and opens the binlog there. With a replica id, the stream has no end.
     pub(super) async fn start_reading(
         &self,
         after: Option<&BinlogPosition>,
@@ -45,14 +46,8 @@ impl BinlogSession {
         max_bytes: usize,
     ) -> Result<Reading> {
         let log = self.log().await?;
-        let Located { position, remarks } = match after {
-            Some(after) => (log.locate(after).await?).map_err(|_| interruption(after))?,
-            None => Located {
-                position: log.oldest_position().await?,
-                remarks: Vec::new(),
-            },
-        };
-        let stream = log.open(&position, server_id).await?;
+        let (Located { position, remarks }, stream) = log.open(after, server_id).await?;
+
         let connection = Arc::clone(&self.connection);
         let reader = BinlogReader::open(&self.source, connection, &position, stream, max_bytes);
         Ok(Reading {
@@ -74,20 +69,15 @@ impl BinlogSession {
                 // After a failover, this is the position on the new server.
                 changes: vec![Change::End(reading.position.clone())],
                 has_more: true,
-                findings: self.to_findings(&remarks, context),
+                findings: to_findings(&remarks, self.address(), context),
             });
         }
         if let Some(due) = reading.next_check.filter(|due| *due <= Instant::now()) {
             let logging = Logging::read(&self.connection).await?;
             let position: &BinlogPosition = reading.position.get()?;
-            // A stream does not notice a reset while it waits, and one that was held up can go on
-            // with a file of the new log.
             let was_stalled = due.elapsed() > scale_interval(CHECK_INTERVAL);
-            if logging.end.place() < (position.file.number(), position.offset)
-                || was_stalled && Box::pin(self.find_gap(position)).await? == Some(Gap::Rewritten)
-            {
-                return Err(interruption(position));
-            }
+            Box::pin(ensure_not_reset(self, position, &logging.end, was_stalled)).await?;
+
             reading.next_check = Some(Instant::now() + scale_interval(CHECK_INTERVAL));
             let findings = logging.check(&self.outboxes, context);
             if !findings.is_empty() {
@@ -118,8 +108,8 @@ impl BinlogSession {
             // The instance that has taken over disconnects this one with their common id.
             self.ping().await?;
             let position = position.get()?;
-            if refusal != DumpRefusal::Evicted && self.find_gap(position).await?.is_some() {
-                return Err(interruption(position));
+            if refusal != DumpRefusal::Evicted && self.log().await?.has_gap(position).await? {
+                return Err(interruption(position).into());
             }
             match refusal {
                 DumpRefusal::GtidsOff => Err(other_gtid_mode(position)),
@@ -163,10 +153,6 @@ impl ChangeContext for RowCounter<'_> {
     fn recovery_command(&self, _: Option<(&str, &str)>) -> String {
         String::new()
     }
-}
-
-fn interruption(position: &BinlogPosition) -> DatabaseError {
-    MySqlError::NotYet(format!("the binlog no longer continues from {position}")).into()
 }
 
 fn other_gtid_mode(position: &BinlogPosition) -> DatabaseError {

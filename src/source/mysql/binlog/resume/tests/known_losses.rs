@@ -1,0 +1,93 @@
+//! The losses that resumption does not prevent yet. Each test asserts today's loss.
+
+use super::connector::Resumption;
+use super::scripts::{EVENT, NO_GTIDS, RUN, WITH_GTIDS, fail_over, play};
+use super::world::Step::{Crash, Debezium, Purge, Reset, Rotate, SwitchGtids, Wait};
+use super::world::{Loss, Role, Stop, World};
+use crate::source::mysql::binlog::resume::Remark;
+use crate::source::mysql::binlog::resume::route::{Gap, Route};
+use crate::source::mysql::binlog::source::BinlogStart::End;
+
+/// Returns whether a random history may have this loss. The conditions are those of the first four
+/// tests. The last two change the server in ways that no step does.
+pub(super) fn is_known(loss: &Loss, resumption: &Resumption) -> bool {
+    let trusts_gtids = matches!(
+        resumption.route,
+        Ok(Route::Gtids) | Err(Gap::Unavailable(_) | Gap::Behind)
+    );
+
+    loss.has_reused_gtid
+        || loss.commit.gtid.is_none() && trusts_gtids
+        || resumption.remarks.contains(&Remark::Unverified)
+        || loss.has_arrived_late && resumption.gap.is_some()
+}
+
+#[track_caller]
+fn assert_loses(mut world: World, event: u32) -> Resumption {
+    let outcome = world.take(RUN).unwrap();
+    let lost = Vec::from_iter(outcome.losses.iter().map(|loss| loss.commit.id));
+    assert_eq!(lost, [event]);
+    outcome.resumption
+}
+
+/// A server that was restored or has lost its end should be a gap, also if the position's file
+/// can no longer be compared.
+#[test]
+fn gtid_that_is_reused_before_the_next_start_hides_its_event() {
+    for last in [Purge(1), fail_over(Role::Promoted, 0)] {
+        let steps = [RUN, EVENT, RUN, Crash, EVENT, Rotate, last];
+        assert!(assert_loses(play(End, WITH_GTIDS, &steps), 2).gap.is_none());
+    }
+}
+
+/// A purge or a failover should be a gap if unread transactions can have had no GTID.
+#[test]
+fn event_without_a_gtid_is_passed_by_a_position_with_gtids() {
+    let steps = [RUN, SwitchGtids, EVENT, SwitchGtids, Purge(1)];
+    assert!(assert_loses(play(End, WITH_GTIDS, &steps), 1).gap.is_none());
+}
+
+/// An offset that cannot be verified should leave a stored gap, and not only a warning.
+#[test]
+fn reset_after_an_unverifiable_debezium_offset_is_only_a_warning() {
+    let steps = [EVENT, Debezium(Stop::AtEnd), Reset(2), EVENT];
+    let resumption = assert_loses(play(End, NO_GTIDS, &steps), 2);
+    assert_eq!(resumption.remarks, [Remark::Unverified]);
+}
+
+/// The repair of a gap should also find the events that a replica applied hours after their commit.
+#[test]
+fn period_of_a_gap_starts_after_an_event_that_arrived_late() {
+    let lagging = fail_over(Role::CatchingUp, 1);
+    let steps = [
+        RUN,
+        EVENT,
+        Wait,
+        lagging,
+        RUN,
+        Rotate,
+        RUN,
+        EVENT,
+        Rotate,
+        Purge(1),
+    ];
+    assert!(assert_loses(play(End, WITH_GTIDS, &steps), 1).gap.is_some());
+}
+
+/// The period should end at the present. A file's header has the time at which the statement that
+/// caused the rotation began.
+#[test]
+fn period_of_a_gap_ends_before_an_event_if_a_long_statement_rotated() {
+    let mut world = play(End, NO_GTIDS, &[RUN, Wait, EVENT, Rotate, Purge(1)]);
+    world.server.files[0].created -= 3 * 3600;
+    assert!(assert_loses(world, 1).gap.is_some());
+}
+
+/// Transactions that bypassed the binlog, as when a dump is loaded, should leave a stored gap.
+#[test]
+fn unlogged_event_is_only_a_warning() {
+    let mut world = play(End, WITH_GTIDS, &[RUN, EVENT]);
+    world.server.files[0].commits.clear();
+    let resumption = assert_loses(world, 1);
+    assert!(matches!(resumption.remarks[..], [Remark::Unlogged(_)]));
+}

@@ -1,0 +1,207 @@
+//! Histories with an exact result, which the random ones reach too rarely or cannot judge.
+
+use futures_executor::block_on;
+use serde_json::Value;
+
+use super::server::Write;
+use super::world::Step::{Debezium, FailOver, Purge, Reset, Rotate, Run, SwitchGtids, Wait};
+use super::world::{ALL, Outcome, Replica, Role, Step, Stop, World};
+use crate::source::mysql::binlog::resume::route::{Gap, Route};
+use crate::source::mysql::binlog::resume::{Log, LogServer, Remark, ensure_not_reset};
+use crate::source::mysql::binlog::source::BinlogStart::{self, End, Snapshot, SnapshotWhenNeeded};
+
+pub(super) const WITH_GTIDS: bool = true;
+pub(super) const NO_GTIDS: bool = false;
+pub(super) const EVENT: Step = Step::Commit(Write::Event);
+pub(super) const RUN: Step = Run(ALL);
+
+/// Returns a failover to a replica that lacks this many transactions, and has logged all others.
+pub(super) fn fail_over(role: Role, lag: usize) -> Step {
+    FailOver(Replica {
+        lag,
+        logged: ALL,
+        role,
+    })
+}
+
+/// Plays a history in which nothing is lost. Its commits have the IDs 1, 2, and so on.
+pub(super) fn play(mode: BinlogStart, has_gtids: bool, steps: &[Step]) -> World {
+    let mut world = World::new(mode, has_gtids);
+    for outcome in steps.iter().filter_map(|step| world.take(*step)) {
+        assert!(outcome.losses.is_empty(), "{:?}", outcome.losses);
+    }
+    world
+}
+
+#[track_caller]
+fn assert_resumes(mut world: World, route: Result<Route, Gap>, events: &[u32]) -> Outcome {
+    let outcome = world.take(RUN).unwrap();
+    assert_eq!(outcome.resumption.route, route);
+    assert_eq!(outcome.events, events);
+    assert!(outcome.losses.is_empty(), "{:?}", outcome.losses);
+    outcome
+}
+
+#[test]
+fn purge_is_no_gap_if_gtids_show_that_all_was_read() {
+    let steps = [RUN, EVENT, RUN, Rotate, Purge(1), EVENT];
+    assert_resumes(play(End, NO_GTIDS, &steps), Err(Gap::Purged), &[2]);
+
+    let outcome = assert_resumes(play(End, WITH_GTIDS, &steps), Ok(Route::Gtids), &[2]);
+    assert_eq!(outcome.resumption.remarks, []);
+    assert!(!outcome.resumption.position.tables.is_empty());
+}
+
+#[test]
+fn reset_that_looks_like_a_purge_is_a_gap() {
+    let steps = [RUN, EVENT, RUN, Reset(9), EVENT, EVENT, EVENT];
+    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Purged), &[2, 3, 4]);
+
+    let steps = [RUN, EVENT, RUN, Reset(9), EVENT, Rotate, Purge(1)];
+    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Rewritten), &[]);
+}
+
+#[test]
+fn reset_is_recognised_by_either_the_file_or_the_last_transaction() {
+    for field in ["outboxd_file_created", "outboxd_last_checksum"] {
+        let steps = [RUN, EVENT, RUN, Reset(2), EVENT, EVENT];
+        let mut world = play(End, NO_GTIDS, &steps);
+        world.offset.as_mut().unwrap()[field] = Value::Null;
+        assert_resumes(world, Err(Gap::Rewritten), &[2, 3]);
+    }
+}
+
+#[test]
+fn rebuilt_primary_can_reuse_the_gtids_that_its_successor_lacked() {
+    let lagging = [RUN, EVENT, EVENT, RUN, fail_over(Role::Promoted, 1)];
+    let outcome = assert_resumes(play(End, WITH_GTIDS, &lagging), Ok(Route::Gtids), &[]);
+    assert!(matches!(outcome.resumption.remarks[..], [Remark::Lacks(_)]));
+    assert!(outcome.resumption.position.tables.is_empty());
+
+    let back = [RUN, fail_over(Role::RebuiltPrimary, 0), EVENT];
+    let steps = [&lagging[..], &back].concat();
+    assert_resumes(play(End, WITH_GTIDS, &steps), Ok(Route::Gtids), &[3]);
+}
+
+#[test]
+fn server_without_its_own_transactions_or_a_common_history_is_a_gap() {
+    let steps = [EVENT, Debezium(Stop::AtEnd), Step::Crash];
+    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Rewritten), &[]);
+
+    let steps = [RUN, fail_over(Role::Promoted, 0), Reset(1), EVENT];
+    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::OtherServer), &[1]);
+}
+
+#[test]
+fn failover_needs_gtids_in_the_position_and_on_the_server() {
+    let failover = fail_over(Role::Promoted, 0);
+    for steps in [
+        &[RUN, EVENT, SwitchGtids, failover][..],
+        &[SwitchGtids, RUN, EVENT, SwitchGtids, failover],
+        &[RUN, SwitchGtids, EVENT, RUN, SwitchGtids, failover],
+    ] {
+        assert_resumes(play(End, WITH_GTIDS, steps), Err(Gap::OtherServer), &[1]);
+    }
+}
+
+#[test]
+fn change_of_gtid_mode_is_no_gap() {
+    for has_gtids in [WITH_GTIDS, NO_GTIDS] {
+        let steps = [RUN, EVENT, RUN, SwitchGtids, EVENT];
+        assert_resumes(play(End, has_gtids, &steps), Ok(Route::File), &[2]);
+    }
+}
+
+#[test]
+fn gap_repeats_only_the_files_near_the_position() {
+    let steps = [
+        EVENT,
+        Rotate,
+        EVENT,
+        Wait,
+        Rotate,
+        RUN,
+        EVENT,
+        RUN,
+        Step::Crash,
+        EVENT,
+    ];
+    assert_resumes(play(End, NO_GTIDS, &steps), Err(Gap::Rewritten), &[2, 4]);
+}
+
+#[test]
+fn gap_needs_an_operator_unless_a_snapshot_replaces_it() {
+    let purge = |first| vec![EVENT, first, EVENT, Rotate, Purge(1)];
+    for (mode, steps, is_accepted) in [
+        (Snapshot, purge(RUN), false),
+        (Snapshot, purge(Run(0)), false),
+        (Snapshot, purge(Debezium(Stop::AtEnd)), false),
+        (Snapshot, purge(Debezium(Stop::InSnapshot)), true),
+        (
+            Snapshot,
+            vec![EVENT, Run(0), fail_over(Role::CatchingUp, 1)],
+            true,
+        ),
+        (SnapshotWhenNeeded, purge(RUN), true),
+    ] {
+        let outcome = play(mode, WITH_GTIDS, &steps).take(RUN).unwrap();
+        assert_eq!(
+            outcome.resumption.gap.unwrap().is_accepted,
+            is_accepted,
+            "{steps:?}"
+        );
+    }
+}
+
+#[test]
+fn transaction_that_debezium_was_sending_is_verified_and_read_again() {
+    let steps = [EVENT, EVENT, Debezium(Stop::InTransaction), EVENT];
+    assert_resumes(play(End, WITH_GTIDS, &steps), Ok(Route::Gtids), &[2, 3]);
+    let outcome = assert_resumes(play(End, NO_GTIDS, &steps), Ok(Route::File), &[2, 3]);
+    assert_eq!(outcome.resumption.remarks, []);
+
+    // The event is too late, from another server, damaged, and a table map.
+    for (field, change) in [("ts_sec", -61), ("server_id", 1), ("pos", 3), ("pos", 5)] {
+        let mut world = play(End, NO_GTIDS, &steps);
+        let value = &mut world.offset.as_mut().unwrap()[field];
+        *value = (value.as_i64().unwrap() + change).into();
+        assert_resumes(world, Err(Gap::Rewritten), &[1, 2, 3]);
+    }
+}
+
+#[test]
+fn change_between_two_connections_is_an_error_to_retry() {
+    for (first, change) in [
+        (RUN, vec![Reset(2)]),
+        (RUN, vec![Rotate, Purge(1)]),
+        (Debezium(Stop::AtEnd), vec![fail_over(Role::Promoted, 0)]),
+    ] {
+        let mut world = play(End, WITH_GTIDS, &[first]);
+        let state = block_on(world.server.read_state()).unwrap();
+        change.iter().for_each(|step| drop(world.take(*step)));
+
+        let log = Log {
+            server: &world.server,
+            state,
+        };
+        let opened = block_on(log.open(Some(&world.position()), None));
+        assert!(opened.is_err(), "{change:?}");
+    }
+}
+
+#[test]
+fn reset_under_an_open_stream_is_noticed() {
+    for (steps, was_stalled, is_noticed) in [
+        (&[RUN, EVENT, RUN][..], true, false),
+        (&[RUN, EVENT, RUN, Rotate, Purge(1)], true, false),
+        (&[RUN, EVENT, RUN, Reset(2)], false, true),
+        (&[RUN, EVENT, RUN, Reset(2), EVENT, Rotate], true, true),
+    ] {
+        let world = play(End, NO_GTIDS, steps);
+        let position = world.position();
+        let (end, _) = block_on(world.server.read_end()).unwrap();
+
+        let check = ensure_not_reset(&world.server, &position, &end, was_stalled);
+        assert_eq!(block_on(check).is_err(), is_noticed, "{steps:?}");
+    }
+}

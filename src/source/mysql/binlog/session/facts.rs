@@ -1,0 +1,46 @@
+//! Supplies the facts for resumption from a session's server.
+
+use async_trait::async_trait;
+
+use super::BinlogSession;
+use crate::source::mysql::binlog::columns::KnownTables;
+use crate::source::mysql::binlog::event::Event;
+use crate::source::mysql::binlog::resume::{LogServer, LogStream};
+use crate::source::mysql::binlog::server::{LogEnd, LogState};
+use crate::source::mysql::binlog::stream::{DumpRequest, EventStream};
+use crate::source::mysql::error::MySqlError;
+
+#[async_trait]
+impl LogServer for BinlogSession {
+    type Stream = EventStream;
+
+    fn address(&self) -> &str {
+        &self.connection.server().address
+    }
+
+    async fn read_state(&self) -> Result<LogState, MySqlError> {
+        LogState::read(&self.connection).await
+    }
+
+    async fn read_end(&self) -> Result<(LogEnd, KnownTables), MySqlError> {
+        let options = &self.source.options;
+        let tables = KnownTables::read(&self.connection, options).await?;
+        let end = LogEnd::read(&self.connection).await?;
+        Ok((end, tables.confirm(&self.connection, options).await?))
+    }
+
+    async fn dump(&self, request: DumpRequest) -> Result<EventStream, MySqlError> {
+        EventStream::open(&self.source.options, request).await
+    }
+}
+
+#[async_trait]
+impl LogStream for EventStream {
+    fn server_uuid(&self) -> &str {
+        Self::server_uuid(self)
+    }
+
+    async fn next(&mut self) -> Result<Option<Event<'_>>, MySqlError> {
+        Self::next(self).await
+    }
+}
