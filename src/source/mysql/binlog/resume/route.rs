@@ -54,13 +54,19 @@ fn by_file(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
 
 fn by_gtids(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
     let lacking = position.gtids.difference(&state.executed);
-    // The server would give the numbers of its own lost transactions to new ones.
-    if (lacking.runs()).any(|run| run.origin.server.to_string() == *state.server) {
+    let is_same_server = position.server.as_ref() == Some(&state.server);
+
+    // Only a reset or a restore removes transactions from a server. It would also give the numbers
+    // of its own lost transactions to new ones.
+    let lacks_own = (lacking.runs()).any(|run| run.origin.server.to_string() == *state.server);
+    if lacks_own || is_same_server && !lacking.is_empty() {
         return Err(Gap::Rewritten);
     }
-    if lacking == position.gtids && position.server.as_ref() != Some(&state.server) {
+
+    if lacking == position.gtids && !is_same_server {
         return Err(Gap::OtherServer);
     }
+
     let unavailable = state.purged.difference(&position.gtids);
     match unavailable.is_empty() {
         true if position.is_snapshot_due && !lacking.is_empty() => Err(Gap::Behind),

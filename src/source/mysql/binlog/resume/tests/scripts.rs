@@ -62,6 +62,12 @@ fn reset_that_looks_like_a_purge_is_a_gap() {
 }
 
 #[test]
+fn reset_is_a_gap_also_if_only_replicated_transactions_were_read() {
+    let steps = [RUN, fail_over(Role::Promoted, 0), RUN, EVENT, Reset(9)];
+    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Rewritten), &[]);
+}
+
+#[test]
 fn reset_is_recognised_by_either_the_file_or_the_last_transaction() {
     for field in ["outboxd_file_created", "outboxd_last_checksum"] {
         let steps = [RUN, EVENT, RUN, Reset(2), EVENT, EVENT];
