@@ -114,7 +114,9 @@ impl<'s, S: LogServer> Log<'s, S> {
     async fn locate(&self, position: &BinlogPosition) -> Result<Result<Located, Gap>, MySqlError> {
         let state = &self.state;
         let mut remarks = Vec::new();
-        let mut found = match route::select(position, state) {
+        let route = route::select(position, state);
+        let is_by_file = route == Ok(Route::File);
+        let mut found = match route {
             Err(gap) => return Ok(Err(gap)),
             Ok(Route::File) => match self.recognise(position).await? {
                 Some(found) => found,
@@ -130,7 +132,7 @@ impl<'s, S: LogServer> Log<'s, S> {
         if position.server.is_some() && !unlogged.is_empty() {
             remarks.push(Remark::Unlogged(unlogged));
         }
-        if position.server.is_none() && !position.has_complete_gtids {
+        if position.server.is_none() && is_by_file {
             remarks.extend(position.interrupted.is_none().then_some(Remark::Unverified));
         }
         found.gtids = found.gtids.union(&state.purged);

@@ -176,6 +176,13 @@ fn transaction_that_debezium_was_sending_is_verified_and_read_again() {
 }
 
 #[test]
+fn gtids_of_debezium_verify_nothing_once_the_server_has_none() {
+    let steps = [Debezium(Stop::AtEnd), SwitchGtids];
+    let outcome = assert_resumes(play(End, WITH_GTIDS, &steps), Ok(Route::File), &[]);
+    assert_eq!(outcome.resumption.remarks, [Remark::Unverified]);
+}
+
+#[test]
 fn change_between_two_connections_is_an_error_to_retry() {
     for (first, change) in [
         (RUN, vec![Reset(2)]),
