@@ -150,6 +150,8 @@ impl Assembler {
             Body::Heartbeat => {}
             Body::Harmless if self.open.is_none() => {}
             Body::Rotate { file, .. } => {
+                // Until the next file's header is read, nothing would show a reset of that file.
+                self.return_position();
                 if !self.position.rotate(file) {
                     let current = self.position.file();
                     let message = format!("binlog file {file} cannot follow {current}");

@@ -122,6 +122,7 @@ fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&Event<'_>)) {
         ("?", _) => emit(Body::Unknown(99)),
         ("*", _) => emit(rows(99, RowsKind::Insert)),
         ("~", _) => emit(Body::Heartbeat),
+        ("/", file) => emit(Body::Rotate { file, offset: 4 }),
         (">", file) => {
             emit(Body::Rotate { file, offset: 4 });
             emit(Body::FormatDescription);
@@ -246,6 +247,11 @@ fn position_moves_only_at_commits() {
     assert_eq!(read("G|BEGIN|@t|X|G|CREATE USER u|~|G|BEGIN|+a"), "end:70");
     assert_eq!(read("G|BEGIN|+a|~"), "");
     assert_eq!(read(">b.2"), "end:b.2:20");
+}
+
+#[test]
+fn position_enters_a_file_only_after_its_header() {
+    assert_eq!(read("G|DROP USER u|/b.2"), "end:30");
 }
 
 #[test]
