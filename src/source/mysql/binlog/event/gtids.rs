@@ -123,3 +123,16 @@ pub(in crate::source::mysql::binlog) fn encode_set(set: &GtidSet) -> Vec<u8> {
     }
     bytes
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requested_set_has_the_form_of_a_logged_one() {
+        for ranges in ["1-5:7", "1-5:tag:2-3"] {
+            let set: GtidSet = format!("{}:{ranges}", Uuid::max()).parse().unwrap();
+            assert_eq!(parse_set(Fields(&encode_set(&set))), Some(set));
+        }
+    }
+}

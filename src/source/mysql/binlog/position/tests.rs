@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::source::mysql::binlog::columns::tests::{define, table};
 
 const SERVER: &str = "aaaaaaaa-0000-0000-0000-000000000000";
 
@@ -86,6 +87,19 @@ fn new_file_is_stored_soon_and_fills_holes() {
     assert!(position.rotate("binlog.000004"));
     position.on_previous_gtids(&format!("{SERVER}:1-3").parse().unwrap(), 197);
     assert!(position.supersedes(&stored) && position.has_read(&gtid(2)));
+}
+
+#[test]
+fn new_columns_or_gtid_mode_are_stored_soon() {
+    let stored = at("binlog.000003", 500);
+
+    let mut position = stored.clone();
+    commit(&mut position, Some(gtid(1)));
+    assert!(position.supersedes(&stored));
+
+    let mut position = stored.clone();
+    Arc::make_mut(&mut position.tables).define(&table("outbox"), &define("id"));
+    assert!(position.supersedes(&stored));
 }
 
 #[test]

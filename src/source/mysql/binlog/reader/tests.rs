@@ -353,6 +353,15 @@ fn obstacle_comes_after_earlier_events_and_is_passed() {
 }
 
 #[test]
+fn transaction_without_a_certain_outcome_is_an_obstacle() {
+    assert_eq!(rows("G|BEGIN|+a|>b.2|G|BEGIN|+d|X"), "stop:10 d");
+    assert_eq!(
+        rows("G|BEGIN|+a|SAVEPOINT e|+b|ROLLBACK TO `é`|X"),
+        "stop:10"
+    );
+}
+
+#[test]
 fn other_statement_writes_warn_once_for_each_table() {
     let log = "G|BEGIN|REPLACE INTO sums SELECT * FROM outbox|UPDATE sums SET a=1|+a|\
         INSERT INTO mysql.rds_heartbeat2 VALUES (1)|DELETE FROM outbox|X";

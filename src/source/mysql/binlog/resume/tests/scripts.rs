@@ -6,8 +6,9 @@ use serde_json::Value;
 use super::server::Write;
 use super::world::Step::{Debezium, FailOver, Purge, Reset, Rotate, Run, SwitchGtids, Wait};
 use super::world::{ALL, Outcome, Replica, Role, Step, Stop, World};
+use crate::source::mysql::binlog::position::FIRST_EVENT;
 use crate::source::mysql::binlog::resume::route::{Gap, Route};
-use crate::source::mysql::binlog::resume::{Log, LogServer, Remark, ensure_not_reset};
+use crate::source::mysql::binlog::resume::{Located, Log, LogServer, Remark, ensure_not_reset};
 use crate::source::mysql::binlog::source::BinlogStart::{self, End, Snapshot, SnapshotWhenNeeded};
 
 pub(super) const WITH_GTIDS: bool = true;
@@ -200,6 +201,36 @@ fn change_between_two_connections_is_an_error_to_retry() {
         let opened = block_on(log.open(Some(&world.position()), None));
         assert!(opened.is_err(), "{change:?}");
     }
+}
+
+#[test]
+fn failed_comparison_is_neither_a_gap_nor_a_match() {
+    let mut world = play(End, NO_GTIDS, &[RUN, Rotate]);
+    let state = block_on(world.server.read_state()).unwrap();
+    world.take(Purge(1));
+
+    let log = Log {
+        server: &world.server,
+        state,
+    };
+    assert!(block_on(log.has_gap(&world.position())).is_err());
+}
+
+#[test]
+fn scan_without_a_position_starts_at_the_oldest_file() {
+    let world = play(End, NO_GTIDS, &[EVENT, Rotate]);
+    let log = block_on(Log::read(&world.server)).unwrap();
+
+    let (Located { position, .. }, _) = block_on(log.open(None, None)).unwrap();
+    assert_eq!(position.file, world.server.files[0].name);
+    assert_eq!(position.offset, FIRST_EVENT);
+}
+
+#[test]
+fn time_of_the_position_survives_a_failover() {
+    let failover = fail_over(Role::Promoted, 0);
+    let steps = [RUN, EVENT, Wait, failover, Run(1), Rotate, Purge(1)];
+    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Purged), &[]);
 }
 
 #[test]
