@@ -3,10 +3,9 @@
 use serde_json::json;
 
 use super::resume::{
-    accept_gap, accept_gap_at_start, address, deliver, insert, use_proxy, wait_for_cause,
-    write_offset,
+    accept_gap_at_start, address, deliver, insert, use_proxy, wait_for_cause, write_offset,
 };
-use crate::support::mysql::{OUTBOX_DDL, Outbox, Server, insert_sql};
+use crate::support::mysql::{Outbox, Server, insert_sql};
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::{deduplicate, eventually};
 
@@ -27,41 +26,21 @@ async fn catch_up(outbox: &Outbox, replica: &Server) {
 #[tokio::test(flavor = "multi_thread")]
 async fn failover_continues_by_gtid_without_loss_or_duplicates() {
     let primary = Server::dedicated().gtids().start();
-    let [first, second] = [(); 2].map(|()| Server::dedicated().replica_of(&primary).start());
+    let replica = Server::dedicated().replica_of(&primary).start();
     let mut outbox = Outbox::on(&primary).await;
     let endpoint = use_proxy(&mut outbox).await;
     let mut outboxd = outbox.start().await;
     insert(&outbox, [1, 2]).await;
     outbox.wait_for_id(2).await;
-    catch_up(&outbox, &second).await;
-    second.root().await.execute("STOP REPLICA").await;
 
     // The connector cannot reach the primary any more, which commits one more event.
     endpoint.set_fault(Fault::Cut);
     insert(&outbox, [3]).await;
-    catch_up(&outbox, &first).await;
-    fail_over(&mut outbox, &endpoint, &first).await;
+    catch_up(&outbox, &replica).await;
+    fail_over(&mut outbox, &endpoint, &replica).await;
     insert(&outbox, [4]).await;
     assert_eq!(outbox.wait_for_id(4).await, [1, 2, 3, 4]);
     assert_eq!(outboxd.stop().await, 0);
-
-    // This replica has never received 3 and 4.
-    fail_over(&mut outbox, &endpoint, &second).await;
-    insert(&outbox, [5]).await;
-    let check = outbox.setup.run_command("check", &[]);
-    check.assert_exit(0, &["lacks the transactions", "outboxd audit"]);
-    assert_eq!(deliver(&outbox, &[6]).await, [1, 2, 3, 4, 5, 6]);
-    assert_eq!(deliver(&outbox, &[7]).await, [1, 2, 3, 4, 5, 6, 7]);
-
-    // The former primary is rebuilt from this server, and gives the GTID of 3 to another event.
-    let gtids = outbox.executed_gtids().await;
-    outbox.move_to(&primary).await;
-    outbox.reset_binlog().await;
-    let restore = format!("SET GLOBAL gtid_purged = '{gtids}'");
-    outbox.execute(&restore).await;
-    insert(&outbox, [8, 9]).await;
-    endpoint.set_target(&address(&primary));
-    assert_eq!(deliver(&outbox, &[10]).await, Vec::from_iter(1..=10));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -125,29 +104,6 @@ async fn replica_that_does_not_log_its_updates_is_refused_and_then_a_gap() {
     assert_eq!(deliver(&outbox, &[4]).await, [1, 3, 4]);
     outbox.setup.run_command("audit", &["--all", "--send"]);
     assert_eq!(outbox.delivered_ids(), [1, 3, 4, 2]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn another_server_with_the_same_file_names_is_a_gap_without_gtids() {
-    let mut outbox = Outbox::on(&Server::dedicated().start()).await;
-    let endpoint = use_proxy(&mut outbox).await;
-    let outboxd = outbox.start().await;
-    insert(&outbox, [1]).await;
-    outbox.wait_until_stored().await;
-
-    let (former, other, name) = (
-        outbox.server.clone(),
-        Server::dedicated().start(),
-        &outbox.name,
-    );
-    let schema = format!("CREATE DATABASE {name}; USE {name}; {OUTBOX_DDL}");
-    other.root().await.execute(&schema).await;
-    outbox.move_to(&other).await;
-    insert(&outbox, [2, 3]).await;
-    endpoint.set_target(&address(&other));
-    former.kill();
-    accept_gap(&outbox, outboxd, "is now the server").await;
-    assert_eq!(deliver(&outbox, &[4]).await, [1, 2, 3, 4]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

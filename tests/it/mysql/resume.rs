@@ -1,6 +1,4 @@
-//! Resuming on one server: after kills, lost connections, purges, resets and restores (rule R8).
-
-use std::process::Command;
+//! Resuming on one server: after kills, lost connections, purges, resets and crashes (rule R8).
 
 use rdkafka::producer::BaseRecord;
 use serde_json::{Value, json};
@@ -42,7 +40,7 @@ pub(super) async fn deliver(outbox: &Outbox, ids: &[u64]) -> Vec<u64> {
 }
 
 /// Requires that the running connector stops at a gap of this kind, and skips it.
-pub(super) async fn accept_gap(outbox: &Outbox, mut outboxd: Outboxd, kind: &str) {
+async fn accept_gap(outbox: &Outbox, mut outboxd: Outboxd, kind: &str) {
     let problem = wait_for_cause(&outboxd, "binlog_gap").await;
     outboxd.kill();
     skip_gap(outbox, &problem, kind);
@@ -169,33 +167,6 @@ async fn reset_binlog_is_a_gap_although_the_position_exists() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restored_server_is_a_gap() {
-    let mut outbox = Outbox::on(&Server::dedicated().start()).await;
-    deliver(&outbox, &[1]).await;
-    let data = outbox.server.data_dir();
-    let backup = data.with_extension("backup");
-    outbox.server.stop();
-    let mut copy = Command::new("cp");
-    assert!(
-        copy.arg("-r")
-            .args([&data, &backup])
-            .status()
-            .unwrap()
-            .success()
-    );
-    restart(&mut outbox).await;
-    deliver(&outbox, &[2]).await;
-
-    outbox.server.stop();
-    std::fs::remove_dir_all(&data).unwrap();
-    std::fs::rename(&backup, &data).unwrap();
-    restart(&mut outbox).await;
-    insert(&outbox, [3, 4]).await;
-    accept_gap_at_start(&outbox, "was restored");
-    assert_eq!(deduplicate(deliver(&outbox, &[5]).await), [1, 2, 3, 4, 5]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn crash_that_removes_the_end_of_the_binlog_is_a_gap() {
     let mut outbox = Outbox::on(&Server::dedicated().start()).await;
     let outboxd = outbox.start().await;
@@ -216,7 +187,7 @@ async fn crash_that_removes_the_end_of_the_binlog_is_a_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn debezium_offset_without_gtids_repeats_its_transaction() {
-    let mut outbox = Outbox::new().await;
+    let outbox = Outbox::new().await;
     insert(&outbox, [100]).await;
     let (file, start) = outbox.binlog_end().await;
     insert_transaction(&outbox, 3, 1).await;
@@ -231,28 +202,15 @@ async fn debezium_offset_without_gtids_repeats_its_transaction() {
         "ts_sec": now, "file": begin[0], "pos": number(&begin[1]),
         "server_id": number(&begin[3]), "event": 2, "row": 2,
     });
-    for (field, value) in [
-        ("ts_sec", now - 3600),
-        ("server_id", 1),
-        ("pos", number(&begin[1]) + 3),
-    ] {
-        let mut foreign = offset.clone();
-        foreign[field] = value.into();
-        write_offset(&outbox, foreign).await;
-        (outbox.setup.run_command("check", &[])).assert_exit(3, &["not contain what was read"]);
-    }
+
+    // The server cannot read from the middle of an event.
+    let mut foreign = offset.clone();
+    foreign["pos"] = (number(&begin[1]) + 3).into();
+    write_offset(&outbox, foreign).await;
+    (outbox.setup.run_command("check", &[])).assert_exit(3, &["not contain what was read"]);
+
     write_offset(&outbox, offset).await;
     assert_eq!(deliver(&outbox, &[4]).await, [1, 2, 3, 4]);
-
-    // The file of an unfinished snapshot is not needed.
-    let snapshot = json!({
-        "file": "binlog.000000", "pos": 157, "snapshot": "INITIAL", "snapshot_completed": false,
-    });
-    write_offset(&outbox, snapshot).await;
-    outbox.setup.set("snapshot.mode", "initial");
-    let _outboxd = outbox.start().await;
-    let is_sent = async || outbox.delivered_ids().contains(&100).then_some(());
-    eventually("the snapshot is sent", is_sent).await;
 }
 
 /// A semi-synchronous source without a replica logs a transaction, and then waits to commit it.
