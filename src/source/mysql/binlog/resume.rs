@@ -147,8 +147,8 @@ impl<'s, S: LogServer> Log<'s, S> {
         }))
     }
 
-    /// Verifies a position, or else takes the oldest, and opens the binlog there. With a replica id,
-    /// the stream waits for new events. A gap is an error to retry, because the next attempt's
+    /// Verifies a position, or else takes the oldest, and opens the binlog there. With a replica
+    /// id, the stream waits for new events. A gap is an error to retry, because the next attempt's
     /// checks explain it.
     pub(super) async fn open(
         &self,

@@ -1,6 +1,6 @@
 //! Tests of resumption on a model of servers, with random histories.
 //!
-//! `PROPTEST_CASES` scales the number of histories. A failure prints the shortest one that it finds.
+//! `PROPTEST_CASES` scales the number of histories. A failure prints a shortened one.
 
 mod connector;
 mod known_losses;

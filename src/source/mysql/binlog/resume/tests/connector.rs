@@ -46,10 +46,12 @@ pub(super) async fn check(
             let resume = &continuity.gap.as_ref().unwrap().resume;
             let resume: &BinlogPosition = resume.get().unwrap();
             assert!(!stored.covers(resume) && resume.tables.is_empty());
+            assert!(resume.is_snapshot_due || !stored.is_snapshot_due);
             (Err(gap), Vec::new(), resume.clone())
         }
     };
     assert_eq!(continuity.findings.len(), remarks.len());
+    assert_eq!(position.server, Some(log.state.server));
 
     Resumption {
         route,

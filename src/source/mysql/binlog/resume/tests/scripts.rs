@@ -3,13 +3,14 @@
 use futures_executor::block_on;
 use serde_json::Value;
 
-use super::server::Write;
+use super::server::{Write, gtids_of};
 use super::world::Step::{Debezium, FailOver, Purge, Reset, Rotate, Run, SwitchGtids, Wait};
 use super::world::{ALL, Outcome, Replica, Role, Step, Stop, World};
 use crate::source::mysql::binlog::position::FIRST_EVENT;
 use crate::source::mysql::binlog::resume::route::{Gap, Route};
 use crate::source::mysql::binlog::resume::{Located, Log, LogServer, Remark, ensure_not_reset};
 use crate::source::mysql::binlog::source::BinlogStart::{self, End, Snapshot, SnapshotWhenNeeded};
+use crate::source::mysql::error::MySqlError;
 
 pub(super) const WITH_GTIDS: bool = true;
 pub(super) const NO_GTIDS: bool = false;
@@ -184,22 +185,18 @@ fn gtids_of_debezium_verify_nothing_once_the_server_has_none() {
 }
 
 #[test]
-fn change_between_two_connections_is_an_error_to_retry() {
-    for (first, change) in [
-        (RUN, vec![Reset(2)]),
-        (RUN, vec![Rotate, Purge(1)]),
-        (Debezium(Stop::AtEnd), vec![fail_over(Role::Promoted, 0)]),
-    ] {
-        let mut world = play(End, WITH_GTIDS, &[first]);
-        let state = block_on(world.server.read_state()).unwrap();
-        change.iter().for_each(|step| drop(world.take(*step)));
+fn change_after_the_verification_is_an_error_to_retry() {
+    let mut world = play(End, NO_GTIDS, &[RUN]);
+    let mut other_server = world.server.clone();
+    other_server.id += 1;
+    let mut other_file = world.server.clone();
+    other_file.files[0].created += 1;
 
-        let log = Log {
-            server: &world.server,
-            state,
-        };
-        let opened = block_on(log.open(Some(&world.position()), None));
-        assert!(opened.is_err(), "{change:?}");
+    for successor in [other_server, other_file] {
+        world.server.successor = Some(Box::new(successor));
+        let log = block_on(Log::read(&world.server)).unwrap();
+        let opened = block_on(log.open(Some(&world.position()), Some(1)));
+        assert!(matches!(opened, Err(MySqlError::NotYet(_))));
     }
 }
 
@@ -231,6 +228,16 @@ fn time_of_the_position_survives_a_failover() {
     let failover = fail_over(Role::Promoted, 0);
     let steps = [RUN, EVENT, Wait, failover, Run(1), Rotate, Purge(1)];
     assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Purged), &[]);
+}
+
+#[test]
+fn gap_covers_what_a_replica_left_out_of_an_old_file() {
+    let steps = [RUN, Wait, EVENT, fail_over(Role::CatchingUp, 0)];
+    let mut world = play(End, WITH_GTIDS, &steps);
+    world.server.files[0].commits.clear();
+
+    let unlogged = gtids_of(&world.server.history[1..]);
+    assert_resumes(world, Err(Gap::Unavailable(unlogged)), &[]);
 }
 
 #[test]

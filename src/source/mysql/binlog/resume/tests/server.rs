@@ -49,6 +49,8 @@ pub(super) struct Server {
     /// The transactions that a lagging replica has still to apply.
     pub(super) backlog: Vec<Commit>,
     pub(super) files: Vec<File>,
+    /// What the server has become by the time that a stream for delivery is requested.
+    pub(super) successor: Option<Box<Self>>,
 }
 
 #[derive(Clone)]
@@ -320,6 +322,10 @@ impl LogServer for Server {
     }
 
     async fn dump(&self, request: DumpRequest) -> Result<Stream, MySqlError> {
+        if let Some(successor) = self.successor.as_ref().filter(|_| request.follows) {
+            return successor.dump(request).await;
+        }
+
         let (first, offset) = self.find_start(&request.start).map_err(refuse)?;
         let mut entries = self.files[first].send(offset);
         entries.extend(
