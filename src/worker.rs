@@ -5,11 +5,13 @@
 //! - `requests` turns the REST API's requests into records.
 //! - `idle_slots` watches the slots of stopped and deleted connectors.
 //! - `offsets` lets Kafka Connect take the connectors back.
+//! - `host` has all I/O apart from the config topic, so that tests can replace it.
 //!
 //! There is no leader. Every replica applies the topic's records in order, and runs every connector.
 //! As with files, the source decides which replica delivers and which stands by.
 
 mod fleet;
+mod host;
 mod idle_slots;
 mod member;
 mod offsets;
@@ -19,7 +21,6 @@ mod requests;
 mod store;
 #[cfg(test)]
 mod tests;
-mod thread;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +37,8 @@ use crate::model::{Problem, scale_interval};
 use crate::ops::{Monitor, Registrar, WorkerStatus};
 use crate::relay::RunFailure;
 use fleet::Fleet;
-use member::{Exit, Launcher};
+use host::{Exit, Host, ThreadHost};
+use member::Launcher;
 
 /// The interval between reads of the config topic.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
@@ -56,6 +58,7 @@ pub(crate) struct Worker {
 /// What the worker's loop shares with the requests.
 struct Shared {
     config: Arc<WorkerConfig>,
+    host: Arc<dyn Host>,
     state: Mutex<State>,
     validations: Semaphore,
     started_at: Instant,
@@ -79,9 +82,22 @@ impl Worker {
         new_status: StatusFactory,
         shutdown: CancellationToken,
     ) -> Self {
+        let host = Arc::new(ThreadHost(Arc::clone(&config)));
+        Self::with_host(host, config, files, monitor, new_status, shutdown)
+    }
+
+    fn with_host(
+        host: Arc<dyn Host>,
+        config: Arc<WorkerConfig>,
+        files: Vec<Connector>,
+        monitor: &Monitor,
+        new_status: StatusFactory,
+        shutdown: CancellationToken,
+    ) -> Self {
         let (exit_sender, exits) = mpsc::channel(1);
         let launcher = Launcher {
             config: Arc::clone(&config),
+            host: Arc::clone(&host),
             monitor: monitor.clone(),
             new_status,
             exits: exit_sender,
@@ -96,6 +112,7 @@ impl Worker {
         };
         let shared = Arc::new(Shared {
             config,
+            host,
             state: Mutex::new(state),
             validations: Semaphore::new(MAX_VALIDATIONS),
             started_at: Instant::now(),

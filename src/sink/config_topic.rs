@@ -29,9 +29,13 @@ pub(crate) trait ConfigTopic: Send + Sync {
     /// Returns the ID of the Kafka Connect workers' group.
     fn group(&self) -> &str;
 
+    /// Returns every committed record from this offset on, in order. Compaction leaves gaps between
+    /// the offsets. A topic that exists but cannot be read must give an error, never an empty tail.
     async fn read(&self, from: i64) -> Result<ConfigTail, BrokerError>;
 
     /// Writes records in order, creating the topic if necessary. Returns the last one's offset.
+    ///
+    /// After an error, any of the records may have been written, or may still be.
     async fn append(&self, records: Vec<ConfigRecord>) -> Result<i64, BrokerError>;
 
     /// Writes records to the cluster's offsets topic, creating it if necessary.

@@ -45,7 +45,7 @@ impl Fleet {
                 .collect(),
             members,
             shadowed: BTreeSet::new(),
-            abandoned: AbandonedSlots::new(&launcher.monitor),
+            abandoned: AbandonedSlots::new(&launcher.host, &launcher.monitor),
             offsets: Offsets::default(),
             launcher,
         }

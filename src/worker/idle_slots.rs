@@ -3,28 +3,31 @@
 //! The config topic does not keep a deleted connector, so its watch ends with the process.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::host::Host;
 use super::plan::MAX_CONNECTORS;
-use super::thread::off_thread;
 use crate::config::{Connector, shared_slot};
-use crate::model::{SlotView, scale_interval};
+use crate::model::scale_interval;
 use crate::ops::{ConnectorStatus, Monitor};
 use crate::{clock, driver};
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct AbandonedSlots {
+    host: Arc<dyn Host>,
     monitor: Monitor,
     /// The former configurations, with the guard that ends each watch once it has begun.
     slots: VecDeque<(Connector, Option<DropGuard>)>,
 }
 
 impl AbandonedSlots {
-    pub(super) fn new(monitor: &Monitor) -> Self {
+    pub(super) fn new(host: &Arc<dyn Host>, monitor: &Monitor) -> Self {
         Self {
+            host: Arc::clone(host),
             monitor: monitor.clone(),
             slots: VecDeque::new(),
         }
@@ -54,22 +57,20 @@ impl AbandonedSlots {
         for (former, guard) in self.slots.iter_mut().filter(|(_, it)| it.is_none()) {
             let end = CancellationToken::new();
             *guard = Some(end.clone().drop_guard());
-            tokio::spawn(
-                end.run_until_cancelled_owned(watch(former.clone(), self.monitor.clone())),
-            );
+            let watch = watch(Arc::clone(&self.host), former.clone(), self.monitor.clone());
+            tokio::spawn(end.run_until_cancelled_owned(watch));
         }
     }
 }
 
 /// Exports the WAL that the slot retains, until it has been dropped or has another reader.
-async fn watch(former: Connector, monitor: Monitor) {
+async fn watch(host: Arc<dyn Host>, former: Connector, monitor: Monitor) {
     let Some(slot) = driver::select(&former).slot().map(ToString::to_string) else {
         return;
     };
     let mut gauge = None;
     loop {
-        let view = inspect(&former).await;
-        let retained = match view {
+        let retained = match host.inspect_slot(&former).await {
             Ok(None) => return,
             // At first, another replica may still be stopping.
             Ok(Some(view)) if view.active && gauge.is_some() => return,
@@ -91,20 +92,14 @@ async fn watch(former: Connector, monitor: Monitor) {
 }
 
 /// Reports the slot of a stopped connector as its relay would. Runs until dropped.
-pub(super) async fn watch_stopped(config: &Connector, status: &ConnectorStatus) {
+pub(super) async fn watch_stopped(host: &dyn Host, config: &Connector, status: &ConnectorStatus) {
     while driver::select(config).slot().is_some() {
         let started_at = clock::now();
-        match inspect(config).await {
+        match host.inspect_slot(config).await {
             Ok(view) => status.record_slot(view.as_ref()),
             Err(_) => status.record_slot_query_failure(started_at),
         }
         tokio::time::sleep(scale_interval(INTERVAL)).await;
     }
     std::future::pending().await
-}
-
-async fn inspect(config: &Connector) -> Result<Option<SlotView>, String> {
-    let config = config.clone();
-    let view = off_thread(async move || driver::select(&config).inspect_slot().await);
-    view.await?.map_err(|finding| finding.to_string())
 }

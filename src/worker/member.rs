@@ -1,33 +1,25 @@
 //! One connector of a worker: its configuration, and the thread or the status that stands for it.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::host::{CallError, Exit, Host};
 use super::idle_slots::watch_stopped;
 use super::offsets::OffsetKey;
 use super::plan::Mode;
 use super::store::Restarts;
-use super::thread::off_thread;
 use crate::config::{Connector, WorkerConfig, mask_secrets};
-use crate::driver;
 use crate::model::{Cause, Lsn, Problem, SubmittedConfig, TargetState};
 use crate::ops::{ConnectorInfo, ConnectorStatus, IdleState, Monitor, Registration};
-use crate::relay::{RunFailure, Stop};
 
 /// A callback that adds a connector to the monitor.
 pub(crate) type StatusFactory = Box<dyn Fn(&Connector) -> ConnectorStatus + Send + Sync>;
 
-/// The end of a connector's thread that also ends the process.
-pub(super) enum Exit {
-    Failed(RunFailure),
-    Panicked(Box<dyn Any + Send>),
-}
-
 pub(super) struct Launcher {
     pub(super) config: Arc<WorkerConfig>,
+    pub(super) host: Arc<dyn Host>,
     pub(super) monitor: Monitor,
     pub(super) new_status: StatusFactory,
     pub(super) exits: mpsc::Sender<Exit>,
@@ -77,17 +69,15 @@ impl Launcher {
         name: &str,
         submitted: &SubmittedConfig,
     ) -> Result<Connector, String> {
-        let (worker, owned) = (
-            Arc::clone(&self.config),
-            (name.to_owned(), submitted.clone()),
-        );
-        let loaded = off_thread(async move || worker.load_connector(&owned.0, &owned.1)).await?;
-        let loaded = loaded.map_err(|errors| {
-            format!(
+        let loaded = self.host.load(name, submitted).await;
+        let loaded = loaded.map_err(|error| match error {
+            CallError::Returned(errors) => format!(
                 "{errors}\nThe other connectors are not affected. Replace its configuration, stop or \
                  delete it, or run it in Kafka Connect with another group."
-            )
+            ),
+            CallError::Thread(reason) => reason,
         })?;
+
         for warning in loaded.warnings {
             tracing::warn!(connector = name, "{warning}");
         }
@@ -166,40 +156,25 @@ impl Launcher {
         };
         let (stop, finished) = (task.stop.clone(), task.finished.clone().drop_guard());
         let (mode, exits) = (task.mode.clone(), self.exits.clone());
+        let host = Arc::clone(&self.host);
         status.request_pause(is_paused);
         tokio::spawn(async move {
             let _finished = finished;
             match (mode, config) {
                 (Mode::Run, Some(config)) => {
-                    // Only the first exit is reported.
-                    let _ = relay(config, status, stop)
-                        .await
-                        .map_err(|it| exits.try_send(it));
+                    if let Err(exit) = host.run(config, status, stop).await {
+                        // Only the first exit is reported.
+                        let _ = exits.try_send(exit);
+                    }
                 }
                 (Mode::Stopped, Some(config)) => {
-                    let watch = stop.run_until_cancelled(Box::pin(watch_stopped(&config, &status)));
-                    status.alive_during(watch).await;
+                    let watch = watch_stopped(&*host, &config, &status);
+                    status.alive_during(stop.run_until_cancelled(watch)).await;
                 }
                 _ => status.alive_during(stop.cancelled()).await,
             }
         });
         task
-    }
-}
-
-/// Runs a connector on its own thread until it is stopped.
-async fn relay(
-    config: Connector,
-    status: ConnectorStatus,
-    stop: CancellationToken,
-) -> Result<(), Exit> {
-    let stop = Stop::new(stop, config.delivery.shutdown_timeout);
-    let thread = move || driver::run_on_thread(&config, &stop, &status);
-    match tokio::task::spawn_blocking(thread).await {
-        Ok(result) => result.map_err(Exit::Failed),
-        Err(error) => error
-            .try_into_panic()
-            .map_or(Ok(()), |it| Err(Exit::Panicked(it))),
     }
 }
 

@@ -6,16 +6,15 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::time::Instant;
 
+use super::host::CallError;
 use super::plan::{self, MAX_CONNECTORS};
 use super::records::Update;
 use super::store::StoredConnector;
-use super::thread::off_thread;
 use super::{Shared, State};
 use crate::config::{
-    ConfigFinding, Connector, OPTIONS, Section, Status, is_registrable, is_secret_override,
+    ConfigErrors, Connector, OPTIONS, Section, Status, is_registrable, is_secret_override,
     mask_secrets,
 };
-use crate::driver;
 use crate::model::{HIDDEN_VALUE, Problem, Severity, SubmittedConfig, TargetState, scale_interval};
 use crate::ops::{Change, OptionDefinition, OptionError, Outcome, Refusal, Registrar};
 
@@ -53,7 +52,7 @@ impl Registrar for Requests {
                 .get(name)
                 .cloned();
             let connector = shared
-                .validate(name, unmask(config, stored.as_ref())?)
+                .validate(name, &unmask(config, stored.as_ref())?)
                 .await?;
             shared.state.lock().await.check_conflicts(&connector)
         };
@@ -119,7 +118,7 @@ impl Shared {
         drop(state);
         let mut config = unmask(config, stored.as_ref())?;
         config.insert("name".to_owned(), name.to_owned());
-        let connector = self.validate(name, config.clone()).await?;
+        let connector = self.validate(name, &config).await?;
         let mut state = self.state.lock().await;
         let latest = state.read_for_write(name).await?;
         match (stored, latest) {
@@ -132,29 +131,23 @@ impl Shared {
     }
 
     /// Loads a configuration and, like Debezium, tests its login.
-    async fn validate(&self, name: &str, config: SubmittedConfig) -> Result<Connector, Refusal> {
+    async fn validate(&self, name: &str, config: &SubmittedConfig) -> Result<Connector, Refusal> {
         let _permit = self.validations.acquire().await;
-        let (worker, name) = (Arc::clone(&self.config), name.to_owned());
+        let connector = self.host.load(name, config).await?.config;
+
         let deadline = self.started_at + scale_interval(STARTUP_GRACE);
-        let validation = off_thread(async move || {
-            let loaded = worker.load_connector(&name, &config);
-            let to_refusal = |problems: &[ConfigFinding]| {
-                let errors = problems.iter().map(|it| OptionError {
-                    key: it.key.clone(),
-                    message: format!("{}; {}", it.what, it.remedy),
-                });
-                Refusal::Invalid(errors.collect())
+        loop {
+            let finding = match self.host.inspect_slot(&connector).await {
+                Ok(_) => return Ok(connector),
+                Err(CallError::Returned(finding)) => finding,
+                Err(CallError::Thread(reason)) => return Err(Refusal::Unavailable(reason)),
             };
-            let connector = loaded.map_err(|it| to_refusal(it.problems()))?.config;
-            while let Err(finding) = driver::select(&connector).inspect_slot().await {
-                if finding.severity != Severity::Wait || Instant::now() >= deadline {
-                    return Err(Refusal::invalid("database.hostname", finding));
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
+            if finding.severity != Severity::Wait || Instant::now() >= deadline {
+                return Err(Refusal::invalid("database.hostname", finding));
             }
-            Ok(connector)
-        });
-        validation.await.map_err(Refusal::Unavailable)?
+
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
     }
 }
 
@@ -179,6 +172,21 @@ fn unmask(
 impl From<Problem> for Refusal {
     fn from(problem: Problem) -> Self {
         Self::Unavailable(problem.detail)
+    }
+}
+
+impl From<CallError<ConfigErrors>> for Refusal {
+    fn from(error: CallError<ConfigErrors>) -> Self {
+        match error {
+            CallError::Returned(errors) => {
+                let errors = errors.problems().iter().map(|problem| OptionError {
+                    key: problem.key.clone(),
+                    message: format!("{}; {}", problem.what, problem.remedy),
+                });
+                Self::Invalid(errors.collect())
+            }
+            CallError::Thread(reason) => Self::Unavailable(reason),
+        }
     }
 }
 

@@ -1,0 +1,122 @@
+//! The worker's access to files, databases and threads.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tokio_util::sync::CancellationToken;
+
+use crate::config::{ConfigErrors, Connector, LoadedConnector, WorkerConfig};
+use crate::driver;
+use crate::model::{Finding, SlotView, SubmittedConfig};
+use crate::ops::ConnectorStatus;
+use crate::relay::{RunFailure, Stop};
+
+/// All of a worker's I/O apart from its config topic.
+///
+/// No method may block the calling thread, which also serves HTTP.
+#[async_trait]
+pub(super) trait Host: Send + Sync {
+    /// Loads a registered connector. Must change nothing, because the call can be cancelled.
+    async fn load(
+        &self,
+        name: &str,
+        submitted: &SubmittedConfig,
+    ) -> Result<LoadedConnector, CallError<ConfigErrors>>;
+
+    /// Returns the connector's replication slot, or `None` if it is known to have none. Must change
+    /// nothing, because the call can be cancelled.
+    async fn inspect_slot(
+        &self,
+        config: &Connector,
+    ) -> Result<Option<SlotView>, CallError<Finding>>;
+
+    /// Runs a connector until `stop` is cancelled, or until it fails in a way that ends the process.
+    ///
+    /// The connector must follow the desired state in `status`, and report its failures and
+    /// confirmed positions there. It must have released its source and its memory on return.
+    async fn run(
+        &self,
+        config: Connector,
+        status: ConnectorStatus,
+        stop: CancellationToken,
+    ) -> Result<(), Exit>;
+}
+
+/// The reason that a call to the host has no result.
+pub(super) enum CallError<E> {
+    /// The call was made, and returned this error.
+    Returned(E),
+    /// The call's thread could not start, or has panicked.
+    Thread(String),
+}
+
+/// The end of a connector's run that also ends the process.
+pub(super) enum Exit {
+    Failed(RunFailure),
+    Panicked(Box<dyn Any + Send>),
+}
+
+/// The host that makes each call on its own thread.
+pub(super) struct ThreadHost(pub(super) Arc<WorkerConfig>);
+
+#[async_trait]
+impl Host for ThreadHost {
+    async fn load(
+        &self,
+        name: &str,
+        submitted: &SubmittedConfig,
+    ) -> Result<LoadedConnector, CallError<ConfigErrors>> {
+        let worker = Arc::clone(&self.0);
+        let name = name.to_owned();
+        let submitted = submitted.clone();
+        off_thread(async move || worker.load_connector(&name, &submitted)).await
+    }
+
+    async fn inspect_slot(
+        &self,
+        config: &Connector,
+    ) -> Result<Option<SlotView>, CallError<Finding>> {
+        let config = config.clone();
+        off_thread(async move || driver::select(&config).inspect_slot().await).await
+    }
+
+    async fn run(
+        &self,
+        config: Connector,
+        status: ConnectorStatus,
+        stop: CancellationToken,
+    ) -> Result<(), Exit> {
+        let stop = Stop::new(stop, config.delivery.shutdown_timeout);
+        let thread = move || driver::run_on_thread(&config, &stop, &status);
+
+        match tokio::task::spawn_blocking(thread).await {
+            Ok(result) => result.map_err(Exit::Failed),
+            Err(error) => error
+                .try_into_panic()
+                .map_or(Ok(()), |panic| Err(Exit::Panicked(panic))),
+        }
+    }
+}
+
+/// Runs a call that may block, on a thread with its own runtime.
+async fn off_thread<T: Send + 'static, E: Send + 'static>(
+    call: impl AsyncFnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, CallError<E>> {
+    let task = tokio::task::spawn_blocking(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build();
+        runtime.map(|runtime| runtime.block_on(call()))
+    });
+
+    match task
+        .await
+        .unwrap_or_else(|error| Err(std::io::Error::other(error)))
+    {
+        Ok(result) => result.map_err(CallError::Returned),
+        Err(error) => Err(CallError::Thread(format!(
+            "a background thread has failed: {error}"
+        ))),
+    }
+}
