@@ -145,7 +145,9 @@ impl Worker {
                 tokio::time::sleep(scale_interval(READ_INTERVAL)).await;
             }
         };
+        // After a shutdown request, `follow` would replace the connectors that are still stopping.
         let exit = tokio::select! {
+            biased;
             () = shared.shutdown.cancelled() => None,
             exit = self.exits.recv() => exit,
             never = follow => never,

@@ -33,11 +33,14 @@ impl Registrar for Requests {
         let (shared, name) = (Arc::clone(&self.0), name.to_owned());
         // A client that disconnects must not interrupt the change.
         let task = tokio::spawn(async move {
-            let change = shared.apply(&name, change);
-            shared.shutdown.run_until_cancelled(change).await
+            // After a shutdown request, the change would replace the connectors that are still stopping.
+            tokio::select! {
+                biased;
+                () = shared.shutdown.cancelled() => shutting_down(),
+                result = shared.apply(&name, change) => result,
+            }
         });
-        let result = task.await.ok().flatten();
-        result.unwrap_or_else(shutting_down)
+        task.await.unwrap_or_else(|_| shutting_down())
     }
 
     async fn validate(&self, name: &str, config: SubmittedConfig) -> Result<(), Refusal> {
