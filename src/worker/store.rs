@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::records::{Malformed, Update};
 use crate::model::{Cause, Problem, SubmittedConfig, TargetState};
-use crate::sink::{BrokerError, BrokerErrorKind, ConfigTopic};
+use crate::sink::{BrokerError, BrokerErrorKind, ConfigTail, ConfigTopic};
 
 /// A connector in the topic.
 #[derive(Clone)]
@@ -24,10 +24,13 @@ pub(super) struct Restarts {
     pub(super) if_failed: Option<i64>,
 }
 
+#[derive(Clone)]
 pub(crate) struct Store {
     topic: Arc<dyn ConfigTopic>,
     /// The offset of the next record.
     position: i64,
+    /// Whether the topic has ended before the position, and has not proved to be intact since.
+    has_lost_records: bool,
     pub(super) cluster_id: Option<String>,
     connectors: BTreeMap<String, StoredConnector>,
     /// The target states that precede their connector, as a new connector's does, and as any can
@@ -40,6 +43,7 @@ impl Store {
         Self {
             topic,
             position: 0,
+            has_lost_records: false,
             cluster_id: None,
             connectors: BTreeMap::new(),
             early_targets: BTreeMap::new(),
@@ -61,32 +65,68 @@ impl Store {
 
     /// Reads the topic to its end. Returns whether there were new records.
     pub(crate) async fn read(&mut self) -> Result<bool, Problem> {
-        let name = self.topic.name().to_owned();
-        let tail = self.topic.read(self.position).await;
-        let tail =
-            tail.map_err(|it| to_problem(&format!("Cannot read config topic {name}"), &it))?;
-        // Only a tombstone deletes a connector.
-        if tail.end < self.position {
+        let tail = self.topic.read(self.next_read()).await.map_err(|error| {
+            let what = format!("Cannot read config topic {}", self.topic.name());
+            to_problem(&what, &error)
+        })?;
+        self.accept(&tail)
+    }
+
+    /// Returns the offset at which the next read must start.
+    pub(super) fn next_read(&self) -> i64 {
+        if self.has_lost_records {
+            0
+        } else {
+            self.position
+        }
+    }
+
+    /// Applies the result of a read, unless records are missing: only a tombstone deletes a connector.
+    pub(super) fn accept(&mut self, tail: &ConfigTail) -> Result<bool, Problem> {
+        self.has_lost_records =
+            tail.end < self.position || self.has_lost_records && !self.is_continued_by(tail);
+        if self.has_lost_records {
             let detail = format!(
-                "Config topic {name} has been deleted or has lost records. Running connectors continue, \
+                "Config topic {} has been deleted or has lost records. Running connectors continue, \
                  but would not survive a restart. Save GET /connectors?expand=info, restart outboxd, \
-                 and register the missing connectors again."
+                 and register the missing connectors again.",
+                self.topic.name()
             );
             return Err(Problem::new(Cause::DestinationUnavailable, detail));
         }
-        (self.position, self.cluster_id) = (tail.end, tail.cluster_id);
-        for (offset, record) in &tail.records {
+
+        self.advance(tail);
+        Ok(!tail.records.is_empty())
+    }
+
+    /// Returns whether reading on gives the same connectors as a restart would. A topic that has been
+    /// created again can grow past the position, so its length proves nothing.
+    fn is_continued_by(&self, whole_topic: &ConfigTail) -> bool {
+        let stores = [self.clone(), Self::new(Arc::clone(&self.topic))];
+        let [continued, restarted] = stores.map(|mut store| {
+            store.advance(whole_topic);
+            let connectors = store.connectors.into_iter();
+            Vec::from_iter(connectors.map(|(name, stored)| (name, stored.config, stored.target)))
+        });
+        continued == restarted
+    }
+
+    fn advance(&mut self, tail: &ConfigTail) {
+        let start = std::mem::replace(&mut self.position, tail.end);
+        self.cluster_id.clone_from(&tail.cluster_id);
+
+        for (offset, record) in tail.records.iter().filter(|(offset, _)| *offset >= start) {
             match Update::decode(record) {
                 Ok(Some((connector, update))) => self.apply(connector, update, *offset),
                 Ok(None) => {}
                 Err(Malformed) => tracing::warn!(
-                    "Skipping the record at offset {offset} of config topic {name}, as Kafka Connect \
+                    "Skipping the record at offset {offset} of config topic {}, as Kafka Connect \
                      does: the value of key {:?} is not in Connect's format.",
+                    self.topic.name(),
                     record.key
                 ),
             }
         }
-        Ok(!tail.records.is_empty())
     }
 
     fn apply(&mut self, name: &str, update: Update, offset: i64) {
