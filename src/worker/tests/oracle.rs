@@ -319,6 +319,9 @@ impl Oracle {
             let confirmed = self.offsets.get(key).context("a foreign offset")?;
             ensure!(offset["lsn"] == *confirmed, "{key} is {offset}");
 
+            // A repeated write could replace the newer offset of another replica.
+            ensure!(self.unstored_offsets.contains(key), "{key} is repeated");
+
             if is_stored {
                 self.unstored_offsets.remove(key);
             }

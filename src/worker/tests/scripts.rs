@@ -11,7 +11,7 @@ use super::peers::{Cluster, Fault, LATENCY, Peers};
 use super::replica::Replica;
 use super::view::{FILE, config};
 use crate::model::TargetState;
-use crate::ops::{Change, Outcome, Refusal, Server};
+use crate::ops::{Change, ConnectorInfo, Outcome, Refusal, Server};
 use crate::worker::plan::MAX_CONNECTORS;
 use crate::worker::records::Update;
 
@@ -211,6 +211,18 @@ async fn patch_never_overwrites_a_change_that_it_has_seen() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn creation_is_overtaken_during_its_validation() {
+    let replica = start_with(&[]).await;
+    replica.set_fault(Some(Fault::SlowLogin));
+    let answer = replica.send("a", Change::Create(config("a", "new"), None));
+    sleep(Duration::from_secs(1)).await;
+
+    replica.store("a");
+    assert_eq!(answer.await.unwrap(), Err(Refusal::Overtaken));
+    replica.finish().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn change_succeeds_only_once_it_is_read_back() {
     let replica = start_with(&["a"]).await;
     replica.set_fault(Some(Fault::StaleRead));
@@ -237,7 +249,16 @@ async fn stopped_connector_gives_up_its_slot() {
 
     for target in [TargetState::Started, TargetState::Paused] {
         assert!(matches!(set_target(target).await, Err(Refusal::Invalid(_))));
+
+        let create = Change::Create(config("c", "a"), Some(target));
+        let answer = replica.request("c", create).await;
+        assert!(matches!(answer, Err(Refusal::Invalid(_))));
     }
+
+    // The older connector has precedence, even while it cannot start.
+    replica.write("a", &Update::Target(Some(TargetState::Started)));
+    replica.wait_with(Some(Fault::ConnectWorker)).await;
+    assert!(!replica.peers.oracle.lock().runs.contains_key("b"));
     replica.finish().await;
 }
 
@@ -298,7 +319,7 @@ async fn shutdown_during_a_request_waits_for_every_connector() {
     }
 }
 
-// The oracle does not know the faults and the limit below, so it does not judge these tests.
+// The oracle does not allow for the remaining cases, so it does not judge them.
 
 #[tokio::test(start_paused = true)]
 async fn registration_waits_for_the_database_only_after_the_start() {
@@ -324,6 +345,17 @@ async fn connector_that_cannot_be_loaded_fails_and_is_tried_again() {
 
     replica.wait_with(None).await;
     assert_eq!(replica.count_starts("a"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_file_keeps_its_name_from_a_stored_connector() {
+    let peers = Peers::new("replica", &Cluster::new());
+    peers.monitor.connector(ConnectorInfo::named("a"));
+    let replica = Replica::start(peers);
+
+    replica.store("a");
+    sleep(INTERVAL).await;
+    assert_eq!(replica.count_starts("a"), 0);
 }
 
 #[tokio::test(start_paused = true)]
