@@ -24,13 +24,16 @@ impl RowPosition {
 
 /// What is known about a rejected event. It passes from one producer to the next.
 ///
-/// The two parts end independently: the search with its last suspect, and the blockage only when
+/// Its parts end independently: the search with its last suspect, and the blockage only when
 /// the event's transaction is confirmed.
 #[derive(Debug, Default)]
 pub(super) struct Isolation {
     /// The first and the last of the rows that are sent one at a time, because a failure cannot
     /// identify the event while many records are in flight.
     suspects: Option<(RowPosition, RowPosition)>,
+    /// Whether the broker has rejected the last record. The next one is then a suspect too, so that
+    /// a series of rejected events costs one rewind, however few of them were in flight together.
+    follows_rejection: bool,
     blockage: Option<Blockage>,
 }
 
@@ -55,13 +58,20 @@ impl Isolation {
 
     /// Returns whether this row's record must be the only one in flight.
     pub(super) fn is_suspect(&self, row: RowPosition) -> bool {
-        self.suspects
-            .is_some_and(|(first, last)| !first.is_after(row) && !row.is_after(last))
+        let is_searched =
+            |(first, last): (RowPosition, _)| !first.is_after(row) && !row.is_after(last);
+        self.follows_rejection || self.suspects.is_some_and(is_searched)
+    }
+
+    /// Records that the broker has rejected a suspect.
+    pub(super) fn on_rejected(&mut self) {
+        self.follows_rejection = true;
     }
 
     /// Records that a row was sent, and acknowledged if it was a suspect. The search also ends at a
     /// later row, because the last suspect is not necessarily resent.
     pub(super) fn on_sent(&mut self, row: RowPosition) {
+        self.follows_rejection = false;
         self.suspects
             .take_if(|(_, last)| row == *last || row.is_after(*last));
     }

@@ -68,6 +68,7 @@ impl Delivery {
                 Err(Failure::Sink(SinkError::Refused(failure)))
                     if failure.class() == ErrorClass::Poison =>
                 {
+                    self.isolation.on_rejected();
                     return match self.replace_producer(&failure).await {
                         Ok(()) => Err(self.unsendable(record, failure)),
                         Err(error) => Ok(Sent::Interrupted(error)),
