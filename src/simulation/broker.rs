@@ -1,11 +1,14 @@
 //! The simulated broker, and the network between it and its clients.
 //!
-//! - `kafka` is an idempotent client, and `transactions` adds transactions to it.
+//! - `client` imitates librdkafka for the production Kafka producer, which `gathering` watches.
+//! - `kafka` answers that client, and `transactions` adds transactions to both.
 //! - `queue` and `exchange` are transports for the production queued producer.
 //! - `offsets` is the topic with a change log's position, and `records` has those that cleanup reads.
 //! - `meter` shows the oracle what a producer holds.
 
+mod client;
 mod exchange;
+mod gathering;
 mod kafka;
 mod meter;
 mod offsets;
@@ -33,6 +36,7 @@ use crate::sink::{
     Capabilities, Endpoint, NoTransactions, OffsetTopic, PositionTopic, RecordStore, Reports,
     SinkDriver, SinkError, SinkProducer, TransactionalSink,
 };
+use gathering::WatchedProducer;
 use transactions::Coordinator;
 
 pub(super) use offsets::OffsetRecord;
@@ -263,7 +267,7 @@ impl SinkDriver for BrokerAccess {
 
     fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError> {
         Ok(match self.world().options.sink {
-            Sink::Kafka | Sink::ExactlyOnce => Box::new(kafka::Producer::new(self, reports)),
+            Sink::Kafka | Sink::ExactlyOnce => Box::new(WatchedProducer::new(self, reports)),
             Sink::Queued if self.world().options.has_exchanges => {
                 let (transport, runtime) = (exchange::Exchange::new(self), Handle::current());
                 Box::new(QueuedProducer::on_runtime(transport, reports, runtime))

@@ -7,7 +7,7 @@ use futures_executor::block_on;
 
 use super::options::SinkOptions;
 use crate::model::{OutgoingRecord, Sequence};
-use crate::sink::kafka::{KafkaProbe, KafkaSink};
+use crate::sink::kafka::{KafkaProbe, Librdkafka, OrderedProducer};
 use crate::sink::stdout::StdoutSink;
 use crate::sink::{
     DeliveryFailure, DeliveryReport, Reports, SinkDriver, SinkError, SinkProbe, SinkProducer,
@@ -26,6 +26,9 @@ pub enum Sink {
     Null(Arc<Reports>),
 }
 
+/// A sink that sends to Kafka.
+pub struct KafkaSink(OrderedProducer<Librdkafka>);
+
 /// A sink that sends to a Service Bus namespace.
 pub struct ServiceBusSink(Box<dyn SinkProducer>);
 
@@ -37,7 +40,9 @@ impl Sink {
     /// the sink keeps trying to connect.
     pub fn open(options: &SinkOptions, reports: Arc<Reports>) -> Result<Self, SinkError> {
         Ok(match options {
-            SinkOptions::Kafka(kafka) => Self::Kafka(KafkaSink::open(kafka, reports)?),
+            SinkOptions::Kafka(kafka) => {
+                Self::Kafka(KafkaSink(OrderedProducer::open(kafka, None, reports)?))
+            }
             SinkOptions::ServiceBus(bus) => Self::ServiceBus(ServiceBusSink(bus.open(reports)?)),
             SinkOptions::Stdout => Self::Stdout(StdoutSink::new(reports)),
             SinkOptions::Null => Self::Null(reports),
@@ -55,7 +60,7 @@ impl Sink {
         record: &OutgoingRecord<'_>,
     ) -> Result<(), SinkError> {
         match self {
-            Self::Kafka(sink) => sink.enqueue(sequence, record),
+            Self::Kafka(sink) => sink.0.enqueue(sequence, record),
             Self::ServiceBus(sink) => sink.0.enqueue(sequence, record),
             Self::Stdout(sink) => sink.enqueue(sequence, record),
             Self::Null(reports) => {
@@ -69,14 +74,14 @@ impl Sink {
     /// because the Kafka client reports nothing unless it is polled.
     pub fn poll(&mut self) {
         if let Self::Kafka(sink) = self {
-            sink.poll();
+            sink.0.poll();
         }
     }
 
     /// Returns the failure that terminated this sink, once it is known (rule R3).
     pub fn terminal_failure(&self) -> Option<DeliveryFailure> {
         match self {
-            Self::Kafka(sink) => sink.terminal_failure(),
+            Self::Kafka(sink) => sink.0.terminal_failure(),
             Self::ServiceBus(sink) => sink.0.terminal_failure(),
             Self::Stdout(_) | Self::Null(_) => None,
         }
@@ -85,7 +90,7 @@ impl Sink {
     /// Returns a broker health check, or `None` if the sink has no brokers.
     pub fn probe(&self) -> Option<Probe> {
         match self {
-            Self::Kafka(sink) => Some(Probe::Kafka(sink.blocking_probe())),
+            Self::Kafka(sink) => Some(Probe::Kafka(sink.0.blocking_probe())),
             Self::ServiceBus(sink) => sink.0.probe().map(ServiceBusProbe).map(Probe::ServiceBus),
             Self::Stdout(_) | Self::Null(_) => None,
         }

@@ -13,12 +13,14 @@ use futures_util::FutureExt;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::kafka::{Client, Producer, to_failure};
+use super::client::Client;
 use super::{Broker, BrokerAccess, Refusal};
 use crate::simulation::fault::Fault;
 use crate::simulation::options::SESSION_TIMEOUT;
 use crate::simulation::oracle::Record;
 use crate::simulation::world::World;
+use crate::sink::kafka::OrderedProducer;
+use crate::sink::kafka::simulated::SampleError;
 use crate::sink::{
     PositionTopic, Reports, SinkError, StoredValue, TransactionControl, TransactionEvidence,
     TransactionOptions, TransactionSetupError, TransactionalProducer, TransactionalSink,
@@ -135,9 +137,10 @@ impl TransactionalSink for BrokerAccess {
         _: &TransactionOptions,
         reports: Arc<Reports>,
     ) -> Result<TransactionalProducer, SinkError> {
-        let producer = Producer::new(self, reports);
+        let client = Client::new(self, reports);
+        let producer = OrderedProducer::new(Arc::clone(&client), None);
         let control = Control {
-            client: Arc::clone(&producer.0),
+            client,
             commit: None,
         };
         Ok((Box::new(producer), Box::new(control)))
@@ -218,7 +221,10 @@ impl TransactionControl for Control {
         let response = commit.and_then(|task| tokio::task::unconstrained(task).now_or_never());
         match response.and_then(Result::unwrap) {
             None => return false,
-            Some(Err(refusal)) => self.client.reports.fail_producer(to_failure(refusal, "")),
+            Some(Err(refusal)) => {
+                let failure = SampleError::from(refusal).to_transaction_failure();
+                self.client.reports.fail_producer(failure);
+            }
             Some(Ok(())) => {
                 self.client
                     .state

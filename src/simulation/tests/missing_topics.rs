@@ -78,6 +78,8 @@ fn table_blames_the_missing_dead_letter_topic() {
         check(options, &[OversizedEvent, MissingTopic], async |run| {
             block_on_dead_letter(&run).await;
             seconds(30).await;
+            // Each retry starts with the rejection of the event itself.
+            run.wait_for_cause(Cause::DestinationUnavailable).await;
             let problem = run.replicas[0].readiness().unwrap().unwrap_err();
             assert!(problem.detail.contains(DEAD_LETTER_TOPIC), "{problem:?}");
             run.create_topic(DEAD_LETTER_TOPIC);

@@ -15,18 +15,20 @@ const OPTIONS: Options = Options::new(Source::Wal, Sink::Kafka);
 #[test]
 fn event_in_flight_is_neither_confirmed_nor_resent_after_a_lost_connection() {
     check(OPTIONS, &[Fault::Disconnect], async |run| {
+        run.start(0);
+        run.deliver(&[event("k")]).await;
+
         // The broker stores the event, and withholds its acknowledgement.
         run.broker.lock().throttled_until = Some(Instant::now() + Duration::from_secs(4));
         run.commit(&[event("k")]).await;
-        run.start(0);
-        let is_stored = || run.stored("claims") == [0];
+        let is_stored = || run.stored("claims") == [0, 1];
         run.wait_until("the event is stored", is_stored).await;
         run.database.network().shut_down(Duration::ZERO);
         run.commit(&[event("k")]).await;
         sleep(Duration::from_secs(3)).await;
-        assert_eq!(run.database.pending(), [0, 1]);
+        assert_eq!(run.database.pending(), [1, 2]);
         run.finish().await;
-        assert_eq!(run.stored("claims"), [0, 1]);
+        assert_eq!(run.stored("claims"), [0, 1, 2]);
     });
 }
 

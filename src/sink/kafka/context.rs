@@ -23,12 +23,23 @@ use super::auto_create::CreationErrors;
 use super::partitions::OrderedPartitioner;
 use super::throttle::Throttles;
 use super::transactions::lookups;
-use super::{DeliveryFailure, from_opaque};
-use crate::model::{BrokerStatistics, Cause, ClientStatistics, RateLimit};
-use crate::sink::{DeliveryReport, Reports, Silence};
+use crate::clock;
+use crate::model::{BrokerStatistics, Cause, ClientStatistics, RateLimit, Sequence};
+use crate::sink::{DeliveryFailure, DeliveryReport, Reports, Silence};
+
+#[cfg(not(target_pointer_width = "64"))]
+compile_error!("a sequence number must fit in librdkafka's opaque pointer");
+
+pub(super) fn to_opaque(sequence: Sequence) -> usize {
+    sequence.0 as usize
+}
+
+pub(super) fn from_opaque(opaque: usize) -> Sequence {
+    Sequence(opaque as u64)
+}
 
 /// The producer context, which receives delivery reports and errors from librdkafka.
-pub(super) struct DeliveryContext {
+pub(crate) struct DeliveryContext {
     pub(super) partitions: OrderedPartitioner,
     /// Whether a missing topic may be created, by the brokers or with `topic.creation.*`.
     pub(super) can_create_topics: bool,
@@ -41,7 +52,7 @@ pub(super) struct DeliveryContext {
     has_offsets: AtomicBool,
     /// See [`lookups::are_all_dropped`].
     are_lookups_dropped: AtomicBool,
-    reports: Arc<Reports>,
+    pub(super) reports: Arc<Reports>,
     errors: Mutex<ClientErrors>,
     /// The first topic to which a record was delivered.
     topic: OnceLock<String>,
@@ -91,6 +102,30 @@ impl DeliveryContext {
             topic: OnceLock::new(),
             span: Span::current(),
         }
+    }
+
+    /// Handles the report of a record, which has its offset if it was delivered.
+    pub(crate) fn on_report(
+        &self,
+        opaque: usize,
+        topic: &str,
+        partition: i32,
+        offset: Result<i64, &KafkaError>,
+    ) {
+        let outcome = match offset {
+            Ok(offset) => {
+                self.topic.get_or_init(|| topic.to_owned());
+                self.are_statistics_outdated.store(true, Ordering::Relaxed);
+                self.partitions.on_delivered(topic, partition);
+                self.check_acknowledged(offset)
+            }
+            Err(error) => Err(self.record_failure(error, topic, partition)),
+        };
+
+        self.reports.put(DeliveryReport {
+            sequence: from_opaque(opaque),
+            outcome,
+        });
     }
 
     /// Checks that a broker acknowledged the record. A missing offset means that the client
@@ -204,7 +239,7 @@ impl ClientErrors {
     /// Records an error message if it refers to a broker.
     fn record_broker_error(&mut self, reason: &str) {
         if let Some(broker) = broker(reason) {
-            let text = (reason.to_owned(), Instant::now());
+            let text = (reason.to_owned(), clock::now());
             self.broker_errors.insert(broker.to_owned(), text);
             self.last_broker_error = Some(reason.to_owned());
         }
@@ -254,22 +289,11 @@ impl ProducerContext<OrderedPartitioner> for DeliveryContext {
     type DeliveryOpaque = usize;
 
     fn delivery(&self, result: &DeliveryResult<'_>, opaque: usize) {
-        let outcome = match result {
-            Ok(message) => {
-                self.topic.get_or_init(|| message.topic().to_owned());
-                self.are_statistics_outdated.store(true, Ordering::Relaxed);
-                let partition = message.partition();
-                self.partitions.on_delivered(message.topic(), partition);
-                self.check_acknowledged(message.offset())
-            }
-            Err((error, message)) => {
-                Err(self.record_failure(error, message.topic(), message.partition()))
-            }
+        let (message, offset) = match result {
+            Ok(message) => (message, Ok(message.offset())),
+            Err((error, message)) => (message, Err(error)),
         };
-        self.reports.put(DeliveryReport {
-            sequence: from_opaque(opaque),
-            outcome,
-        });
+        self.on_report(opaque, message.topic(), message.partition(), offset);
     }
 
     fn get_custom_partitioner(&self) -> Option<&OrderedPartitioner> {
@@ -412,7 +436,7 @@ impl ClientContext for DeliveryContext {
             _ => errors.last_broker_error = Some(reason.to_owned()),
         }
         self.reports.request_fatal_error_check();
-        if code != RDKafkaErrorCode::AllBrokersDown && errors.should_log(code, Instant::now()) {
+        if code != RDKafkaErrorCode::AllBrokersDown && errors.should_log(code, clock::now()) {
             tracing::info!(error = %code, "Kafka client error: {reason}. Retrying.");
         }
     }

@@ -10,7 +10,8 @@ use rdkafka::metadata::{Metadata, MetadataPartition, MetadataTopic};
 use rdkafka::producer::Producer;
 
 use super::access::KafkaClientSettings;
-use super::{DeliveryFailure, KafkaProducer, inspect};
+use super::{KafkaProducer, inspect};
+use crate::sink::DeliveryFailure;
 
 /// The result of inspecting a topic, its leaders and the connections to them.
 enum Diagnosis {

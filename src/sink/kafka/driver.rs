@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use super::offset_topic::KafkaOffsetTopic;
 use super::read::KafkaReader;
 use super::transactions::KafkaTransactions;
-use super::{FixedPartition, KafkaOptions, KafkaSink, findings, inspect, settings, size};
+use super::{FixedPartition, KafkaOptions, OrderedProducer, findings, inspect, settings, size};
 use crate::model::{Finding, HostPort, OutgoingRecord, Partitioner};
 use crate::sink::{
     BrokerError, Capabilities, CheckScope, DeliveryFailure, DestinationLimit, Endpoint,
@@ -49,7 +49,7 @@ impl SinkDriver for KafkaOptions {
     }
 
     fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError> {
-        Ok(Box::new(KafkaSink::open(self, reports)?))
+        Ok(Box::new(OrderedProducer::open(self, None, reports)?))
     }
 
     async fn ready(&self) -> Result<(), SinkError> {

@@ -296,6 +296,4 @@ fn rank(code: RDKafkaErrorCode) -> FailureRank {
 }
 
 #[cfg(test)]
-pub(super) mod samples;
-#[cfg(test)]
 mod tests;

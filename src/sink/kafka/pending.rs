@@ -1,23 +1,21 @@
 //! Per-topic queues for records that cannot be passed to the client yet, or are being gathered.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use foldhash::HashMap;
 use rdkafka::message::OwnedHeaders;
 use rdkafka::producer::BaseRecord;
 
+use super::client::KafkaRecord;
 use super::partitions::OrderedPartitioner;
 use crate::model::OutgoingRecord;
 use crate::sink::SinkError;
 
 const MAX_GATHERED_BYTES: usize = 2048;
 
-/// A record in the form that the client accepts.
-pub(super) type KafkaRecord<'r> = BaseRecord<'r, [u8], [u8], usize>;
-
 /// Pending records, queued per topic so that each topic keeps its order without blocking others.
 pub(super) struct PendingRecords {
-    queues: HashMap<String, VecDeque<QueuedKafkaRecord>>,
+    /// Sorted, so that a simulated run releases the topics in the same order each time.
+    queues: BTreeMap<String, VecDeque<QueuedKafkaRecord>>,
     /// The maximum size of a value that is copied into a queue.
     max_value_bytes: usize,
 }
@@ -50,7 +48,7 @@ impl PendingRecords {
     /// Creates the queues for a client with the given `message.max.bytes`.
     pub(super) fn new(max_message_bytes: usize) -> Self {
         Self {
-            queues: HashMap::default(),
+            queues: BTreeMap::new(),
             max_value_bytes: max_message_bytes / 16,
         }
     }

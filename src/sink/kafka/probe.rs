@@ -11,9 +11,9 @@ use rdkafka::producer::Producer;
 use tokio::task::spawn_blocking;
 
 use super::access::KafkaClientSettings;
-use super::{DeliveryFailure, KafkaProducer, diagnosis, inspect};
+use super::{KafkaProducer, diagnosis, inspect};
 use crate::model::{Cause, Problem};
-use crate::sink::{Reports, Silence, SinkProbe};
+use crate::sink::{DeliveryFailure, Reports, Silence, SinkProbe};
 
 /// The number of topics and partitions above which the probe avoids requesting all metadata. At
 /// this size, the response is about 50 KB.

@@ -163,6 +163,8 @@ mod tests {
             ("linger.ms", "20"),
         ]);
         assert_eq!(config.get("acks"), Some("all"));
+        assert_eq!(config.get("enable.idempotence"), Some("true"));
+        assert_eq!(config.get("enable.gapless.guarantee"), Some("true"));
         assert_eq!(config.get("message.timeout.ms"), Some("0"));
         assert_eq!(config.get("linger.ms"), Some("20"));
     }

@@ -1,26 +1,42 @@
 //! Tests that use librdkafka's mock cluster to inject error codes and fatal producer errors.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::message::Message;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::{Headers, Message, OwnedMessage};
 use rdkafka::mocking::MockCluster;
-use rdkafka::producer::DefaultProducerContext;
+use rdkafka::producer::{BaseRecord, DefaultProducerContext};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
+use super::client::KafkaClient;
+use super::transactions::KafkaTransactions;
 use super::*;
-use crate::model::ErrorClass;
-use crate::sink::DeliveryReport;
-use crate::sink::RetryDelay;
+use crate::model::{ErrorClass, Header, OutgoingRecord, Sequence};
+use crate::sink::{
+    DeliveryFailure, DeliveryReport, PositionTopic, Reports, RetryDelay, SinkDriver, SinkError,
+    SinkProducer, TransactionControl, TransactionOptions,
+};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
+const RECORD: OutgoingRecord<'static> = OutgoingRecord {
+    topic: "t",
+    partition: None,
+    timestamp: None,
+    key: Some(b"k"),
+    value: None,
+    headers: &[],
+};
+
 struct Fixture {
     cluster: MockCluster<'static, DefaultProducerContext>,
+    options: KafkaOptions,
     reports: Arc<Reports>,
-    sink: KafkaSink,
+    sink: OrderedProducer<Librdkafka>,
     reported: Vec<DeliveryReport>,
 }
 
@@ -49,9 +65,10 @@ impl Fixture {
             placement: None,
             renewal: None,
         };
-        let sink = KafkaSink::open(&options, Arc::clone(&reports)).unwrap();
+        let sink = OrderedProducer::open(&options, None, Arc::clone(&reports)).unwrap();
         Self {
             cluster,
+            options,
             reports,
             sink,
             reported: Vec::new(),
@@ -63,17 +80,9 @@ impl Fixture {
     }
 
     fn enqueue_value(&mut self, sequence: u64, value: &[u8]) -> Result<(), SinkError> {
-        self.sink.enqueue(
-            Sequence(sequence),
-            &OutgoingRecord {
-                topic: "t",
-                partition: None,
-                timestamp: None,
-                key: Some(b"k"),
-                value: Some(value),
-                headers: &[],
-            },
-        )
+        let value = Some(value);
+        self.sink
+            .enqueue(Sequence(sequence), &OutgoingRecord { value, ..RECORD })
     }
 
     async fn wait_for_failure(&mut self) -> DeliveryFailure {
@@ -100,6 +109,44 @@ impl Fixture {
         tokio::time::timeout(TEST_TIMEOUT, wait)
             .await
             .expect("delivery reports should arrive");
+    }
+
+    /// Returns the records in a partition.
+    fn read(&self, topic: &str, partition: i32) -> Vec<OwnedMessage> {
+        let consumer: BaseConsumer = ClientConfig::new()
+            .set("bootstrap.servers", self.cluster.bootstrap_servers())
+            .set("group.id", "reader")
+            .create()
+            .unwrap();
+        let mut assignment = TopicPartitionList::new();
+        assignment
+            .add_partition_offset(topic, partition, Offset::Beginning)
+            .unwrap();
+        consumer.assign(&assignment).unwrap();
+
+        let (_, end) = consumer
+            .fetch_watermarks(topic, partition, TEST_TIMEOUT)
+            .unwrap();
+        let next = |_| {
+            consumer
+                .poll(TEST_TIMEOUT)
+                .expect("a record")
+                .unwrap()
+                .detach()
+        };
+        (0..end).map(next).collect()
+    }
+
+    /// Commits the open transaction, and returns whether that is reported as a success.
+    async fn commit(&mut self, transactions: &mut KafkaTransactions) -> bool {
+        transactions.start_commit();
+        while !self.reports.is_finished() {
+            if transactions.poll_commit() {
+                return true;
+            }
+            self.collect_reports().await;
+        }
+        transactions.poll_commit()
     }
 
     async fn collect_reports(&mut self) {
@@ -173,14 +220,141 @@ async fn gathered_records_are_not_sent_after_a_failure() {
     let failure = DeliveryFailure::from_deleted_topic("t");
     fixture.reports.fail_producer(failure);
     fixture.sink.send_gathered();
-    let partitions = &fixture.sink.producer.context().partitions;
-    let mut kept = Vec::new();
-    partitions.withdraw("t", None, Some(b"k"));
-    fixture.sink.pending.release(partitions, |record| {
-        kept.push(record.delivery_opaque);
-        Ok(())
+    assert!(matches!(fixture.enqueue(1), Err(SinkError::Full)));
+
+    // A purge would report any record that the client has.
+    fixture.sink.client().purge();
+    fixture.sink.poll();
+    assert_eq!(fixture.reports.pending_count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn queued_record_that_the_client_refuses_is_reported_as_failed() {
+    let mut fixture = Fixture::new(|_| {});
+    let misplaced = OutgoingRecord {
+        partition: Some(5),
+        ..RECORD
+    };
+
+    fixture.enqueue(0).unwrap();
+    fixture.sink.enqueue(Sequence(1), &misplaced).unwrap();
+    fixture.reported(2).await;
+
+    let failed = fixture
+        .reported
+        .iter()
+        .find(|report| report.outcome.is_err());
+    assert_eq!(failed.map(|report| report.sequence), Some(Sequence(1)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_producer_gives_up_its_records_although_the_client_lives_on() {
+    let mut fixture = Fixture::new(|cluster| cluster.broker_down(1).unwrap());
+    fixture.enqueue(0).unwrap();
+    let client = Arc::clone(&fixture.sink.client().producer);
+
+    drop(fixture.sink);
+
+    rdkafka::producer::Producer::flush(&*client, Duration::from_secs(10)).unwrap();
+    assert!(fixture.reports.is_finished());
+}
+
+/// The second record of each partition is queued while the first is in flight.
+#[tokio::test(flavor = "multi_thread")]
+async fn record_keeps_its_parts_and_its_own_partition_overrides_the_fixed_one() {
+    let mut fixture = Fixture::new(|cluster| cluster.create_topic("wide", 9, 1).unwrap());
+    fixture.options.placement = Some(FixedPartition::Partition(1));
+    let reports = Arc::clone(&fixture.reports);
+    fixture.sink = OrderedProducer::open(&fixture.options, None, reports).unwrap();
+
+    for (sequence, partition) in (0..).zip([None, None, Some(2), Some(2)]) {
+        let record = OutgoingRecord {
+            topic: "wide",
+            partition,
+            timestamp: Some(5),
+            key: Some(b"key"),
+            value: None,
+            headers: &[Header {
+                name: "id",
+                value: Some(b"7"),
+            }],
+        };
+        fixture.sink.enqueue(Sequence(sequence), &record).unwrap();
+    }
+    fixture.reported(4).await;
+
+    for partition in [1, 2] {
+        let stored = fixture.read("wide", partition);
+        assert_eq!(stored.len(), 2);
+        for record in stored {
+            let header = record.headers().unwrap().get(0);
+            assert_eq!((header.key, header.value), ("id", Some(&b"7"[..])));
+            assert_eq!((record.key(), record.payload()), (Some(&b"key"[..]), None));
+            assert_eq!(record.timestamp().to_millis(), Some(5));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_succeeds_only_once_the_coordinator_has_confirmed_it() {
+    use RDKafkaRespErr::*;
+    let mut fixture = Fixture::new(|_| {});
+    let options = TransactionOptions::new("relay".to_owned());
+    let reports = Arc::clone(&fixture.reports);
+    let (sink, mut transactions) =
+        KafkaTransactions::open(&fixture.options, &options, reports).unwrap();
+    fixture.sink = sink;
+    transactions.fence().await.unwrap();
+
+    // The first commit outlasts one blocking call.
+    for (sequence, errors, expected) in [
+        (
+            0,
+            &[RD_KAFKA_RESP_ERR_COORDINATOR_LOAD_IN_PROGRESS; 3][..],
+            true,
+        ),
+        (1, &[RD_KAFKA_RESP_ERR_INVALID_PRODUCER_EPOCH], false),
+    ] {
+        fixture.enqueue(sequence).unwrap();
+        fixture.reported(sequence as usize + 1).await;
+        fixture
+            .cluster
+            .request_errors(RDKafkaApiKey::EndTxn, errors);
+
+        let commit = tokio::time::timeout(TEST_TIMEOUT, fixture.commit(&mut transactions));
+        assert_eq!(commit.await, Ok(expected));
+        assert_eq!(fixture.reports.is_finished(), !expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_is_the_latest_value_of_its_key_and_an_error_is_not_its_absence() {
+    const DENIED: RDKafkaRespErr = RDKafkaRespErr::RD_KAFKA_RESP_ERR_TOPIC_AUTHORIZATION_FAILED;
+    let fixture = Fixture::new(|_| {});
+    let [own, other] = ["own", "other"].map(|key| {
+        let topic = PositionTopic {
+            name: "t".to_owned(),
+            key: key.into(),
+        };
+        fixture.options.offset_topic(topic).unwrap()
     });
-    assert_eq!(kept, [0]);
+
+    for value in ["old", "new"] {
+        own.write(value.into()).await.unwrap();
+    }
+    // These fill the first range that is searched.
+    for _ in 0..20 {
+        other.write("foreign".into()).await.unwrap();
+    }
+    let stored = own.read().await.unwrap().unwrap();
+    assert_eq!(stored.value, Some("new".into()));
+
+    fixture
+        .cluster
+        .request_errors(RDKafkaApiKey::Produce, &[DENIED]);
+    assert!(own.write("refused".into()).await.is_err());
+    fixture.cluster.topic_error("t", DENIED).unwrap();
+    assert!(own.read().await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -280,23 +454,12 @@ async fn assert_delivered_in_order(batch: &str, responses: &[RDKafkaRespErr]) ->
         let message = "no broker has acknowledged";
         assert!(failure.to_string().contains(message), "{failure}");
     }
-    let consumer: BaseConsumer = ClientConfig::new()
-        .set("bootstrap.servers", fixture.cluster.bootstrap_servers())
-        .set("group.id", "reader")
-        .create()
-        .unwrap();
-    let mut assignment = TopicPartitionList::new();
-    assignment
-        .add_partition_offset("t", 0, Offset::Beginning)
-        .unwrap();
-    consumer.assign(&assignment).unwrap();
-    let (_, end) = consumer.fetch_watermarks("t", 0, TEST_TIMEOUT).unwrap();
-    let values: Vec<Vec<u8>> = (0..end)
-        .map(|_| {
-            let message = consumer.poll(TEST_TIMEOUT).expect("a record").unwrap();
-            message.payload().unwrap().to_vec()
-        })
-        .collect();
+    let stored = fixture.read("t", 0);
+    let values = Vec::from_iter(
+        stored
+            .iter()
+            .map(|record| record.payload().unwrap().to_vec()),
+    );
     let expected: Vec<Vec<u8>> = (0..RECORD_COUNT)
         .map(|n| n.to_be_bytes().to_vec())
         .collect();

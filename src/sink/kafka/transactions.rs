@@ -24,7 +24,7 @@ use tokio::sync::oneshot::{self, error::TryRecvError};
 pub(super) use setup::probe_transactions;
 
 use super::access::KafkaClientSettings;
-use super::{KafkaProducer, KafkaSink, settings};
+use super::{KafkaProducer, Librdkafka, OrderedProducer, settings};
 use crate::sink::{
     DeliveryFailure, KafkaOptions, PositionTopic, Reports, SinkError, StoredValue,
     TransactionControl, TransactionOptions, TransactionSetupError,
@@ -64,12 +64,12 @@ impl KafkaTransactions {
         kafka: &KafkaOptions,
         options: &TransactionOptions,
         reports: Arc<Reports>,
-    ) -> Result<(KafkaSink, Self), SinkError> {
-        let sink = KafkaSink::open_with(kafka, Some(options), Arc::clone(&reports))?;
+    ) -> Result<(OrderedProducer<Librdkafka>, Self), SinkError> {
+        let sink = OrderedProducer::open(kafka, Some(options), Arc::clone(&reports))?;
         let transactions = Self {
-            producer: Arc::clone(&sink.producer),
+            producer: Arc::clone(&sink.client().producer),
             reports,
-            client_settings: sink.client_settings.clone(),
+            client_settings: sink.client().settings.clone(),
             kafka: kafka.clone(),
             options: options.clone(),
             commit: None,

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::volume::RecentVolume;
+use crate::model::scale_limit;
 
 /// A backlog is a busy stream whose transactions are already old when the server sends them.
 #[derive(Debug)]
@@ -16,7 +17,7 @@ impl BacklogDetector {
     const MIN_LAG: Duration = Duration::from_millis(500);
     /// The volume that makes a stream busy, equivalent to 500 KB/s. A quiet stream can seem to lag
     /// for good, if it is read from a standby whose clock is ahead.
-    const BUSY_BYTES: f64 = 125_000.0;
+    const BUSY_BYTES: usize = 125_000;
     const DECAY_TIME: Duration = Duration::from_millis(250);
 
     pub(super) const fn new(now: Instant) -> Self {
@@ -36,7 +37,7 @@ impl BacklogDetector {
     }
 
     pub(super) fn is_backlog(&self) -> bool {
-        self.is_behind && self.volume.bytes() >= Self::BUSY_BYTES
+        self.is_behind && self.volume.bytes() >= scale_limit(Self::BUSY_BYTES) as f64
     }
 }
 
@@ -52,7 +53,7 @@ mod tests {
         let mut stream = |lag, bytes_per_ms| {
             for _ in 0..2000 {
                 now += millis(1);
-                detector.on_read(bytes_per_ms, now);
+                detector.on_read(scale_limit(bytes_per_ms), now);
                 detector.on_message(lag);
             }
             detector.is_backlog()

@@ -10,7 +10,7 @@ use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, expired_locks};
 use crate::clock;
 use crate::config::PoisonPolicy;
-use crate::model::{Cause, ErrorClass, Problem, TopicName, quantity, scale_interval};
+use crate::model::{Cause, ErrorClass, Problem, TopicName, quantity, scale_interval, scale_limit};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Delivery, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::{EventSender, event_from_row};
@@ -52,7 +52,9 @@ impl PollLoop<'_, '_> {
             .delivery
             .is_transactional()
             .then(|| CommittedRows::new(table));
-        self.delivery.gather(rows.len() >= MIN_BACKLOG_ROWS);
+        // A single row is no backlog, even with the limits of a test.
+        let is_backlog = rows.len() >= scale_limit(MIN_BACKLOG_ROWS).max(2);
+        self.delivery.gather(is_backlog);
         for row in &rows {
             let key = table.key(row)?;
             if let Some(committed) = &mut committed {

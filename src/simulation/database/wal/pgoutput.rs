@@ -6,6 +6,7 @@ use super::facts::OUTBOXES;
 use super::state::{RECORD_BYTES, Transaction};
 use crate::model::Relation;
 use crate::simulation::oracle::Row;
+use crate::simulation::world::CURRENT;
 
 pub(super) const COPY_DONE: &[u8] = b"c\0\0\0\x04";
 
@@ -15,7 +16,16 @@ fn copy_data(fields: &[&[u8]]) -> Vec<u8> {
 }
 
 fn wal_data(start: u64, message: &[&[u8]]) -> Vec<u8> {
-    copy_data(&[b"w", &start.to_be_bytes(), &[0; 16], &message.concat()])
+    // The time of sending shows the relay how old the transaction is.
+    let world = CURRENT.with_borrow(std::sync::Weak::upgrade).unwrap();
+    let sent = (world.elapsed().as_micros() as i64).to_be_bytes();
+    copy_data(&[
+        b"w",
+        &start.to_be_bytes(),
+        &[0; 8],
+        &sent,
+        &message.concat(),
+    ])
 }
 
 pub(super) fn keepalive(position: u64, requests_reply: bool) -> Vec<u8> {

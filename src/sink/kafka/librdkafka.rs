@@ -1,0 +1,136 @@
+//! librdkafka's producer, with the helpers that look up and create its topics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rdkafka::config::FromClientConfigAndContext;
+use rdkafka::producer::{Producer, PurgeConfig};
+
+use super::access::KafkaClientSettings;
+use super::auto_create::AutoCreator;
+use super::client::{KafkaClient, KafkaRecord, Rejection};
+use super::context::DeliveryContext;
+use super::partitions::OrderedPartitioner;
+use super::producer::OrderedProducer;
+use super::topics::TopicCache;
+use super::{FixedPartition, KafkaOptions, KafkaProbe, KafkaProducer, settings};
+use crate::sink::{DeliveryFailure, Reports, SinkError, SinkProbe, TransactionOptions};
+
+/// The client for real brokers.
+pub(crate) struct Librdkafka {
+    pub(super) producer: Arc<KafkaProducer>,
+    pub(super) settings: KafkaClientSettings,
+    /// The topic cache, present if topics must be looked up or created before their first record.
+    topics: Option<Box<TopicCache>>,
+    /// Present unless `allow.auto.create.topics` is off.
+    auto_creator: Option<AutoCreator>,
+    options: KafkaOptions,
+}
+
+impl OrderedProducer<Librdkafka> {
+    /// Opens a producer, which writes in transactions if it has options for them.
+    ///
+    /// # Errors
+    /// Fails if the settings are invalid.
+    pub(crate) fn open(
+        options: &KafkaOptions,
+        transactions: Option<&TransactionOptions>,
+        reports: Arc<Reports>,
+    ) -> Result<Self, SinkError> {
+        let settings = KafkaClientSettings::load(options);
+
+        // Only this client may have the transactional ID, not those that share its settings.
+        let mut config = settings.config.clone();
+        if let Some(transactions) = transactions {
+            settings::enable_transactions(&mut config, transactions);
+        }
+
+        let auto_creator = settings::allows_auto_creation(options).then(AutoCreator::default);
+        let mut context = DeliveryContext::new(Arc::clone(&reports), settings.auth());
+        context.partitions = OrderedPartitioner::new(options.key_partitioner());
+        context.can_create_topics = auto_creator.is_some() || options.creation.is_some();
+        let producer = KafkaProducer::from_config_and_context(&config, context)
+            .map_err(|error| SinkError::Settings(error.to_string()))?;
+
+        let is_partitioned_by_key = matches!(options.placement, Some(FixedPartition::Key(_)));
+        let topics = (is_partitioned_by_key || options.creation.is_some()).then(|| {
+            let creation = options.creation.clone();
+            Box::new(TopicCache::new(settings.clone(), creation, reports))
+        });
+
+        let client = Librdkafka {
+            producer: Arc::new(producer),
+            settings,
+            topics,
+            auto_creator,
+            options: options.clone(),
+        };
+        Ok(Self::new(client, options.placement.clone()))
+    }
+
+    pub(crate) fn blocking_probe(&self) -> KafkaProbe {
+        self.client().blocking_probe()
+    }
+}
+
+impl Librdkafka {
+    fn blocking_probe(&self) -> KafkaProbe {
+        KafkaProbe::new(&self.producer, &self.context().reports, &self.settings)
+    }
+}
+
+impl KafkaClient for Librdkafka {
+    const HAS_THREADS: bool = true;
+
+    fn context(&self) -> &DeliveryContext {
+        self.producer.context()
+    }
+
+    fn max_message_bytes(&self) -> usize {
+        settings::max_message_bytes(&self.settings.config)
+    }
+
+    fn prepare_topic(&mut self, topic: &str) -> Option<i32> {
+        match &mut self.topics {
+            Some(topics) => topics.partitions(topic),
+            None => Some(0),
+        }
+    }
+
+    fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
+        let outcome = self.producer.send(record);
+        outcome.map_err(|(error, record)| (error, record.headers))
+    }
+
+    fn poll(&self) {
+        self.producer.poll(Duration::ZERO);
+    }
+
+    fn request_missing_topics(&mut self) {
+        if let Some(auto_creator) = &mut self.auto_creator {
+            auto_creator.poll(&self.producer, &self.settings);
+        }
+    }
+
+    fn purge(&self) {
+        self.producer
+            .purge(PurgeConfig::default().queue().inflight());
+    }
+
+    fn fatal_error(&self) -> Option<DeliveryFailure> {
+        let (code, reason) = self.producer.client().fatal_error()?;
+        Some(DeliveryFailure::from_producer_error(code, &reason))
+    }
+
+    fn has_new_credentials(&self) -> bool {
+        self.settings.has_new_credentials()
+    }
+
+    async fn size_limit(&self, topic: &str) -> Option<usize> {
+        super::fetch_record_size_limit(&self.options, topic).await
+    }
+
+    fn probe(&self) -> Arc<dyn SinkProbe> {
+        Arc::new(self.blocking_probe())
+    }
+}

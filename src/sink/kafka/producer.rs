@@ -1,0 +1,242 @@
+//! The Kafka producer, which decides when each record is passed to the client.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::{Header, OwnedHeaders};
+
+use super::client::{KafkaClient, KafkaRecord};
+use super::context::{from_opaque, to_opaque};
+use super::pending::PendingRecords;
+use super::{FixedPartition, partition_of};
+use crate::model::{OutgoingRecord, Sequence};
+use crate::sink::producer::drop_in_background;
+use crate::sink::{DeliveryFailure, DeliveryReport, Reports, SinkError, SinkProbe, SinkProducer};
+
+/// One generation of the Kafka producer. When a record fails permanently, the producer is dropped
+/// and replaced, because records queued after the failed one must not overtake it (rule R3).
+pub(crate) struct OrderedProducer<C: KafkaClient> {
+    client: C,
+    reports: Arc<Reports>,
+    placement: Option<FixedPartition>,
+    pending: PendingRecords,
+    /// Whether records are queued even if they could be sent. The client starts a request as soon as
+    /// it has a record, so its batches grow only if it gets a topic's records together.
+    is_gathering: bool,
+}
+
+impl<C: KafkaClient> OrderedProducer<C> {
+    pub(crate) fn new(client: C, placement: Option<FixedPartition>) -> Self {
+        Self {
+            reports: Arc::clone(&client.context().reports),
+            placement,
+            pending: PendingRecords::new(client.max_message_bytes()),
+            is_gathering: false,
+            client,
+        }
+    }
+
+    pub(crate) const fn client(&self) -> &C {
+        &self.client
+    }
+
+    /// Returns the partition for all records of a topic, if the options select one.
+    fn fixed_partition(&self, partition_count: i32) -> Option<i32> {
+        match self.placement.as_ref()? {
+            FixedPartition::Partition(partition) => Some(*partition),
+            FixedPartition::Key(key) => {
+                let count = u32::try_from(partition_count).unwrap_or_default();
+                i32::try_from(partition_of(key.as_bytes(), count)?).ok()
+            }
+        }
+    }
+
+    /// Passes the queued records to the client, as far as their order allows.
+    fn release_pending(&mut self) {
+        let partitions = &self.client.context().partitions;
+        self.pending.release(partitions, |outgoing| {
+            // Nothing may follow a record that has failed (rule R3).
+            if self.reports.is_finished() {
+                return Err(outgoing.headers);
+            }
+
+            let sequence = from_opaque(outgoing.delivery_opaque);
+            match send(&self.client, outgoing) {
+                Ok(()) => Ok(()),
+                Err((SinkError::Refused(failure), _)) => {
+                    let outcome = Err(failure);
+                    self.reports.put(DeliveryReport { sequence, outcome });
+                    Ok(())
+                }
+                Err((_, headers)) => Err(headers),
+            }
+        });
+    }
+}
+
+#[async_trait]
+impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
+    fn enqueue(
+        &mut self,
+        sequence: Sequence,
+        record: &OutgoingRecord<'_>,
+    ) -> Result<(), SinkError> {
+        let should_gather = self.is_gathering && self.pending.can_gather(record);
+        if self.is_gathering && !should_gather {
+            self.release_pending();
+        }
+
+        if self.reports.is_finished() {
+            return Err(SinkError::Full);
+        }
+        let Some(partition_count) = self.client.prepare_topic(record.topic) else {
+            return Err(SinkError::Full);
+        };
+
+        let partition = record
+            .partition
+            .or_else(|| self.fixed_partition(partition_count));
+        let outgoing = to_kafka_record(sequence, record, partition);
+        let partitions = &self.client.context().partitions;
+        match self
+            .pending
+            .admit_or_queue(outgoing, partitions, should_gather)?
+        {
+            Some(outgoing) => send(&self.client, outgoing).map_err(|(error, _)| error),
+            None => Ok(()),
+        }
+    }
+
+    fn gather(&mut self) {
+        self.is_gathering = true;
+    }
+
+    fn send_gathered(&mut self) {
+        self.is_gathering = false;
+        self.release_pending();
+    }
+
+    fn poll(&mut self) {
+        // Each poll handles one event, which contains the reports of an entire batch.
+        loop {
+            let previous_count = self.reports.pending_count();
+            self.client.poll();
+            if self.reports.pending_count() == previous_count {
+                break;
+            }
+        }
+
+        if self.reports.is_finished() {
+            return;
+        }
+        if !self.is_gathering {
+            self.release_pending();
+        }
+        self.client.request_missing_topics();
+    }
+
+    fn terminal_failure(&self) -> Option<DeliveryFailure> {
+        if self.client.has_new_credentials() {
+            self.reports
+                .fail_producer(DeliveryFailure::from_producer_error(
+                    RDKafkaErrorCode::Inconsistent,
+                    "the brokers rejected the current credentials, and new credentials are available",
+                ));
+        }
+        if self.reports.take_fatal_error_check()
+            && let Some(failure) = self.client.fatal_error()
+        {
+            self.reports.fail_producer(failure);
+        }
+
+        self.reports.terminal_failure()
+    }
+
+    fn is_topic_unavailable(&self, topic: &str) -> bool {
+        self.reports.has_cluster_id()
+            && self.reports.connection_error().is_none()
+            && self.client.context().partitions.is_unresolved(topic)
+    }
+
+    async fn size_limit(&self, topic: &str) -> Option<usize> {
+        self.client.size_limit(topic).await
+    }
+
+    fn probe(&self) -> Option<Arc<dyn SinkProbe>> {
+        Some(self.client.probe())
+    }
+
+    async fn close(self: Box<Self>) {
+        if C::HAS_THREADS {
+            drop_in_background(self).await;
+        }
+    }
+}
+
+impl<C: KafkaClient> Drop for OrderedProducer<C> {
+    /// Purges queued records. A running probe can briefly keep the client alive, and the client
+    /// must not send records that the next producer will resend (rule R3).
+    fn drop(&mut self) {
+        self.client.purge();
+    }
+}
+
+fn to_kafka_record<'r>(
+    sequence: Sequence,
+    record: &OutgoingRecord<'r>,
+    partition: Option<i32>,
+) -> KafkaRecord<'r> {
+    let mut headers = OwnedHeaders::new_with_capacity(record.headers.len());
+    for header in record.headers {
+        headers = headers.insert(Header {
+            key: header.name,
+            value: header.value,
+        });
+    }
+
+    KafkaRecord {
+        topic: record.topic,
+        partition,
+        payload: record.value,
+        key: record.key,
+        // Without a timestamp, the client uses the enqueue time, like Debezium's `ts_ms`.
+        // librdkafka treats 0 as unset.
+        timestamp: record.timestamp.map(|time| time.max(1)),
+        headers: Some(headers),
+        delivery_opaque: to_opaque(sequence),
+    }
+}
+
+/// Passes an admitted record to the client. An error returns the record's headers.
+fn send(
+    client: &impl KafkaClient,
+    record: KafkaRecord<'_>,
+) -> Result<(), (SinkError, Option<OwnedHeaders>)> {
+    let KafkaRecord {
+        topic,
+        partition,
+        key,
+        ..
+    } = record;
+
+    client.produce(record).map_err(|(error, headers)| {
+        let context = client.context();
+        context.partitions.withdraw(topic, partition, key);
+
+        let error = match error {
+            // After a fatal error, the error callback reports the cause.
+            KafkaError::MessageProduction(
+                RDKafkaErrorCode::QueueFull | RDKafkaErrorCode::Fatal,
+            ) => SinkError::Full,
+            // The client remembers that the topic was missing, which a new one does not.
+            KafkaError::MessageProduction(RDKafkaErrorCode::UnknownTopic)
+                if context.can_create_topics =>
+            {
+                SinkError::Refused(DeliveryFailure::from_deleted_topic(topic))
+            }
+            other => SinkError::Refused(DeliveryFailure::from_record_error(&other, topic)),
+        };
+        (error, headers)
+    })
+}
