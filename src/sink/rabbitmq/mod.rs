@@ -17,6 +17,8 @@ mod message;
 mod options;
 mod returns;
 mod round;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::sync::Arc;
