@@ -1,5 +1,6 @@
 //! The seeds that every change must pass, and scripted cases.
 
+mod backlogs;
 mod blocked_rows;
 mod contract;
 mod deletion;

@@ -6,6 +6,7 @@ use super::*;
 use crate::model::{Begin, Cause, Lsn, OutgoingRecord, Problem, Timestamp, Xid};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::sink::KafkaOptions;
+use crate::source::postgres::SystemIdentity;
 
 pub(super) const LIMITS: DeliveryOptions = DeliveryOptions {
     max_queue_size: 10,
@@ -113,6 +114,25 @@ fn acknowledge(delivery: &mut Delivery, sequence: u64) -> Result<(), Failure> {
     let report = DeliveryReport::delivered(Sequence(sequence));
     delivery.reports.put(report);
     delivery.collect()
+}
+
+#[tokio::test]
+async fn positions_of_an_earlier_timeline_are_not_confirmed() {
+    let on_timeline = |timeline| SystemIdentity {
+        system_id: "7".to_owned(),
+        timeline,
+        wal_end: Lsn::new(1000),
+    };
+    let mut delivery = open_delivery().await;
+    delivery.on_connected(on_timeline(1));
+    let mut delivery = with_one_event(delivery, 100);
+
+    delivery.on_disconnected();
+    delivery.on_connected(on_timeline(2));
+    acknowledge(&mut delivery, 0).unwrap();
+
+    assert_eq!(delivery.confirmed(), ConfirmedLsn::NONE);
+    delivery.close().await;
 }
 
 #[tokio::test]

@@ -114,6 +114,7 @@ fn invalid_acknowledgement_stops_all_confirmation() {
             window.acknowledge(Sequence(report)),
             Err(AckError(Sequence(report)))
         );
+        assert!(!window.acknowledgements().any(|is_trusted| is_trusted));
         window.acknowledge(sequences[1]).unwrap();
         drop(transaction(&mut window, 0, 20));
         assert_eq!(confirmed(&window), 0);
