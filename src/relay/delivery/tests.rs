@@ -135,6 +135,28 @@ async fn positions_of_an_earlier_timeline_are_not_confirmed() {
     delivery.close().await;
 }
 
+/// Its rejection would end the producer, and with it the earlier records.
+#[tokio::test]
+async fn suspect_is_not_sent_while_earlier_records_are_in_flight() {
+    struct GiveUp;
+
+    impl WaitStrategy for GiveUp {
+        async fn wait(&mut self, _: &mut Delivery) -> Result<(), Failure> {
+            Err(Failure::Overdue)
+        }
+    }
+
+    let mut delivery = with_one_event(open_delivery().await, 100);
+    delivery.begin_rows(Timestamp(0)).unwrap();
+    delivery.isolate_next(1);
+
+    let outcome = delivery.send(&RECORD, &mut GiveUp).await;
+
+    assert!(matches!(outcome, Err(Failure::Overdue)));
+    assert_eq!(delivery.in_flight(), 1);
+    delivery.close().await;
+}
+
 #[tokio::test]
 async fn next_producer_continues_after_the_acknowledged_prefix() {
     let status = Monitor::new("2").connector(ConnectorInfo::named("test"));
