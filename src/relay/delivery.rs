@@ -52,7 +52,7 @@ use tokio::task::JoinSet;
 use super::error::Failure;
 use crate::clock;
 use crate::config::DeliveryOptions;
-use crate::model::{Confirmed, ConfirmedLsn, Problem, RateLimit, Sequence};
+use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, RateLimit, Sequence};
 use crate::ops::ConnectorStatus;
 use crate::sink::{DeliveryReport, Reports, SinkDriver, SinkProducer, SizeLimits};
 use crate::translate::avro::SchemaCache;
@@ -208,9 +208,15 @@ impl Delivery {
             .map(|(topic, since)| (&**topic, since))
     }
 
-    /// See [`SinkProducer::is_topic_unavailable`].
+    /// See [`SinkProducer::is_topic_unavailable`]. A client cannot find any topic while the brokers
+    /// are silent, and the records for other topics may then be stored without an acknowledgement.
     pub(super) fn is_topic_unavailable(&self, topic: &str) -> bool {
-        self.sink.is_topic_unavailable(topic)
+        let cause = self.stall_reason.reason().map(|reason| reason.cause);
+        let are_brokers_silent = matches!(
+            cause,
+            Some(Cause::BrokerUnavailable | Cause::BrokerThrottling)
+        );
+        !are_brokers_silent && self.sink.is_topic_unavailable(topic)
     }
 
     /// Returns for each record in flight, oldest first, whether the broker has acknowledged it.

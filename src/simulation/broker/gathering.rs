@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use super::BrokerAccess;
 use super::client::Client;
 use crate::model::{OutgoingRecord, Sequence};
+use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::options::Source;
 use crate::sink::kafka::OrderedProducer;
@@ -59,7 +60,12 @@ impl SinkProducer for WatchedProducer {
     }
 
     fn is_topic_unavailable(&self, topic: &str) -> bool {
-        self.0.is_topic_unavailable(topic)
+        // The producer cannot tell a missing topic from one whose lookup takes many seconds.
+        let is_unavailable = self.0.is_topic_unavailable(topic);
+        if is_unavailable {
+            self.0.client().access.world().on_cause(Fault::MissingTopic);
+        }
+        is_unavailable
     }
 
     async fn size_limit(&self, topic: &str) -> Option<usize> {

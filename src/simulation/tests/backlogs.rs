@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
-use super::script::{SOURCES, TABLE, connectors, oversized, seconds};
+use super::script::{SOURCES, TABLE, connectors, oversized, routed, seconds};
 use super::{check, event};
 use crate::simulation::fault::Fault;
 use crate::simulation::options::{Options, Sink, Source};
@@ -38,6 +38,23 @@ fn no_event_overtakes_the_refused_first_record_of_a_partition() {
             assert!(run.stored("claims").is_empty());
         });
     }
+}
+
+/// Withdrawing the record for that topic would also duplicate the other, which the broker has stored.
+#[test]
+fn topic_is_not_taken_for_missing_while_the_broker_is_silent() {
+    check(
+        Options::new(TABLE, Sink::Kafka),
+        &[Fault::Throttling],
+        async |run| {
+            run.start(0);
+            run.deliver(&[event("k")]).await;
+
+            run.broker.lock().throttled_until = Some(Instant::now() + Duration::from_secs(19));
+            run.deliver(&[routed("policies", "p"), event("k")]).await;
+            run.finish().await;
+        },
+    );
 }
 
 /// The new transactions have lower positions than the last one in Kafka, and are skipped at first.
