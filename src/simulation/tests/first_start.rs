@@ -64,27 +64,52 @@ fn rows_of_a_new_outbox_still_come_first_after_a_crash() {
 }
 
 #[test]
-fn no_data_leaves_out_only_the_rows_from_before_a_table_was_listed() {
+fn backfill_is_repeated_if_only_its_own_connection_is_lost() {
     let options = Options {
-        has_snapshot: false,
-        tables: 2,
-        listing: Listing::First,
+        max_events: 1,
+        batch_size: 1,
         ..RUNNING
     };
-    check(options, &[], async |run| {
-        run.commit(&[in_second_table("b")]).await;
+    check(options, &[Fault::Crash], async |run| {
         run.start(0);
         run.deliver(&[event("a")]).await;
-        // The connector's periodic checks find out when the table was not listed yet.
-        seconds(30).await;
-        run.stop().await;
+        run.set_broker_down(true);
+        run.commit(&vec![in_second_table("b"); 4]).await;
+        run.wait_for_milestone(Milestone::Backfill).await;
+        seconds(1).await;
 
-        run.list(Listing::Both);
-        run.commit(&[in_second_table("b")]).await;
-        run.start(0);
+        let links = run.database.network().links_of(&run.instance().process);
+        links.last().unwrap().close();
+        run.set_broker_down(false);
         run.finish().await;
-        assert_eq!(run.stored("claims"), [1, 2]);
+        assert_eq!(run.first_copies("claims"), [0, 1, 2, 3, 4]);
     });
+}
+
+#[test]
+fn only_no_data_leaves_out_the_rows_from_before_a_table_was_listed() {
+    for (has_snapshot, expected) in [(true, &[1, 0, 2][..]), (false, &[1, 2])] {
+        let options = Options {
+            has_snapshot,
+            tables: 2,
+            listing: Listing::First,
+            ..RUNNING
+        };
+        check(options, &[], async |run| {
+            run.commit(&[in_second_table("b")]).await;
+            run.start(0);
+            run.deliver(&[event("a")]).await;
+            // The connector's periodic checks find out when the table was not listed yet.
+            seconds(30).await;
+            run.stop().await;
+
+            run.list(Listing::Both);
+            run.commit(&[in_second_table("b")]).await;
+            run.start(0);
+            run.finish().await;
+            assert_eq!(run.stored("claims"), expected);
+        });
+    }
 }
 
 /// The server's first keepalive can be at a position before the slot's.

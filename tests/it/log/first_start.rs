@@ -16,6 +16,16 @@ async fn publication_flags(database: &TestDatabase) -> Option<String> {
         .await
 }
 
+/// Waits until the server shows a slot, which is not complete while an earlier transaction is open.
+async fn wait_for_slot_creation(database: &TestDatabase) {
+    eventually("the slot is being created", async || {
+        let slots =
+            "SELECT max(1)::text FROM pg_replication_slots WHERE database = current_database()";
+        database.query_text(slots).await
+    })
+    .await;
+}
+
 /// Returns a statement that inserts `count` claim events in one transaction.
 fn insert_claims_sql(count: usize) -> String {
     format!(
@@ -110,12 +120,7 @@ async fn events_committed_during_slot_creation_are_delivered() {
         .await
         .expect("failed to open a transaction");
     let outboxd = setup.spawn();
-    eventually("the slot is being created", async || {
-        let slots =
-            "SELECT max(1)::text FROM pg_replication_slots WHERE database = current_database()";
-        database.query_text(slots).await
-    })
-    .await;
+    wait_for_slot_creation(&database).await;
     database.insert_event("CLM-2", "{}").await;
     session
         .batch_execute("COMMIT")
@@ -129,6 +134,31 @@ async fn events_committed_during_slot_creation_are_delivered() {
     let mut keys: Vec<String> = records.iter().map(|record| record.key_text()).collect();
     keys.sort_unstable();
     assert_eq!(keys, ["CLM-1", "CLM-2", "CLM-3"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn table_created_while_the_snapshot_waits_is_part_of_it() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    database
+        .execute(&format!("CREATE PUBLICATION {name} FOR ALL TABLES"))
+        .await;
+    let mut setup = Setup::new(&database);
+    setup.set("snapshot.mode", "initial");
+    setup.set("table.include.list", "public.outbox,public.late_outbox");
+
+    let migration = database.open_session().await;
+    let create = "BEGIN; CREATE TABLE late_outbox (LIKE outbox INCLUDING ALL);
+                  GRANT SELECT ON late_outbox TO PUBLIC;
+                  INSERT INTO late_outbox (id, aggregate_type, aggregate_id, type, payload)
+                  VALUES (gen_random_uuid(), 'claim', 'CLM-1', 'T', '{}')";
+    migration.batch_execute(create).await.unwrap();
+    let outboxd = setup.spawn();
+    wait_for_slot_creation(&database).await;
+    migration.batch_execute("COMMIT").await.unwrap();
+
+    outboxd.wait_until_reading().await;
+    assert_eq!(delivered_keys(&database), ["CLM-1"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
