@@ -189,6 +189,11 @@ impl Oracle {
         (event.is_owed, event.max_deliveries) = (true, event.max_deliveries + 1);
     }
 
+    /// Records that an event is sent without a transaction, so that any fault can duplicate it.
+    pub(super) fn on_sent_at_least_once(&mut self, number: EventNumber) {
+        self.events[number].max_deliveries = usize::MAX / 2;
+    }
+
     /// Records that a fault has taken effect after which any event may be duplicated.
     pub(super) fn allow_duplicates(&mut self) {
         self.promises.has_no_duplicates = false;

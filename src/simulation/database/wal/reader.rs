@@ -8,6 +8,7 @@ use super::facts::index_of;
 use super::session::CatalogSession;
 use crate::model::{Lsn, SlotName};
 use crate::simulation::milestone::Milestone;
+use crate::simulation::options::Sink;
 use crate::simulation::oracle::Row;
 use crate::source::DatabaseError;
 use crate::source::postgres::{SlotReader, SlotSession, SlotSnapshot};
@@ -92,9 +93,16 @@ impl TableReader for Reader {
 
     async fn fetch(&self, _: &mut FetchSize) -> Result<Vec<StoredRow>, DatabaseError> {
         self.round_trip().await?;
-        let mut rows = self.unfetched.lock();
-        let count = rows.len().min(self.session.world().options.batch_size);
-        Ok(rows.drain(..count).map(|row| to_stored(&row)).collect())
+
+        let world = self.session.world();
+        let mut unfetched = self.unfetched.lock();
+        let count = unfetched.len().min(world.options.batch_size);
+        let rows = Vec::from_iter(unfetched.drain(..count));
+        if world.options.sink == Sink::ExactlyOnce {
+            rows.iter()
+                .for_each(|row| world.oracle().on_sent_at_least_once(row.number));
+        }
+        Ok(rows.iter().map(to_stored).collect())
     }
 }
 
