@@ -105,6 +105,7 @@ fn help_lists_every_environment_variable() {
         "OUTBOXD_TEST_REMOTE_CLIENTS",
         "OUTBOXD_TEST_UPDATE_SNAPSHOTS",
         "OUTBOXD_TEST_SIMULATION_SEEDS",
+        "OUTBOXD_TEST_WORKER_SEEDS",
         "AWS_MSK_IAM",
         "AZURE_CLIENT_CERTIFICATE_PATH",
     ] {
