@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage docs lint bench micro image image-test install-test release
+.PHONY: help build demo test test-all stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -103,6 +103,9 @@ gaps: ## checks gap detection in CASES=300 combinations of tables, topics and in
 
 coverage: ## prints the share of lines that the unit and functional tests reach; not part of CI
 	@dev/coverage
+
+mutants: ## lists small changes to the code that no unit test notices: SAMPLE=20 (or all) in the files of the rules, or in the lines that differ from DIFF=commit; not part of CI
+	@dev/mutants $(if $(DIFF),--diff $(DIFF)) $(if $(SAMPLE),--sample $(SAMPLE))
 
 docs: ## regenerates the pages of options, commands, metrics and causes in docs/reference
 	@OUTBOXD_TEST_UPDATE_SNAPSHOTS=1 dev/unit cli::reference
