@@ -74,6 +74,15 @@ impl Tracker {
         if !is_free || is_stored || slot.confirmed > anchor.confirmed {
             return None;
         }
+
+        // With the new server's statistics, the next process would not notice the failover, and would
+        // trust a position and transaction ids that are being used again.
+        let has_lost_position = anchor.reads.since != now.reads.since
+            && now.recovery_end.is_some_and(|end| end < anchor.confirmed);
+        if has_lost_position {
+            return None;
+        }
+
         let is_vouched =
             !self.is_unpublished && self.fingerprint.as_ref() == Some(&publication.fingerprint);
         let mut mark = self.mark_before(anchor.confirmed);

@@ -488,3 +488,24 @@ fn delivery_explains_no_gap_that_has_another_cause() {
         assert!(!is_explained(&server, 0, u64::MAX));
     }
 }
+
+#[test]
+fn stop_after_a_failover_stores_no_position_that_the_new_server_lacks() {
+    let mut server = Server::new(true);
+    let fork = server.now.clone();
+    let mut first = server.run();
+    first.on_disconnected(server.slot().confirmed);
+
+    server.now = fork;
+    server.fail_over();
+    server.stop(first);
+
+    let missed = server.commit();
+    for _ in 0..5 {
+        server.commit();
+    }
+    server.advance_slot();
+    let mut second = process(2);
+    assert_eq!(server.observe(&mut second, START), [false]);
+    assert!(second.gaps().all(|gap| gap.since.may_precede(missed)));
+}
