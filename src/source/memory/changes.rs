@@ -118,6 +118,14 @@ impl LogState {
         })
     }
 
+    /// Returns the position at which reading resumes after a gap. A snapshot that is due stays so.
+    fn after_gap(&self) -> SourcePosition {
+        if self.accepts_gaps {
+            return self.start(true);
+        }
+        SourcePosition::new(Offset(self.removed, self.is_snapshot_due))
+    }
+
     fn table_of(&self, [id, ..]: &[String; 4]) -> usize {
         usize::from(self.second_table.iter().flatten().any(|other| other == id))
     }
@@ -291,7 +299,7 @@ impl ChangeSession for MemoryLogSession {
             findings: Vec::new(),
             gap: stored.filter(|it| *it < state.removed).map(|it| LogGap {
                 obstacle: obstacle(it),
-                resume: state.start(state.accepts_gaps || state.is_snapshot_due),
+                resume: state.after_gap(),
                 is_accepted: state.accepts_gaps,
             }),
         })
@@ -360,9 +368,8 @@ impl ChangeSession for MemoryLogSession {
             state.events_read += events.count() * usize::from(self.has_claim);
             changes
         })?;
-        self.next = next;
         Ok(Batch {
-            has_more: !changes.is_empty(),
+            has_more: std::mem::replace(&mut self.next, next) != next,
             changes,
             findings,
         })
