@@ -162,6 +162,33 @@ async fn table_created_while_the_snapshot_waits_is_part_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_slot_name_is_a_first_start_with_the_tables_that_are_listed_then() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    database
+        .execute(&format!(
+            "CREATE PUBLICATION {name} FOR ALL TABLES;
+             CREATE TABLE other_outbox (LIKE outbox INCLUDING ALL);
+             GRANT SELECT ON other_outbox TO PUBLIC;
+             INSERT INTO other_outbox (id, aggregate_type, aggregate_id, type, payload)
+             VALUES (gen_random_uuid(), 'claim', 'CLM-1', 'T', '{{}}')"
+        ))
+        .await;
+    let mut setup = Setup::new(&database);
+    setup.set("snapshot.mode", "initial");
+    assert_eq!(setup.start().await.stop().await, 0);
+    database.insert_event("CLM-2", "{}").await;
+
+    setup.set("slot.name", &format!("{name}_new"));
+    setup.set("table.include.list", "public.outbox,public.other_outbox");
+    assert_eq!(setup.start().await.stop().await, 0);
+
+    let mut keys = delivered_keys(&database);
+    keys.sort_unstable();
+    assert_eq!(keys, ["CLM-1", "CLM-2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn publication_autocreate_modes_match_debezium() {
     // `disabled` never creates the publication.
     let database = TestDatabase::with_outbox(Services::shared()).await;
