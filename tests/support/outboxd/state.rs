@@ -117,12 +117,18 @@ impl Outboxd {
         Some(problems.find(|problem| problem.cause == cause)?.detail)
     }
 
-    /// Like [`Self::wait_until_reading`], but panics at once if the connector has failed.
+    /// Waits until the first connector has begun to read. A pending event may have stopped it since,
+    /// and a lone connector that fails any earlier ends the process. One of several does not, so its
+    /// failure proves no start.
     pub(super) async fn wait_until_started(&self) {
         self.wait_while_running("the connector has started", async || {
-            let state = self.state().await?;
-            assert_ne!(state, State::Failed, "the connector failed as it started");
-            matches!(state, State::Streaming | State::Degraded).then_some(())
+            let connectors: Vec<Liveness> = self.list_connectors("/health/live").await;
+            let state = connectors.first()?.state;
+            assert!(
+                state != State::Failed || connectors.len() == 1,
+                "the connector failed as it started"
+            );
+            matches!(state, State::Streaming | State::Degraded | State::Failed).then_some(())
         })
         .await;
     }
