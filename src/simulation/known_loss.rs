@@ -1,6 +1,6 @@
 //! The combinations in which outboxd still loses events.
 //!
-//! The random seeds excuse exactly the events that one of these hits. Scripts do not, and
+//! The random seeds excuse only the events that one of these can hit. Scripts do not, and
 //! `tests::known_losses` shows each loss. The fix for one removes its variant, and inverts its script.
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -191,6 +191,7 @@ impl Oracle {
 
     /// Records that an event is sent without a transaction, so that any fault can duplicate it.
     pub(super) fn on_sent_at_least_once(&mut self, number: EventNumber) {
+        // Later causes still add to it.
         self.events[number].max_deliveries = usize::MAX / 2;
     }
 

@@ -1,6 +1,7 @@
 //! The tables and the publication of the simulated PostgreSQL, and their changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::state::State;
 use crate::simulation::link::Link;
@@ -82,9 +83,7 @@ impl Catalog {
             .addition
             .take_if(|addition| addition.tables.contains(&table));
         if let Some(blocker) = blocker {
-            blocker
-                .link
-                .break_after(Default::default(), Default::default());
+            blocker.link.break_after(Duration::ZERO, Duration::ZERO);
         }
     }
 }
