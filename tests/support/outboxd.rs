@@ -251,8 +251,7 @@ impl Setup {
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Spawns `outboxd run` and waits until it is streaming. If a pending event will stop it, use
-    /// [`Self::spawn`] instead.
+    /// Spawns `outboxd run` and waits until a connector has begun to read.
     pub async fn start(&self) -> Outboxd {
         let outboxd = self.spawn();
         outboxd.wait_until_started().await;

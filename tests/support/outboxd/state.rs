@@ -117,18 +117,17 @@ impl Outboxd {
         Some(problems.find(|problem| problem.cause == cause)?.detail)
     }
 
-    /// Waits until the first connector has begun to read. A pending event may have stopped it since,
-    /// and a lone connector that fails any earlier ends the process. One of several does not, so its
-    /// failure proves no start.
+    /// Waits until a connector has begun to read. A pending event may have stopped it since, and a
+    /// lone connector that fails any earlier ends the process. One of several does not, so its failure
+    /// proves no start.
     pub(super) async fn wait_until_started(&self) {
-        self.wait_while_running("the connector has started", async || {
+        self.wait_while_running("a connector has started", async || {
             let connectors: Vec<Liveness> = self.list_connectors("/health/live").await;
-            let state = connectors.first()?.state;
-            assert!(
-                state != State::Failed || connectors.len() == 1,
-                "the connector failed as it started"
-            );
-            matches!(state, State::Streaming | State::Degraded | State::Failed).then_some(())
+            let has_started = |connector: &Liveness| match connector.state {
+                State::Failed => connectors.len() == 1,
+                state => matches!(state, State::Streaming | State::Degraded),
+            };
+            connectors.iter().any(has_started).then_some(())
         })
         .await;
     }
