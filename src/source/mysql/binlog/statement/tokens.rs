@@ -111,8 +111,8 @@ impl<'s> Iterator for Tokens<'s> {
         loop {
             match self.rest {
                 [] => return None,
-                [..=b' ', rest @ ..] => self.rest = rest,
-                [b'#', ..] | [b'-', b'-'] | [b'-', b'-', ..=b' ', ..] => {
+                [0..=b' ', rest @ ..] => self.rest = rest,
+                [b'#', ..] | [b'-', b'-'] | [b'-', b'-', 0..=b' ', ..] => {
                     self.take_while(|byte| byte != b'\n');
                 }
                 [b'/', b'*', b'!', rest @ ..] => {
