@@ -498,12 +498,12 @@ fn stop_after_a_failover_stores_no_position_that_the_new_server_lacks() {
 
     server.now = fork;
     server.fail_over();
-    server.stop(first);
-
     let missed = server.commit();
     for _ in 0..5 {
         server.commit();
     }
+    server.stop(first);
+
     server.advance_slot();
     let mut second = process(2);
     assert_eq!(server.observe(&mut second, START), [false]);
