@@ -1,6 +1,6 @@
 //! Reads the in-memory table like an SQL table whose key is a UUID that increases with time.
 
-use super::state::{COLUMNS, MemoryState, SessionId};
+use super::state::{COLUMNS, MemoryRow, MemoryState, SessionId};
 use crate::source::DatabaseError;
 use crate::source::poll::ordered::{PassCollector, RowVersion};
 use crate::source::poll::{Batch, Cursor, ReadRequest, Share, TableMapping};
@@ -19,13 +19,17 @@ impl MemoryState {
         let pass = cursor.take_pass();
         let horizon = pass.as_ref().map_or(self.reads, |pass| pass.horizon);
 
-        let mut indexes = self.find_readable(session, (table, share), request);
-        indexes.retain(|index| {
-            self.rows.get(*index).is_some_and(|row| match &pass {
+        let is_eligible = |row: &MemoryRow| {
+            let is_unread = match &pass {
                 Some(pass) => pass.after.first() < Some(&row.id),
                 None => !request.in_flight.contains(&row.row_id),
-            })
-        });
+            };
+            is_unread
+                && !request.blocked_rows.contains(&&row.row_id)
+                && !request.blocked_keys.contains(&row.key.as_str())
+        };
+        let mut indexes = self.find_readable(session, (table, share), request);
+        indexes.retain(|index| self.rows.get(*index).is_some_and(is_eligible));
         indexes.truncate(request.limit);
 
         let mut collector = PassCollector::new(table, request, pass.as_ref());

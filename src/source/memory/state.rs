@@ -73,7 +73,7 @@ impl MemoryState {
         });
     }
 
-    /// Returns the indexes of the pending rows that a session may read, whatever its position.
+    /// Returns the indexes of the pending rows that a session may read, before a query's exclusions.
     pub(super) fn find_readable(
         &self,
         session: SessionId,
@@ -85,8 +85,6 @@ impl MemoryState {
             row.is_pending(table.max_attempts)
                 && row.locked_by.is_none_or(|owner| owner == session)
                 && (parts.as_ref()).is_none_or(|parts| parts.contains(&row.part(Share::PARTS)))
-                && !request.blocked_rows.contains(&&row.row_id)
-                && !request.blocked_keys.contains(&row.key.as_str())
         };
 
         let rows = self.rows.iter().zip(self.find_held(&request.held, table));
@@ -106,7 +104,12 @@ impl MemoryState {
     ) -> QueryResult {
         let is_locked = |row: &MemoryRow| row.locked_by.is_some_and(|owner| owner != session);
         let is_known = |number| query.known.iter().any(|it| (it.0..=it.1).contains(&number));
-        let is_eligible = |row: &MemoryRow| row.number > query.after && !is_known(row.number);
+        let is_eligible = |row: &MemoryRow| {
+            row.number > query.after
+                && !is_known(row.number)
+                && !query.without.contains(&row.number)
+                && !query.without_keys.contains(&row.key.as_str())
+        };
         let oldest_open = self.open_transactions.first().copied();
         let mut result = QueryResult {
             rows: Vec::new(),
