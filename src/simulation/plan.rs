@@ -208,7 +208,8 @@ impl Plan {
         let rng = &mut Rng::with_seed(seed);
         let options = choose_options(rng, seed);
         let faults = choose_faults(rng, options);
-        let (mut actions, mut rates) = (choose_workload(rng, options, &faults), BTreeMap::new());
+        let mut actions = choose_workload(rng, options, &faults);
+        let mut rates = BTreeMap::new();
         let writes = Vec::from_iter(actions.iter().map(|(time, _)| *time));
         for &fault in &faults {
             match fault.kind() {

@@ -81,7 +81,8 @@ pub(super) fn simulate(
     let runtime = builder.enable_time().start_paused(true).build().unwrap();
     LocalSet::new().block_on(&runtime, async {
         let world = World::new(options, promises(options, faults));
-        let (database, broker) = (database::create(&world), Arc::<Mutex<Broker>>::default());
+        let database = database::create(&world);
+        let broker = Arc::<Mutex<Broker>>::default();
         broker.lock().offset_record = database.offset_record();
         let scenario = Rc::new(Scenario {
             database,

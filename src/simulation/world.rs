@@ -133,7 +133,7 @@ impl World {
     }
 
     /// Returns whether the run has reached this state.
-    pub(super) fn has_reached(&self, milestone: Milestone) -> bool {
+    fn has_reached(&self, milestone: Milestone) -> bool {
         self.outcome.lock().milestones.contains(&milestone)
     }
 

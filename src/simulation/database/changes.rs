@@ -89,7 +89,8 @@ impl Server {
 
     /// Returns the events of these transactions.
     fn events(&self, first: usize, end: usize) -> Vec<EventNumber> {
-        let (state, oracle) = (self.state.borrow(), self.world.oracle());
+        let state = self.state.borrow();
+        let oracle = self.world.oracle();
         let rows = state.transactions.iter().take(end).skip(first).flatten();
         rows.filter_map(|[id, ..]| oracle.find(id)).collect()
     }
@@ -202,8 +203,9 @@ impl Database for ChangeDatabase {
             commit: None,
             reason: "simulated".to_owned(),
         };
-        let (config, context) = (self.config(launch, false), launch.context);
-        let skip = skip_changes(&config, context.stop, context.status, request);
+        let config = self.config(launch, false);
+        let RunContext { stop, status, .. } = launch.context;
+        let skip = skip_changes(&config, stop, status, request);
         skip.await.is_ok()
     }
 
@@ -430,7 +432,9 @@ impl PositionStore for LogSession {
     }
 
     async fn store(&mut self, previous: &SourcePosition, position: &SourcePosition) -> Result<()> {
-        let (server, process) = (&self.client.server, &self.session.link.process);
+        let Client {
+            server, process, ..
+        } = &self.client;
         let store = self.session.request(|it| {
             let before = server.stored();
             execute(it.position_store().unwrap().store(previous, position))?;
