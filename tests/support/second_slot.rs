@@ -108,12 +108,4 @@ impl CommitLog {
             Some((record.partition.to_string(), *number))
         })
     }
-
-    /// Returns the median and maximum number of events per transaction.
-    pub fn median_and_max_size(&self) -> (usize, usize) {
-        let sizes = self.transactions.iter();
-        let mut sizes: Vec<usize> = sizes.map(|committed| committed.events.len()).collect();
-        sizes.sort_unstable();
-        (sizes[sizes.len() / 2], sizes[sizes.len() - 1])
-    }
 }

@@ -57,12 +57,7 @@ struct Counts {
 
 impl Workload {
     pub async fn start(database: &TestDatabase, writers: u64) -> Self {
-        Self::start_seeded(database, writers, 0).await
-    }
-
-    /// Starts a workload whose transactions are determined by `seed`, unless a session closes.
-    pub async fn start_seeded(database: &TestDatabase, writers: u64, seed: u64) -> Self {
-        Self::start_with_profile(database, writers, seed, Profile::FullSpeed).await
+        Self::start_with_profile(database, writers, 0, Profile::FullSpeed).await
     }
 
     /// Starts a rate-limited workload that also produces the other WAL contents of a real database:

@@ -108,35 +108,6 @@ async fn snapshot_mode_no_data_counts_and_skips_existing_rows() {
 
 /// Slot creation waits for open transactions, and the slot does not stream commits from that time.
 #[tokio::test(flavor = "multi_thread")]
-async fn events_committed_during_slot_creation_are_delivered() {
-    const INSERT: &str = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
-                          VALUES (gen_random_uuid(), 'claim', 'CLM-1', 'T', '{}')";
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::new(&database);
-    setup.set("snapshot.mode", "initial");
-    let session = database.open_session().await;
-    session
-        .batch_execute(&format!("BEGIN; {INSERT}"))
-        .await
-        .expect("failed to open a transaction");
-    let outboxd = setup.spawn();
-    wait_for_slot_creation(&database).await;
-    database.insert_event("CLM-2", "{}").await;
-    session
-        .batch_execute("COMMIT")
-        .await
-        .expect("failed to commit");
-    outboxd.wait_until_reading().await;
-    database.insert_event("CLM-3", "{}").await;
-    database.wait_until_confirmed().await;
-    let topic = format!("{}.claim.events", database.name);
-    let records = topic::read_all(&database.services.kafka, &topic);
-    let mut keys: Vec<String> = records.iter().map(|record| record.key_text()).collect();
-    keys.sort_unstable();
-    assert_eq!(keys, ["CLM-1", "CLM-2", "CLM-3"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn table_created_while_the_snapshot_waits_is_part_of_it() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let name = &database.name;

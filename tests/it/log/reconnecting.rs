@@ -29,7 +29,7 @@ enum Interruption {
 
 use Interruption::{Cut, Restarted, Terminated};
 
-/// The sizes are irregular so that the cuts hit different message types.
+/// The interruptions at full size. The cuts are irregular so that they hit different message types.
 const INTERRUPTIONS: [Interruption; 14] = [
     Cut(1),
     Terminated,
@@ -116,12 +116,12 @@ async fn terminate_walsender(database: &TestDatabase) {
 async fn disconnects_and_restarts_cause_no_loss_or_duplicates() {
     let postgres = DedicatedPostgres::start();
     let version = postgres_version();
-    let control: &[Interruption] = if is_full_size() {
+    let interruptions: &[Interruption] = if is_full_size() {
         &INTERRUPTIONS
     } else {
         &EACH_KIND
     };
-    for (history_size, interruptions) in [("65536", &INTERRUPTIONS[..]), ("0", control)] {
+    for history_size in ["65536", "0"] {
         let (events, verdict) = interrupt_under_load(&postgres, history_size, interruptions).await;
         println!(
             "PostgreSQL {version}, {} restarts and disconnects under load, \

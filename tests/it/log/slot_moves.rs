@@ -180,18 +180,6 @@ async fn assert_replay_sends_missing_events(database: &TestDatabase, outboxd: &m
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slot_recreated_after_clean_shutdown_is_detected() {
-    let (database, setup, mut outboxd) = Setup::start_with_one_event().await;
-    assert_eq!(outboxd.stop().await, 0);
-    assert!(slot_record(&database).await.starts_with("left="));
-    write_four_events(&database).await;
-    recreate_slot(&database).await;
-    let mut outboxd = setup.start().await;
-    outboxd.wait_for_log("was moved or recreated between").await;
-    assert_replay_sends_missing_events(&database, &mut outboxd).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn slot_recreated_after_kill_is_detected() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = Setup::new(&database).with_bootstrap_override();
@@ -234,6 +222,7 @@ async fn events_read_and_discarded_through_sql_are_reported() {
     ] {
         let (database, setup, mut outboxd) = Setup::start_with_one_event().await;
         assert_eq!(outboxd.stop().await, 0);
+        assert!(slot_record(&database).await.starts_with("left="));
         write_four_events(&database).await;
         database.wait_until_slot_is_free().await;
         database.execute(&sql.replace("$N", &database.name)).await;

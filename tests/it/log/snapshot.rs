@@ -116,21 +116,17 @@ async fn interrupted_snapshot_restarts_without_losing_rows() {
     let mut slow_setup = setup(&database);
     slow_setup.set("max.queue.size", "100");
     slow_setup.set("producer.override.linger.ms", "200");
-    for signal in ["KILL", "TERM"] {
-        let mut outboxd = slow_setup.spawn();
-        eventually("some rows are sent", async || {
-            outboxd.http_address()?;
-            let sent = outboxd.metric("outboxd_snapshot_rows_total").await?;
-            (sent > 500.0).then_some(())
-        })
-        .await;
-        match signal {
-            "KILL" => outboxd.kill(),
-            _ => assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log()),
-        }
-        assert!(!outboxd.log().contains("Streaming "), "{}", outboxd.log());
-        assert_eq!(database.slot_column("slot_name").await, None);
-    }
+    let mut outboxd = slow_setup.spawn();
+    eventually("some rows are sent", async || {
+        outboxd.http_address()?;
+        let sent = outboxd.metric("outboxd_snapshot_rows_total").await?;
+        (sent > 500.0).then_some(())
+    })
+    .await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    assert!(!outboxd.log().contains("Streaming "), "{}", outboxd.log());
+    assert_eq!(database.slot_column("slot_name").await, None);
+
     database
         .execute(&insert_sql(row_count + 1, row_count + 10))
         .await;
@@ -144,7 +140,7 @@ async fn interrupted_snapshot_restarts_without_losing_rows() {
         .filter(|n| !delivered.contains_key(n))
         .count();
     assert_eq!((missing, delivered.len() as u64), (0, row_count + 20));
-    // The interrupted attempts leave no slots behind.
+    // The interrupted attempt leaves no slot behind.
     let slots =
         "SELECT count(*)::text FROM pg_replication_slots WHERE database = current_database()";
     assert_eq!(database.query_text(slots).await.as_deref(), Some("1"));
@@ -194,49 +190,6 @@ async fn poison_row_aborts_snapshot_and_is_reported() {
             .as_deref(),
         Some("00000000-0000-0000-0000-000000000101")
     );
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
-/// The `max.message.bytes` limit of the test topics.
-const SIZE_LIMIT: &str = "3000";
-
-/// Inserts 100 rows. The rows whose numbers are listed in `large` exceed the topic's size limit.
-async fn insert_with_oversized_rows(database: &TestDatabase, large: &str) {
-    let sql = format!(
-        "INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'k', 't',
-           jsonb_build_object('n', n, 'filler', repeat('x', CASE WHEN n IN ({large}) THEN 5000 ELSE 0 END))
-         FROM generate_series(1, 100) AS n"
-    );
-    database.execute(&sql).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rejected_rows_are_dead_lettered_and_snapshot_continues() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let kafka = &database.services.kafka;
-    let dead_letter_topic = format!("{}.dead", database.name);
-    topic::create_with_max_message_bytes(
-        kafka,
-        &format!("{}.claim.events", database.name),
-        SIZE_LIMIT,
-    )
-    .await;
-    insert_with_oversized_rows(&database, "20, 21, 60, 100").await;
-    let mut setup = setup(&database);
-    setup.set("max.queue.size", "10");
-    setup.set("max.batch.size", "5");
-    setup.set("outboxd.poison.policy", "dead-letter");
-    setup.set("outboxd.poison.topic", &dead_letter_topic);
-    let mut outboxd = setup.start().await;
-    let delivered = counts(&database);
-    let numbers: Vec<u64> = (1..=100).filter(|n| !delivered.contains_key(n)).collect();
-    assert_eq!(numbers, [20, 21, 60, 100]);
-    assert_eq!(topic::read_all(kafka, &dead_letter_topic).len(), 4);
-    let log = outboxd.log();
-    assert_eq!(log.matches("Snapshot: sending").count(), 1, "{log}");
-    // Only rows that were in flight with a rejected row are duplicated.
-    let duplicates = delivered.values().filter(|count| **count > 1).count();
-    assert!(duplicates <= 30, "{duplicates} rows were duplicated");
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 

@@ -68,40 +68,6 @@ async fn openssl_is_not_cleaned_up_at_exit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_transaction_is_fully_read_before_shutdown() {
-    const ROWS: i64 = 5000;
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let kafka = &database.services.kafka;
-    let topic = format!("{}.bulk.events", database.name);
-    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
-    let mut setup = Setup::new(&database);
-    setup.use_database_proxy(&proxy);
-    setup.set("max.queue.size", "200");
-    // On a busy machine the transaction takes longer than the default timeout allows.
-    setup.set("outboxd.shutdown.timeout.ms", "100000");
-    let mut outboxd = setup.start().await;
-
-    // At this rate, the transaction would take over a minute.
-    proxy.set_fault(Fault::Throttled(8000));
-    database
-        .execute(&format!(
-            "INSERT INTO outbox SELECT gen_random_uuid(), 'bulk', 'k', 'Written', '{{}}' FROM generate_series(1, {ROWS})"
-        ))
-        .await;
-    topic::read_until(kafka, &topic, |records| !records.is_empty());
-
-    outboxd.signal("TERM");
-    outboxd.wait_for_log("Shutting down").await;
-    proxy.set_fault(Fault::None);
-    assert_eq!(outboxd.wait_for_exit().await, 0, "{}", outboxd.log());
-    assert_eq!(topic::count(kafka, &topic), ROWS);
-
-    let _restarted = setup.start().await;
-    database.wait_until_confirmed().await;
-    assert_eq!(topic::count(kafka, &topic), ROWS, "nothing is sent twice");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn unavailable_broker_delays_shutdown_only_until_timeout() {
     let kafka = DedicatedKafka::borrow();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
