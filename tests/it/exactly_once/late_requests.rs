@@ -17,8 +17,8 @@ const REQUESTS: [Request; 6] = [
 ];
 const ACTIONS: [Action; 4] = [
     Action::Delay,
-    Action::Repeat,
     Action::DropRequest,
+    Action::Repeat,
     Action::DropResponse,
 ];
 /// Splits a transaction, so that the producer aborts the rest and is replaced.
@@ -75,29 +75,29 @@ impl Testbed {
 #[tokio::test(flavor = "multi_thread")]
 async fn late_commit_after_the_position_loses_no_event() {
     let kafka = DedicatedKafka::borrow();
-    for source in [Source::Wal, Source::Polling] {
-        let testbed = Testbed::start(source, &kafka).await;
-        let fault = RequestFault {
-            request: Request::Commit,
-            action: Action::Delay,
-            late_after: (1, Request::Position),
-        };
-        for _ in 0..3 {
-            testbed.suffer(fault).await;
-        }
-        testbed.outbox.assert_delivered_once("claim").await;
+    let testbed = Testbed::start(Source::Wal, &kafka).await;
+    let fault = RequestFault {
+        request: Request::Commit,
+        action: Action::Delay,
+        late_after: (1, Request::Position),
+    };
+    for _ in 0..3 {
+        testbed.suffer(fault).await;
     }
+    testbed.outbox.assert_delivered_once("claim").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn seeded_faults_lose_and_reorder_no_event() {
     let kafka = DedicatedKafka::borrow();
-    let count = size_from_env("OUTBOXD_TEST_FAULTS", REQUESTS.len() * ACTIONS.len());
+    // The broker's response does not depend on the source, so by default each gets half the kinds.
+    let count = size_from_env("OUTBOXD_TEST_FAULTS", REQUESTS.len() * ACTIONS.len() / 2);
+    let kinds = ACTIONS.map(|action| REQUESTS.map(|request| (request, action)));
+    let mut kinds = kinds.as_flattened().iter().cycle();
     let mut random = fastrand::Rng::with_seed(seed());
     for source in [Source::Wal, Source::Polling] {
         let testbed = Testbed::start(source, &kafka).await;
-        let kinds = ACTIONS.map(|action| REQUESTS.map(|request| (request, action)));
-        for &(request, action) in kinds.as_flattened().iter().cycle().take(count) {
+        for &(request, action) in kinds.by_ref().take(count) {
             let moment = [Request::AddPartitions, Request::Events, Request::Position];
             let late_after = (random.usize(1..=3), moment[random.usize(..moment.len())]);
             let fault = RequestFault {

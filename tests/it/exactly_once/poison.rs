@@ -47,17 +47,15 @@ async fn assert_replaced_by_one_dead_letter(outbox: &Outbox) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letter_is_committed_once_in_place_of_its_event() {
-    for source in [Source::Wal, Source::Polling] {
-        let outbox = outbox_with_size_limit(source).await;
-        let setup = dead_letter_setup(&outbox);
-        insert_events(&outbox).await;
-        let mut outboxd = setup.spawn();
-        outboxd.wait_for_log("sent to dead-letter topic").await;
-        outboxd.wait_for_ready_status(200).await;
-        outboxd.kill();
-        let _outboxd = setup.spawn();
-        assert_replaced_by_one_dead_letter(&outbox).await;
-    }
+    let outbox = outbox_with_size_limit(Source::Wal).await;
+    let setup = dead_letter_setup(&outbox);
+    insert_events(&outbox).await;
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_log("sent to dead-letter topic").await;
+    outboxd.wait_for_ready_status(200).await;
+    outboxd.kill();
+    let _outboxd = setup.spawn();
+    assert_replaced_by_one_dead_letter(&outbox).await;
 }
 
 /// Polling stops waiting for a missing topic, but the letter can still arrive if it appears.

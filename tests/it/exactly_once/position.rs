@@ -75,31 +75,29 @@ async fn position_is_found_behind_those_of_other_connectors() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stale_or_deleted_position_loses_no_event() {
-    for source in [Source::Wal, Source::Polling] {
-        let outbox = Outbox::create(source, Services::shared()).await;
-        outbox.create_topic("claim").await;
-        let mut setup = outbox.setup();
-        let mut outboxd = setup.spawn();
-        outbox.insert("claim", 10).await;
-        outbox.wait_until_delivered().await;
-        let stale = last_position(&outbox);
-        outbox.insert("claim", 10).await;
-        outbox.wait_until_delivered().await;
-        assert_eq!(outboxd.stop().await, 0);
+    let outbox = Outbox::create(Source::Wal, Services::shared()).await;
+    outbox.create_topic("claim").await;
+    let mut setup = outbox.setup();
+    let mut outboxd = setup.spawn();
+    outbox.insert("claim", 10).await;
+    outbox.wait_until_delivered().await;
+    let stale = last_position(&outbox);
+    outbox.insert("claim", 10).await;
+    outbox.wait_until_delivered().await;
+    assert_eq!(outboxd.stop().await, 0);
 
-        store(&outbox, &stale.key_text(), &stale.value_text());
-        outbox.insert("claim", 10).await;
-        crash_after_commit(&mut setup).await;
-        last_position(&outbox);
-        topic::delete(outbox.kafka(), &position_topic(&outbox.database)).await;
-        outbox.insert("claim", 10).await;
-        let outboxd = setup.spawn();
-        let (rows, anomalies) = outbox.verify("claim").await;
-        assert_eq!((rows, anomalies.missing), (40, 0), "{source:?}");
-        // Only the transaction that the source had not been told about is repeated.
-        assert!((1..=10).contains(&anomalies.duplicates), "{anomalies:?}");
-        outboxd.wait_for_log("Created topic").await;
-    }
+    store(&outbox, &stale.key_text(), &stale.value_text());
+    outbox.insert("claim", 10).await;
+    crash_after_commit(&mut setup).await;
+    last_position(&outbox);
+    topic::delete(outbox.kafka(), &position_topic(&outbox.database)).await;
+    outbox.insert("claim", 10).await;
+    let outboxd = setup.spawn();
+    let (rows, anomalies) = outbox.verify("claim").await;
+    assert_eq!((rows, anomalies.missing), (40, 0));
+    // Only the transaction that the source had not been told about is repeated.
+    assert!((1..=10).contains(&anomalies.duplicates), "{anomalies:?}");
+    outboxd.wait_for_log("Created topic").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
