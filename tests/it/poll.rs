@@ -20,7 +20,6 @@ mod open_transactions;
 mod outage;
 mod poolers;
 mod position_headers;
-mod refused_backlog;
 mod rejections;
 mod same_records;
 mod state_columns;

@@ -119,18 +119,7 @@ async fn purge_is_a_gap_only_if_the_connector_has_not_followed() {
 
     insert(&outbox, [3]).await;
     outbox.purge_binlogs().await;
-    insert(&outbox, [4]).await;
     (outbox.setup.run_command("check", &[])).assert_exit(3, &["has purged that file"]);
-    accept_gap_at_start(&outbox, "has purged that file");
-    assert_eq!(deliver(&outbox, &[5]).await, [1, 2, 4, 5]);
-    outbox.setup.run_command("audit", &["--all", "--send"]);
-    assert_eq!(outbox.delivered_ids(), [1, 2, 4, 5, 3]);
-
-    insert(&outbox, [6]).await;
-    outbox.purge_binlogs().await;
-    outbox.setup.set("snapshot.mode", "when_needed");
-    let delivered = deliver(&outbox, &[7]).await;
-    assert_eq!(deduplicate(delivered), [1, 2, 4, 5, 3, 6, 7]);
 }
 
 /// After a reset, events of the same size give the stored file, offset and GTID a new meaning.

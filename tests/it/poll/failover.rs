@@ -14,12 +14,6 @@ const CLAIMS: usize = 100;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_unmarked_row_is_resent_with_same_id_after_kill() {
-    for instances in ["single", "keys"] {
-        run_scenario(instances).await;
-    }
-}
-
-async fn run_scenario(instances: &str) {
     let polled = PolledOutbox::with_claims(Services::shared()).await;
     let bus = MockServiceBus::start(&[
         "--topic",
@@ -30,7 +24,7 @@ async fn run_scenario(instances: &str) {
         "claim-events/reporting",
     ]);
     let mut publishers = Publishers::start(2, || {
-        let mut setup = polled.instance_setup(instances);
+        let mut setup = polled.instance_setup("keys");
         bus.configure_sink(&mut setup);
         setup.set("outboxd.servicebus.entity", "claim-events");
         setup

@@ -5,9 +5,9 @@ use crate::support::outboxd::{Outboxd, State};
 use crate::support::service_bus::MockServiceBus;
 use crate::support::{eventually, topic};
 
-pub(super) const COUNT_ATTEMPTS: (&str, &str) = ("on.failure", "attempts = attempts + 1");
+const COUNT_ATTEMPTS: (&str, &str) = ("on.failure", "attempts = attempts + 1");
 
-pub(super) async fn count(table: &MappedTable, condition: &str) -> usize {
+async fn count(table: &MappedTable, condition: &str) -> usize {
     let sql = format!("SELECT count(*)::text FROM outbox WHERE {condition}");
     table
         .database
@@ -19,7 +19,7 @@ pub(super) async fn count(table: &MappedTable, condition: &str) -> usize {
 }
 
 /// Inserts rows of one type. `key` is an expression of the row number `n`.
-pub(super) async fn insert(table: &MappedTable, rows: usize, kind: &str, key: &str) {
+async fn insert(table: &MappedTable, rows: usize, kind: &str, key: &str) {
     let sql = format!(
         "INSERT INTO outbox (type, aggregate_id, payload) SELECT '{kind}', {key}, n FROM generate_series(1, {rows}) n"
     );

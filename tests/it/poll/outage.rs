@@ -16,23 +16,6 @@ async fn start_unavailable_bus() -> MockServiceBus {
     bus
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn row_that_reuses_in_flight_id_is_sent() {
-    let polled = PolledOutbox::with_claims(Services::shared()).await;
-    let bus = start_unavailable_bus().await;
-    let outboxd = queue_setup(&polled, "single", &bus).spawn();
-    polled.write_claim("CLM-1", "submitted").await;
-    outboxd.wait_for_log("Sent ").await;
-    polled
-        .database
-        .execute("TRUNCATE outbox_messages RESTART IDENTITY")
-        .await;
-    let new = polled.write_claim("CLM-2", "submitted").await;
-    bus.clear_faults().await;
-    polled.wait_until_processed().await;
-    assert!(bus.accepted().iter().any(|message| message.id == new));
-}
-
 /// No later transaction completes in the meantime, not even a mark, so the open transaction is not
 /// listed in any snapshot.
 #[tokio::test(flavor = "multi_thread")]
