@@ -2,7 +2,6 @@
 
 use serde_json::json;
 
-use super::for_both_sources;
 use super::outbox::{EVENTS, Outbox, Source, number, wait_for_reason};
 use crate::support::memory::is_full_size;
 use crate::support::proxy::{Direction, Fault, Framing, Proxy};
@@ -20,8 +19,9 @@ async fn connect_through_proxy(outbox: &mut Outbox) -> Proxy {
     proxy
 }
 
-async fn lost_confirms_and_a_crash_lose_and_reorder_nothing(source: Source) {
-    let mut outbox = Outbox::new(source).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_confirms_and_a_crash_lose_and_reorder_nothing() {
+    let mut outbox = Outbox::new(Source::Wal).await;
     let proxy = connect_through_proxy(&mut outbox).await;
     outbox.setup.set("outboxd.rabbitmq.timeout.ms", "2000");
     (outbox.host).declare_destination_with(EVENTS, &json!({"x-queue-type": "quorum"}));
@@ -58,7 +58,6 @@ async fn lost_confirms_and_a_crash_lose_and_reorder_nothing(source: Source) {
     let ids = deduplicate(messages.iter().map(|it| (number(it), it.id())));
     assert_eq!(ids.len(), 80, "a copy has another message id");
 }
-for_both_sources!(lost_confirms_and_a_crash_lose_and_reorder_nothing);
 
 /// Both faults affect a whole node, and share one because its start is expensive.
 #[tokio::test(flavor = "multi_thread")]

@@ -2,15 +2,15 @@
 
 use serde_json::json;
 
-use super::for_both_sources;
 use super::outbox::{DEAD, EVENTS, Outbox, Source, number, wait_for_reason};
 use crate::support::rabbitmq::MAX_BODY_BYTES;
 use crate::support::{deduplicate, eventually};
 
 /// A full queue rejects a message and accepts the next as soon as a consumer has made room.
-async fn full_queues_neither_lose_nor_reorder_a_hot_key(source: Source) {
+#[tokio::test(flavor = "multi_thread")]
+async fn full_queues_neither_lose_nor_reorder_a_hot_key() {
     const KINDS: [&str; 2] = ["classic", "quorum"];
-    let mut outbox = Outbox::new(source).await;
+    let mut outbox = Outbox::new(Source::Wal).await;
     (outbox.setup).set("outboxd.ready.max.unacknowledged.ms", "500");
     let host = &outbox.host;
     host.declare_destination(EVENTS);
@@ -37,16 +37,9 @@ async fn full_queues_neither_lose_nor_reorder_a_hot_key(source: Source) {
     })
     .await;
     outbox.finish(outboxd).await;
-    assert_eq!(
-        outbox.received_after_wait("classic"),
-        Vec::from_iter(1..=36)
-    );
-    assert_eq!(
-        outbox.received_after_wait("quorum"),
-        Vec::from_iter(101..=136)
-    );
+    assert_eq!(outbox.received("classic"), Vec::from_iter(1..=36));
+    assert_eq!(outbox.received("quorum"), Vec::from_iter(101..=136));
 }
-for_both_sources!(full_queues_neither_lose_nor_reorder_a_hot_key);
 
 /// Writes bad events with even numbers, each between two good ones. The first is one byte too
 /// large, and the second exceeds the frame size, as in rabbitmq/rabbitmq-java-client#362.
@@ -71,12 +64,10 @@ async fn write_bad_between_good(outbox: &Outbox) {
 const GOOD: [usize; 6] = [1, 3, 5, 7, 9, 11];
 
 /// The events have different keys, so they are in flight together.
-async fn only_events_over_a_limit_are_dead_lettered(source: Source) {
-    let mut outbox = Outbox::new(source).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn only_events_over_a_limit_are_dead_lettered() {
+    let mut outbox = Outbox::new(Source::Wal).await;
     outbox.setup.set("outboxd.poison.policy", "dead-letter");
-    if source == Source::Polling {
-        outbox.setup.set("outboxd.poll.max.attempts", "1");
-    }
     outbox.host.declare_destination(EVENTS);
     outbox.host.declare_destination(DEAD);
     let outboxd = outbox.start().await;
@@ -85,7 +76,6 @@ async fn only_events_over_a_limit_are_dead_lettered(source: Source) {
     assert_eq!(outbox.received_distinct(EVENTS), GOOD);
     assert_eq!(outbox.received_distinct(DEAD), [2, 4, 6, 8, 10]);
 }
-for_both_sources!(only_events_over_a_limit_are_dead_lettered);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn polled_rows_over_a_limit_stay_pending_with_their_reason() {

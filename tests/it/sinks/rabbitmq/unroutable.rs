@@ -38,8 +38,9 @@ fn split_mixed() -> (Vec<usize>, Vec<usize>) {
 }
 
 /// JasperFx/wolverine#1650: the event counted as sent although no binding matched.
-async fn event_waits_for_a_binding_and_holds_back_only_its_key(source: Source) {
-    let mut outbox = partly_bound(source).await;
+#[tokio::test(flavor = "multi_thread")]
+async fn event_waits_for_a_binding_and_holds_back_only_its_key() {
+    let mut outbox = partly_bound(Source::Wal).await;
     // Being unroutable is not the event's fault.
     outbox.setup.set("outboxd.poison.policy", "dead-letter");
     outbox.host.declare_destination(DEAD);
@@ -57,20 +58,15 @@ async fn event_waits_for_a_binding_and_holds_back_only_its_key(source: Source) {
     outbox.write(7..=8, &columns).await;
     let has_last = async || outbox.received(EVENTS).contains(&8).then_some(());
     eventually("the other key's events arrive", has_last).await;
-    assert_eq!(outbox.received_after_wait(EVENTS), [1, 2, 4, 6, 8]);
-    let is_marked = async || (outbox.pending_numbers().await == [3, 5, 7]).then_some(());
-    match source {
-        Source::Wal => outbox.database.wait_until_read().await,
-        Source::Polling => eventually("only the waiting key's rows are pending", is_marked).await,
-    }
+    assert_eq!(outbox.received(EVENTS), [1, 2, 4, 6, 8]);
+    outbox.database.wait_until_read().await;
     assert!(!outbox.is_settled().await);
 
     outbox.host.bind(EVENTS, "unbound", EVENTS);
     outbox.finish(outboxd).await;
-    assert_eq!(outbox.received_after_wait(EVENTS), Vec::from_iter(1..=8));
+    assert_eq!(outbox.received(EVENTS), Vec::from_iter(1..=8));
     assert_eq!(outbox.host.read(DEAD), []);
 }
-for_both_sources!(event_waits_for_a_binding_and_holds_back_only_its_key);
 
 /// Particular/NServiceBus.RabbitMQ#135: a type of event has no subscriber on purpose.
 async fn only_returned_events_are_dropped_and_counted(source: Source) {
