@@ -43,6 +43,8 @@ impl From<Lost> for SourceError {
 pub(super) struct Network {
     links: Mutex<Vec<Arc<Link>>>,
     down_until: Mutex<Option<Instant>>,
+    /// The number of connections that precede a single refused one.
+    until_refusal: Mutex<Option<usize>>,
 }
 
 impl Network {
@@ -54,7 +56,12 @@ impl Network {
             server_end: CancellationToken::new(),
         });
         let accept = || {
-            let is_up = self.down_until.lock().is_none_or(|it| it <= Instant::now())
+            let mut until_refusal = self.until_refusal.lock();
+            let is_refused = *until_refusal == Some(0);
+            *until_refusal = until_refusal.and_then(|count| count.checked_sub(1));
+
+            let is_up = !is_refused
+                && self.down_until.lock().is_none_or(|it| it <= Instant::now())
                 && process.can_reach(Peer::Database);
             let mut links = self.links.lock();
             links.retain(|it| !it.server_end.is_cancelled());
@@ -63,6 +70,11 @@ impl Network {
         };
         let is_accepted = link.request(accept).await?;
         is_accepted.then_some(link).ok_or(Lost)
+    }
+
+    /// Refuses only the connection that follows this many others.
+    pub(super) fn refuse_after(&self, count: usize) {
+        *self.until_refusal.lock() = Some(count);
     }
 
     /// Returns the connections of a process that the server has not ended.

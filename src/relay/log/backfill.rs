@@ -19,6 +19,7 @@ use crate::relay::stop::Stop;
 use crate::source::postgres::{
     OutboxFacts, Server, SlotReader, SlotSession, SourceError, StreamFacts,
 };
+use rows::Extent;
 
 /// The maximum number of tables that one transaction locks.
 const MAX_BATCH: usize = 200;
@@ -61,7 +62,8 @@ impl Backfiller<'_> {
         for gap in gaps.filter(|gap| gap.has_backfill(BackfillState::Pending)) {
             // The original snapshot is gone, so rows that are also in the stream become duplicates.
             let reader = self.connect().await?.begin_reading(None).await?;
-            self.complete(gap, &stream, reader, health).await?;
+            self.complete(gap, &stream, reader, Extent::All, health)
+                .await?;
         }
         let new_outboxes = NewOutboxes::find(&stream, self.config);
         let tables = stream.tables.iter();
@@ -130,7 +132,10 @@ impl Backfiller<'_> {
             self.config.source.publication
         );
         match gap.has_backfill(BackfillState::Pending) {
-            true => self.complete(&gap, stream, reader, health).await,
+            true => {
+                self.complete(&gap, stream, reader, Extent::Unpublished, health)
+                    .await
+            }
             false => Ok(()),
         }
     }
@@ -189,12 +194,13 @@ impl Backfiller<'_> {
         gap: &Gap,
         stream: &StreamFacts,
         reader: Box<dyn SlotReader>,
+        extent: Extent,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<(), Failure> {
         let (source, names) = (&self.config.source, list_names(&gap.tables));
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         self.gaps.on_backfill(position.unwrap_or_default());
-        let state = match self.send_rows(gap, stream, &*reader, health).await {
+        let state = match self.send_rows(gap, stream, reader, extent, health).await {
             Ok(rows::Sent { rows, is_complete }) => {
                 tracing::info!(
                     "Rows sent that were written to {names} before it was published: {rows}."
@@ -217,7 +223,6 @@ impl Backfiller<'_> {
                 BackfillState::Failed
             }
         };
-        drop(reader);
         let finish = |stored: &mut Stored| {
             for open in stored.gaps.open.iter_mut().filter(|open| open.id == gap.id) {
                 open.backfill = open.backfill.map(|backfill| Backfill { state, ..backfill });

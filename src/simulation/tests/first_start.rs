@@ -1,10 +1,11 @@
 //! The WAL's first start, and outboxes that come later.
 
-use super::script::{deleted, in_second_table, seconds};
+use super::script::{deleted, in_second_table, oversized, seconds};
 use super::{check, event};
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::options::{Listing, Options, Sink, Source};
+use crate::simulation::scenario::NewEvent;
 
 const RUNNING: Options = Options {
     has_snapshot: true,
@@ -47,19 +48,48 @@ fn table_that_is_created_just_before_the_snapshot_is_part_of_it() {
 }
 
 #[test]
-fn rows_of_a_new_outbox_still_come_first_after_a_crash() {
-    check(RUNNING, &[Fault::Crash], async |run| {
+fn rows_of_a_new_outbox_still_come_first_after_a_crash_and_any_refused_connection() {
+    for accepted in 0..10 {
+        check(RUNNING, &[Fault::Crash], async |run| {
+            run.start(0);
+            run.deliver(&[event("a")]).await;
+            run.set_broker_down(true);
+            run.commit(&vec![in_second_table("b"); 3]).await;
+            run.wait_for_milestone(Milestone::Backfill).await;
+
+            run.commit(&[in_second_table("b")]).await;
+            run.crash().await;
+            run.database.network().refuse_after(accepted);
+            run.set_broker_down(false);
+            run.finish().await;
+            assert_eq!(run.first_copies("claims"), [0, 1, 2, 3, 4]);
+        });
+    }
+}
+
+#[test]
+fn rejected_event_in_the_stream_holds_back_its_key_in_a_repeated_backfill() {
+    let faults = [Fault::Crash, Fault::OversizedEvent];
+    check(RUNNING, &faults, async |run| {
         run.start(0);
         run.deliver(&[event("a")]).await;
         run.set_broker_down(true);
-        run.commit(&vec![in_second_table("b"); 3]).await;
+        run.commit(&[in_second_table("b")]).await;
         run.wait_for_milestone(Milestone::Backfill).await;
 
-        run.commit(&[in_second_table("b")]).await;
+        let rejected = NewEvent {
+            table: 1,
+            ..oversized("b")
+        };
+        run.commit_each(&[rejected, in_second_table("b")]).await;
         run.crash().await;
         run.set_broker_down(false);
+        run.wait_until("it has failed", || run.has_failed()).await;
+        assert_eq!(run.first_copies("claims"), [0, 1]);
+
+        run.raise_size_limit();
         run.finish().await;
-        assert_eq!(run.first_copies("claims"), [0, 1, 2, 3, 4]);
+        assert_eq!(run.first_copies("claims"), [0, 1, 2, 3]);
     });
 }
 

@@ -10,7 +10,9 @@ use crate::relay::log::first_start::COUNT_LIMIT;
 use crate::relay::log::gaps::{Gap, Stored};
 use crate::relay::log::row_order::RowOrder;
 use crate::relay::recovery_command;
-use crate::source::postgres::{RowCondition, RowSelection, SlotReader, SnapshotMode, StreamFacts};
+use crate::source::postgres::{
+    RowCondition, RowSelection, SlotReader, SnapshotMode, StreamFacts, written_before,
+};
 use crate::source::table::Table;
 
 /// The result of sending a gap's rows.
@@ -20,17 +22,77 @@ pub(super) struct Sent {
     pub(super) is_complete: bool,
 }
 
+/// The rows that a reader sees.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Extent {
+    /// Exactly those that the stream does not contain.
+    Unpublished,
+    /// Also those that were written since the table was published.
+    All,
+}
+
 impl Backfiller<'_> {
     /// Sends the rows of the gap's tables and waits until they are acknowledged.
+    ///
+    /// A rejected row stays in its table and the gap stays open, so the other rows are still sent.
+    /// But a row that is also in the stream must hold back its key (rule R3). After a rejection,
+    /// only rows from before the publication are therefore sent. The gap's audit finds any that an
+    /// update has made look newer.
     pub(super) async fn send_rows(
         &self,
         gap: &Gap,
         stream: &StreamFacts,
-        reader: &dyn SlotReader,
+        mut reader: Box<dyn SlotReader>,
+        extent: Extent,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<Sent, Failure> {
+        let mut tables = self.select_rows(gap, stream, &*reader).await?;
+        let mut is_complete = tables.len() == gap.tables.len();
+
+        if extent == Extent::All {
+            match self
+                .send_tables(&tables, stream, &*reader, health, None)
+                .await
+            {
+                Err(Failure::Event(_)) => is_complete = false,
+                outcome => return outcome.map(|rows| Sent { rows, is_complete }),
+            }
+
+            // Its scan may still be open.
+            drop(reader);
+            reader = self.connect().await?.begin_reading(None).await?;
+            let earlier = gap
+                .backfill
+                .map(|backfill| written_before(Xid(backfill.xid)));
+            for (_, selection) in &mut tables {
+                selection.conditions.extend(earlier.clone());
+            }
+        }
+
+        let mut has_rejected = false;
+        let mut on_rejected = |error: &EventError| {
+            if !std::mem::replace(&mut has_rejected, true) {
+                tracing::error!("{error}. The event is recorded in gap {}.", gap.id);
+            }
+        };
+        let rows = self.send_tables(&tables, stream, &*reader, health, Some(&mut on_rejected));
+
+        Ok(Sent {
+            rows: rows.await?,
+            is_complete: is_complete && !has_rejected,
+        })
+    }
+
+    /// Returns the number of acknowledged rows. Without a callback, a rejected event is an error.
+    async fn send_tables(
+        &self,
+        tables: &[(Table, RowSelection)],
+        stream: &StreamFacts,
+        reader: &dyn SlotReader,
+        health: &mut DeliveryHealth<'_>,
+        on_rejected: Option<&mut dyn FnMut(&EventError)>,
+    ) -> Result<u64, Failure> {
         let (config, status) = (self.config, self.status);
-        let tables = self.select_rows(gap, stream, reader).await?;
         let mut translator = translation::translator(config, self.run_id)?;
         let mut producer = Producer::new(&config.sink);
         let sender = EventSender {
@@ -46,14 +108,8 @@ impl Backfiller<'_> {
         };
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         let sender = ScanSender::new(sender, EventLocation::Snapshot, position);
-        let (mut rows, mut is_complete) = (0, tables.len() == gap.tables.len());
+        let mut rows = 0;
         let mut on_progress = |progress: ScanProgress<'_>| rows = progress.rows_acknowledged;
-        // The row stays in its table and the gap stays open, so the other outboxes need not stop.
-        let mut on_rejected = |error: &EventError| {
-            if std::mem::take(&mut is_complete) {
-                tracing::error!("{error}. The event is recorded in gap {}.", gap.id);
-            }
-        };
         let scan = RowScan::new(
             reader,
             tables.iter().map(|(table, selection)| (table, selection)),
@@ -61,10 +117,10 @@ impl Backfiller<'_> {
         );
         let outcome = sender
             .wait_for_destination()
-            .send_all(scan, &mut on_progress, Some(&mut on_rejected))
+            .send_all(scan, &mut on_progress, on_rejected)
             .await;
         producer.close().await;
-        outcome.map(|()| Sent { rows, is_complete })
+        outcome.map(|()| rows)
     }
 
     /// Reports rows that are left out on purpose. `rows` describes them.

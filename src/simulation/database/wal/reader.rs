@@ -1,20 +1,25 @@
 //! Read transactions and snapshots on the simulated PostgreSQL.
 
+use std::ops::Range;
+
 use async_trait::async_trait;
 use parking_lot::Mutex;
 
 use super::Result;
 use super::facts::index_of;
 use super::session::CatalogSession;
-use crate::model::{Lsn, SlotName};
+use crate::model::{Lsn, SlotName, Xid};
 use crate::simulation::milestone::Milestone;
 use crate::simulation::options::Sink;
 use crate::simulation::oracle::Row;
 use crate::source::DatabaseError;
-use crate::source::postgres::{SlotReader, SlotSession, SlotSnapshot};
+use crate::source::postgres::{SlotReader, SlotSession, SlotSnapshot, written_before};
 use crate::source::table::{
     FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
 };
+
+/// More transactions than any run has.
+const MAX_XID: u32 = 100_000;
 
 /// A session that sees a fixed set of rows, each with the ID of its transaction.
 pub(super) struct Reader {
@@ -33,15 +38,8 @@ impl Reader {
     }
 
     fn select(&self, table: &Table, selection: &RowSelection) -> Vec<Row> {
-        let is_selected = |xid: u32| {
-            selection
-                .conditions
-                .iter()
-                .all(|condition| match condition {
-                    RowCondition::SinceTransaction(first) => xid >= first.0,
-                    _ => unimplemented!("the simulation sets no filter"),
-                })
-        };
+        let ranges = Vec::from_iter(selection.conditions.iter().map(to_transactions));
+        let is_selected = |xid: u32| ranges.iter().all(|range| range.contains(&xid));
         let table = index_of(table.relation.id);
         let rows = self.rows.iter();
         let rows = rows.filter(|(xid, row)| row.table == table && is_selected(*xid));
@@ -59,6 +57,16 @@ impl Reader {
     async fn round_trip(&self) -> Result<()> {
         self.session.query(|_| ()).await
     }
+}
+
+/// Returns the IDs of the transactions whose rows a condition selects.
+fn to_transactions(condition: &RowCondition) -> Range<u32> {
+    if let RowCondition::SinceTransaction(first) = condition {
+        return first.0..u32::MAX;
+    }
+
+    let end = (0..MAX_XID).find(|end| *condition == written_before(Xid(*end)));
+    0..end.expect("the simulation sets no filter")
 }
 
 pub(super) fn to_stored(row: &Row) -> StoredRow {
