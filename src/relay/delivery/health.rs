@@ -20,6 +20,8 @@ pub(crate) struct DeliveryHealth<'c> {
     status: &'c ConnectorStatus,
     schema: Option<&'c dyn SchemaWatch>,
     current: Option<Problem>,
+    /// A problem of rows that are not in flight, which the broker's progress does not end.
+    blockage: Option<Problem>,
     /// Whether the stream only retries a failure, whose problem still holds.
     is_retry: bool,
     /// Whether the current reason has yet to be logged.
@@ -34,6 +36,7 @@ impl<'c> DeliveryHealth<'c> {
             status,
             schema,
             current: None,
+            blockage: None,
             is_retry: false,
             needs_logging: false,
             log_limits: BTreeMap::new(),
@@ -91,10 +94,15 @@ impl<'c> DeliveryHealth<'c> {
         work.await
     }
 
+    /// Sets the problem that every later [`report`](Self::report) includes.
+    pub(crate) fn set_blockage(&mut self, blockage: Option<Problem>) {
+        self.blockage = blockage;
+    }
+
     /// Reports the current reason delivery is stalled. If there is no such reason, a pending schema
     /// change is reported instead, but not logged: the code that detected it has already done so.
     pub(crate) fn report(&mut self, stall_reason: Option<Problem>) {
-        self.update(stall_reason);
+        self.update(Problem::most_urgent([stall_reason, self.blockage.clone()]));
         if self.needs_logging
             && let Some(problem) = self.take_unlogged(clock::now())
         {

@@ -139,8 +139,10 @@ impl HeldTopics {
     }
 
     /// Forgets the topics for which no row was found, after every table has been read to its end.
-    pub(super) fn on_caught_up(&mut self) {
-        self.topics.retain(|_, held| held.trial != Trial::Wanted);
+    /// `awaited` is the topic of the oldest record in flight. A dead letter is there without a trial.
+    pub(super) fn on_caught_up(&mut self, awaited: Option<&str>) {
+        self.topics
+            .retain(|topic, held| held.trial != Trial::Wanted || awaited == Some(topic));
     }
 }
 
@@ -163,7 +165,7 @@ mod tests {
         assert!(topics.routes().is_empty());
         assert!(topics.admit("full", "a", table, &first));
         assert!(!topics.admit("full", "a", table, &second));
-        topics.on_caught_up();
+        topics.on_caught_up(None);
         assert!(!topics.on_delivered(table, &[RowHandle::new(second, 0)]));
         assert_eq!(topics.reason(), reason);
         assert!(topics.on_delivered(table, &[RowHandle::new(first, 0)]) && topics.is_empty());

@@ -178,14 +178,11 @@ impl PollLoop<'_, '_> {
                 .set_acknowledgements(&self.delivery.acknowledgements());
             self.timers.reordering = clock::now() + REORDERING_DELAY;
         }
-        let reports = [
-            self.delivery.stall_reason(),
-            self.held_topics.reason(),
-            self.catalog.problem(),
-        ];
+        let reports = [self.held_topics.reason(), self.catalog.problem()];
         let tables = self.tables.iter().map(PolledTable::problem);
-        self.health
-            .report(Problem::most_urgent(reports.into_iter().chain(tables)));
+        let blockage = Problem::most_urgent(reports.into_iter().chain(tables));
+        self.health.set_blockage(blockage);
+        self.health.report(self.delivery.stall_reason());
         Ok(())
     }
 
@@ -201,7 +198,8 @@ impl PollLoop<'_, '_> {
         }
         if !self.held_topics.is_empty() {
             if self.tables.iter().all(PolledTable::has_nothing_to_read) {
-                self.held_topics.on_caught_up();
+                let awaited = self.delivery.oldest_record().map(|(topic, _)| topic);
+                self.held_topics.on_caught_up(awaited);
             }
             let now = clock::now();
             let is_unmarked = |table, row: &_| self.unmarked.rows(table).contains(row);

@@ -7,11 +7,12 @@ use uuid::Uuid;
 use super::first_delivery::FirstDelivery;
 use super::held_topics::HeldTopics;
 use super::poll_loop::{LoopExit, Marking, PollLoop, Timers};
+use super::table::PolledTable;
 use super::table_guard::TableGuard;
 use super::tables::{CatalogWatch, InspectionContext, PolledTables};
 use crate::clock;
 use crate::config::{Instances, PollConfig};
-use crate::model::ErrorClass;
+use crate::model::{ErrorClass, Problem};
 use crate::relay::delivery::exactly_once::{Guarantee, RowJournal};
 use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
@@ -96,7 +97,8 @@ impl<'c> Publisher<'c> {
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
-        let mut health = DeliveryHealth::start_stream(status, None, delivery.stall_reason());
+        let stall_reason = delivery.stall_reason();
+        let mut health = DeliveryHealth::start_stream(status, None, self.problem(stall_reason));
         loop {
             let poll_loop = PollLoop {
                 fencing: self.producer.fencing(),
@@ -133,7 +135,7 @@ impl<'c> Publisher<'c> {
                         outcome = status.alive_during(Box::pin(self.fence(session))) => outcome?,
                         () = stop.requested() => return Ok(()),
                     }
-                    health = DeliveryHealth::start_stream(status, None, self.held_topics.reason());
+                    health = DeliveryHealth::start_stream(status, None, self.problem(None));
                     continue;
                 }
                 Ok(LoopExit::CatalogChanged) => {}
@@ -157,6 +159,13 @@ impl<'c> Publisher<'c> {
                 self.on_producer_closed(outcome);
             }
         }
+    }
+
+    /// Returns the problem that a new stream inherits.
+    fn problem(&self, stall_reason: Option<Problem>) -> Option<Problem> {
+        let reports = [stall_reason, self.held_topics.reason()];
+        let tables = self.tables.list.iter().map(PolledTable::problem);
+        Problem::most_urgent(reports.into_iter().chain(tables))
     }
 
     /// Returns whether a migration has invalidated the IDs of rows that were sent exactly once.

@@ -77,7 +77,11 @@ fn table_blames_the_missing_dead_letter_topic() {
         options.has_dead_letters = true;
         check(options, &[OversizedEvent, MissingTopic], async |run| {
             block_on_dead_letter(&run).await;
-            seconds(30).await;
+            for _ in 0..700 {
+                sleep(Duration::from_millis(100)).await;
+                assert!(!run.is_ready());
+            }
+
             // Each retry starts with the rejection of the event itself.
             run.wait_for_cause(Cause::DestinationUnavailable).await;
             let problem = run.replicas[0].readiness().unwrap().unwrap_err();
