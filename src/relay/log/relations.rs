@@ -99,3 +99,94 @@ fn log_work_table(Relation { table, columns, .. }: &Relation, selection: &TableS
         );
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::relay::event::{event_from_row, translation};
+    use crate::relay::log::findings::samples;
+    use crate::source::table::StoredRow;
+    use crate::translate::{
+        Position, RecordError, TableProblem, TranslateError, TranslationFailure,
+    };
+
+    /// A catalog in which every table has been dropped.
+    struct EmptyCatalog;
+
+    impl Catalog for EmptyCatalog {
+        async fn relation_facts(
+            &self,
+            _: &Relation,
+            _: TypeNames,
+        ) -> Result<TableFacts, SourceError> {
+            Ok(TableFacts::default())
+        }
+
+        async fn histories(&self, _: Vec<RelationId>) -> Result<TableHistories, SourceError> {
+            Ok(TableHistories::default())
+        }
+    }
+
+    /// Describes the outbox under another name and with these changes, and returns whether its next
+    /// row has a record.
+    async fn is_sent(changes: &[fn(&mut Relation)]) -> Result<bool, TranslationFailure> {
+        let (config, tables) = (samples::config(), samples::facts().stream.tables);
+        let mut translator = translation::translator(&config, "run").unwrap();
+        let mut outboxes = KnownOutboxes::from_outboxes(&tables);
+
+        let mut relation = tables[0].to_table().relation;
+        relation.table.name = "archive".to_owned();
+        changes.iter().for_each(|change| change(&mut relation));
+        let selection = &config.source.tables;
+        apply_relation(
+            &relation,
+            &mut translator,
+            &mut outboxes,
+            selection,
+            &EmptyCatalog,
+        )
+        .await
+        .unwrap();
+
+        let id = uuid::Uuid::nil().to_string();
+        let values = [&id, "claim", "key", "type", "{}"].map(|text| Some(text.to_owned()));
+        let row = StoredRow::from_texts(values.into());
+        let event = event_from_row(relation.id, &row).unwrap();
+        Ok(translator
+            .translate(&event, Position::outside_wal())?
+            .is_some())
+    }
+
+    fn other_oid(relation: &mut Relation) {
+        relation.id = RelationId(1);
+    }
+
+    fn other_columns(relation: &mut Relation) {
+        for column in &mut relation.columns {
+            column.name.push('2');
+        }
+    }
+
+    #[tokio::test]
+    async fn row_of_a_renamed_outbox_is_sent() {
+        assert!(is_sent(&[]).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn row_of_an_unrelated_table_is_skipped() {
+        assert!(!is_sent(&[other_oid, other_columns]).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn row_of_a_table_that_may_have_been_the_outbox_blocks_the_stream() {
+        for change in [other_oid, other_columns] {
+            let outcome = is_sent(&[change]).await;
+            let Err(TranslationFailure::Record(RecordError::Other(TranslateError::Table(error)))) =
+                outcome
+            else {
+                panic!("{outcome:?}");
+            };
+            assert!(matches!(error.why, TableProblem::Renamed { .. }));
+        }
+    }
+}

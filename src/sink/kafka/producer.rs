@@ -240,3 +240,98 @@ fn send(
         (error, headers)
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::Mutex;
+
+    use super::*;
+    use crate::sink::kafka::client::Rejection;
+    use crate::sink::kafka::context::DeliveryContext;
+    use crate::sink::kafka::simulated::SampleError;
+
+    /// A client that lists the records that it is given.
+    struct Recorder {
+        context: DeliveryContext,
+        accepted: Mutex<Vec<u64>>,
+    }
+
+    impl KafkaClient for Recorder {
+        const HAS_THREADS: bool = false;
+
+        fn context(&self) -> &DeliveryContext {
+            &self.context
+        }
+
+        fn max_message_bytes(&self) -> usize {
+            1_000_000
+        }
+
+        fn prepare_topic(&mut self, _: &str) -> Option<i32> {
+            Some(1)
+        }
+
+        fn produce(&self, record: KafkaRecord<'_>) -> Result<(), Rejection> {
+            self.context.select_partition(record.topic, record.key, 1);
+            self.accepted
+                .lock()
+                .push(from_opaque(record.delivery_opaque).0);
+            Ok(())
+        }
+
+        fn poll(&self) {}
+
+        fn request_missing_topics(&mut self) {}
+
+        fn purge(&self) {}
+
+        fn fatal_error(&self) -> Option<DeliveryFailure> {
+            None
+        }
+
+        fn has_new_credentials(&self) -> bool {
+            false
+        }
+
+        async fn size_limit(&self, _: &str) -> Option<usize> {
+            None
+        }
+
+        fn probe(&self) -> Arc<dyn SinkProbe> {
+            unimplemented!("there are no brokers")
+        }
+    }
+
+    #[test]
+    fn gathered_records_do_not_follow_one_that_has_failed() {
+        let record = OutgoingRecord {
+            topic: "t",
+            partition: None,
+            timestamp: None,
+            key: Some(b"k"),
+            value: None,
+            headers: &[],
+        };
+
+        for (has_failed, expected) in [(false, &[0, 1, 2][..]), (true, &[0, 1])] {
+            let reports = Arc::new(Reports::default());
+            let client = Recorder {
+                context: DeliveryContext::without_login(Arc::clone(&reports), false),
+                accepted: Mutex::default(),
+            };
+            let mut producer = OrderedProducer::new(client, None);
+            producer.enqueue(Sequence(0), &record).unwrap();
+            producer.client.context.partitions.on_delivered("t", 0);
+            producer.enqueue(Sequence(1), &record).unwrap();
+
+            producer.gather();
+            producer.enqueue(Sequence(2), &record).unwrap();
+            if has_failed {
+                reports.fail_producer(SampleError::Fatal.to_producer_failure());
+            }
+            producer.send_gathered();
+
+            assert_eq!(*producer.client.accepted.lock(), expected);
+        }
+    }
+}
