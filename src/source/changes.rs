@@ -55,8 +55,12 @@ pub(crate) trait ChangeSource: Send + Sync {
     }
 
     /// Starts a scan of the outbox tables, for a position at which a snapshot is
-    /// [due](LogOrder::after_snapshot).
-    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
+    /// [due](LogOrder::after_snapshot), or for a preview. Fails if it reaches a server that may
+    /// lack rows from before the position.
+    async fn open_snapshot(
+        &self,
+        _position: Option<&SourcePosition>,
+    ) -> Result<Box<dyn SnapshotRows>> {
         let message = format!("{} does not support snapshots", self.location());
         Err(DatabaseError::new(ErrorClass::Fatal, message))
     }

@@ -207,7 +207,13 @@ impl<'c> ChangeReader<'c> {
             stop,
             ..self.context
         };
-        let rows = Box::pin(snapshot::send(&*self.source, planner, delivery, context));
+        let rows = Box::pin(snapshot::send(
+            &*self.source,
+            start,
+            planner,
+            delivery,
+            context,
+        ));
         let outcome = while_claimed(session, rows).await;
         status.set_snapshot_running(false);
         if outcome.is_err() {

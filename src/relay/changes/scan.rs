@@ -79,7 +79,7 @@ pub(super) async fn scan_snapshot(
     planner: &mut Planner<'_>,
     mut visit: impl FnMut(&mut EventTranslator, &Event<'_>) -> Step,
 ) -> Step {
-    let snapshot = Snapshot::open(source, planner).await?;
+    let snapshot = Snapshot::open(source, None, planner).await?;
     let mut rows = snapshot.scan(planner);
     while let Some(row) = rows.next(&mut planner.translator).await? {
         if visit(&mut planner.translator, &row.event()?)?.is_break() {

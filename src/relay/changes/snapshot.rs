@@ -11,7 +11,7 @@ use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::supervisor::RunContext;
-use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows};
+use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows, SourcePosition};
 use crate::source::table::{RowSelection, Table};
 
 /// The outboxes of a snapshot, and their reader.
@@ -23,9 +23,10 @@ pub(super) struct Snapshot {
 impl Snapshot {
     pub(super) async fn open(
         source: &dyn ChangeSource,
+        position: Option<&SourcePosition>,
         planner: &mut Planner<'_>,
     ) -> Result<Self, Failure> {
-        let (rows, mut outboxes) = (source.open_snapshot().await?, Vec::new());
+        let (rows, mut outboxes) = (source.open_snapshot(position).await?, Vec::new());
         for (table, selection) in rows.tables() {
             if planner.register(&table).map_err(to_failure)?.is_some() {
                 outboxes.push((table, selection));
@@ -53,6 +54,7 @@ impl Snapshot {
 /// Returns [`Failure::Overdue`] as soon as a stop is requested.
 pub(super) async fn send(
     source: &dyn ChangeSource,
+    position: &SourcePosition,
     planner: &mut Planner<'_>,
     delivery: &mut Delivery,
     RunContext {
@@ -62,7 +64,7 @@ pub(super) async fn send(
     }: RunContext<'_>,
 ) -> Result<(), Failure> {
     let open = Box::pin(async {
-        let mut snapshot = Snapshot::open(source, planner).await?;
+        let mut snapshot = Snapshot::open(source, Some(position), planner).await?;
         snapshot.wait_for_commits().await.map(|()| snapshot)
     });
     let snapshot = tokio::select! {

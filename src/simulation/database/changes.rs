@@ -307,11 +307,16 @@ impl ChangeSource for Client {
         }))
     }
 
-    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
+    async fn open_snapshot(
+        &self,
+        position: Option<&SourcePosition>,
+    ) -> Result<Box<dyn SnapshotRows>> {
         // The log repeats the rows that were committed after the position.
         self.server.world.oracle().allow_duplicates();
         let link = self.server.network.connect(&self.process).await?;
-        let rows = link.request(|| execute(self.log.open_snapshot())).await;
+        let rows = link
+            .request(|| execute(self.log.open_snapshot(position)))
+            .await;
         link.close();
         rows?
     }

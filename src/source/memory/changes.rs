@@ -205,7 +205,7 @@ impl ChangeSource for MemoryLog {
         }))
     }
 
-    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
+    async fn open_snapshot(&self, _: Option<&SourcePosition>) -> Result<Box<dyn SnapshotRows>> {
         let outboxes = self.outboxes();
         let state = self.state.borrow();
         let rows_of = |index| {

@@ -9,7 +9,9 @@ use super::snapshot;
 use super::source::BinlogSource;
 use crate::model::{ErrorClass, Finding};
 use crate::source::SourceOrigin;
-use crate::source::changes::{ChangeSession, ChangeSource, Result, SnapshotRows, StoredTables};
+use crate::source::changes::{
+    ChangeSession, ChangeSource, Result, SnapshotRows, SourcePosition, StoredTables,
+};
 use crate::source::mysql::error::diagnose;
 use crate::source::mysql::stored_tables::SourceTables;
 
@@ -39,8 +41,11 @@ impl ChangeSource for BinlogSource {
         Ok(Box::new(SourceTables::connect(&self.options).await?))
     }
 
-    async fn open_snapshot(&self) -> Result<Box<dyn SnapshotRows>> {
-        snapshot::open(self).await
+    async fn open_snapshot(
+        &self,
+        position: Option<&SourcePosition>,
+    ) -> Result<Box<dyn SnapshotRows>> {
+        snapshot::open(self, position.map(SourcePosition::get).transpose()?).await
     }
 
     fn diagnose(&self, error: &(dyn Error + 'static), class: ErrorClass) -> Option<Finding> {

@@ -50,7 +50,8 @@ pub(crate) struct BinlogPosition {
     pub(super) is_inside: bool,
     /// The transaction that was read last, if it is in this file.
     pub(super) last: Option<TransactionMark>,
-    /// The time up to which the log has been read, in Unix seconds.
+    /// The time since which the unread transactions were committed, in Unix seconds. A file's header
+    /// does not advance it, because a replica can log a transaction long after its commit.
     pub(super) time: Option<u32>,
     /// The transactions that have been read, on any server.
     pub(super) gtids: GtidSet,
@@ -109,7 +110,6 @@ impl BinlogPosition {
     /// Records the timestamp of the current file's format description.
     pub(crate) fn on_format_description(&mut self, timestamp: u32) {
         self.file_created = Some(timestamp);
-        self.time = self.time.max(Some(timestamp));
     }
 
     /// Passes the event that lists the GTIDs of all earlier files. This also fills the holes that a

@@ -59,6 +59,8 @@ pub(super) enum Remark {
     Unlogged(GtidSet),
     /// Debezium's offset has nothing by which to recognise the log.
     Unverified,
+    /// The log no longer has the stretch after the last transaction that was read.
+    OnlyGtids,
 }
 
 impl<'s, S: LogServer> Log<'s, S> {
@@ -72,15 +74,20 @@ impl<'s, S: LogServer> Log<'s, S> {
         &self,
         mode: BinlogStart,
     ) -> Result<BinlogPosition, MySqlError> {
+        // A replica can still receive transactions of any age.
+        let is_current = !self.server.is_replica().await?;
+
         if mode == BinlogStart::Oldest {
-            return self.oldest_position().await;
+            let mut position = self.oldest_position().await?;
+            position.time = position.file_created.filter(|_| is_current);
+            return Ok(position);
         }
 
         let (end, tables) = self.server.read_end().await?;
         let mut position = self.start_of(&end.file).await?;
         position.offset = end.offset;
         position.gtids = position.gtids.union(&end.gtids);
-        position.time = position.time.max(Some(self.state.now));
+        position.time = is_current.then_some(self.state.now);
         position.is_snapshot_due = mode.takes_snapshot();
         position.tables = Arc::new(tables);
         Ok(position)
@@ -125,6 +132,9 @@ impl<'s, S: LogServer> Log<'s, S> {
             Ok(Route::Gtids) => {
                 let lacking = position.gtids.difference(&state.executed);
                 remarks.extend((!lacking.is_empty()).then_some(Remark::Lacks(lacking)));
+                if !route::reaches_back(position, state) {
+                    remarks.push(Remark::OnlyGtids);
+                }
                 self.translate(position).await?
             }
         };
@@ -180,6 +190,26 @@ impl<'s, S: LogServer> Log<'s, S> {
     /// Returns the position before a file's first transaction.
     async fn start_of(&self, file: &BinlogFile) -> Result<BinlogPosition, MySqlError> {
         self.read_header(at(file, FIRST_EVENT)).await
+    }
+
+    /// Returns the last start of a file that satisfies a condition, or else the oldest. The files
+    /// that satisfy it must precede all others.
+    async fn find_last_start(
+        &self,
+        condition: impl Fn(&BinlogPosition) -> bool,
+    ) -> Result<BinlogPosition, MySqlError> {
+        let mut start = self.oldest_position().await?;
+        let mut later = self.state.files.get(1..).unwrap_or_default();
+        while let Some((before, [(file, _), after @ ..])) = later.split_at_checked(later.len() / 2)
+        {
+            let candidate = self.start_of(file).await?;
+            if condition(&candidate) {
+                (start, later) = (candidate, after);
+            } else {
+                later = before;
+            }
+        }
+        Ok(start)
     }
 
     async fn read_header(&self, start: DumpStart) -> Result<BinlogPosition, MySqlError> {
@@ -245,12 +275,18 @@ impl<'s, S: LogServer> Log<'s, S> {
             let problem = format!("unread transactions precede {}", found.file);
             return Err(MySqlError::Protocol(problem));
         }
+        // The server has passed over any files whose transactions have no GTID.
+        if found.gtids == common {
+            let has_more_to_pass = |start: &BinlogPosition| !common.is_subset(&start.gtids);
+            found = self.find_last_start(has_more_to_pass).await?;
+        }
+
         found.epoch = position.epoch.saturating_add(1);
         // A transaction that the server lacks can have been a migration.
         if common == read {
             found.tables = Arc::clone(&position.tables);
         }
-        (found.gtids, found.time) = (common, position.time.or(found.time));
+        (found.gtids, found.time) = (common, position.time);
         found.is_snapshot_due = position.is_snapshot_due;
         Ok(found)
     }
@@ -273,6 +309,17 @@ pub(super) async fn ensure_not_reset(
         return Err(interruption(position));
     }
     Ok(())
+}
+
+/// Fails if a snapshot's connection has reached a server that may lack rows from before its position.
+pub(super) fn ensure_applied(
+    position: &BinlogPosition,
+    state: &LogState,
+) -> Result<(), MySqlError> {
+    match route::select(position, state) {
+        Ok(_) => Ok(()),
+        Err(_) => Err(interruption(position)),
+    }
 }
 
 pub(super) fn interruption(position: &BinlogPosition) -> MySqlError {
@@ -317,6 +364,14 @@ impl Remark {
                      was stored for this binlog."
                 );
                 let fix = format!("if the server was replaced or reset since then: {compare}");
+                return Finding::unknown(what, advice(fix));
+            }
+            Self::OnlyGtids => {
+                let what = format!(
+                    "The binlog at {server} no longer reaches back to the position. Its GTIDs show no \
+                     missing transaction, but they cannot show one that had no GTID."
+                );
+                let fix = format!("if gtid_mode has not always been ON since then: {compare}");
                 return Finding::unknown(what, advice(fix));
             }
         };

@@ -13,6 +13,9 @@ use std::collections::HashMap;
 
 use async_trait::async_trait;
 
+use super::position::BinlogPosition;
+use super::resume::ensure_applied;
+use super::server::LogState;
 use super::source::BinlogSource;
 use crate::model::{RelationId, TableName};
 use crate::source::changes::{Result, SnapshotRows};
@@ -43,10 +46,19 @@ struct TableSnapshot<S: Survey> {
 }
 
 /// Opens the two sessions of a snapshot.
-pub(super) async fn open(source: &BinlogSource) -> Result<Box<dyn SnapshotRows>> {
+pub(super) async fn open(
+    source: &BinlogSource,
+    position: Option<&BinlogPosition>,
+) -> Result<Box<dyn SnapshotRows>> {
     let options = &source.options;
     let rows = Connection::open(options).await?;
     let survey = Connection::open(options).await?;
+    if let Some(position) = position {
+        for connection in [&rows, &survey] {
+            ensure_applied(position, &LogState::read(connection).await?)?;
+        }
+    }
+
     rows.execute(SESSION_SQL).await?;
     let settings = format!("{SESSION_SQL}; {SURVEY_SQL}");
     survey.execute(&settings).await?;

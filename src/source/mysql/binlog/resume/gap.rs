@@ -31,6 +31,7 @@ impl<S: LogServer> Log<'_, S> {
             // Debezium, too, would start its unfinished snapshot again at a new position.
             || stored.is_snapshot_due && stored.server.is_none();
         resume.epoch = stored.epoch.saturating_add(1);
+        resume.time = stored.time;
         resume.is_snapshot_due = is_accepted || stored.is_snapshot_due;
         // The missing part can have changed the tables.
         resume.tables = Default::default();
@@ -109,18 +110,8 @@ impl<S: LogServer> Log<'_, S> {
     /// Returns the start of the newest file that was created well before this time, or else of the
     /// oldest one. Whatever earlier files have was committed before the position was reached.
     async fn start_before(&self, time: Option<u32>) -> Result<BinlogPosition, MySqlError> {
-        let mut start = self.oldest_position().await?;
         let limit = time.map(|time| time.saturating_sub(CLOCK_MARGIN));
-        let mut later = self.state.files.get(1..).unwrap_or_default();
-        while let Some((before, [(file, _), after @ ..])) = later.split_at_checked(later.len() / 2)
-        {
-            let candidate = self.start_of(file).await?;
-            if candidate.file_created < limit {
-                (start, later) = (candidate, after);
-            } else {
-                later = before;
-            }
-        }
-        Ok(start)
+        self.find_last_start(|start| start.file_created < limit)
+            .await
     }
 }

@@ -25,6 +25,9 @@ pub(in crate::source::mysql::binlog) trait LogServer:
     /// Reads the end of the binlog, and only those column lists that are certain to apply there.
     async fn read_end(&self) -> Result<(LogEnd, KnownTables), MySqlError>;
 
+    /// Returns whether the server is set up to replicate from another.
+    async fn is_replica(&self) -> Result<bool, MySqlError>;
+
     /// Requests the binlog. A refusal must be a [`MySqlError::Dump`], here or in the stream.
     async fn dump(&self, request: DumpRequest) -> Result<Self::Stream, MySqlError>;
 }

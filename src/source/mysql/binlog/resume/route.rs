@@ -75,9 +75,15 @@ fn by_gtids(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
     }
 }
 
+/// Returns whether the binlog still has a transaction that was read. It then has all later ones too,
+/// even those without a GTID.
+pub(super) fn reaches_back(position: &BinlogPosition, state: &LogState) -> bool {
+    let remaining = state.executed.difference(&state.purged);
+    remaining.difference(&position.gtids) != remaining
+}
+
 /// Returns whether the removed files ended exactly at the position. If a transaction that was read
 /// before them seems to be in the remaining files, its GTID has been reused after a reset.
 fn has_purged_only_read(position: &BinlogPosition, state: &LogState) -> bool {
-    let remaining = state.executed.difference(&state.purged);
-    state.purged.is_subset(&position.gtids) && remaining.difference(&position.gtids) == remaining
+    state.purged.is_subset(&position.gtids) && !reaches_back(position, state)
 }

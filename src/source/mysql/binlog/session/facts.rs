@@ -6,7 +6,7 @@ use super::BinlogSession;
 use crate::source::mysql::binlog::columns::KnownTables;
 use crate::source::mysql::binlog::event::Event;
 use crate::source::mysql::binlog::resume::{LogServer, LogStream};
-use crate::source::mysql::binlog::server::{LogEnd, LogState};
+use crate::source::mysql::binlog::server::{LogEnd, LogState, is_replica};
 use crate::source::mysql::binlog::stream::{DumpRequest, EventStream};
 use crate::source::mysql::error::MySqlError;
 
@@ -27,6 +27,10 @@ impl LogServer for BinlogSession {
         let tables = KnownTables::read(&self.connection, options).await?;
         let end = LogEnd::read(&self.connection).await?;
         Ok((end, tables.confirm(&self.connection, options).await?))
+    }
+
+    async fn is_replica(&self) -> Result<bool, MySqlError> {
+        is_replica(&self.connection).await
     }
 
     async fn dump(&self, request: DumpRequest) -> Result<EventStream, MySqlError> {

@@ -2,24 +2,22 @@
 
 use super::connector::Resumption;
 use super::scripts::{EVENT, NO_GTIDS, RUN, WITH_GTIDS, fail_over, play};
-use super::world::Step::{Crash, Debezium, Purge, Reset, Rotate, SwitchGtids, Wait};
+use super::world::Step::{
+    BackUp, Crash, Debezium, Purge, Reset, Restore, Rotate, SwitchGtids, Wait,
+};
 use super::world::{Loss, Role, Stop, World};
 use crate::source::mysql::binlog::resume::Remark;
-use crate::source::mysql::binlog::resume::route::{Gap, Route};
 use crate::source::mysql::binlog::source::BinlogStart::End;
 
 /// Returns whether a random history may have this loss. The conditions are those of the first four
 /// tests. The last two change the server in ways that no step does.
 pub(super) fn is_known(loss: &Loss, resumption: &Resumption) -> bool {
-    let trusts_gtids = matches!(
-        resumption.route,
-        Ok(Route::Gtids) | Err(Gap::Unavailable(_) | Gap::Behind)
-    );
+    let remarks = &resumption.remarks;
 
     loss.has_reused_gtid
-        || loss.commit.gtid.is_none() && trusts_gtids
-        || resumption.remarks.contains(&Remark::Unverified)
-        || loss.has_arrived_late && resumption.gap.is_some()
+        || loss.commit.gtid.is_none() && remarks.contains(&Remark::OnlyGtids)
+        || remarks.contains(&Remark::Unverified)
+        || loss.is_restored && resumption.gap.is_some()
 }
 
 #[track_caller]
@@ -40,11 +38,12 @@ fn gtid_that_is_reused_before_the_next_start_hides_its_event() {
     }
 }
 
-/// A purge or a failover should be a gap if unread transactions can have had no GTID.
+/// Purged files that were not read should leave a stored gap, and not only a warning.
 #[test]
-fn event_without_a_gtid_is_passed_by_a_position_with_gtids() {
+fn purge_of_an_event_without_a_gtid_is_only_a_warning() {
     let steps = [RUN, SwitchGtids, EVENT, SwitchGtids, Purge(1)];
-    assert!(assert_loses(play(End, WITH_GTIDS, &steps), 1).gap.is_none());
+    let resumption = assert_loses(play(End, WITH_GTIDS, &steps), 1);
+    assert_eq!(resumption.remarks, [Remark::OnlyGtids]);
 }
 
 /// An offset that cannot be verified should leave a stored gap, and not only a warning.
@@ -55,23 +54,12 @@ fn reset_after_an_unverifiable_debezium_offset_is_only_a_warning() {
     assert_eq!(resumption.remarks, [Remark::Unverified]);
 }
 
-/// The repair of a gap should also find the events that a replica applied hours after their commit.
+/// The repair after a restore should also find the events that the former server never had.
 #[test]
-fn period_of_a_gap_starts_after_an_event_that_arrived_late() {
-    let lagging = fail_over(Role::CatchingUp, 1);
-    let steps = [
-        RUN,
-        EVENT,
-        Wait,
-        lagging,
-        RUN,
-        Rotate,
-        RUN,
-        EVENT,
-        Rotate,
-        Purge(1),
-    ];
-    assert!(assert_loses(play(End, WITH_GTIDS, &steps), 1).gap.is_some());
+fn period_of_a_gap_starts_after_an_event_that_a_backup_has_brought_back() {
+    let lossy = fail_over(Role::Promoted, 1);
+    let steps = [EVENT, Wait, BackUp, lossy, RUN, Restore, Purge(1)];
+    assert!(assert_loses(play(End, NO_GTIDS, &steps), 1).gap.is_some());
 }
 
 /// The period should end at the present. A file's header has the time at which the statement that

@@ -74,9 +74,10 @@ impl Oracle {
 /// Returns whether a gap accounts for an event. Without an operator, only deleted ones count.
 fn covers(gap: &LogGap, commit: &Commit) -> bool {
     let seconds = |time: Timestamp| time.unix_micros() / 1_000_000;
-    let (since, until) = gap.obstacle.period.unwrap();
-    let period = seconds(since) - REPAIR_MARGIN..=seconds(until) + REPAIR_MARGIN;
+    let is_in_period = gap.obstacle.period.is_none_or(|(since, until)| {
+        let period = seconds(since) - REPAIR_MARGIN..=seconds(until) + REPAIR_MARGIN;
+        period.contains(&commit.time.into())
+    });
 
-    period.contains(&commit.time.into())
-        && (!gap.is_accepted || commit.write == Write::DeletedEvent)
+    is_in_period && (!gap.is_accepted || commit.write == Write::DeletedEvent)
 }

@@ -8,7 +8,9 @@ use super::world::Step::{Debezium, FailOver, Purge, Reset, Rotate, Run, SwitchGt
 use super::world::{ALL, Outcome, Replica, Role, Step, Stop, World};
 use crate::source::mysql::binlog::position::FIRST_EVENT;
 use crate::source::mysql::binlog::resume::route::{Gap, Route};
-use crate::source::mysql::binlog::resume::{Located, Log, LogServer, Remark, ensure_not_reset};
+use crate::source::mysql::binlog::resume::{
+    Located, Log, LogServer, Remark, ensure_applied, ensure_not_reset,
+};
 use crate::source::mysql::binlog::source::BinlogStart::{self, End, Snapshot, SnapshotWhenNeeded};
 use crate::source::mysql::error::MySqlError;
 
@@ -50,7 +52,7 @@ fn purge_is_no_gap_if_gtids_show_that_all_was_read() {
     assert_resumes(play(End, NO_GTIDS, &steps), Err(Gap::Purged), &[2]);
 
     let outcome = assert_resumes(play(End, WITH_GTIDS, &steps), Ok(Route::Gtids), &[2]);
-    assert_eq!(outcome.resumption.remarks, []);
+    assert_eq!(outcome.resumption.remarks, [Remark::OnlyGtids]);
     assert!(!outcome.resumption.position.tables.is_empty());
 }
 
@@ -228,6 +230,45 @@ fn time_of_the_position_survives_a_failover() {
     let failover = fail_over(Role::Promoted, 0);
     let steps = [RUN, EVENT, Wait, failover, Run(1), Rotate, Purge(1)];
     assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Purged), &[]);
+}
+
+#[test]
+fn gap_covers_an_event_that_a_replica_applied_hours_after_its_commit() {
+    let lagging = [EVENT, Wait, fail_over(Role::CatchingUp, 1)];
+    let purge = [RUN, Rotate, RUN, EVENT, Rotate, Purge(1)];
+
+    // The connector has followed the former server, or starts on the replica.
+    for first in [&[RUN][..], &[]] {
+        let steps = [first, &lagging, &purge].concat();
+        assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Purged), &[]);
+    }
+}
+
+#[test]
+fn event_without_a_gtid_is_read_after_a_failover() {
+    let steps = [RUN, EVENT, RUN, SwitchGtids, EVENT, SwitchGtids];
+    let mut world = play(End, WITH_GTIDS, &steps);
+
+    // The replica has the same files.
+    world.server.id += 1;
+    let outcome = assert_resumes(world, Ok(Route::Gtids), &[2]);
+    assert_eq!(outcome.resumption.remarks, []);
+}
+
+#[test]
+fn snapshot_is_not_read_from_a_server_that_lacks_earlier_rows() {
+    for (has_gtids, lag, is_accepted) in [
+        (WITH_GTIDS, 0, true),
+        (WITH_GTIDS, 1, false),
+        (NO_GTIDS, 0, false),
+    ] {
+        let steps = [EVENT, Run(0), fail_over(Role::CatchingUp, lag)];
+        let world = play(Snapshot, has_gtids, &steps);
+        let state = block_on(world.server.read_state()).unwrap();
+
+        let check = ensure_applied(&world.position(), &state);
+        assert_eq!(check.is_ok(), is_accepted, "{steps:?}");
+    }
 }
 
 #[test]

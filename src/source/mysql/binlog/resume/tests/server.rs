@@ -321,6 +321,10 @@ impl LogServer for Server {
         Ok((end, tables))
     }
 
+    async fn is_replica(&self) -> Result<bool, MySqlError> {
+        Ok(!self.backlog.is_empty())
+    }
+
     async fn dump(&self, request: DumpRequest) -> Result<Stream, MySqlError> {
         if let Some(successor) = self.successor.as_ref().filter(|_| request.follows) {
             return successor.dump(request).await;

@@ -82,10 +82,11 @@ pub(super) struct Outcome {
 #[derive(Debug)]
 pub(super) struct Loss {
     pub(super) commit: Commit,
-    /// Whether its GTID belonged to another transaction in the binlog that the position is from.
+    /// Whether its GTID belonged to another transaction in the binlog that the position is from. If a
+    /// reset has removed its GTID, any such reuse counts.
     pub(super) has_reused_gtid: bool,
-    /// Whether the connector's server lacked it at some time after its commit.
-    pub(super) has_arrived_late: bool,
+    /// Whether a server had lost it, until a backup was restored.
+    pub(super) is_restored: bool,
 }
 
 pub(super) struct World {
@@ -99,7 +100,7 @@ pub(super) struct World {
     has_had_incident: bool,
     /// The transactions of the binlog that the position is from.
     seen: Vec<Commit>,
-    late: BTreeSet<u32>,
+    restored: BTreeSet<u32>,
 }
 
 impl World {
@@ -126,7 +127,7 @@ impl World {
             commits: 0,
             has_had_incident: false,
             seen: Vec::new(),
-            late: BTreeSet::new(),
+            restored: BTreeSet::new(),
         }
     }
 
@@ -151,6 +152,10 @@ impl World {
             Step::Reset(first_file) => server.reset(first_file),
             Step::BackUp => self.backup = server.clone(),
             Step::Restore => {
+                let ids = self.backup.history.iter().map(|commit| commit.id);
+                let is_absent = |id: &u32| server.history.iter().all(|commit| commit.id != *id);
+                self.restored.extend(ids.filter(is_absent));
+
                 *server = Server {
                     now: server.now,
                     ..self.backup.clone()
@@ -171,8 +176,6 @@ impl World {
             self.has_had_incident = true;
             self.oracle.disturb();
         }
-        let is_absent = |id: &u32| self.server.history.iter().all(|commit| commit.id != *id);
-        self.late.extend((0..=self.commits).filter(is_absent));
         None
     }
 
@@ -229,6 +232,9 @@ impl World {
     }
 
     fn run_debezium(&mut self, stop: Stop) {
+        // Debezium's time is that of its last event, or of its snapshot. Nothing later is older.
+        self.server.catch_up();
+
         let file = self.server.newest();
         let mut delivered = self.server.history.clone();
         let mut offset =
@@ -353,11 +359,18 @@ impl World {
     }
 
     fn to_loss(&self, commit: Commit) -> Loss {
-        let has_same_gtid = |other: &Commit| other.gtid == commit.gtid && other.id != commit.id;
+        let is_reused = |commit: &Commit| {
+            let has_same_gtid = |other: &Commit| other.gtid == commit.gtid && other.id != commit.id;
+            commit.gtid.is_some() && self.seen.iter().any(has_same_gtid)
+        };
+
         Loss {
             commit,
-            has_reused_gtid: commit.gtid.is_some() && self.seen.iter().any(has_same_gtid),
-            has_arrived_late: self.late.contains(&commit.id),
+            is_restored: self.restored.contains(&commit.id),
+            has_reused_gtid: match commit.gtid {
+                Some(_) => is_reused(&commit),
+                None => self.server.history.iter().any(is_reused),
+            },
         }
     }
 }
