@@ -35,10 +35,8 @@ impl<S: LogServer> Log<'_, S> {
         resume.is_snapshot_due = is_accepted || stored.is_snapshot_due;
         // The missing part can have changed the tables.
         resume.tables = Default::default();
-        let until = match gap {
-            Gap::Purged => resume.file_created.unwrap_or(self.state.now),
-            _ => self.state.now,
-        };
+        // A file's header cannot end the period: it has the time at which a statement began.
+        let until = self.state.now;
         let timestamp = |seconds| Timestamp::from_unix_micros(i64::from(seconds) * 1_000_000);
         let period = |since: u32| (timestamp(since.min(until)), timestamp(until));
         let (cause, remedy) = self.explain(stored, gap);

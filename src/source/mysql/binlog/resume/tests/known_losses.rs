@@ -10,7 +10,7 @@ use crate::source::mysql::binlog::resume::Remark;
 use crate::source::mysql::binlog::source::BinlogStart::End;
 
 /// Returns whether a random history may have this loss. The conditions are those of the first four
-/// tests. The last two change the server in ways that no step does.
+/// tests. The last changes the server in a way that no step does.
 pub(super) fn is_known(loss: &Loss, resumption: &Resumption) -> bool {
     let remarks = &resumption.remarks;
 
@@ -60,15 +60,6 @@ fn period_of_a_gap_starts_after_an_event_that_a_backup_has_brought_back() {
     let lossy = fail_over(Role::Promoted, 1);
     let steps = [EVENT, Wait, BackUp, lossy, RUN, Restore, Purge(1)];
     assert!(assert_loses(play(End, NO_GTIDS, &steps), 1).gap.is_some());
-}
-
-/// The period should end at the present. A file's header has the time at which the statement that
-/// caused the rotation began.
-#[test]
-fn period_of_a_gap_ends_before_an_event_if_a_long_statement_rotated() {
-    let mut world = play(End, NO_GTIDS, &[RUN, Wait, EVENT, Rotate, Purge(1)]);
-    world.server.files[0].created -= 3 * 3600;
-    assert!(assert_loses(world, 1).gap.is_some());
 }
 
 /// Transactions that bypassed the binlog, as when a dump is loaded, should leave a stored gap.

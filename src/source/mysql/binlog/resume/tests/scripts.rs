@@ -244,6 +244,14 @@ fn gap_covers_an_event_that_a_replica_applied_hours_after_its_commit() {
     }
 }
 
+/// A file's header has the time at which the statement that caused the rotation began.
+#[test]
+fn gap_covers_the_events_during_a_long_statement_that_rotated() {
+    let mut world = play(End, NO_GTIDS, &[RUN, Wait, EVENT, Rotate, Purge(1)]);
+    world.server.files[0].created -= 3 * 3600;
+    assert_resumes(world, Err(Gap::Purged), &[]);
+}
+
 #[test]
 fn event_without_a_gtid_is_read_after_a_failover() {
     let steps = [RUN, EVENT, RUN, SwitchGtids, EVENT, SwitchGtids];
