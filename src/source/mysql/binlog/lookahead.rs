@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::columns::{Lineage, Outboxes};
 use super::event::{Body, Event};
-use super::position::{BinlogPosition, TransactionMark};
+use super::position::{BinlogFile, BinlogPosition, TransactionMark};
 use super::statement::Statement;
 use super::stream::{DumpRequest, DumpStart, EventStream};
 use super::transaction::{Ending, Outcome, Transaction, is_boundary, to_statement};
@@ -27,6 +27,8 @@ const XA_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::fro
 pub(super) struct Lookahead {
     stream: Option<EventStream>,
     place: Place,
+    /// A file's number and an offset that the log is known to reach.
+    known_end: (u64, u64),
 }
 
 /// The place at which a [`Lookahead`] goes on.
@@ -41,7 +43,8 @@ struct Place {
 /// How far [`Lookahead::read`] has come.
 pub(super) enum Progress<T> {
     Found(T),
-    OutOfTime,
+    /// The time is up, or the stream has ended before the known end of the log.
+    Unfinished,
     /// Everything that was in the log when the connection was opened has been read.
     EndOfLog,
 }
@@ -56,7 +59,14 @@ impl Lookahead {
                 file: position.file().name().to_owned(),
                 offset: first.start,
             },
+            known_end: (0, 0),
         }
+    }
+
+    /// Requires that the log is read at least this far. After `KILL QUERY`, the server ends a stream
+    /// exactly as it does at the end of the log.
+    pub(super) const fn require(&mut self, end: (u64, u64)) {
+        self.known_end = end;
     }
 
     /// Passes events to `visit` until it returns something.
@@ -90,14 +100,17 @@ impl Lookahead {
             if stream.is_at_end() {
                 self.stream = None;
                 self.place.verify(None)?;
+                if self.place.precedes(self.known_end) {
+                    return Ok(Progress::Unfinished);
+                }
                 return Ok(Progress::EndOfLog);
             }
             match timeout_at(deadline, stream.readable()).await {
                 Ok(readable) => readable?,
-                Err(_) => return Ok(Progress::OutOfTime),
+                Err(_) => return Ok(Progress::Unfinished),
             }
             if Instant::now() >= deadline {
-                return Ok(Progress::OutOfTime);
+                return Ok(Progress::Unfinished);
             }
         }
     }
@@ -115,6 +128,11 @@ impl Place {
             (self.file, self.offset) = (file.to_owned(), offset);
         }
         Ok(is_logged)
+    }
+
+    fn precedes(&self, end: (u64, u64)) -> bool {
+        let number = BinlogFile::parse(&self.file).map_or(0, |file| file.number());
+        (number, self.offset) < end
     }
 
     /// Fails if the log starts with another event than the expected one, or with none.
@@ -204,7 +222,7 @@ impl OutcomeSearch {
         let visit = |event: &Event<'_>| self.finder.visit(event);
         match self.lookahead.read(options, deadline, visit).await? {
             Progress::Found(outcome) => return Ok(Some(outcome)),
-            Progress::OutOfTime => return Ok(None),
+            Progress::Unfinished => return Ok(None),
             Progress::EndOfLog => {}
         }
         let now = Instant::now();
@@ -257,6 +275,7 @@ impl MigrationFinder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::source::mysql::binlog::stream::tests::stream_of_one_event;
 
     fn event(start: u64, end: u64, checksum: u32, body: Body<'_>) -> Event<'_> {
         Event {
@@ -281,6 +300,26 @@ mod tests {
     fn log_of_another_server_is_refused() {
         assert!(place().pass(&event(10, 20, 8, Body::Xid)).is_err());
         assert!(place().verify(None).is_err());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stream_that_ends_early_has_not_reached_the_end_of_the_log() {
+        for (files, bytes, is_complete) in [(0, 0, true), (0, 1, false), (1, 0, false)] {
+            let (stream, end) = stream_of_one_event().await;
+            let mut lookahead = Lookahead {
+                stream: Some(stream),
+                place: Place {
+                    first: None,
+                    ..place()
+                },
+                known_end: (1 + files, end + bytes),
+            };
+
+            let (options, deadline) = (MySqlOptions::example(), Instant::now() + XA_PATIENCE);
+            let progress = lookahead.read(&options, deadline, |_| None::<()>).await;
+            assert_eq!(matches!(progress.unwrap(), Progress::EndOfLog), is_complete);
+            assert!(lookahead.stream.is_none());
+        }
     }
 
     #[test]

@@ -10,7 +10,7 @@ mod packets;
 mod payload;
 mod socket;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::future::poll_fn;
 use std::io;

@@ -16,6 +16,7 @@ use crate::source::mysql::binlog::columns::{
 use crate::source::mysql::binlog::event::Event;
 use crate::source::mysql::binlog::lookahead::{Lookahead, MigrationFinder, Progress};
 use crate::source::mysql::binlog::rows::RowDecoder;
+use crate::source::mysql::binlog::server::LogEnd;
 use crate::source::mysql::binlog::table_map::TableMap;
 use crate::source::mysql::catalog::TableDefinition;
 use crate::source::mysql::connection::Connection;
@@ -135,8 +136,10 @@ impl Naming {
                     let answer = registrar.register(&map, definition, &self.options, context);
                     return answer.map(Some);
                 }
+                let mut lookahead = Lookahead::new(assembler.position(), question.transaction);
+                lookahead.require(LogEnd::read(&self.connection).await?.place());
                 self.scan.insert(Box::new(Scan {
-                    lookahead: Lookahead::new(assembler.position(), question.transaction),
+                    lookahead,
                     finder: MigrationFinder::new(Lineage::new(key.clone())),
                     definitions: vec![current.clone()],
                     current,
@@ -145,13 +148,15 @@ impl Naming {
         };
         let visit = |event: &Event<'_>| scan.finder.visit(event, outboxes);
         match scan.lookahead.read(&self.options, deadline, visit).await? {
-            Progress::OutOfTime => return Ok(None),
+            Progress::Unfinished => return Ok(None),
             Progress::EndOfLog if std::mem::take(&mut scan.finder.has_found_change) => {
                 scan.definitions.clear();
                 for name in scan.finder.lineage.names() {
                     let definition = describe_settled(&self.connection, &name).await?;
                     scan.definitions.push(definition);
                 }
+                let end = LogEnd::read(&self.connection).await?;
+                scan.lookahead.require(end.place());
                 return Ok(None);
             }
             Progress::EndOfLog | Progress::Found(()) => {}

@@ -129,6 +129,14 @@ fn connect(start: DumpStart, follows: bool, buffer: usize) -> (EventStream, Dupl
     (EventStream::new(exchange, &request), server)
 }
 
+/// Returns a stream of file 1 that the server ends after one event, and the end of that event.
+pub(in crate::source::mysql::binlog) async fn stream_of_one_event() -> (EventStream, u64) {
+    let (stream, mut server) = connect(from_file(4), false, 4096);
+    let mut script = Script::at(4, true);
+    server.write_all(&script.commit().end()).await.unwrap();
+    (stream, script.offset)
+}
+
 /// What a stream has returned.
 #[derive(Default)]
 struct Received {
