@@ -13,7 +13,7 @@ mod tests;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use data_type::DataType;
-pub(crate) use queries::{describe, ignores_case, outboxes, tables};
+pub(crate) use queries::{describe, ignores_case, outboxes, show_generated_keys, tables};
 pub(super) use relation::without_zerofill;
 
 use crate::model::TableName;

@@ -48,6 +48,26 @@ async fn snapshot_follows_the_creation_time_and_is_taken_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn table_with_a_hidden_generated_key_is_read_and_audited() {
+    let server = Server::dedicated()
+        .option("--show-gipk-in-create-table-and-information-schema=OFF")
+        .start();
+    let ddl = "SET sql_generate_invisible_primary_key = ON; CREATE TABLE outbox (id int NOT NULL, \
+               aggregatetype varchar(64), aggregateid varchar(64), payload json)";
+    let mut outbox = Outbox::with_table(&server, ddl).await;
+    outbox.setup.set("snapshot.mode", "initial");
+    outbox.execute(&insert_many(1, 3, 1)).await;
+
+    let mut outboxd = outbox.start().await;
+    outbox.execute(&insert_sql(4, "k", "{}")).await;
+    assert_eq!(outbox.wait_for_id(4).await, [1, 2, 3, 4]);
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+
+    let audit = outbox.setup.run_command("audit", &["--all"]);
+    audit.assert_exit(0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn snapshot_waits_for_a_logged_transaction_without_blocking_others() {
     let mut outbox = Outbox::new().await;
     outbox.setup.set("snapshot.mode", "initial");

@@ -75,6 +75,16 @@ async fn is_true(connection: &Connection, sql: &str) -> Result<bool> {
     Ok(rows.first().and_then(|row| row.text(0)) == Some("1"))
 }
 
+/// Makes the session's descriptions of a table include its generated primary key.
+pub(crate) async fn show_generated_keys(connection: &Connection) -> Result<()> {
+    let sql = format!("SELECT 1 /*!80030 AND @@{SHOW_GENERATED_KEYS} */");
+    if !is_true(connection, &sql).await? {
+        let sql = format!("SET SESSION {SHOW_GENERATED_KEYS} = ON");
+        connection.execute(&sql).await?;
+    }
+    Ok(())
+}
+
 /// Describes tables of one database.
 async fn describe_all(
     connection: &Connection,
@@ -83,11 +93,7 @@ async fn describe_all(
     let Some(first) = names.first() else {
         return Ok(Vec::new());
     };
-    let sql = format!("SELECT 1 /*!80030 AND @@{SHOW_GENERATED_KEYS} */");
-    if !is_true(connection, &sql).await? {
-        let sql = format!("SET SESSION {SHOW_GENERATED_KEYS} = ON");
-        connection.execute(&sql).await?;
-    }
+    show_generated_keys(connection).await?;
     let list: Vec<String> = names.iter().map(|it| literal(&it.name)).collect();
     let condition = format!(
         "table_schema = {} AND table_name IN ({})",

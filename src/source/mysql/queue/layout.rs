@@ -70,6 +70,8 @@ impl Layout {
         connection: &Connection,
         table: &TableName,
     ) -> Result<Self> {
+        catalog::show_generated_keys(connection).await?;
+
         // If the table is altered after this statement, `verify` fails.
         let statement = show_create(connection, table).await?;
         let definition = catalog::describe(connection, table).await?;
