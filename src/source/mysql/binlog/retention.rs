@@ -19,6 +19,9 @@ pub(super) enum Retention {
     /// The hours of Amazon RDS and Aurora, which ignore the server's variables. Without a value,
     /// they remove files as soon as they can.
     Rds(Option<u64>),
+    /// The seconds of Azure, which ignores them if it has accelerated logs. Without a value, it
+    /// removes files as soon as it can.
+    Azure(Option<u64>),
     /// A managed service has a setting that cannot be read.
     Unknown,
 }
@@ -46,10 +49,12 @@ impl Retention {
 
     fn from_variables(variables: &Variables, address: &str) -> Self {
         let days = variables.number("expire_logs_days").unwrap_or_default();
+        let is_azure =
+            variables.get("azure_server_name").is_some() || address.contains(".database.azure.com");
+
         match variables.number("binlog_expire_logs_seconds") {
             None => Self::Unknown,
-            // The service removes files by rules of its own.
-            Some(0) if address.contains(".database.azure.com") => Self::Unknown,
+            Some(seconds) if is_azure => Self::Azure((seconds > 0).then_some(seconds)),
             _ if variables.get("binlog_expire_logs_auto_purge") == Some("OFF") => Self::Unlimited,
             Some(0) if days == 0 => Self::Unlimited,
             Some(0) => Self::Seconds(days.saturating_mul(DAY)),
@@ -57,11 +62,12 @@ impl Retention {
         }
     }
 
-    /// Returns `None` if the period is unlimited or unknown.
+    /// Returns `None` if the period is unlimited or unknown. On Azure, it is only an upper limit.
     pub(super) fn seconds(self) -> Option<u64> {
         match self {
             Self::Unlimited | Self::Unknown => None,
             Self::Seconds(seconds) => Some(seconds),
+            Self::Azure(seconds) => seconds,
             Self::Rds(hours) => Some(hours.map_or(RDS_MINIMUM, |it| it.saturating_mul(HOUR))),
         }
     }
@@ -69,18 +75,33 @@ impl Retention {
     pub(super) fn to_finding(self) -> Finding {
         const RISK: &str = "If outboxd or the broker is down for longer, events can be recovered \
             only from rows that still exist";
-        let Some(seconds) = self.seconds() else {
-            return match self {
-                Self::Unlimited => Finding::ok("The server keeps its binlog until it is purged."),
-                _ => Finding::unknown(
+        const AZURE_FIX: &str = "set the server parameter binlog_expire_logs_seconds to at least \
+            86400 and turn accelerated logs off, or keep the outbox's rows longer than any outage";
+
+        let seconds = match (self, self.seconds()) {
+            (Self::Unlimited, _) => {
+                return Finding::ok("The server keeps its binlog until it is purged.");
+            }
+            (Self::Azure(_), Some(DAY..)) => {
+                let doubt = "Azure ignores binlog_expire_logs_seconds if the server has accelerated \
+                    logs, and outboxd cannot see whether it has.";
+                return Finding::unknown(doubt, advice(AZURE_FIX));
+            }
+            (Self::Azure(_), _) => {
+                let fact = format!("Azure may remove the binlog within a day, or at once. {RISK}.");
+                return Finding::warning(fact, advice(AZURE_FIX));
+            }
+            (_, Some(seconds)) => seconds,
+            (_, None) => {
+                return Finding::unknown(
                     "It is unknown how long this managed server keeps its binlog.",
                     advice(
                         "make sure that it is at least a day; on RDS and Aurora, `CALL \
                          mysql.rds_show_configuration` shows it, and outboxd can monitor it with \
                          SELECT on mysql.rds_configuration",
                     ),
-                ),
-            };
+                );
+            }
         };
         let fact = match (self, seconds) {
             (Self::Rds(None), _) => "The server may remove its binlog at any time".to_owned(),
@@ -111,7 +132,12 @@ mod tests {
             (
                 &[(SECONDS, "0")],
                 "a.mysql.database.azure.com:3306",
-                Retention::Unknown,
+                Retention::Azure(None),
+            ),
+            (
+                &[(SECONDS, "60"), ("azure_server_name", "a")],
+                "db",
+                Retention::Azure(Some(60)),
             ),
             (
                 &[(SECONDS, "0"), ("expire_logs_days", "2")],
@@ -139,9 +165,11 @@ mod tests {
             (Retention::Rds(Some(24)), Severity::Ok),
             (Retention::Rds(Some(23)), Severity::Warning),
             (Retention::Rds(None), Severity::Warning),
+            (Retention::Azure(None), Severity::Warning),
         ] {
             assert_eq!(retention.to_finding().severity, expected, "{retention:?}");
         }
         assert!(Retention::Unknown.to_finding().is_unknown());
+        assert!(Retention::Azure(Some(DAY)).to_finding().is_unknown());
     }
 }

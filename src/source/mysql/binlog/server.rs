@@ -13,7 +13,7 @@ const VARIABLES_SQL: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_
     'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'log_replica_updates', \
     'log_slave_updates', 'server_id', 'sync_binlog', 'lower_case_table_names', \
     'binlog_expire_logs_seconds', 'binlog_expire_logs_auto_purge', 'expire_logs_days', 'basedir', \
-    'aurora_version')";
+    'aurora_version', 'azure_server_name')";
 
 /// The error for a missing global privilege.
 pub(super) const ACCESS_DENIED: u16 = 1227;
