@@ -125,11 +125,12 @@ impl Tracker {
         if let Some(checkpoint) = checkpoint {
             self.fingerprint = checkpoint.fingerprint.clone().or(self.fingerprint.take());
             self.outboxes.known = checkpoint.tables.clone().or(self.outboxes.known.take());
-            if self
+            // A mark from before the slot existed can be on a timeline that a failover has ended.
+            let own = self
                 .passed
                 .as_ref()
-                .is_none_or(|own| own.lsn < checkpoint.mark.lsn)
-            {
+                .filter(|_| self.anchor.record().is_some());
+            if own.is_none_or(|own| own.lsn < checkpoint.mark.lsn) {
                 self.passed = Some(checkpoint.mark.clone());
             }
         }
@@ -167,7 +168,10 @@ impl Tracker {
         let publication = now.publication.as_ref().filter(is_usable);
         let Some(slot) = &now.slot else {
             if self.anchor().is_none() {
-                // No event can have been missed before the first start.
+                // No event can have been missed before the first start. After a failover, the IDs
+                // of transactions can be lower again.
+                self.passed
+                    .take_if(|mark| !mark.may_precede(now.oldest_running.0));
                 self.passed.get_or_insert_with(|| Mark::at(now, None));
                 let current = publication.map(|publication| publication.fingerprint.clone());
                 self.fingerprint = self.fingerprint.take().or(current);

@@ -183,6 +183,35 @@ fn slot_moved_after_clean_stop_opens_gap_at_first_unread_transaction() {
     }
 }
 
+/// The new server gives the IDs of the lost transactions to others.
+#[test]
+fn failover_before_the_first_start_does_not_shorten_a_later_gap() {
+    for is_found_by_standby in [false, true] {
+        let mut server = Server::new(true);
+        let (slot, fork) = (server.now.slot.take(), server.now.clone());
+        let (mut first, mut standby) = (process(1), process(2));
+        server.commit();
+        server.observe(&mut first, CHECK);
+        server.observe(&mut standby, CHECK);
+
+        server.now = fork;
+        server.now.reads.since += 1;
+        server.observe(&mut first, CHECK);
+        server.now.slot = slot;
+        assert!(server.observe(&mut first, START).is_empty());
+
+        let lost = server.commit();
+        server.advance_slot();
+        let mut next = if is_found_by_standby {
+            standby
+        } else {
+            process(3)
+        };
+        assert_eq!(server.observe(&mut next, START).len(), 1);
+        assert_eq!(server.stored.gaps.open[0].since.xid, Some(lost));
+    }
+}
+
 #[test]
 fn restart_opens_no_gap_and_crash_only_a_tentative_one() {
     let mut server = Server::new(true);
