@@ -202,7 +202,13 @@ impl PollLoop<'_, '_> {
                 self.held_topics.on_caught_up(awaited);
             }
             let now = clock::now();
-            let is_unmarked = |table, row: &_| self.unmarked.rows(table).contains(row);
+            // Without a share, this instance will never mark its trial.
+            let has_share = |id| {
+                self.tables
+                    .iter()
+                    .any(|it| it.id() == id && !it.share.is_empty())
+            };
+            let is_unmarked = |id, row: &_| has_share(id) && self.unmarked.rows(id).contains(row);
             if self.held_topics.schedule_trials(now, is_unmarked) {
                 self.tables.iter_mut().for_each(|table| table.restart(now));
             }

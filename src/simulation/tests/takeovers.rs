@@ -61,6 +61,34 @@ fn instance_that_waits_for_its_old_connection_becomes_a_standby() {
     });
 }
 
+/// Its trial is acknowledged, but only the other instance can mark the row.
+#[test]
+fn replaced_instance_stops_reporting_a_topic_that_exists_again() {
+    let mut options = Options::new(TABLE, Sink::Queued);
+    (options.replicas, options.max_events) = (2, 1);
+    check(options, &[MissingTopic, Disconnect, Freeze], async |run| {
+        run.remove_topic("policies");
+        run.commit(&[routed("policies", "p"), event("k")]).await;
+        run.start(0);
+        run.wait_for_pending([0]).await;
+
+        run.create_topic("policies");
+        let is_stored = || !run.stored("policies").is_empty();
+        run.catch("the trial is stored", is_stored).await;
+        let first = &run.instance().process;
+        for link in run.database.network().links_of(first) {
+            link.break_after(Duration::from_secs(2), Duration::ZERO);
+        }
+        seconds(1).await;
+
+        first.set_life(Life::Frozen, 0);
+        run.start(1);
+        run.deliver(&[event("k")]).await;
+        first.set_life(Life::Running, 0);
+        run.finish().await;
+    });
+}
+
 #[test]
 fn committed_row_behind_a_rejected_one_is_not_sent_again() {
     let mut options = Options::new(TABLE, Sink::ExactlyOnce);
