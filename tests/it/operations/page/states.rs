@@ -219,7 +219,14 @@ async fn page_labels_every_state_correctly() {
         .capture("broker-down", &outboxd, &fragments, is_ongoing_outage)
         .await;
     kafka.resume();
-    database.wait_until_confirmed().await;
+    // Otherwise the slot would be lost as soon as it gets a limit below.
+    eventually("the slot has released the WAL", async || {
+        database.execute("CHECKPOINT").await;
+        database.wait_until_confirmed().await;
+        let is_small = "(pg_current_wal_lsn() - restart_lsn < 1000000)";
+        (database.slot_column(is_small).await.as_deref() == Some("true")).then_some(())
+    })
+    .await;
 
     let publication = &database.name;
     let change = |action: &str| format!("ALTER PUBLICATION {publication} {action} TABLE outbox");
