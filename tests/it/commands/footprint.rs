@@ -336,11 +336,12 @@ async fn polling_commands_leave_no_state_in_a_transaction_pool() {
     harness.pooler.configure(&mut setup);
     let create_leases: FootprintCase = ("setup --apply", 0, &["schema"]);
     for case in [&create_leases].into_iter().chain(POLLING_CASES) {
-        // PgBouncer replaces the connection of a client that exits inside a transaction.
-        let reads_history = ["find", "audit", "replay"]
+        // PgBouncer replaces the connection of a client that exits inside a transaction, or, as `run`
+        // can, while its monitoring session waits for a response.
+        let may_exit_busy = ["find", "audit", "replay", "run"]
             .iter()
             .any(|it| case.0.starts_with(it));
-        let replaced = Vec::from_iter(reads_history.then_some("pooled process"));
+        let replaced = Vec::from_iter(may_exit_busy.then_some("pooled process"));
         harness.run_case(&setup, case, &replaced).await;
     }
 }
