@@ -8,12 +8,15 @@
 mod by_number;
 pub(crate) mod config;
 pub(crate) mod error;
+pub(crate) mod finding;
 mod ops;
+pub(crate) mod poll_interface;
 pub(crate) mod polling;
 pub(crate) mod postgres;
 mod reasons;
 pub(crate) mod relay;
 mod renamed;
+pub(crate) mod reports;
 pub(crate) mod router;
 pub(crate) mod sink;
 mod sources;

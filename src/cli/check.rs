@@ -7,9 +7,10 @@ use clap::Args;
 use super::config_args::ConfigArgs;
 use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, block_on, print_error, print_line, traces};
+use crate::config::ConfigFinding;
 use crate::driver::check_connector;
-use crate::model::ProblemSeverity;
-use crate::relay::findings::{self, Finding, Fix, Severity};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Fix, ProblemSeverity};
 
 /// `outboxd check`
 #[derive(Debug, Args)]
@@ -48,7 +49,7 @@ impl CheckArgs {
             let mut findings: Vec<Finding> = loaded
                 .warnings
                 .iter()
-                .map(findings::config_warning)
+                .map(ConfigFinding::to_warning)
                 .collect();
             match block_on(check_connector(&loaded.config, &Terminal)) {
                 Ok(connector_findings) => findings.extend(connector_findings),
@@ -84,7 +85,7 @@ impl CheckArgs {
             _ if has_invalid_config => Exit::Usage,
             Severity::Error => Exit::Preflight,
             Severity::Wait => Exit::Failed,
-            Severity::Warning | Severity::Ok => Exit::Clean,
+            Severity::Warning | Severity::Unknown | Severity::Ok => Exit::Clean,
         }
     }
 }
@@ -92,8 +93,8 @@ impl CheckArgs {
 /// Formats a finding, with its fix indented on separate lines so that SQL can be copied.
 pub(super) fn format_finding(finding: &Finding) -> String {
     let label = match finding.severity {
-        Severity::Ok if finding.is_unknown() => "unknown",
         Severity::Ok => "ok",
+        Severity::Unknown => "unknown",
         Severity::Warning => "warning",
         Severity::Wait => "waiting",
         Severity::Error => "error",
@@ -155,7 +156,7 @@ mod tests {
             what: "Something is missing.".to_owned(),
             mend: Some(Fix::Sql("CREATE THIS;\nAND THAT;".to_owned())),
             at_its_place: false,
-            runbook: None,
+            cause: None,
         };
         assert_eq!(
             format_finding(&finding),

@@ -1,7 +1,7 @@
 //! Starts and checks the export of spans, as configured by the `OTEL_*` variables.
 
 use crate::config::{Connector, Environment, Settings};
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::ops::{ExportSettings, SpanExporter, SpanSource};
 use crate::router::TraceOptions;
 

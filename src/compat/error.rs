@@ -141,7 +141,7 @@ impl From<Failure> for RelayError {
         match failure {
             Failure::Database(error) => error.into(),
             Failure::Sink(error) => Self::Sink(error),
-            Failure::Unfit(error) => Self::Unfit(error),
+            Failure::Unfit(error) => Self::Unfit(error.into()),
             Failure::Table(error) => Self::Table(error),
             Failure::ContextHeaders(error) => Self::ContextHeaders(error),
             Failure::Heartbeat(error) => Self::Heartbeat(error),

@@ -12,7 +12,7 @@ use crate::config::{AnyConfig, Common, Config, PollConfig, Polling, Settings};
 use crate::model::RelationId;
 use crate::relay::RelayError;
 use crate::source::cosmos::{self, CosmosOptions};
-use crate::source::poll::PollSource;
+use crate::source::poll::interface::PollSource;
 use crate::source::postgres::{
     self, Backlog, DeadRow, DeadSelection, Instance, QueryResult, Queue, RowCondition, RowQuery,
     Share, Sharing,

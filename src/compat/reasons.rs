@@ -73,6 +73,14 @@ impl Runbook {
     }
 }
 
+impl Cause {
+    /// Returns the first cause with this runbook.
+    pub(super) fn for_runbook(page: &str) -> Option<Self> {
+        let mut causes = Self::ALL.iter().copied();
+        causes.find(|cause| cause.runbook() == Some(page))
+    }
+}
+
 /// Takes the cause from the text's last runbook reference, if it has one.
 fn to_problem(reason: &str, default: Cause) -> Problem {
     let cause = || {

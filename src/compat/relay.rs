@@ -7,15 +7,15 @@ use tokio_util::sync::CancellationToken;
 
 use super::config::{AnyConfig, Common, Config, SqlServerConfig};
 use super::error::{RelayError, RunError};
+use super::finding::{Finding, convert};
 use crate::config::{Connector, Polling, SqlServerSettings};
 use crate::driver;
-use crate::model::{Finding, TopicName};
+use crate::model::TopicName;
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::SlotUse;
 use crate::relay::{
-    Adoption, Audit, ChangeTableStatus, ChangesAdoption, EventError, MissingEvent, PeekedEvent,
-    PeekedRecord, PlannedTable, ProcessMode, Replay, Selection, SkipRequest, Stop, Whereabouts,
-    changes, cleanup, log,
+    Audit, EventError, MissingEvent, PeekedEvent, PeekedRecord, PlannedTable, ProcessMode, Replay,
+    Selection, SkipRequest, Stop, Whereabouts, changes, cleanup, log,
 };
 use crate::source::changes::SourcePosition;
 use crate::source::postgres::NetworkServer;
@@ -93,7 +93,7 @@ pub async fn peek_changes(
 
 /// Checks the prerequisites for reading change tables.
 pub async fn check_change_tables(config: &SqlServerConfig) -> Vec<Finding> {
-    changes::check_changes(&SqlServerSettings::from(config)).await
+    convert(changes::check_changes(&SqlServerSettings::from(config)).await)
 }
 
 /// Checks the prerequisites for deleting delivered rows.
@@ -105,22 +105,31 @@ pub async fn check_cleanup(
     config: &Config,
     stream: &StreamFacts,
 ) -> Result<Vec<Finding>, SourceError> {
-    cleanup::check_cleanup(database, &config.into(), stream).await
+    let findings = cleanup::check_cleanup(database, &config.into(), stream).await?;
+    Ok(convert(findings))
 }
 
 /// Checks the server, role, slot, publication and tables.
 pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
-    log::findings::check_database(facts, &config.into(), slot_use)
+    convert(log::findings::check_database(
+        facts,
+        &config.into(),
+        slot_use,
+    ))
 }
 
 /// Checks the slot, publication and tables.
 pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
-    log::findings::check_stream(stream, &config.into(), slot_use)
+    convert(log::findings::check_stream(
+        stream,
+        &config.into(),
+        slot_use,
+    ))
 }
 
 /// Checks the slot.
 pub fn check_slot(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
-    log::findings::check_slot(stream, &config.into(), slot_use)
+    convert(log::findings::check_slot(stream, &config.into(), slot_use))
 }
 
 /// Checks whether the slot has lost or skipped part of its history.
@@ -129,37 +138,7 @@ pub fn check_slot_history(
     stream: &StreamFacts,
     config: &Config,
 ) -> Option<Finding> {
-    log::findings::check_slot_history(history, stream, &config.into())
-}
-
-impl Adoption {
-    /// Inspects Debezium's slot and offset.
-    ///
-    /// # Errors
-    /// Fails if the database cannot be read.
-    pub async fn inspect(config: &Config) -> Result<Self, RelayError> {
-        Ok(Self::assess(&config.into()).await?)
-    }
-}
-
-impl ChangesAdoption {
-    /// Inspects the change tables and Debezium's offset.
-    ///
-    /// # Errors
-    /// Fails if the database cannot be read.
-    pub async fn inspect(config: &SqlServerConfig) -> Result<Self, RelayError> {
-        Ok(Self::assess(&config.into()).await?)
-    }
-}
-
-impl ChangeTableStatus {
-    /// Reads the connector's position and backlog.
-    ///
-    /// # Errors
-    /// Fails if the database cannot be read.
-    pub async fn query(config: &SqlServerConfig) -> Result<Self, RelayError> {
-        Ok(Self::read(&config.into()).await?)
-    }
+    log::findings::check_slot_history(history, stream, &config.into()).map(Finding::from)
 }
 
 impl PlannedTable {

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::model::{Finding, Relation, TopicName};
+use super::finding::{Finding, convert};
+use crate::model::{Relation, TopicName};
 use crate::relay::findings::route_values_to_topics;
 use crate::router::{Options, Plan, PlanError, RouteError, Router, RouterSettings, TopicRoute};
 
@@ -66,5 +67,6 @@ impl fmt::Display for TopicRoute {
 /// Returns the topics for these routing values, and a finding for each value that cannot be routed.
 /// A fixed topic needs no values.
 pub fn topics(router: &Options, values: &[String]) -> (Vec<TopicName>, Vec<Finding>) {
-    route_values_to_topics(&router.clone().into(), values)
+    let (topics, findings) = route_values_to_topics(&router.clone().into(), values);
+    (topics, convert(findings))
 }

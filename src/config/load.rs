@@ -36,31 +36,6 @@ pub(crate) fn load_connector(
     load_into(connector, worker, overrides, environment, report)
 }
 
-/// Loads the source of a polling connector, for the contract tests of the databases that the
-/// released types cannot describe.
-///
-/// # Errors
-/// Returns all problems together.
-#[cfg(feature = "failpoints")]
-#[expect(
-    clippy::type_complexity,
-    reason = "an alias would be another public item"
-)]
-pub fn load_polled(
-    connector: &Path,
-    overrides: &[String],
-) -> Result<
-    Option<(
-        Box<dyn crate::source::poll::PollSource>,
-        crate::source::poll::Polling,
-    )>,
-    ConfigErrors,
-> {
-    let loaded = load_connector(connector, None, overrides, &Environment::default())?;
-    let config = loaded.config.into_mysql();
-    Ok(config.and_then(|it| Some((Box::new(it.source) as _, it.polling?))))
-}
-
 /// Like [`load_connector`], but refuses a value that cannot be verified instead of assuming it.
 ///
 /// # Errors

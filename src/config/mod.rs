@@ -45,6 +45,9 @@ mod worker;
 pub use crate::compat::config::{
     AnyConfig, Common, Config, CosmosConfig, LoadedConfig, SqlServerConfig, load, load_all,
 };
+#[cfg(feature = "failpoints")]
+#[doc(hidden)] // public only for the contract tests
+pub use crate::compat::poll_interface::load_polled;
 pub use crate::source::poll::{Instances, OnRefusal, Polling};
 pub(crate) use amqp_url::AmqpUrl;
 pub(crate) use connector::Settings;
@@ -56,9 +59,6 @@ pub(crate) use explain::{debezium_options, own_options};
 pub use forms::mentions_connector;
 #[doc(hidden)] // public only for tests/fuzz
 pub use forms::{parse_keys, properties};
-#[cfg(feature = "failpoints")]
-#[doc(hidden)] // public only for the contract tests
-pub use load::load_polled;
 pub(crate) use load::{LoadedConnector, load_connector, load_verified};
 pub(crate) use load_all::{check_conflicts, load_connectors, refuse_connector, shared_slot};
 pub use options::known::{KnownOption, PropertyStatus, Section, Status};

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::origin::Origin;
+use crate::model::advice;
+use crate::model::finding::Finding;
 use crate::spelling::Spelling;
 
 /// A problem or warning about one key. Never contains a secret: values are included only if the key
@@ -21,6 +23,18 @@ pub struct ConfigFinding {
 }
 
 impl ConfigFinding {
+    /// Converts a finding about an ineffective option into a warning of `check`.
+    pub(crate) fn to_warning(&self) -> Finding {
+        let key = match self.key.as_str() {
+            "" => String::new(),
+            key => format!("{key}: "),
+        };
+        Finding::warning(
+            format!("{}: {key}{}.", self.origin, self.what),
+            advice(self.remedy.clone()),
+        )
+    }
+
     fn respell(&mut self, spelling: &Spelling) {
         self.what = spelling.apply(&self.what);
         self.remedy = spelling.apply(&self.remedy);

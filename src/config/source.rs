@@ -14,7 +14,8 @@ use crate::source::cosmos::CosmosSource;
 use crate::source::mysql::binlog::columns::ColumnNames;
 use crate::source::mysql::binlog::source::BinlogStart;
 use crate::source::mysql::options::MySqlOptions;
-use crate::source::poll::{MappableSource, Mapped, PollSource, Polling};
+use crate::source::poll::interface::PollSource;
+use crate::source::poll::{MappableSource, Mapped, Polling};
 use crate::source::postgres::SourceOptions;
 use crate::source::sqlserver::SqlServerOptions;
 
@@ -201,7 +202,7 @@ impl Connector {
 
     /// Returns the MySQL configuration, or `None` for another database.
     #[cfg(any(test, feature = "failpoints"))]
-    pub(super) fn into_mysql(self) -> Option<MySqlSettings> {
+    pub(crate) fn into_mysql(self) -> Option<MySqlSettings> {
         match self {
             Self::MySql(config) => Some(config),
             _ => None,

@@ -10,7 +10,7 @@ use super::polled::DeadRows;
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::{Predecessor, Takeover};
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::{self, ChangeConfig};
 use crate::relay::{self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents};

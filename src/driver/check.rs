@@ -2,7 +2,8 @@
 
 use super::{Output, SourceDriver, select};
 use crate::config::{Connector, Settings};
-use crate::relay::findings::{self, Finding, GuaranteeReport, Outlook, check_with_sink};
+use crate::model::finding::Finding;
+use crate::relay::findings::{self, GuaranteeReport, Outlook, check_with_sink};
 
 /// Checks the database and the broker independently, so that one failure does not hide another.
 pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> Vec<Finding> {

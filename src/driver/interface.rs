@@ -11,7 +11,8 @@ use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
 use super::wal::StoredGaps;
-use crate::model::{Finding, SlotName, SlotView};
+use crate::model::finding::Finding;
+use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
     Failure, Guarantee, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,

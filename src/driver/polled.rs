@@ -12,7 +12,7 @@ use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::{Obstacles, Predecessor};
 use crate::config::PollConfig;
-use crate::model::{Finding, Severity};
+use crate::model::finding::{Finding, Severity};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
     self, BacklogReport, Failure, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure,

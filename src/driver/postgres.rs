@@ -11,8 +11,9 @@ use super::polled::PolledDatabase;
 use super::setup::NewTablePlan;
 use super::{CommandError, Output, SetupRequest};
 use crate::config::{PollConfig, PostgresSettings};
-use crate::model::{Finding, Severity};
+use crate::model::finding::{Finding, Severity};
 use crate::relay::findings;
+use crate::relay::log::findings::check_server;
 use crate::source::postgres::Database;
 use crate::source::postgres::findings::check_version;
 use setup::Setup;
@@ -69,7 +70,7 @@ pub(super) async fn plan_new_table(config: &PostgresSettings, output: &dyn Outpu
     };
     let server_findings = facts.await.map(|facts| match config.polling {
         Some(_) => vec![check_version(&facts)],
-        None => findings::check_server(&facts),
+        None => check_server(&facts),
     });
     NewTablePlan {
         can_apply: true,

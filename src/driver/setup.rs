@@ -8,7 +8,8 @@ pub(super) use similar::check_new_table;
 
 use super::{CommandError, Output, select};
 use crate::config::{Connector, PollConfig};
-use crate::model::{Finding, Severity, quantity};
+use crate::model::finding::{Finding, Severity};
+use crate::model::quantity;
 use crate::relay::{PolledOutboxes, TableGuard, findings, preview_retention};
 use crate::source::poll::Keep;
 

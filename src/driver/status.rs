@@ -3,8 +3,9 @@
 use serde::Serialize;
 
 use super::CommandError;
-use crate::model::{Cause, Finding};
-use crate::relay::findings::PreflightError;
+use crate::model::Cause;
+use crate::model::finding::Finding;
+use crate::relay::PreflightError;
 
 /// A connector's status, ready to print.
 pub(crate) struct Summary {

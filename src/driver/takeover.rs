@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::config::{OffsetStore, Settings};
-use crate::relay::findings::Finding;
+use crate::model::finding::Finding;
 use crate::relay::{OffsetLookup, WorkerHistory};
 
 /// The description of a connector that does not deliver exactly once. Only the worker's settings,

@@ -19,7 +19,8 @@ use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
 use crate::config::PostgresSettings;
-use crate::model::{Finding, SlotName, SlotView};
+use crate::model::finding::Finding;
+use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
     self, Failure, Guarantee, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,

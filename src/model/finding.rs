@@ -2,29 +2,32 @@
 
 use std::fmt;
 
-use super::ErrorClass;
+use super::{Cause, ErrorClass};
 
 /// The result of checking one of a connector's prerequisites.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub(crate) struct Finding {
     /// The severity of the finding.
-    pub severity: Severity,
+    pub(crate) severity: Severity,
     /// The description of the finding.
-    pub what: String,
+    pub(crate) what: String,
     /// The suggested fix; `None` if nothing needs fixing.
-    pub mend: Option<Fix>,
+    pub(crate) mend: Option<Fix>,
     /// Whether the stream also reports the problem at the position where it arose, so that earlier
     /// events can still be delivered.
-    pub at_its_place: bool,
-    /// The runbook to follow, if the fix takes several steps.
-    pub runbook: Option<&'static str>,
+    pub(crate) at_its_place: bool,
+    /// The cause to report if the finding stops a connector. It selects the runbook.
+    pub(crate) cause: Option<Cause>,
 }
 
 /// The severity of a finding, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Severity {
-    /// The check passed or, if the finding has a fix, could not tell.
+pub(crate) enum Severity {
+    /// The check passed.
     Ok,
+    /// The check could not tell. This is never shown as healthy, but neither stops a connector nor
+    /// changes an exit code.
+    Unknown,
     /// The connector works, but may behave unexpectedly.
     Warning,
     /// The connector cannot run yet, but outboxd does not need to be restarted: `run` waits.
@@ -49,19 +52,18 @@ impl Finding {
             what: message.into(),
             mend: None,
             at_its_place: false,
-            runbook: None,
+            cause: None,
         }
     }
 
     /// Creates a finding for a question that a check cannot answer, and that does not affect
     /// delivery. `fix` says how to find the answer.
     pub(crate) fn unknown(message: impl Into<String>, fix: Fix) -> Self {
-        Self::with_fix(Severity::Ok, message, fix)
+        Self::with_fix(Severity::Unknown, message, fix)
     }
 
-    /// Returns whether this is a doubt. The released [`Severity`] has no value for one.
     pub(crate) fn is_unknown(&self) -> bool {
-        self.severity == Severity::Ok && self.mend.is_some()
+        self.severity == Severity::Unknown
     }
 
     pub(crate) fn warning(message: impl Into<String>, fix: Fix) -> Self {
@@ -91,14 +93,14 @@ impl Finding {
             what: message.into(),
             mend: Some(fix),
             at_its_place: false,
-            runbook: None,
+            cause: None,
         }
     }
 
-    /// Attaches a runbook, unless the finding already has one.
-    pub(crate) fn with_runbook(self, runbook: &'static str) -> Self {
+    /// Attaches a cause, unless the finding already has one.
+    pub(crate) fn with_cause(self, cause: Cause) -> Self {
         Self {
-            runbook: self.runbook.or(Some(runbook)),
+            cause: self.cause.or(Some(cause)),
             ..self
         }
     }

@@ -12,7 +12,7 @@ mod common_names;
 mod computed;
 mod document;
 mod error_chain;
-mod finding;
+pub(crate) mod finding;
 mod gap;
 mod identity;
 mod java_pattern;
@@ -49,6 +49,7 @@ mod unsent;
 mod uuid_text;
 mod worker_record;
 
+pub use crate::compat::finding::{Finding, Severity};
 pub(crate) use address::{HostPort, parse_endpoint, split_scheme};
 pub(crate) use avro::{
     AvroConverter, AvroConverters, ClientIdentity, Framing, RegisteredSchema, RegistryApi,
@@ -66,7 +67,7 @@ pub(crate) use document::{
     Clock, Condition, DocumentOptions, DocumentStates, Operand, PropertyAssignment, PropertyPath,
 };
 pub(crate) use error_chain::ErrorChain;
-pub use finding::{Finding, Fix, Severity};
+pub use finding::Fix;
 pub(crate) use finding::{advice, sql};
 pub(crate) use gap::{GapAuditOptions, GapState, GapView};
 pub(crate) use identity::{ConnectorIdentity, short_digest};

@@ -85,8 +85,6 @@ pub struct Runbook {
 }
 
 impl Runbook {
-    pub(crate) const SCHEMA_REGISTRY: &str = "schema-registry";
-
     /// Looks up a runbook by name, alias or link (`PAGE.md#SECTION`), ignoring any `.md` suffix.
     /// Returns the index if `name` is `None`.
     pub fn find(name: Option<&str>) -> Option<Self> {

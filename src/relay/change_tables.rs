@@ -8,8 +8,9 @@ mod status;
 
 use std::sync::Arc;
 
-pub use adopt::{ChangeOffset, ChangesAdoption};
-pub use status::ChangeTableStatus;
+pub use adopt::ChangeOffset;
+pub(crate) use adopt::ChangesAdoption;
+pub(crate) use status::ChangeTableStatus;
 
 use super::changes::{ChangeConfig, Preflight};
 use super::error::Failure;

@@ -8,7 +8,7 @@ mod window;
 
 pub use event::EventError;
 pub(crate) use event::{EventLocation, EventRejection};
-pub use preflight::PreflightError;
+pub(crate) use preflight::PreflightError;
 pub use skip::SkipError;
 pub use window::{AckError, ProtocolViolation};
 

@@ -18,22 +18,16 @@ use registry::check_registries;
 pub(crate) use sink::check_with_sink;
 pub(crate) use sink::route_values_to_topics;
 
-pub use super::error::PreflightError;
-pub use super::log::findings::{
-    SlotUse, check_server, check_standbys, check_synchronous_standby_names, existing_rows_warning,
+pub use super::log::findings::SlotUse;
+pub use crate::compat::finding::{
+    Finding, PreflightError, Severity, check_broker, check_server, check_service_bus,
+    check_standbys, check_synchronous_standby_names, check_version, config_warning, diagnose_login,
+    diagnose_replication_login, existing_rows_warning,
 };
 pub use crate::compat::relay::{check_database, check_slot, check_slot_history, check_stream};
 pub use crate::compat::router::topics;
-pub use crate::model::{Finding, Fix, Severity};
-pub use crate::sink::kafka::findings::broker::check_broker;
-pub use crate::sink::servicebus::findings::check_service_bus;
-pub use crate::source::postgres::findings::{
-    check_version, diagnose_login, diagnose_replication_login,
-};
+pub use crate::model::Fix;
 pub(crate) use crate::translate::LargeObjectColumn;
-
-use crate::config;
-use crate::model::advice;
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]
@@ -46,15 +40,3 @@ pub use self::{
     diagnose_replication_login as of_replication_login,
     existing_rows_warning as of_rows_before_the_slot,
 };
-
-/// Converts a configuration finding about an ineffective option into a warning.
-pub fn config_warning(finding: &config::ConfigFinding) -> Finding {
-    let key = match finding.key.as_str() {
-        "" => String::new(),
-        key => format!("{key}: "),
-    };
-    Finding::warning(
-        format!("{}: {key}{}.", finding.origin, finding.what),
-        advice(finding.remedy.clone()),
-    )
-}

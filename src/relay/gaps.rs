@@ -21,7 +21,8 @@ use super::error::Failure;
 use super::log::gaps::{Dismissal, Gap, Stored, decode};
 use crate::clock;
 use crate::config::PostgresSettings;
-use crate::model::{Finding, GapView, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{Cause, GapView, advice, sql};
 use crate::source::postgres::{Database, StreamFacts, publication_ownership_sql};
 
 /// The gaps that are stored for a connector.
@@ -75,11 +76,11 @@ impl GapList {
         let open = self.views(config).into_iter().map(|gap| {
             let next_step =
                 "delivery continues, and the gap stays open until it is proven or closed";
-            Finding::warning(gap.description, advice(next_step)).with_runbook("gap")
+            Finding::warning(gap.description, advice(next_step)).with_cause(Cause::GapOpen)
         });
         let unverified = self.unverified_view(config).map(|period| {
             let next_step = "delivery continues, and this warning expires after a day";
-            Finding::warning(period.description, advice(next_step)).with_runbook("gap")
+            Finding::warning(period.description, advice(next_step)).with_cause(Cause::GapUnverified)
         });
         let source = &config.source;
         let unstored = (!self.is_stored).then(|| {

@@ -29,8 +29,7 @@ mod standby_lag;
 mod stream_wait;
 mod upstream;
 
-pub use adopt::Adoption;
-pub(crate) use adopt::{Handover, Rollback};
+pub(crate) use adopt::{Adoption, Handover, Rollback};
 pub(super) use connector::WalConnector;
 pub(crate) use coverage::streamed_tables;
 pub use peek::PeekedEvent;
@@ -39,4 +38,4 @@ pub(super) use peek::peek_copy;
 pub(crate) use skip::skip;
 pub use skip_state::SkipRequest;
 pub(crate) use slot_guard::check_slot_owner;
-pub use standby_lag::check_standby_lag;
+pub(crate) use standby_lag::check_standby_lag;

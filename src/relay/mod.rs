@@ -13,7 +13,7 @@
 
 mod audit;
 mod backoff;
-mod change_tables;
+pub(crate) mod change_tables;
 pub(crate) mod changes;
 pub(crate) mod cleanup;
 mod delivery;
@@ -36,6 +36,7 @@ mod supervisor;
 mod takeover;
 
 pub use crate::compat::error::{RelayError, RunError};
+pub use crate::compat::finding::check_standby_lag;
 #[allow(deprecated)]
 pub use crate::compat::polling::{
     FoundTable, PolledConfig, PolledDatabase, PolledSource, PolledTables, look_at_polled_tables,
@@ -44,25 +45,26 @@ pub use crate::compat::polling::{
 pub use crate::compat::relay::{
     check_change_tables, check_cleanup, peek, peek_changes, run, run_all, skip,
 };
+pub use crate::compat::reports::{Adoption, ChangeTableStatus, ChangesAdoption};
 pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_reports};
 pub(crate) use crate::translate::avro::readable_text;
 pub(crate) use audit::AvroValues;
 pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
-pub use change_tables::{ChangeOffset, ChangeTableStatus, ChangesAdoption};
+pub use change_tables::ChangeOffset;
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};
 #[doc(hidden)] // public only for benchmarks and tests
 pub use delivery::ack;
 pub(crate) use delivery::exactly_once::Guarantee;
 pub use error::{EventError, SkipError};
-pub(crate) use error::{Failure, RunFailure};
+pub(crate) use error::{Failure, PreflightError, RunFailure};
 // For the released `RelayError`.
 pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub use event::PeekedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapAudit, GapList, Progress, close_gap, dismiss_gap, find_gap};
 pub(crate) use log::gaps::Gap;
-pub use log::{Adoption, PeekedEvent, SkipRequest, check_standby_lag};
 pub(crate) use log::{Handover, Rollback, check_slot_owner, streamed_tables};
+pub use log::{PeekedEvent, SkipRequest};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{

@@ -3,9 +3,8 @@
 //! A connector with another name and other tables or destinations is not ready, and does not take
 //! over. A lesser or unknown difference is a warning.
 
-use crate::model::{ConnectorIdentity, Finding, Severity, advice};
-
-const RUNBOOK: &str = "two-relays";
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, ConnectorIdentity, advice};
 
 /// A slot or tables whose events only one connector can have.
 pub(super) struct Resource<'r> {
@@ -62,7 +61,7 @@ impl Resource<'_> {
                 )),
             )
         };
-        Some(finding.with_runbook(RUNBOOK))
+        Some(finding.with_cause(Cause::SourceInUse))
     }
 }
 

@@ -15,7 +15,8 @@ use super::{
     DeliveryFailure, OffsetTopic, PositionTopic, RecordStore, Reports, SinkError, SinkProducer,
     TransactionalSink,
 };
-use crate::model::{Finding, Naming, OutgoingRecord, TopicName};
+use crate::model::finding::Finding;
+use crate::model::{Naming, OutgoingRecord, TopicName};
 use crate::token::Tokens;
 
 /// The timeout for each request of [`SinkDriver::check`].

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::{StoredValue, TransactionSetupError};
-use crate::model::Finding;
+use crate::model::finding::Finding;
 
 /// The record that stores a position without transactions. Each error says how to fix its cause.
 #[async_trait]

@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use foldhash::HashSet;
 
 use super::{BrokerError, Reports, SinkError, SinkProducer};
-use crate::model::{Finding, Fix, advice};
+use crate::model::finding::Finding;
+use crate::model::{Cause, Fix, advice};
 
 /// A producer that writes in transactions, and the control over them.
 pub(crate) type TransactionalProducer = (Box<dyn SinkProducer>, Box<dyn TransactionControl>);
@@ -159,15 +160,15 @@ impl TransactionSetupError {
         let text = self.to_string();
         let fix = "check the connection to the brokers";
         let (reason, fix) = text.split_once("; ").unwrap_or((&text, fix));
-        let (fix, runbook) = match self {
-            Self::Transient(_) => (fix.to_owned(), "broker-away"),
+        let (fix, cause) = match self {
+            Self::Transient(_) => (fix.to_owned(), Cause::BrokerUnavailable),
             Self::Denied(_) | Self::Unsupported(_) => (
                 format!("store it in the database instead (outboxd.position.table), or {fix}"),
-                "topic-missing",
+                Cause::DestinationUnavailable,
             ),
         };
         let reason = format!("The position is unavailable: {reason}.");
-        Finding::wait(reason, advice(fix)).with_runbook(runbook)
+        Finding::wait(reason, advice(fix)).with_cause(cause)
     }
 }
 

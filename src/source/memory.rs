@@ -23,8 +23,9 @@ use async_trait::async_trait;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use crate::model::{ErrorClass, Finding, TableSelection, advice};
-use crate::source::poll::{PollSession, PollSource};
+use crate::model::finding::Finding;
+use crate::model::{ErrorClass, TableSelection, advice};
+use crate::source::poll::interface::{PollSession, PollSource};
 use crate::source::{DatabaseError, SourceOrigin};
 use session::MemorySession;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The polling interface.
 //!
-//! A database implements [`PollSource`] and [`PollSession`]. `run`, `check`, `status`, `peek`,
-//! `dead`, `replay`, `audit` and `find` access it only through these traits.
+//! A database implements `PollSource` and `PollSession` in `interface`. `run`, `check`, `status`,
+//! `peek`, `dead`, `replay`, `audit` and `find` access it only through these traits.
 //! `tests/it/poll/contract.rs` specifies the required behaviour.
 
 mod batch;
@@ -10,7 +10,7 @@ mod digest;
 mod facts;
 pub(crate) mod findings;
 mod held;
-mod interface;
+pub(crate) mod interface;
 mod listing;
 mod mapped;
 mod mapping;
@@ -26,6 +26,7 @@ mod status;
 mod stranded;
 mod transactions;
 
+pub use crate::compat::poll_interface::{EventPlanner, Inspection, PollSession, PollSource};
 pub use crate::model::KeySource;
 pub use batch::{
     Batch, PolledRow, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, RowSet,
@@ -34,7 +35,7 @@ pub use cursor::Cursor;
 pub(crate) use digest::{RowDigest, RowHasher};
 pub use facts::{NumberSource, QueueFacts};
 pub use held::HeldRows;
-pub use interface::{EventPlanner, Inspection, PollSession, PollSource, RequestCharge};
+pub use interface::RequestCharge;
 pub(in crate::source) use listing::Listing;
 pub(crate) use mapped::{MappableSource, Mapped};
 pub(crate) use mapping::DoubtfulRow;

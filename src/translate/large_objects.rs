@@ -7,9 +7,8 @@ use postgres_protocol::escape::escape_identifier;
 use super::EventTranslator;
 use super::columns::TableColumns;
 use super::outbox_table::{OutboxTable, column_name};
-use crate::model::{
-    ColumnType, Finding, Relation, Row, TableFacts, TableName, TypeOid, Value, advice,
-};
+use crate::model::finding::Finding;
+use crate::model::{ColumnType, Relation, Row, TableFacts, TableName, TypeOid, Value, advice};
 
 /// The number of digits of the largest OID.
 const MAX_DIGITS: usize = 10;

@@ -7,8 +7,9 @@ use std::time::Instant;
 use openssl::sha::Sha256;
 
 use super::{Event, EventTranslator};
+use crate::model::finding::Finding;
 use crate::model::{
-    Finding, Header, MESSAGE_ID_HEADER, Outbox, RateLimit, Relation, TopicName, TypeOid, advice,
+    Header, MESSAGE_ID_HEADER, Outbox, RateLimit, Relation, TopicName, TypeOid, advice,
 };
 use crate::router::{ID_HEADER, MessageId};
 

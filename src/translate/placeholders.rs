@@ -7,7 +7,8 @@ use crate::convert::{
     BYTE_ARRAY_CONVERTER, Converter, JSON_CONVERTER, Kind, Placeholder, Role,
     SIMPLE_HEADER_CONVERTER, Schema,
 };
-use crate::model::{Finding, KeySource, Relation, TableFacts, advice};
+use crate::model::finding::Finding;
+use crate::model::{KeySource, Relation, TableFacts, advice};
 
 impl EventTranslator {
     /// Returns a warning for each key, value or header whose type shows that it is a placeholder.

@@ -4,9 +4,10 @@ use smallvec::SmallVec;
 
 use super::selected::column_text;
 use super::{Event, EventTranslator, StreamTable, TranslatedRecord};
+use crate::model::finding::Finding;
 use crate::model::{
-    DIAGNOSTIC_ID_HEADER, Finding, Header, Relation, TRACEPARENT_HEADER, TRACESTATE_HEADER,
-    TraceParent, advice,
+    DIAGNOSTIC_ID_HEADER, Header, Relation, TRACEPARENT_HEADER, TRACESTATE_HEADER, TraceParent,
+    advice,
 };
 use crate::router::{self, Chain, EventTrace, ID_HEADER, Selector, TraceOptions, TraceProblem};
 

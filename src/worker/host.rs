@@ -8,7 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{ConfigErrors, Connector, LoadedConnector, WorkerConfig};
 use crate::driver;
-use crate::model::{Finding, SlotView, SubmittedConfig};
+use crate::model::finding::Finding;
+use crate::model::{SlotView, SubmittedConfig};
 use crate::ops::ConnectorStatus;
 use crate::relay::{RunFailure, Stop};
 

@@ -15,7 +15,8 @@ use crate::config::{
     ConfigErrors, Connector, OPTIONS, Section, Status, is_registrable, is_secret_override,
     mask_secrets,
 };
-use crate::model::{HIDDEN_VALUE, Problem, Severity, SubmittedConfig, TargetState, scale_interval};
+use crate::model::finding::Severity;
+use crate::model::{HIDDEN_VALUE, Problem, SubmittedConfig, TargetState, scale_interval};
 use crate::ops::{Change, OptionDefinition, OptionError, Outcome, Refusal, Registrar};
 
 /// The number of reads that must reach a record that has just been written.

@@ -6,10 +6,12 @@ use super::database_url::DatabaseUrl;
 use crate::config::Connector;
 use crate::infer::Table;
 use crate::infer::dialect::Dialect;
+use crate::model::finding::Finding;
 use crate::model::{ErrorClass, Relation};
-use crate::relay::findings::{self, Finding, LargeObjectColumn};
+use crate::relay::findings::LargeObjectColumn;
 use crate::source::mysql::survey::MySqlSurveyor;
-use crate::source::poll::PollSource;
+use crate::source::poll::interface::PollSource;
+use crate::source::postgres::findings::diagnose_login;
 use crate::source::table::survey::{SAMPLE_ROWS, Surveyor, TableSurvey};
 use crate::source::{DatabaseError, postgres, sqlserver};
 
@@ -30,7 +32,7 @@ pub(super) async fn connect(
             .await
             {
                 Ok(database) => return Ok(Box::new(database)),
-                Err(error) => findings::diagnose_login(&error, &config.source),
+                Err(error) => diagnose_login(&error, &config.source),
             }
         }
         Connector::SqlServer(config) => match sqlserver::Database::connect(&config.source).await {

@@ -19,7 +19,7 @@ use crate::infer::setting::Setting;
 use crate::infer::{DELIVERED_OPTION, DUE_OPTION, KEEP_OPTION, PENDING_OPTION};
 use crate::model::{Condition, TableName, TopicName};
 use crate::source::cosmos::{CosmosError, Database, SampleEnd};
-use crate::source::poll::PollSource;
+use crate::source::poll::interface::PollSource;
 
 const KEY_VARIABLE: &str = "COSMOS_KEY";
 /// The maximum number of searches for states that the sample does not have.

@@ -9,9 +9,9 @@ use crate::cli::{Exit, Terminal, check, print_error, print_line};
 use crate::config::Connector;
 use crate::driver;
 use crate::infer::setting::Setting;
+use crate::model::finding::{Finding, Severity};
 use crate::model::{TableName, list_names, shell_word};
 use crate::relay::BacklogReport;
-use crate::relay::findings::{Finding, Severity};
 
 pub(super) struct Report<'a> {
     file: &'a Path,

@@ -3,11 +3,12 @@
 use std::ops::ControlFlow;
 
 use super::{PolledConfig, PolledDatabase, PolledSource};
-use crate::model::{Finding, advice};
+use crate::compat::finding::{Finding, convert};
+use crate::model::{advice, finding};
 use crate::relay::findings::PreflightError;
 use crate::relay::{PeekedRecord, Planner, RelayError, check_polled_tables, peek_pending_rows};
 use crate::source::cosmos;
-use crate::source::poll::Inspection;
+use crate::source::poll::interface::Inspection;
 use crate::source::postgres::{OutboxFacts, Queue, QueueFacts, SourceError};
 
 /// The outbox tables that a connector polls, and the findings from inspecting them.
@@ -114,7 +115,10 @@ impl PolledTables {
                 queue: queue.clone(),
             });
         }
-        Ok(Self { tables, findings })
+        Ok(Self {
+            tables,
+            findings: convert(findings),
+        })
     }
 }
 
@@ -125,19 +129,22 @@ pub async fn look_at_polled_tables(
     config: PolledConfig<'_>,
     on_lock_wait: impl Fn(&str),
 ) -> (Vec<Finding>, Vec<String>) {
-    check_polled_tables(config.to_current(&config.common.into()), on_lock_wait).await
+    let settings = config.common.into();
+    let (findings, routes) = check_polled_tables(config.to_current(&settings), on_lock_wait).await;
+    (convert(findings), routes)
 }
 
 /// Returns a finding that explains why the tables cannot be inspected and suggests a fix.
 #[deprecated(note = "run `outboxd check`")]
 pub fn of_polled_database(error: &RelayError, config: PolledConfig<'_>) -> Finding {
-    match error.database_error() {
+    let finding = match error.database_error() {
         Some(cause) => config
             .to_current(&config.common.into())
             .source
             .diagnose(cause, error.class()),
-        None => Finding::error(format!("{error}."), advice("correct the configuration")),
-    }
+        None => finding::Finding::error(format!("{error}."), advice("correct the configuration")),
+    };
+    finding.into()
 }
 
 /// Calls the callback for each pending row with either its record or the reason that the record

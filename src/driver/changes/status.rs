@@ -7,7 +7,8 @@ use serde::Serialize;
 use super::{ChangeDatabase, LogDetails};
 use crate::driver::CommandError;
 use crate::driver::status::{Summary, causes_of};
-use crate::model::{Finding, Severity, quantity};
+use crate::model::finding::{Finding, Severity};
+use crate::model::quantity;
 use crate::relay::changes::ChangeStatus;
 
 /// Scripts depend on the JSON form: keys may be added but never renamed. Unknown values are null.

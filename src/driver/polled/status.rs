@@ -8,10 +8,11 @@ use crate::config::{Instances, PollConfig, Polling};
 use crate::driver::CommandError;
 use crate::driver::status::{Summary, UpgradeCheck, causes_of};
 use crate::model::Cause;
+use crate::model::finding::{Finding, Severity};
 use crate::model::quantity;
-use crate::relay::findings::{Finding, Severity};
 use crate::relay::{BacklogReport, Failure, PolledOutboxes, TableGuard, diagnose_polled_tables};
-use crate::source::poll::{Backlog, Instance, OpenTransaction, PollSession, TableMapping};
+use crate::source::poll::interface::PollSession;
+use crate::source::poll::{Backlog, Instance, OpenTransaction, TableMapping};
 
 /// Status of all polled tables. Scripts depend on the JSON form: keys are never renamed.
 #[derive(Debug, Serialize)]

@@ -14,7 +14,8 @@ use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, SetupStep, plan_steps};
 use crate::config::PostgresSettings;
 use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
-use crate::relay::{Failure, check_slot_owner, findings, with_blocker_reports};
+use crate::relay::{Failure, check_slot_owner, with_blocker_reports};
+use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Backend, Database, Facts, Password, SourceError, SourceOptions, password_verifier,
 };
@@ -205,7 +206,7 @@ impl Setup<'_> {
         plan_future
             .await
             .map_err(|error| match error.into_postgres() {
-                Ok(error) => findings::diagnose_login(&error, &options).to_string(),
+                Ok(error) => diagnose_login(&error, &options).to_string(),
                 Err(error) => error.to_string(),
             })
     }

@@ -8,8 +8,9 @@ use crate::driver::takeover::{
     GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset, numbered_list,
     set_offset_command, stop_instructions,
 };
+use crate::relay::OffsetLookup;
+use crate::relay::change_tables::ChangesAdoption;
 use crate::relay::recovery_command::command;
-use crate::relay::{ChangesAdoption, OffsetLookup};
 
 pub(super) async fn adopt(config: &SqlServerSettings) -> Result<Takeover, CommandError> {
     let (adoption, uses_topic) = Box::pin(ChangesAdoption::assess_with_store(config)).await?;

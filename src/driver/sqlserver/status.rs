@@ -6,9 +6,10 @@ use crate::config::SqlServerSettings;
 use crate::driver::CommandError;
 use crate::driver::status::{Summary, causes_of};
 use crate::model::Cause;
+use crate::model::finding::Finding;
 use crate::model::quantity;
-use crate::relay::findings::Finding;
-use crate::relay::{ChangeTableStatus, Failure};
+use crate::relay::Failure;
+use crate::relay::change_tables::ChangeTableStatus;
 use crate::source::sqlserver::ChangeLog;
 
 /// Status of a connector that reads change tables.

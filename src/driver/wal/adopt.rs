@@ -10,10 +10,12 @@ use crate::driver::takeover::{
     GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset,
     set_offset_command, stop_instructions,
 };
-use crate::model::{Lsn, Severity, quantity};
+use crate::model::finding::Severity;
+use crate::model::{Lsn, quantity};
 use crate::relay::findings::{GuaranteeReport, Outlook};
+use crate::relay::log::Adoption;
 use crate::relay::recovery_command::command;
-use crate::relay::{Adoption, DebeziumOffset, Handover, Rollback};
+use crate::relay::{DebeziumOffset, Handover, Rollback};
 
 pub(super) async fn adopt(config: &PostgresSettings) -> Result<Takeover, CommandError> {
     let handover = Box::pin(Handover::inspect(config)).await?;

@@ -5,9 +5,13 @@ use std::fmt::Display;
 use crate::config::PostgresSettings;
 use crate::driver::Output;
 use crate::model::advice;
+use crate::model::finding::{Finding, Severity};
 use crate::relay::cleanup::check_cleanup;
-use crate::relay::findings::{self, Finding, Severity, SlotUse};
-use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server, log};
+use crate::relay::findings::SlotUse;
+use crate::relay::log::check_standby_lag;
+use crate::relay::log::findings::existing_rows_warning;
+use crate::relay::{GapList, check_slot_owner, inspect_server, log};
+use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
 
 /// Returns the database findings and a sample of the routing column's values.
@@ -24,7 +28,7 @@ pub(super) async fn check_database(
     };
     let (database, facts, owner) = match inspection.await {
         Ok(result) => result,
-        Err(error) => return (vec![findings::diagnose_login(&error, source)], Vec::new()),
+        Err(error) => return (vec![diagnose_login(&error, source)], Vec::new()),
     };
     let mut findings = Vec::from_iter(check_slot_owner(&owner, config));
     if findings.iter().any(|it| it.severity == Severity::Error) {
@@ -50,7 +54,7 @@ pub(super) async fn check_database(
         .is_some_and(|role| role.superuser || role.replication);
     // Without the privilege, the login would fail for a reason that has already been reported.
     if can_replicate && let Err(error) = try_replication_login(source, database.server()).await {
-        findings.push(findings::diagnose_replication_login(&error, source));
+        findings.push(diagnose_replication_login(&error, source));
     }
     findings.extend(check_preexisting_rows(&database, &facts, config).await);
     (
@@ -90,7 +94,7 @@ async fn check_preexisting_rows(
     for outbox in outboxes_with_data(database, facts).await {
         // If the table cannot be read, the missing privilege has already been reported.
         if let Ok(true) = database.has_rows(&outbox.table).await {
-            findings.push(findings::existing_rows_warning(&outbox.table.name));
+            findings.push(existing_rows_warning(&outbox.table.name));
         }
     }
     findings

@@ -5,10 +5,13 @@ use serde::Serialize;
 use crate::config::PostgresSettings;
 use crate::driver::status::{Summary, UpgradeCheck, causes_of};
 use crate::driver::{CommandError, Output};
+use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, SlotView, format_size, quantity};
-use crate::relay::findings::{self, Finding, Severity, SlotUse};
+use crate::relay::findings::SlotUse;
+use crate::relay::log::check_standby_lag;
 use crate::relay::log::findings::check_slot;
-use crate::relay::{GapList, check_slot_owner, check_standby_lag, inspect_server};
+use crate::relay::{GapList, check_slot_owner, inspect_server};
+use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Database, Facts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
 };
@@ -17,8 +20,7 @@ pub(super) async fn summarize(
     config: &PostgresSettings,
     output: &dyn Output,
 ) -> Result<Summary, CommandError> {
-    let describe_error =
-        |error| CommandError::failed(findings::diagnose_login(&error, &config.source));
+    let describe_error = |error| CommandError::failed(diagnose_login(&error, &config.source));
     let status = fetch_status(config, output).await.map_err(describe_error)?;
     let is_healthy = status.problems.is_empty() && status.exists && status.gaps.is_empty();
     let upgrade = UpgradeCheck {
@@ -41,9 +43,7 @@ pub(super) async fn inspect_slot(config: &PostgresSettings) -> Result<Option<Slo
             .slot_facts(&source.slot)
             .await
     };
-    let slot = slot
-        .await
-        .map_err(|error| findings::diagnose_login(&error, source))?;
+    let slot = slot.await.map_err(|error| diagnose_login(&error, source))?;
     Ok(slot.as_ref().map(SlotFacts::view))
 }
 

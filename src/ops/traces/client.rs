@@ -14,7 +14,8 @@ use ureq::http::{HeaderMap, Uri, header};
 
 use super::ExportSettings;
 use super::reply::Reply;
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 use crate::tls;
 
 const MAX_RESPONSE_BYTES: u64 = 64 * 1024;

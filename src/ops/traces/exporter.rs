@@ -11,7 +11,8 @@ use super::client::{CollectorClient, MAX_RETRIES};
 use super::queue::SpanQueue;
 use super::span::EndedSpan;
 use super::{ExportSettings, SpanSource, Tracer};
-use crate::model::{Finding, RateLimit, advice};
+use crate::model::finding::Finding;
+use crate::model::{RateLimit, advice};
 use crate::ops::ConnectorStatus;
 
 /// The longest time by which the collector can delay the exit of the process.

@@ -15,7 +15,8 @@ use percent_encoding::percent_decode_str;
 use ureq::http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use ureq::tls::TlsConfig;
 
-use crate::model::{Finding, Propagation, advice};
+use crate::model::finding::Finding;
+use crate::model::{Propagation, advice};
 use crate::tls;
 
 const DEFAULT_ENDPOINT: &str = "http://localhost:4318";

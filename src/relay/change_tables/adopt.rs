@@ -4,28 +4,28 @@ use serde_json::Value;
 
 use super::inspect;
 use crate::config::SqlServerSettings;
-use crate::model::{Finding, Severity};
+use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
 use crate::relay::offsets::{self, OffsetLookup};
 use crate::source::sqlserver::LogPosition;
 
 /// The state of Debezium and outboxd before a takeover.
-pub struct ChangesAdoption {
+pub(crate) struct ChangesAdoption {
     /// The database server.
-    pub server: String,
+    pub(crate) server: String,
     /// The canonical database name, as reported by the server.
-    pub database: String,
+    pub(crate) database: String,
     /// Debezium's stored offset.
-    pub offset: OffsetLookup<ChangeOffset>,
+    pub(crate) offset: OffsetLookup<ChangeOffset>,
     /// The position up to which outboxd has delivered events, if it has run before.
-    pub stored: Option<LogPosition>,
+    pub(crate) stored: Option<LogPosition>,
     /// The findings that prevent outboxd from running.
-    pub obstacles: Vec<Finding>,
+    pub(crate) obstacles: Vec<Finding>,
     /// The maximum number of duplicates: the events of a transaction that Debezium has partly
     /// delivered. `None` if unknown.
-    pub repeats: Option<u64>,
+    pub(crate) repeats: Option<u64>,
     /// The statements that make outboxd start where Debezium stopped; `None` if none are needed.
-    pub taking_over: Option<String>,
+    pub(crate) taking_over: Option<String>,
 }
 
 /// A Debezium offset (`SqlServerOffsetContext`).

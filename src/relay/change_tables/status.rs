@@ -2,31 +2,31 @@
 
 use super::inspect;
 use crate::config::SqlServerSettings;
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::relay::changes::ChangeStatus;
 use crate::relay::error::Failure;
 use crate::source::changes::SourcePosition;
 use crate::source::sqlserver::{CaptureInstance, CaptureProgress, LogPosition};
 
 /// The status of a connector that reads change tables, as reported by `outboxd status`.
-pub struct ChangeTableStatus {
+pub(crate) struct ChangeTableStatus {
     /// The connector's capture instances.
-    pub instances: Vec<CaptureInstance>,
+    pub(crate) instances: Vec<CaptureInstance>,
     /// The position up to which everything is delivered; `None` before the first start.
-    pub position: Option<LogPosition>,
+    pub(crate) position: Option<LogPosition>,
     /// The capture job's progress; `None` until it has seen a transaction.
-    pub captured: Option<CaptureProgress>,
+    pub(crate) captured: Option<CaptureProgress>,
     /// The number of captured but undelivered events, capped at
     /// [`ChangeLog::MAX_COUNT`](crate::source::sqlserver::ChangeLog::MAX_COUNT).
-    pub pending: u64,
+    pub(crate) pending: u64,
     /// Seconds between the oldest pending commit and the newest captured commit.
-    pub lag: u64,
+    pub(crate) lag: u64,
     /// The cleanup job's retention period in seconds, if it can be read.
-    pub retention: Option<u64>,
+    pub(crate) retention: Option<u64>,
     /// Whether an instance holds the connector's lock.
-    pub is_read: bool,
+    pub(crate) is_read: bool,
     /// The findings that affect delivery.
-    pub problems: Vec<Finding>,
+    pub(crate) problems: Vec<Finding>,
 }
 
 impl ChangeTableStatus {

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::ChangeConfig;
 use super::preflight::Preflight;
 use super::scan::{Entry, scan};
-use crate::model::{Finding, Severity};
+use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
 use crate::relay::offsets::{self, OffsetLookup};
 use crate::source::changes::SourcePosition;

@@ -1,7 +1,8 @@
 //! The messages for a place in the log at which delivery stops (rules R8 and R18).
 
 use crate::config::Settings;
-use crate::model::{Finding, Timestamp, UnsentReason, advice, shell_word};
+use crate::model::finding::Finding;
+use crate::model::{Timestamp, UnsentReason, advice, shell_word};
 use crate::ops::ConnectorStatus;
 use crate::relay::recovery_command::{command, time_range_command};
 use crate::source::changes::Obstacle;
@@ -23,7 +24,7 @@ pub(super) fn to_finding(settings: &Settings, obstacle: &Obstacle) -> Finding {
         describe_recovery(settings, obstacle)
     );
     Finding {
-        runbook: obstacle.runbook,
+        cause: Some(obstacle.cause),
         ..Finding::error(&obstacle.problem, advice(fix))
     }
 }

@@ -1,7 +1,7 @@
 //! The connector's side of a session: its translator, and its recovery commands.
 
 use crate::config::Settings;
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::relay::error::Failure;
 use crate::relay::recovery_command::{missing_events_command, time_range_command};
 use crate::source::DatabaseError;

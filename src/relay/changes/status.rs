@@ -2,7 +2,7 @@
 
 use super::ChangeConfig;
 use super::preflight::Preflight;
-use crate::model::{Finding, Severity};
+use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
 use crate::source::changes::{ChangeSession, SourcePosition};
 

@@ -11,7 +11,8 @@ use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
 use crate::config::{OffsetStore, Settings};
-use crate::model::{Finding, Severity, advice};
+use crate::model::advice;
+use crate::model::finding::{Finding, Severity};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::offsets;
 use crate::sink::{OffsetTopic, PositionTopic, TransactionSetupError};

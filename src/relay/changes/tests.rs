@@ -15,7 +15,7 @@ use super::{
     check_changes, peek_pending_changes, skip_changes,
 };
 use crate::config::{self, Environment, Settings};
-use crate::model::Severity;
+use crate::model::finding::Severity;
 use crate::relay::delivery::testing::{ManualSink, TestRun, wait_for};
 use crate::relay::error::{Failure, RunFailure};
 use crate::relay::event::PeekedRecord;

@@ -3,7 +3,8 @@
 use postgres_protocol::escape::escape_identifier;
 
 use crate::config::PostgresSettings;
-use crate::model::{Finding, TypeOid, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{TypeOid, advice, sql};
 use crate::source::postgres::{Database, SourceError, StreamFacts, quoted};
 
 /// Checks for problems that prevent cleanup, and for other jobs that delete outbox rows.

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
-use crate::model::{Cause, ErrorClass, Finding, Problem, Severity};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, ErrorClass, Problem};
 
 /// The findings that prevent streaming (rule R8): all errors or, if there are no errors, all
 /// findings with `Wait` severity.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PreflightError {
+pub(crate) struct PreflightError {
     severity: Severity,
     findings: Vec<Finding>,
     /// The cause to report if no finding implies one.
@@ -16,7 +17,7 @@ pub struct PreflightError {
 
 impl PreflightError {
     /// Collects the most severe findings. Returns `None` if none of them prevents streaming.
-    pub fn from_findings(findings: &[Finding]) -> Option<Self> {
+    pub(crate) fn from_findings(findings: &[Finding]) -> Option<Self> {
         let severity = findings.iter().map(|finding| finding.severity).max()?;
         (severity >= Severity::Wait).then(|| Self {
             severity,
@@ -29,9 +30,9 @@ impl PreflightError {
         })
     }
 
-    /// Returns the name of the relevant runbook, if any.
-    pub fn runbook(&self) -> Option<&'static str> {
-        self.findings.iter().find_map(|finding| finding.runbook)
+    /// Returns the first cause that a finding names.
+    pub(crate) fn named_cause(&self) -> Option<Cause> {
+        self.findings.iter().find_map(|finding| finding.cause)
     }
 
     pub(crate) fn into_findings(self) -> Vec<Finding> {
@@ -48,7 +49,7 @@ impl PreflightError {
     pub(crate) fn cause(&self) -> Cause {
         // Only errors in a table's schema are deferred to the stream.
         let is_about_table = self.findings.iter().all(|finding| finding.at_its_place);
-        match self.runbook().and_then(Cause::for_runbook) {
+        match self.named_cause() {
             Some(cause) => cause,
             None if is_about_table => Cause::TableUnusable,
             None => self.default_cause,
@@ -60,10 +61,12 @@ impl PreflightError {
     }
 
     /// Returns the class that determines how the error is handled (rule R9).
-    pub fn class(&self) -> ErrorClass {
+    pub(crate) fn class(&self) -> ErrorClass {
         match self.severity {
             Severity::Error => ErrorClass::Fatal,
-            Severity::Wait | Severity::Warning | Severity::Ok => ErrorClass::Retry,
+            Severity::Wait | Severity::Warning | Severity::Unknown | Severity::Ok => {
+                ErrorClass::Retry
+            }
         }
     }
 }
@@ -93,14 +96,10 @@ mod tests {
         let cause = |finding| PreflightError::from_findings(&[finding]).unwrap().cause();
         assert_eq!(cause(finding()), Cause::RequirementUnmet);
         assert_eq!(cause(finding().defer_to_stream()), Cause::TableUnusable);
-        for (runbook, expected) in [
-            ("slot-lost", Cause::PositionLost),
-            ("two-relays", Cause::SourceInUse),
-            ("publish-again", Cause::TableNotCaptured),
-            ("disk-filling", Cause::LogRetention),
-            ("gap", Cause::GapOpen),
-        ] {
-            assert_eq!(cause(finding().with_runbook(runbook)), expected);
+
+        // These two share a runbook.
+        for expected in [Cause::RegistryUnavailable, Cause::SchemaRejected] {
+            assert_eq!(cause(finding().with_cause(expected)), expected);
         }
     }
 

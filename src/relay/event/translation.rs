@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::config::{ContextHeaders, PostgresSettings, Settings};
 use crate::relay::error::Failure;
 use crate::source::SourceOrigin;
-use crate::source::poll::PollSource;
+use crate::source::poll::interface::PollSource;
 use crate::translate::{EventTranslator, TranslatorConfig};
 
 /// Builds the translator for a configuration. `run_id` identifies this run in the context headers,

@@ -2,7 +2,8 @@
 
 use super::check_namesakes;
 use crate::config::{PostgresSettings, Settings};
-use crate::model::{Finding, Severity, advice};
+use crate::model::advice;
+use crate::model::finding::{Finding, Severity};
 use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
 use crate::relay::log::gaps::Stored;
 use crate::sink::{TransactionEvidence, TransactionOptions};

@@ -3,7 +3,8 @@
 use std::fmt::Display;
 
 use crate::config::PostgresSettings;
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 use crate::relay::error::Failure;
 use crate::relay::event::translation::translator;
 use crate::source::postgres::{Backend, Database};

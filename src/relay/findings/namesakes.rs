@@ -4,7 +4,8 @@ use std::ops::ControlFlow;
 use std::time::Duration;
 
 use crate::config::Settings;
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 use crate::relay::delivery::exactly_once::{Guarantee, Writer, namesake_warning};
 use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader};
 

@@ -5,8 +5,8 @@ mod fitness;
 use std::sync::Arc;
 
 use crate::config::Settings;
-use crate::model::{AvroConverter, Finding, SchemaSelection, Severity, TopicName, advice};
-use crate::ops::Runbook;
+use crate::model::finding::{Finding, Severity};
+use crate::model::{AvroConverter, Cause, SchemaSelection, TopicName, advice};
 use crate::registry::{RegistryClient, RegistryError};
 use crate::router::TransformRecord;
 use fitness::EventForm;
@@ -103,5 +103,9 @@ fn check_registry(
 
 fn to_finding(severity: Severity, converter: &AvroConverter, error: &RegistryError) -> Finding {
     let message = format!("For {}s, {}.", converter.part(), error.describe());
-    Finding::with_fix(severity, message, advice(error.fix())).with_runbook(Runbook::SCHEMA_REGISTRY)
+    let cause = match error.to_rejection() {
+        Some(_) => Cause::SchemaRejected,
+        None => Cause::RegistryUnavailable,
+    };
+    Finding::with_fix(severity, message, advice(error.fix())).with_cause(cause)
 }

@@ -7,7 +7,8 @@ use tokio::sync::oneshot;
 
 use super::check_registries;
 use crate::config::{PoisonPolicy, Settings};
-use crate::model::{Finding, TopicName, advice};
+use crate::model::finding::Finding;
+use crate::model::{TopicName, advice};
 use crate::router;
 use crate::sink::CheckScope;
 

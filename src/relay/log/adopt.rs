@@ -9,26 +9,27 @@ use super::findings::SlotUse;
 use super::peek::peek;
 use super::slot_guard::check_slot_owner;
 use crate::config::PostgresSettings;
-use crate::model::{Finding, Lsn, Severity};
+use crate::model::Lsn;
+use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
 use crate::relay::offsets::{self, OffsetLookup};
 use crate::source::postgres::{Database, SlotFacts};
 use overlap::{Overlap, StoredOffset};
 
 /// The state of a Debezium connector that outboxd is about to replace.
-pub struct Adoption {
+pub(crate) struct Adoption {
     /// The database server.
-    pub server: String,
+    pub(crate) server: String,
     /// The slot, if it exists.
-    pub slot: Option<SlotFacts>,
+    pub(crate) slot: Option<SlotFacts>,
     /// The offset that Debezium has stored.
-    pub offset: OffsetLookup,
+    pub(crate) offset: OffsetLookup,
     /// The findings that prevent outboxd from running.
-    pub obstacles: Vec<Finding>,
+    pub(crate) obstacles: Vec<Finding>,
     /// The maximum number of duplicates, or `None` if unknown. These are the events that Debezium
     /// delivered but that the slot has not confirmed. It is an upper bound because the rows of one
     /// COPY share a position, and Debezium may have delivered only some of them.
-    pub repeats: Option<u64>,
+    pub(crate) repeats: Option<u64>,
 }
 
 /// An [`Adoption`], with what exactly-once delivery changes about the switch in each direction.
@@ -63,12 +64,12 @@ impl Adoption {
     }
 
     /// Returns whether a server process is reading the slot.
-    pub fn is_active(&self) -> bool {
+    pub(crate) fn is_active(&self) -> bool {
         self.slot.as_ref().is_some_and(|slot| slot.active)
     }
 
     /// Returns the slot's confirmed position.
-    pub fn confirmed(&self) -> Option<Lsn> {
+    pub(crate) fn confirmed(&self) -> Option<Lsn> {
         self.slot.as_ref()?.confirmed_flush_lsn
     }
 }

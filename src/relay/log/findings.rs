@@ -24,8 +24,8 @@ pub(super) use isolation::{Isolated, exclusions};
 pub(super) use new_outboxes::NewOutboxes;
 pub(super) use other_tables::describe_ignored_tables;
 pub(super) use schema_guard::SchemaGuard;
-pub use server::{check_standbys, check_synchronous_standby_names};
-pub use slot::existing_rows_warning;
+pub(crate) use server::{check_standbys, check_synchronous_standby_names};
+pub(crate) use slot::existing_rows_warning;
 pub(crate) use slot_history::check_slot_history;
 pub use slot_use::SlotUse;
 pub(super) use warning_log::WarningLog;
@@ -33,11 +33,12 @@ pub(super) use warning_log::WarningLog;
 use isolation::{Scope, ScopedFindings, isolate};
 
 use crate::config::PostgresSettings;
-use crate::model::Finding;
+use crate::model::Cause;
+use crate::model::finding::Finding;
 use crate::source::postgres::{Facts, ServerFacts, StreamFacts};
 
 /// Checks the server's settings and limits for a connector whose slot does not exist yet.
-pub fn check_server(server: &ServerFacts) -> Vec<Finding> {
+pub(crate) fn check_server(server: &ServerFacts) -> Vec<Finding> {
     server::findings(server, None)
 }
 
@@ -103,7 +104,7 @@ fn check_stream_scoped(
     findings.0.extend(table::findings(stream, config).0);
     findings.0.extend(other_tables::findings(stream, config).0);
     for (scope, finding) in publication::findings(stream, config).0 {
-        findings.add(scope, [finding.with_runbook("publish-again")]);
+        findings.add(scope, [finding.with_cause(Cause::TableNotCaptured)]);
     }
     findings
 }

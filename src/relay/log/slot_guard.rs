@@ -1,7 +1,8 @@
 //! Keeps a connector away from another connector's slot (rule R17).
 
 use crate::config::PostgresSettings;
-use crate::model::{Finding, Severity, sql};
+use crate::model::finding::{Finding, Severity};
+use crate::model::sql;
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::peers::{Resource, to_wait};
 use crate::source::postgres::{SlotOwner, SlotSession, owner_record_sql};

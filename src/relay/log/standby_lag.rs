@@ -7,7 +7,8 @@ use tokio::time::sleep;
 
 use super::findings;
 use crate::clock;
-use crate::model::{Finding, Lsn, SlotName};
+use crate::model::finding::Finding;
+use crate::model::{Lsn, SlotName};
 use crate::source::postgres::{Database, SourceError, Standbys};
 
 /// The time without progress after which a standby is considered stalled.
@@ -48,7 +49,7 @@ impl LaggingStandbys {
 ///
 /// # Errors
 /// Fails if the server cannot be queried.
-pub async fn check_standby_lag(
+pub(crate) async fn check_standby_lag(
     database: &Database,
     slot: &SlotName,
 ) -> Result<Option<Finding>, SourceError> {

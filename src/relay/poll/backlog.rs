@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use crate::clock;
 use crate::config::{OnRefusal, Polling};
-use crate::model::{Cause, Finding, advice, quantity};
+use crate::model::finding::Finding;
+use crate::model::{Cause, advice, quantity};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
 use crate::source::DatabaseError;
-use crate::source::poll::{Backlog, PollSession, StrandedRows, StrandedScan, TableMapping};
+use crate::source::poll::interface::PollSession;
+use crate::source::poll::{Backlog, StrandedRows, StrandedScan, TableMapping};
 
 /// The time for which a command searches a table for stranded rows.
 const SEARCH_TIME: Duration = Duration::from_secs(5);

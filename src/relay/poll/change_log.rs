@@ -3,7 +3,8 @@
 use std::time::{Duration, Instant};
 
 use crate::clock;
-use crate::model::{Finding, TableName, scale_interval};
+use crate::model::finding::Finding;
+use crate::model::{TableName, scale_interval};
 
 const MIN_INTERVAL: Duration = Duration::from_secs(60);
 

@@ -5,9 +5,11 @@ use super::outboxes::Planner;
 use super::retention;
 use super::table_guard::TableGuard;
 use crate::config::{PollConfig, Polling};
-use crate::model::{Finding, Severity, advice};
+use crate::model::advice;
+use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
-use crate::source::poll::{OpenTransaction, PollSession, TableMapping};
+use crate::source::poll::interface::PollSession;
+use crate::source::poll::{OpenTransaction, TableMapping};
 use crate::source::report_during;
 
 /// Returns the findings and a sample of the route column's values. Lock waits are passed to

@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use crate::model::{Cause, Problem};
 use crate::relay::error::Failure;
 use crate::source::poll::findings::default_mark_in_effect;
-use crate::source::poll::{DoubtfulRow, PollSession, TableMapping};
+use crate::source::poll::interface::PollSession;
+use crate::source::poll::{DoubtfulRow, TableMapping};
 
 /// The time for which a row can stop delivery without being reported. A due time that the
 /// application takes from its own clock can be slightly in the future.
@@ -89,7 +90,7 @@ impl DefaultMark {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Finding;
+    use crate::model::finding::Finding;
     use crate::source::poll::RowId;
 
     #[test]

@@ -1,12 +1,14 @@
 //! Connection to a polled database and discovery of its outbox tables.
 
 use crate::config::PollConfig;
-use crate::model::{Finding, KeySource, advice};
+use crate::model::finding::Finding;
+use crate::model::{KeySource, advice};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::event::translation::build_translator;
 use crate::relay::run_id::new_run_id;
 use crate::router::MessageOptions;
-use crate::source::poll::{EventColumns, EventPlanner, Inspection, PollSession, TableMapping};
+use crate::source::poll::interface::{EventPlanner, Inspection, PollSession};
+use crate::source::poll::{EventColumns, TableMapping};
 use crate::source::table::Table;
 use crate::translate::{EventTranslator, TranslateError};
 

@@ -30,7 +30,7 @@ use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 use crate::sink::SinkError;
 use crate::source::DatabaseError;
-use crate::source::poll::PollSession;
+use crate::source::poll::interface::PollSession;
 use crate::translate::EventTranslator;
 use action::{Action, MAX_LOCK_TIME, REORDERING_DELAY, State, next_action};
 use send::{must_withdraw_unroutable, topic_to_hold};

@@ -20,7 +20,7 @@ use crate::relay::error::Failure;
 use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
-use crate::source::poll::PollSession;
+use crate::source::poll::interface::PollSession;
 use crate::translate::EventTranslator;
 
 /// The time for finding out whether a migration caused an error. It is short because records stay

@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use super::outboxes::Planner;
 use crate::clock;
 use crate::config::{PollConfig, Settings};
-use crate::model::{ErrorClass, Finding, Severity, advice, quantity, scale_interval};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{ErrorClass, advice, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
-use crate::source::poll::{Keep, PollSession, Purge, PurgedPage, RowId, TableMapping};
+use crate::source::poll::interface::PollSession;
+use crate::source::poll::{Keep, Purge, PurgedPage, RowId, TableMapping};
 
 const KEEP_DAYS: &str = "outboxd.poll.keep.days";
 /// The length of a cleanup time slice, which bounds the delay to delivery.

@@ -10,7 +10,8 @@ use super::change_log::ChangeLog;
 use crate::clock;
 use crate::model::{ErrorClass, scale_interval};
 use crate::source::DatabaseError;
-use crate::source::poll::{PollSession, StrandedRows, StrandedScan, TableMapping};
+use crate::source::poll::interface::PollSession;
+use crate::source::poll::{StrandedRows, StrandedScan, TableMapping};
 
 /// The shortest interval between passes, and the interval between checks of the newest rows.
 const INTERVAL: Duration = Duration::from_secs(30);

@@ -18,9 +18,10 @@ use crate::convert;
 use crate::model::{Cause, Problem, RelationId, Timestamp, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
+use crate::source::poll::interface::PollSession;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, PollSession, PolledRow, ReadRequest, Rejection, RowHandle, RowSet,
-    Share, TableMapping,
+    Backlog, Batch, Cursor, PolledRow, ReadRequest, Rejection, RowHandle, RowSet, Share,
+    TableMapping,
 };
 use crate::source::table::FetchSize;
 

@@ -5,10 +5,12 @@ use std::fmt::Display;
 
 use super::table::PolledTable;
 use crate::config::{Instances, PollConfig};
-use crate::model::{ConnectorIdentity, Finding, RelationId, Severity, advice, list_names};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{ConnectorIdentity, RelationId, advice, list_names};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::peers::{Resource, to_wait};
-use crate::source::poll::{Peer, PollSession, TableMapping};
+use crate::source::poll::interface::PollSession;
+use crate::source::poll::{Peer, TableMapping};
 
 const SEPARATION: &str = "give this connector its own name and its own outbox";
 

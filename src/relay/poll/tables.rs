@@ -10,10 +10,11 @@ use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
 use crate::clock;
 use crate::config::PollConfig;
-use crate::model::{Cause, Finding, Problem, Severity, scale_interval};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, Problem, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::{Failure, PreflightError};
-use crate::source::poll::{Inspection, PollSession};
+use crate::source::poll::interface::{Inspection, PollSession};
 use crate::translate::EventTranslator;
 
 /// The interval between inspections while a table is unusable. Its cause may be outside the table.

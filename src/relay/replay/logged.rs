@@ -5,7 +5,7 @@ use super::{Replay, SelectedRows, Selection};
 use crate::config::PostgresSettings;
 use crate::relay::error::Failure;
 use crate::relay::log::row_order::{RowOrder, describe_guesses};
-use crate::source::poll::PollSource;
+use crate::source::poll::interface::PollSource;
 use crate::source::postgres::{Database, PublicationFacts, RowReader};
 use crate::source::table::{OutboxFacts, RowSelection};
 

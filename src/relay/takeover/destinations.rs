@@ -10,7 +10,8 @@ use tokio::time::timeout;
 
 use super::sample::select_delivered;
 use crate::config::PollConfig;
-use crate::model::{Finding, TableName, advice, list_names};
+use crate::model::finding::Finding;
+use crate::model::{TableName, advice, list_names};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::{PeekedRecord, event_from_row};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::BrokerAccess;
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::sink::{OffsetTopic, StoredValue, TransactionSetupError};
 
 /// The record. The database supplies it, because it knows the events that a position confirms.

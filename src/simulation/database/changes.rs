@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{Database, Launch, execute};
 use crate::config::Settings;
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::relay::changes::{ChangeConfig, skip_obstacle};
 use crate::relay::run::run_changes;
 use crate::relay::{ChangeSkipRequest, ProcessMode, RunContext, RunFailure, skip_changes};

@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 
 use super::{Database, Launch, execute};
 use crate::config::PollConfig;
-use crate::model::{ErrorClass, Finding, RelationId, TableSelection};
+use crate::model::finding::Finding;
+use crate::model::{ErrorClass, RelationId, TableSelection};
 use crate::relay::run::run_polling;
 use crate::relay::{ProcessMode, RunFailure};
 use crate::simulation::fault::Fault;
@@ -21,10 +22,10 @@ use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
 use crate::simulation::world::World;
 use crate::source::memory::{self, MemorySource, Shape};
+use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, PollSession,
-    PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
-    Sharing, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Polling, Purge, PurgedPage, ReadRequest,
+    Rejection, RowHandle, RowId, Share, Sharing, TableMapping,
 };
 use crate::source::table::{RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};

@@ -11,7 +11,8 @@ use super::offset_topic::KafkaOffsetTopic;
 use super::read::KafkaReader;
 use super::transactions::KafkaTransactions;
 use super::{FixedPartition, KafkaOptions, OrderedProducer, findings, inspect, settings, size};
-use crate::model::{Finding, HostPort, OutgoingRecord, Partitioner};
+use crate::model::finding::Finding;
+use crate::model::{HostPort, OutgoingRecord, Partitioner};
 use crate::sink::{
     BrokerError, Capabilities, CheckScope, DeliveryFailure, DestinationLimit, Endpoint,
     NoTransactions, OffsetTopic, PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver,

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 pub(super) use transactions::check_transactions;
 
 use super::{KafkaOptions, inspect};
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::sink::CheckScope;
 use crate::sink::driver::CHECK_TIMEOUT;
 

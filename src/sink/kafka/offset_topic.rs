@@ -7,7 +7,8 @@ use rdkafka::error::RDKafkaErrorCode;
 use super::access::KafkaClientSettings;
 use super::config_topic::Writer;
 use super::inspect::{fetch_topic_setting, wait_for_token};
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::{

@@ -36,7 +36,8 @@ use super::{
     Capabilities, CheckScope, Endpoint, NoTransactions, RecordStore, Reports, SinkDriver,
     SinkError, SinkProducer, TransactionalSink, headers,
 };
-use crate::model::{Finding, HostPort, Naming};
+use crate::model::finding::Finding;
+use crate::model::{HostPort, Naming};
 use client::Client;
 
 pub(crate) const CAPABILITIES: Capabilities = Capabilities {

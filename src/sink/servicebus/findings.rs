@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use super::settings::TopicOrder;
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 use crate::sink::{EntitySettings, EntityState};
 
 /// The time that a database takes, by default, to detect that an instance's host is down.
 const TAKEOVER_DELAY: Duration = Duration::from_secs(60);
 
 /// Checks a Service Bus namespace and the known destination queues and topics.
-pub fn check_service_bus(
+pub(crate) fn check_service_bus(
     host: &str,
     max_retry_delay: Duration,
     result: &Result<Vec<(String, EntityState)>, String>,
@@ -150,7 +151,7 @@ fn check_receivers(entity: &str, settings: &EntitySettings) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Severity;
+    use crate::model::finding::Severity;
 
     #[test]
     fn unavailable_namespace_or_entity_is_not_an_error() {

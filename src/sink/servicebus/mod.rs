@@ -32,7 +32,8 @@ use super::{
     Capabilities, CheckScope, Endpoint, NoTransactions, RecordStore, Reports, SinkDriver,
     SinkError, SinkProducer, TransactionalSink,
 };
-use crate::model::{Finding, Naming};
+use crate::model::Naming;
+use crate::model::finding::Finding;
 use crate::token::Tokens;
 use namespace::NamespaceClient;
 

@@ -16,7 +16,8 @@ use super::sample::SampleEnd;
 use super::spelling::{self, find_similar};
 use super::timestamp::parse_timestamp;
 use super::{CosmosError, Database, NameMismatch, SpellingCheck, insertion_number};
-use crate::model::{Finding, PropertyPath, Severity, scale_interval};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{PropertyPath, scale_interval};
 use crate::source::poll::StrandedRows;
 
 const SAMPLE: (SampleEnd, usize) = (SampleEnd::Newest, 100);

@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::mapping::TTL;
 use super::sample::SampleEnd;
 use super::{CosmosError, Database, EventDocument};
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 
 /// The time to live of a document that never expires.
 const NEVER: i64 = -1;

@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use super::key::PartitionKey;
 use super::lease_document::LeaseDocument;
 use super::{Container, CosmosError, Database, PatchOperation};
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 
 impl Database {
     /// Checks the permissions to mark events and to hold the lease.

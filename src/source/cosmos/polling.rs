@@ -8,12 +8,14 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 
 use super::{CosmosCredentials, CosmosOptions, CosmosSource, Database, RowReader};
-use crate::model::{ConnectorIdentity, ErrorClass, Finding, MappingOptions, RelationId};
+use crate::model::finding::Finding;
+use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId};
+use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, MappableSource,
-    Mapped, Peer, PollSession, PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection,
-    RequestCharge, RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, MappableSource, Mapped, Peer, Polling, Purge,
+    PurgedPage, ReadRequest, Rejection, RequestCharge, RowHandle, RowId, Share, Sharing,
+    StrandedPage, TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use super::request::Request;
 use super::{Container, CosmosError, Query, ThroughputControl};
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 
 /// The interval at which the provisioned throughput is read again.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(300);

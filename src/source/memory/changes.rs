@@ -10,7 +10,8 @@ use tokio::sync::watch;
 
 use super::session::table;
 use super::snapshot::MemorySnapshot;
-use crate::model::{ErrorClass, Finding, TableSelection, Timestamp, advice};
+use crate::model::finding::Finding;
+use crate::model::{ErrorClass, TableSelection, Timestamp, advice};
 use crate::source::changes::{
     Batch, Change, ChangeContext, ChangeSession, ChangeSource, Continuity, Inspection, LogGap,
     LogOrder, Obstacle, PositionStore, Result, SnapshotRows, SourcePosition,

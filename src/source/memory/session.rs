@@ -7,10 +7,10 @@ use super::state::{COLUMNS, MemoryRow, SessionId};
 use super::{InjectedFault, MemorySource};
 use crate::model::{Column, ErrorClass, Relation, RelationId, TableFacts, TableName, TypeOid};
 use crate::source::DatabaseError;
+use crate::source::poll::interface::{EventPlanner, Inspection, PollSession};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Keep, PollSession,
-    Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
-    TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Keep, Polling, Purge, PurgedPage, ReadRequest,
+    Rejection, RowHandle, RowId, Share, Sharing, TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, Table, TableReader};
 

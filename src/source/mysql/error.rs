@@ -6,7 +6,8 @@ use std::io;
 use secrecy::{ExposeSecret, SecretString};
 
 use super::options::MySqlOptions;
-use crate::model::{ErrorChain, ErrorClass, Finding, advice};
+use crate::model::finding::Finding;
+use crate::model::{ErrorChain, ErrorClass, advice};
 use crate::source::{DatabaseError, DatabaseErrorKind};
 
 /// An error from MySQL or MariaDB, or from the connection to it.

@@ -20,12 +20,14 @@ use super::error::diagnose;
 use super::options::MySqlOptions;
 use super::queue::{Bound, Database};
 use super::stored_tables::RowReader;
-use crate::model::{ConnectorIdentity, ErrorClass, Finding, MappingOptions, RelationId};
+use crate::model::finding::Finding;
+use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId};
 use crate::source::poll::findings::check_next_rows;
+use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Instance,
-    MappableSource, Peer, PollSession, PollSource, Polling, Purge, PurgedPage, ReadRequest,
-    Rejection, RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Instance, MappableSource, Peer, Polling, Purge,
+    PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage,
+    TableMapping,
 };
 use crate::source::sql::{SqlDatabase, backlog, dead_rows};
 use crate::source::table::{RowCondition, TableReader};

@@ -12,12 +12,14 @@ pub(in crate::source) use time_zones::{
     ZoneEvidence, check_zone_setting, check_zones, invalid_zone,
 };
 
+use super::interface::PollSession;
 use super::mapping::is_integer;
 use super::{
-    Batch, Cursor, Keep, MappingProblem, OnRefusal, PollSession, Polling, QueueProblem,
-    ReadRequest, RowSet, Share, TableMapping, state_columns,
+    Batch, Cursor, Keep, MappingProblem, OnRefusal, Polling, QueueProblem, ReadRequest, RowSet,
+    Share, TableMapping, state_columns,
 };
-use crate::model::{Finding, UnmatchedEntry, advice, quantity, sql};
+use crate::model::finding::Finding;
+use crate::model::{UnmatchedEntry, advice, quantity, sql};
 use crate::source::table::{OutboxFacts, Table};
 
 /// The advice for a table whose row states cannot be detected by name.

@@ -15,7 +15,8 @@ use super::{
     Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
     StrandedPage, TableMapping,
 };
-use crate::model::{ConnectorIdentity, ErrorClass, Finding, RelationId};
+use crate::model::finding::Finding;
+use crate::model::{ConnectorIdentity, ErrorClass, RelationId};
 use crate::source::table::{RowCondition, Table, TableReader};
 use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
 
@@ -23,7 +24,7 @@ type Result<T> = std::result::Result<T, DatabaseError>;
 
 /// The connection settings of a database that can be polled.
 #[async_trait]
-pub trait PollSource: Send + Sync {
+pub(crate) trait PollSource: Send + Sync {
     /// Returns the name of the database.
     fn database(&self) -> &str;
 
@@ -42,7 +43,7 @@ pub trait PollSource: Send + Sync {
 }
 
 /// A planner that selects the columns from which a table's events are built.
-pub trait EventPlanner: Send {
+pub(crate) trait EventPlanner: Send {
     /// Selects the columns. Returns `None` if the table cannot be relayed, and adds the reasons to
     /// `findings`.
     fn plan(&mut self, table: &Table, findings: &mut Vec<Finding>) -> Option<EventColumns>;
@@ -50,11 +51,11 @@ pub trait EventPlanner: Send {
 
 /// The outbox tables that a session found.
 #[derive(Default)]
-pub struct Inspection {
+pub(crate) struct Inspection {
     /// The tables that have a mapping.
-    pub tables: Vec<TableMapping>,
+    pub(crate) tables: Vec<TableMapping>,
     /// The findings of the inspection. `run` refuses to start if any of them is an error.
-    pub findings: Vec<Finding>,
+    pub(crate) findings: Vec<Finding>,
 }
 
 /// The usage charged by a metered database.
@@ -65,7 +66,7 @@ pub struct RequestCharge {
 
 /// A connection to a polled database. Provided methods cover features that some databases lack.
 #[async_trait]
-pub trait PollSession: Send + Sync {
+pub(crate) trait PollSession: Send + Sync {
     /// Returns the address of the server.
     fn server(&self) -> String;
 

@@ -7,7 +7,8 @@ use std::time::SystemTime;
 use async_trait::async_trait;
 
 use super::interface::{PollSession, PollSource};
-use crate::model::{ErrorClass, Finding, MappingOptions};
+use crate::model::finding::Finding;
+use crate::model::{ErrorClass, MappingOptions};
 use crate::source::{DatabaseError, SourceOrigin};
 
 /// The settings of a source whose tables can be polled.

@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::{PollSession, RowId, TableMapping};
+use super::interface::PollSession;
+use super::{RowId, TableMapping};
 use crate::clock;
-use crate::model::{ErrorClass, Finding, MappingOptions, advice, quantity};
+use crate::model::finding::Finding;
+use crate::model::{ErrorClass, MappingOptions, advice, quantity};
 use crate::source::DatabaseError;
 
 /// The stranded rows of a table, or of a part of it.

@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 
-use crate::model::{Finding, Fix, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{Fix, advice, sql};
 
 /// The holder of an old snapshot. `status --json` prints it, so fields are never renamed.
 #[derive(Debug, Clone, Serialize)]

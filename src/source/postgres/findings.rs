@@ -2,14 +2,15 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::{ErrorChain, ErrorClass, Finding, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{ErrorChain, ErrorClass, advice, sql};
 use crate::source::postgres::{ServerFacts, SourceError, SourceOptions};
 
 /// The oldest major version that is tested.
 const MIN_SUPPORTED_VERSION: u32 = 14;
 
 /// Returns the finding for an unreachable database or a failed login.
-pub fn diagnose_login(error: &SourceError, source: &SourceOptions) -> Finding {
+pub(crate) fn diagnose_login(error: &SourceError, source: &SourceOptions) -> Finding {
     let message = format!("Cannot use the database: {}", ErrorChain(error));
     let role = escape_identifier(&source.user);
     let fix = match error.sqlstate() {
@@ -37,7 +38,7 @@ pub fn diagnose_login(error: &SourceError, source: &SourceOptions) -> Finding {
 }
 
 /// Returns the finding for a replication connection that fails although SQL sessions work.
-pub fn diagnose_replication_login(error: &SourceError, source: &SourceOptions) -> Finding {
+pub(crate) fn diagnose_replication_login(error: &SourceError, source: &SourceOptions) -> Finding {
     let message = format!(
         "Cannot open a replication connection: {}",
         ErrorChain(error)
@@ -59,7 +60,7 @@ pub fn diagnose_replication_login(error: &SourceError, source: &SourceOptions) -
 }
 
 /// Checks that the server version is supported.
-pub fn check_version(server: &ServerFacts) -> Finding {
+pub(crate) fn check_version(server: &ServerFacts) -> Finding {
     let major = server.major_version();
     if major >= MIN_SUPPORTED_VERSION {
         Finding::ok(format!("PostgreSQL {major}, database {}.", server.database))

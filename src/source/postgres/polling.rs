@@ -19,17 +19,16 @@ use super::lock_wait::lock_waits;
 use super::queue::MatchedTables;
 use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
-use crate::model::{
-    ConnectorIdentity, ErrorClass, Finding, MappingOptions, RelationId, Severity, TableName, advice,
-};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId, TableName, advice};
 use crate::source::poll::findings::{
     check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
 };
+use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, Instance,
-    MappableSource, Mapped, OpenTransaction, Peer, PollSession, PollSource, Polling, Purge,
-    PurgedPage, QueueProblem, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
-    StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Instance, MappableSource, Mapped,
+    OpenTransaction, Peer, Polling, Purge, PurgedPage, QueueProblem, ReadRequest, Rejection,
+    RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::computed::add_computed_values;

@@ -75,7 +75,7 @@ fn unreadable<D: SqlDatabase>(table: &TableMapping, value: &str) -> D::Error {
     ))
 }
 
-/// See [`PollSession::rejected_rows`](crate::source::poll::PollSession::rejected_rows).
+/// See [`PollSession::rejected_rows`](crate::source::poll::interface::PollSession::rejected_rows).
 pub(in crate::source) async fn count_rejected<D: SqlDatabase>(
     database: &D,
     table: &TableMapping,

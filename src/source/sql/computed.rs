@@ -2,9 +2,8 @@
 
 use super::validation::{OPERATION, invalid_sql};
 use super::{Dialect, SqlDatabase};
-use crate::model::{
-    Column, Computation, ComputedValue, Finding, Formula, LetterCase, Term, TypeOid,
-};
+use crate::model::finding::Finding;
+use crate::model::{Column, Computation, ComputedValue, Formula, LetterCase, Term, TypeOid};
 use crate::source::poll::TableMapping;
 use crate::source::table::Table;
 

@@ -2,7 +2,8 @@
 
 use super::SqlDatabase;
 use super::conditions::join;
-use crate::model::{Column, Finding, KeySource, MappingOptions, Severity, ValueKind, advice};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Column, KeySource, MappingOptions, ValueKind, advice};
 use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::table::Table;

@@ -11,16 +11,16 @@ use super::queue::in_column_zone;
 use super::{
     Database, RowReader, SqlServerError, SqlServerLogin, SqlServerOptions, TableUse, delivered,
 };
-use crate::model::{
-    ConnectorIdentity, ErrorClass, Finding, MappingOptions, RelationId, Severity, TableSelection,
-};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId, TableSelection};
 use crate::source::poll::findings::{
     check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
 };
+use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventPlanner, Inspection, MappableSource, Peer,
-    PollSession, PollSource, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId,
-    Share, Sharing, StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, MappableSource, Peer, Polling, Purge,
+    PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage,
+    TableMapping,
 };
 use crate::source::sql::SqlDatabase;
 use crate::source::sql::backlog::count_rejected;

@@ -11,8 +11,8 @@ use super::statements::{
 use crate::config::{Instances, PollConfig, Polling, PostgresSettings};
 use crate::driver::Output;
 use crate::driver::setup::admit;
+use crate::model::finding::Finding;
 use crate::model::{MappingOptions, SlotName, TableName};
-use crate::relay::findings::Finding;
 use crate::relay::{Failure, PlannedTable, TableGuard, expired_rows_finding, streamed_tables};
 use crate::router::AutoDetect;
 use crate::source::postgres::{

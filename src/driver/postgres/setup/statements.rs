@@ -8,7 +8,8 @@ use super::slot;
 use crate::config::PostgresSettings;
 use crate::driver::setup::{ColumnTypes, event_columns};
 use crate::model::TableName;
-use crate::relay::findings::{Severity, SlotUse};
+use crate::model::finding::Severity;
+use crate::relay::findings::SlotUse;
 use crate::relay::log::findings::check_slot;
 use crate::router;
 use crate::source::postgres::{

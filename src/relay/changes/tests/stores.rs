@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::{Offset, TestConnector, TestRun, event, wait_for};
 use crate::config::OffsetStore;
-use crate::model::{Finding, Severity};
+use crate::model::finding::{Finding, Severity};
 use crate::relay::changes::check_changes;
 use crate::relay::delivery::testing::ManualSink;
 use crate::relay::error::{Failure, RunFailure};

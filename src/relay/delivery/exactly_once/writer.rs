@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 
-use crate::model::{ConnectorIdentity, Finding, advice, short_digest};
+use crate::model::finding::Finding;
+use crate::model::{ConnectorIdentity, advice, short_digest};
 
 const FIELD: &str = "outboxd_writer";
 

@@ -2,11 +2,10 @@
 
 use crate::config::Settings;
 use crate::convert::avro::{Options, Outline, ParsedSchema};
+use crate::model::finding::{Finding, Severity};
 use crate::model::{
-    AvroConverter, Column, Finding, KeySource, SchemaDefinition, SchemaSelection, Severity,
-    TypeOid, advice,
+    AvroConverter, Cause, Column, KeySource, SchemaDefinition, SchemaSelection, TypeOid, advice,
 };
-use crate::ops::Runbook;
 use crate::router::{self, CommonColumns, Place};
 
 /// The settings that determine the form of keys and values.
@@ -115,7 +114,7 @@ impl EventForm {
         };
         let message = format!("The {part} converter {message}.");
         let fix = advice(format!("use a schema that fits the events{relax}"));
-        Some(Finding::with_fix(severity, message, fix).with_runbook(Runbook::SCHEMA_REGISTRY))
+        Some(Finding::with_fix(severity, message, fix).with_cause(Cause::SchemaRejected))
     }
 
     fn is_used(&self, converter: &AvroConverter) -> bool {

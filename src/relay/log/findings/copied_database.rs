@@ -2,7 +2,8 @@
 
 use postgres_protocol::escape::escape_literal;
 
-use crate::model::{Finding, sql};
+use crate::model::finding::Finding;
+use crate::model::sql;
 use crate::relay::log::gaps::{Origin, Stored};
 use crate::source::postgres::{SourceOptions, StreamFacts, wrap_in_do_block};
 

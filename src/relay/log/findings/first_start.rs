@@ -1,6 +1,7 @@
 //! Checks that enough replication slots are free for the initial snapshot.
 
-use crate::model::{Finding, sql};
+use crate::model::finding::Finding;
+use crate::model::sql;
 use crate::source::postgres::{Facts, SnapshotMode, SourceOptions};
 
 /// Checks for the extra slot that a first start needs. The snapshot uses a temporary slot, from
@@ -34,7 +35,7 @@ pub(super) fn findings(facts: &Facts, source: &SourceOptions) -> Option<Finding>
 mod tests {
     use super::super::samples;
     use super::*;
-    use crate::model::Severity;
+    use crate::model::finding::Severity;
 
     #[test]
     fn only_initial_snapshot_needs_second_slot() {

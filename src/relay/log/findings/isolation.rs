@@ -6,7 +6,8 @@
 use super::new_outboxes::NewOutboxes;
 use super::{other_tables, publication, published, table};
 use crate::config::PostgresSettings;
-use crate::model::{Cause, Finding, Problem, Severity};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, Problem};
 use crate::relay::log::gaps::Exclusion;
 use crate::source::postgres::{OutboxFacts, StreamFacts};
 

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use super::{published, table};
 use crate::config::PostgresSettings;
-use crate::model::{RelationId, Severity};
+use crate::model::RelationId;
+use crate::model::finding::Severity;
 use crate::relay::log::gaps::{Origin, Stored};
 use crate::source::postgres::{
     OutboxFacts, PublicationAutocreate, PublicationFacts, RowSecurity, StreamFacts,

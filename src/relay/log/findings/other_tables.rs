@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use super::isolation::{Scope, ScopedFindings};
 use super::table::describe_event_columns;
 use crate::config::PostgresSettings;
-use crate::model::{Finding, MAX_LISTED_NAMES, TableName, WorkTable, advice, list_names};
+use crate::model::finding::Finding;
+use crate::model::{MAX_LISTED_NAMES, TableName, WorkTable, advice, list_names};
 use crate::source::postgres::{IgnoreReason, OtherTable, OutboxFacts, StreamFacts, TableKind};
 
 /// Checks the captured tables that are not outboxes, and reports which of them can be ignored.
@@ -201,7 +202,7 @@ fn names(others: &[&OtherTable]) -> String {
 mod tests {
     use super::super::samples::{self, assert_single_finding};
     use super::*;
-    use crate::model::Severity;
+    use crate::model::finding::Severity;
     use crate::relay::error::PreflightError;
 
     fn findings_for(tables: &[(&str, TableKind)]) -> Vec<Finding> {

@@ -5,7 +5,8 @@ use super::isolation::{Scope, ScopedFindings};
 use super::new_outboxes::NewOutboxes;
 use super::published;
 use crate::config::PostgresSettings;
-use crate::model::{Finding, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{advice, sql};
 use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
 use crate::relay::recovery_command;
 use crate::source::postgres::{
@@ -194,7 +195,7 @@ fn newer_than_slot_finding(source: &SourceOptions) -> Finding {
 mod tests {
     use super::super::samples::{self, assert_single_finding};
     use super::*;
-    use crate::model::Severity;
+    use crate::model::finding::Severity;
     use crate::source::postgres::PublicationFacts;
 
     fn findings_with(change: impl FnOnce(&mut StreamFacts, &mut SourceOptions)) -> Vec<Finding> {

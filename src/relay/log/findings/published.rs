@@ -5,7 +5,8 @@ mod identity;
 
 use super::alteration::{has_only_outboxes, set_option};
 use crate::config::PostgresSettings;
-use crate::model::{Finding, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{advice, sql};
 use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts, quoted};
 use columns::{affected_statements, check_unpublished_columns};
 use identity::{check_identity_columns, check_missing_identity};
@@ -121,7 +122,8 @@ fn check_row_filter(
 mod tests {
     use super::super::samples::{self, assert_single_finding};
     use super::*;
-    use crate::model::{Severity, TableName};
+    use crate::model::TableName;
+    use crate::model::finding::Severity;
     use crate::source::postgres::{Generated, Partition, Storage};
 
     fn findings_with(change: impl FnOnce(&mut StreamFacts)) -> Vec<Finding> {

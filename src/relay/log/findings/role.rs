@@ -2,7 +2,8 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::{Finding, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{advice, sql};
 use crate::source::postgres::{
     Facts, OutboxFacts, PublicationAutocreate, RoleFacts, RowSecurity, SnapshotMode, SourceOptions,
     publication_addition,
@@ -205,7 +206,8 @@ fn check_publication_privileges(
 mod tests {
     use super::super::samples;
     use super::*;
-    use crate::model::{Fix, Severity};
+    use crate::model::Fix;
+    use crate::model::finding::Severity;
 
     fn statements(facts: &Facts, source: &SourceOptions) -> Vec<String> {
         findings(facts, source)

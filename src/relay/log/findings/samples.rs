@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use crate::config::{self, PostgresSettings};
-use crate::model::{Column, Finding, Lsn, RelationId, Severity, SlotName, TableName, TypeOid};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Column, Lsn, RelationId, SlotName, TableName, TypeOid};
 use crate::source::postgres::{
     CapturedTable, Facts, OutboxColumn, OutboxFacts, PublicationFacts, PublishedTable, RoleFacts,
     RowSecurity, ServerFacts, SlotFacts, StreamFacts, TableFacts, slot_mark,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::model::{Finding, Lsn, Problem};
+use crate::model::finding::Finding;
+use crate::model::{Lsn, Problem};
 use crate::relay::delivery::SchemaWatch;
 use crate::relay::error::PreflightError;
 use crate::source::postgres::SlotFacts;

@@ -1,6 +1,7 @@
 //! Findings about PostgreSQL server settings and limits.
 
-use crate::model::{Finding, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{advice, sql};
 use crate::source::postgres::findings::check_version;
 use crate::source::postgres::{APPLICATION_NAME, ServerFacts, SlotFacts, Standbys};
 
@@ -179,7 +180,7 @@ fn check_failover(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Find
 ///
 /// Any walsender counts as a synchronous standby if its application name matches (PostgreSQL
 /// documentation, "synchronous_standby_names").
-pub fn check_synchronous_standby_names(setting: &str) -> Option<Finding> {
+pub(crate) fn check_synchronous_standby_names(setting: &str) -> Option<Finding> {
     let name = parse_standby_names(setting)
         .into_iter()
         .find(|name| name == "*" || name.eq_ignore_ascii_case(APPLICATION_NAME))?;
@@ -200,7 +201,7 @@ pub fn check_synchronous_standby_names(setting: &str) -> Option<Finding> {
 /// For a failover slot, the server sends only WAL that the standbys in `synchronized_standby_slots`
 /// have received (PostgreSQL 17 and later). `stalled` lists the standbys that are connected but have
 /// received nothing for a while, although more WAL is available.
-pub fn check_standbys(standbys: &Standbys, stalled: &[String]) -> Option<Finding> {
+pub(crate) fn check_standbys(standbys: &Standbys, stalled: &[String]) -> Option<Finding> {
     let Standbys {
         preceding,
         away: inactive,
@@ -270,7 +271,7 @@ fn parse_standby_names(setting: &str) -> Vec<String> {
 mod tests {
     use super::super::samples;
     use super::*;
-    use crate::model::Severity;
+    use crate::model::finding::Severity;
 
     fn findings_with(name: &str, value: &str) -> Vec<Finding> {
         let mut facts = samples::facts();

@@ -4,7 +4,8 @@ use postgres_protocol::escape::escape_literal;
 
 use super::copied_database::check_copy;
 use crate::config::PostgresSettings;
-use crate::model::{Finding, SlotName, TableName, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{Cause, SlotName, TableName, advice, sql};
 use crate::relay::log::findings::SlotUse;
 use crate::relay::recovery_command;
 use crate::source::postgres::{
@@ -21,22 +22,25 @@ pub(super) fn findings(
     let source = &config.source;
     let name = &source.slot;
     let Some(slot) = &stream.slot else {
-        return vec![missing_slot_finding(stream, config, slot_use).with_runbook("slot-lost")];
+        return vec![
+            missing_slot_finding(stream, config, slot_use).with_cause(Cause::PositionLost),
+        ];
     };
     if let Some(finding) = check_compatibility(slot, name) {
         return vec![finding];
     }
     let mut findings = Vec::new();
-    findings
-        .extend(check_invalidation(slot, config).map(|finding| finding.with_runbook("slot-lost")));
+    findings.extend(
+        check_invalidation(slot, config).map(|finding| finding.with_cause(Cause::PositionLost)),
+    );
     findings.extend(check_two_phase(slot, name));
     if findings.is_empty() {
         findings.extend(check_readiness(slot, name));
         findings.extend(
-            check_wal_status(slot, name).map(|finding| finding.with_runbook("disk-filling")),
+            check_wal_status(slot, name).map(|finding| finding.with_cause(Cause::LogRetention)),
         );
         findings.extend(check_mark(stream, source));
-        findings.push(check_holder(slot, source).with_runbook("two-relays"));
+        findings.push(check_holder(slot, source).with_cause(Cause::SourceInUse));
     }
     findings
 }
@@ -90,7 +94,7 @@ fn create_slot_sql(name: &SlotName) -> String {
 }
 
 /// Returns a warning that a table has existing rows, which the snapshot will send first.
-pub fn existing_rows_warning(table: &TableName) -> Finding {
+pub(crate) fn existing_rows_warning(table: &TableName) -> Finding {
     Finding::warning(
         format!(
             "Table {table} contains rows and the slot does not exist yet, so `run` will send those rows first (snapshot.mode)."
@@ -277,7 +281,7 @@ fn check_holder(slot: &SlotFacts, source: &SourceOptions) -> Finding {
 mod tests {
     use super::super::samples::{self, assert_single_finding};
     use super::*;
-    use crate::model::Severity;
+    use crate::model::finding::Severity;
     use crate::source::postgres::pgoutput::Xid;
     use crate::source::postgres::{Facts, SlotHolder, slot_mark};
 

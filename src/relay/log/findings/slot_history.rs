@@ -1,7 +1,8 @@
 //! Detects a slot that was advanced or recreated while outboxd was not running.
 
 use crate::config::PostgresSettings;
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 use crate::relay::recovery_command;
 use crate::source::postgres::{RecordedPosition, SlotHistory, StreamFacts};
 
@@ -45,7 +46,8 @@ pub(crate) fn check_slot_history(
 mod tests {
     use super::super::samples::{self, assert_single_finding};
     use super::*;
-    use crate::model::{Lsn, Severity};
+    use crate::model::Lsn;
+    use crate::model::finding::Severity;
     use crate::source::postgres::pgoutput::Xid;
 
     #[test]

@@ -4,7 +4,8 @@ use postgres_protocol::escape::escape_identifier;
 
 use super::isolation::{Scope, ScopedFindings};
 use crate::config::PostgresSettings;
-use crate::model::{Finding, Relation, TableName, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{Relation, TableName, advice, sql};
 use crate::relay::event::translation;
 use crate::relay::log::findings::slot_use::sql_with_recovery_hint;
 use crate::relay::recovery_command;
@@ -345,7 +346,8 @@ fn check_primary_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<
 mod tests {
     use super::super::samples;
     use super::*;
-    use crate::model::{Severity, TableName, TypeOid};
+    use crate::model::finding::Severity;
+    use crate::model::{TableName, TypeOid};
 
     fn findings_with(change: impl FnOnce(&mut StreamFacts)) -> Vec<Finding> {
         let mut facts = samples::facts();

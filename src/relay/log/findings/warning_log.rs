@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use crate::model::{Finding, Severity};
+use crate::model::finding::{Finding, Severity};
 
 /// The warnings from the last check, kept so that each is logged only once while it persists.
 #[derive(Debug, Default)]

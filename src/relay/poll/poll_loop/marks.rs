@@ -15,7 +15,8 @@ use crate::clock;
 use crate::relay::delivery::exactly_once::RowJournal;
 use crate::relay::error::Failure;
 use crate::relay::poll::table::PolledTable;
-use crate::source::poll::{PollSession, RowHandle, TableMapping};
+use crate::source::poll::interface::PollSession;
+use crate::source::poll::{RowHandle, TableMapping};
 
 /// The delivered rows of one table.
 struct Marks {

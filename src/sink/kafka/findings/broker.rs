@@ -1,10 +1,11 @@
 //! Findings about Kafka brokers and topics.
 
-use crate::model::{Finding, TopicName, advice};
+use crate::model::finding::Finding;
+use crate::model::{TopicName, advice};
 use crate::sink::{BrokerError, BrokerErrorKind, ClusterInfo};
 
 /// Checks the brokers and the known destination topics.
-pub fn check_broker(
+pub(crate) fn check_broker(
     result: &Result<ClusterInfo, BrokerError>,
     topics: &[TopicName],
 ) -> Vec<Finding> {
@@ -158,7 +159,7 @@ fn join_topics(topics: &[&TopicName]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Severity;
+    use crate::model::finding::Severity;
 
     fn severities(creates_topics: Option<bool>, topics: &[&str]) -> Vec<Severity> {
         let facts = ClusterInfo {

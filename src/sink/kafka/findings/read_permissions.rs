@@ -1,6 +1,7 @@
 //! Findings about reading records back from Kafka, as `audit`, gap checks and cleanup do.
 
-use crate::model::{Finding, advice};
+use crate::model::advice;
+use crate::model::finding::Finding;
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::kafka::read::{Compaction, KafkaReader};
 use crate::sink::{BrokerError, CheckScope, ClusterInfo, KafkaOptions};

@@ -4,7 +4,8 @@
 
 use std::time::Duration;
 
-use crate::model::{Finding, Fix, advice};
+use crate::model::finding::Finding;
+use crate::model::{Fix, advice};
 use crate::sink::TransactionSetupError::Denied;
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::kafka::compacted_topic::SEGMENT_BYTES;

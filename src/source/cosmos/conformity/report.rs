@@ -1,7 +1,8 @@
 //! Turns a sample of documents into findings. They name documents only by their id.
 
 use super::{NSERVICEBUS_REFUSAL, Observation, STATELESS_ADVICE, State, Survey};
-use crate::model::{Finding, Fix, PropertyPath, Severity, advice};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Fix, PropertyPath, advice};
 use crate::source::cosmos::{Database, NameMismatch};
 
 const DESCRIBE_STATES: &str = "describe the states with outboxd.poll.pending and outboxd.poll.on.delivered, which `outboxd init` drafts";

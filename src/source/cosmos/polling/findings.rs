@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-use crate::model::{ErrorChain, ErrorClass, Finding, advice};
+use crate::model::finding::Finding;
+use crate::model::{ErrorChain, ErrorClass, advice};
 use crate::source::cosmos::{CosmosError, Database};
 use crate::source::poll::Polling;
 

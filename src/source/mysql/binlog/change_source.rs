@@ -7,7 +7,8 @@ use async_trait::async_trait;
 use super::session::BinlogSession;
 use super::snapshot;
 use super::source::BinlogSource;
-use crate::model::{ErrorClass, Finding};
+use crate::model::ErrorClass;
+use crate::model::finding::Finding;
 use crate::source::SourceOrigin;
 use crate::source::changes::{
     ChangeSession, ChangeSource, Result, SnapshotRows, SourcePosition, StoredTables,

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use super::server::{ACCESS_DENIED, LogEnd, Variables, is_replica, try_replication_privilege};
 use super::source::BinlogSource;
-use crate::model::{Finding, TableName, UnmatchedEntry, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{TableName, UnmatchedEntry, advice, sql};
 use crate::source::changes::ChangeContext;
 use crate::source::mysql::connection::{Connection, Server, literal, quote_table};
 use crate::source::mysql::error::MySqlError;

@@ -12,7 +12,8 @@ use serde_json::Value;
 
 use super::position::BinlogPosition;
 use super::source::BinlogSource;
-use crate::model::{Finding, TableName, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{TableName, advice, sql};
 use crate::source::changes::{IDLE_STORE_INTERVAL, PositionStore, Result, SourcePosition};
 use crate::source::mysql::connection::{Connection, literal, quote, quote_table};
 use crate::source::mysql::error::MySqlError;

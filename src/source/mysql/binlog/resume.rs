@@ -30,7 +30,8 @@ use super::position::{BinlogFile, BinlogPosition, FIRST_EVENT};
 use super::server::{LogEnd, LogState};
 use super::source::BinlogStart;
 use super::stream::DumpStart;
-use crate::model::{Finding, advice};
+use crate::model::finding::Finding;
+use crate::model::{Cause, advice};
 use crate::source::changes::{ChangeContext, Continuity};
 use crate::source::mysql::error::{DumpRefusal, MySqlError};
 use crate::source::mysql::gtid::GtidSet;
@@ -375,7 +376,7 @@ impl Remark {
                 return Finding::unknown(what, advice(fix));
             }
         };
-        finding.with_runbook(GAP_RUNBOOK)
+        finding.with_cause(Cause::BinlogGap)
     }
 }
 

@@ -1,7 +1,8 @@
 //! How long a server keeps its binlog. Nothing retains it for a reader.
 
 use super::server::Variables;
-use crate::model::{Finding, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{advice, sql};
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 
@@ -121,7 +122,7 @@ impl Retention {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::Severity;
+    use crate::model::finding::Severity;
 
     #[test]
     fn variables_of_each_version_give_the_period() {

@@ -20,7 +20,8 @@ use super::resume::{self, Log, Start};
 use super::retention::Retention;
 use super::server::Variables;
 use super::source::BinlogSource;
-use crate::model::{CaptureView, ErrorClass, Finding, MatchError, RelationId, Severity, TableName};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{CaptureView, ErrorClass, MatchError, RelationId, TableName};
 use crate::source::DatabaseError;
 use crate::source::changes::{
     Batch, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result,

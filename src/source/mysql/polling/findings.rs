@@ -1,7 +1,8 @@
 //! The checks of a polled table.
 
 use super::{indexes, validation};
-use crate::model::{Finding, Severity, TableName, Zone, advice, sql};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{TableName, Zone, advice, sql};
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{quote, quote_table};
 use crate::source::mysql::error::MySqlError;

@@ -2,7 +2,8 @@
 //!
 //! MySQL has no partial indexes, so the columns that select the rows must lead the key.
 
-use crate::model::{DatabaseKind, Finding, MappingOptions, Predicate, sql};
+use crate::model::finding::Finding;
+use crate::model::{DatabaseKind, MappingOptions, Predicate, sql};
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{quote, quote_table};
 use crate::source::mysql::queue::{Database, Index, Layout};

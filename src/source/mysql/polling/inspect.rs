@@ -4,15 +4,17 @@ use std::sync::Arc;
 
 use super::findings::{self, missing_privileges};
 use super::server::read_account;
-use crate::model::{Column, Finding, MappingOptions, Severity, TableKind, TypeOid, advice};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Column, MappingOptions, TableKind, TypeOid, advice};
 use crate::source::mysql::catalog::{self, ColumnDefault, DataType};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::queue::{Database, Layout, MySql, list_outboxes, show_create};
 use crate::source::poll::findings::{check_zone_setting, unmappable_table, unmatched_entries};
+use crate::source::poll::interface::{EventPlanner, Inspection, PollSource};
 use crate::source::poll::{
-    ColumnProperties, EventColumns, EventPlanner, Inspection, MappingProblem, PollSource, Polling,
-    QueueOptions, TableMapping, state_columns,
+    ColumnProperties, EventColumns, MappingProblem, Polling, QueueOptions, TableMapping,
+    state_columns,
 };
 use crate::source::sql::SqlDatabase;
 use crate::source::sql::computed::add_computed_values;
@@ -20,7 +22,7 @@ use crate::source::table::Table;
 
 type Result<T> = std::result::Result<T, MySqlError>;
 
-/// See [`PollSession::catalog_version`](crate::source::poll::PollSession::catalog_version).
+/// See [`PollSession::catalog_version`](crate::source::poll::interface::PollSession::catalog_version).
 pub(super) async fn catalog_version(database: &Database, options: &MySqlOptions) -> Result<String> {
     let connection = &database.connection;
     let grants = database.fetch("reading privileges", "SHOW GRANTS").await?;
@@ -38,7 +40,7 @@ pub(super) async fn catalog_version(database: &Database, options: &MySqlOptions)
     Ok(version)
 }
 
-/// See [`PollSession::inspect`](crate::source::poll::PollSession::inspect).
+/// See [`PollSession::inspect`](crate::source::poll::interface::PollSession::inspect).
 pub(super) async fn inspect(
     database: &Database,
     options: &MySqlOptions,

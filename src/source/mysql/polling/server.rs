@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::model::{Finding, Severity, advice};
+use crate::model::advice;
+use crate::model::finding::{Finding, Severity};
 use crate::source::mysql::connection::{Connection, Server, literal};
 use crate::source::mysql::error::MySqlError;
 

@@ -1,6 +1,7 @@
 //! Has the server check the SQL in a mapping.
 
-use crate::model::{Column, Finding, Severity, ValueKind};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Column, ValueKind};
 use crate::source::mysql::catalog::{ColumnDefinition, DataType};
 use crate::source::mysql::connection::{literal, quote_table};
 use crate::source::mysql::error::MySqlError;

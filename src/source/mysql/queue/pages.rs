@@ -35,7 +35,7 @@ impl Database {
         Ok((rows, next))
     }
 
-    /// See [`PollSession::purge`](crate::source::poll::PollSession::purge).
+    /// See [`PollSession::purge`](crate::source::poll::interface::PollSession::purge).
     pub(in crate::source::mysql) async fn purge(
         &self,
         table: &TableMapping,

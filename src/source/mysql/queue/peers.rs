@@ -19,7 +19,7 @@ fn identity_locks(session: u64) -> impl Iterator<Item = String> {
 }
 
 impl Database {
-    /// See [`PollSession::identify`](crate::source::poll::PollSession::identify).
+    /// See [`PollSession::identify`](crate::source::poll::interface::PollSession::identify).
     pub(in crate::source::mysql) async fn identify(&self, own: &ConnectorIdentity) -> Result<()> {
         let bytes = own.to_bytes();
         let bits = bytes
@@ -55,7 +55,7 @@ impl Database {
         Ok(members)
     }
 
-    /// See [`PollSession::peers`](crate::source::poll::PollSession::peers).
+    /// See [`PollSession::peers`](crate::source::poll::interface::PollSession::peers).
     pub(in crate::source::mysql) async fn peers(&self, tables: &[RelationId]) -> Result<Vec<Peer>> {
         let mut sessions = BTreeMap::<u64, (Vec<RelationId>, bool)>::new();
         for &table in tables {
@@ -79,7 +79,7 @@ impl Database {
         Ok(peers)
     }
 
-    /// See [`PollSession::instances`](crate::source::poll::PollSession::instances).
+    /// See [`PollSession::instances`](crate::source::poll::interface::PollSession::instances).
     pub(in crate::source::mysql) async fn instances(
         &self,
         table: RelationId,

@@ -16,7 +16,7 @@ use crate::source::poll::{
 use crate::source::sql::{QueueSql, SqlDatabase};
 
 impl Database {
-    /// See [`PollSession::read`](crate::source::poll::PollSession::read).
+    /// See [`PollSession::read`](crate::source::poll::interface::PollSession::read).
     pub(in crate::source::mysql) async fn read(
         &self,
         table: &TableMapping,

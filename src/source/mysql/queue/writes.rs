@@ -81,7 +81,7 @@ fn target(row: &RowHandle) -> (RowId, Option<i64>) {
 }
 
 impl Database {
-    /// See [`PollSession::mark_delivered`](crate::source::poll::PollSession::mark_delivered).
+    /// See [`PollSession::mark_delivered`](crate::source::poll::interface::PollSession::mark_delivered).
     pub(in crate::source::mysql) async fn mark_delivered(
         &self,
         table: &TableMapping,
@@ -100,7 +100,7 @@ impl Database {
         }
     }
 
-    /// See [`PollSession::record_rejection`](crate::source::poll::PollSession::record_rejection).
+    /// See [`PollSession::record_rejection`](crate::source::poll::interface::PollSession::record_rejection).
     pub(in crate::source::mysql) async fn record_rejection(
         &self,
         table: &TableMapping,

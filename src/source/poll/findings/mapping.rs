@@ -1,6 +1,7 @@
 //! Findings about a mapping that need no query.
 
-use crate::model::{Finding, Fix, MappingOptions, Predicate, Severity, TypeOid, advice};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Fix, MappingOptions, Predicate, TypeOid, advice};
 use crate::source::poll::{Keep, OnRefusal, Polling, TableMapping};
 
 /// Checks what the mapping says about order and row states.

@@ -1,6 +1,7 @@
 //! Findings about timestamp columns that store no time zone.
 
-use crate::model::{Finding, Fix, Zone, ZoneSetting, advice};
+use crate::model::finding::Finding;
+use crate::model::{Fix, Zone, ZoneSetting, advice};
 use crate::source::poll::{ColumnZone, TableMapping, ZoneBasis};
 
 /// The number of seconds by which an application's clock can plausibly be ahead.

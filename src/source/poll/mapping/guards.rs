@@ -11,7 +11,8 @@ use super::state_values::{
     DELIVERED_VALUES, NEUTRAL_VALUES, PENDING_VALUES, WITHHELD_VALUES, forbids_sending,
 };
 use super::{Condition, TableMapping, is_timestamp};
-use crate::model::{Column, Finding, Severity, TypeOid};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Column, TypeOid};
 use crate::source::poll::findings::state_advice;
 use crate::source::poll::{PolledRow, RowId};
 

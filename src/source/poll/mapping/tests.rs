@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::{ColumnProperties, EventColumns, TableMapping};
+use crate::model::finding::Severity;
 use crate::model::{
     Assignment, Column, ColumnFacts, ColumnType, DatabaseKind, MappingOptions, Predicate, Relation,
-    RelationId, Severity, StateOptions, TableName, TypeOid,
+    RelationId, StateOptions, TableName, TypeOid,
 };
 use crate::source::poll::findings::{mapping_findings, unmappable_table};
 use crate::source::poll::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::{ProcessedKind, TableMapping};
-use crate::model::{Finding, Timestamp, TypeOid, Zone, ZoneSetting};
+use crate::model::finding::Finding;
+use crate::model::{Timestamp, TypeOid, Zone, ZoneSetting};
 use crate::source::table::RowCondition;
 
 /// The zones of a table's columns.

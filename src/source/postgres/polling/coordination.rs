@@ -4,9 +4,8 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-use crate::model::{
-    ConnectorIdentity, Finding, MappingOptions, RelationId, TableName, advice, sql,
-};
+use crate::model::finding::Finding;
+use crate::model::{ConnectorIdentity, MappingOptions, RelationId, TableName, advice, sql};
 use crate::source::poll::{Instances, Share, Sharing};
 use crate::source::postgres::queue::Lease;
 use crate::source::postgres::session::identity::announcement_sql;

@@ -2,7 +2,8 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::{Finding, KeySource, Severity, TypeOid, advice, sql};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{KeySource, TypeOid, advice, sql};
 use crate::source::poll::{
     Instances, Keep, NumberSource, Polling, QueueFacts, TableMapping, findings,
 };

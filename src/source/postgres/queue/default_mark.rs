@@ -2,7 +2,8 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::{ErrorClass, Finding};
+use crate::model::ErrorClass;
+use crate::model::finding::Finding;
 use crate::source::poll::findings::{default_mark_in_doubt, default_mark_in_effect};
 use crate::source::poll::{ProcessedKind, TableMapping};
 use crate::source::postgres::{Database, SourceError};

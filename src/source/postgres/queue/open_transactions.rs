@@ -81,7 +81,7 @@ impl Holder {
 }
 
 impl Database {
-    /// See [`PollSession::open_transactions`](crate::source::poll::PollSession::open_transactions).
+    /// See [`PollSession::open_transactions`](crate::source::poll::interface::PollSession::open_transactions).
     pub(in crate::source::postgres) async fn open_transactions(
         &self,
         tables: &[TableMapping],

@@ -139,7 +139,7 @@ impl TableMapping {
         )
     }
 
-    /// See [`PollSession::record_rejection`](crate::source::poll::PollSession::record_rejection).
+    /// See [`PollSession::record_rejection`](crate::source::poll::interface::PollSession::record_rejection).
     pub(in crate::source::postgres) async fn reject(
         &self,
         database: &Database,

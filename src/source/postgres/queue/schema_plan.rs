@@ -1,7 +1,8 @@
 //! Plans the schema changes that a table needs before it can be polled.
 
 use super::schema_fixes::{ORDER_COLUMN_DEFINITION, PROCESSED_COLUMN_DEFINITION};
-use crate::model::{Column, Finding, MappingOptions, TypeOid};
+use crate::model::finding::Finding;
+use crate::model::{Column, MappingOptions, TypeOid};
 use crate::source::poll::findings::unmappable_table;
 use crate::source::poll::{
     ColumnProperties, MappingProblem, QueueOptions, QueueProblem, TableMapping, state_columns,

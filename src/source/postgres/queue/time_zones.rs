@@ -2,7 +2,8 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use crate::model::{ErrorClass, Finding, Zone, advice};
+use crate::model::finding::Finding;
+use crate::model::{ErrorClass, Zone, advice};
 use crate::source::poll::findings::{ZoneEvidence, check_zones, invalid_zone};
 use crate::source::poll::{TableMapping, ZoneBasis};
 use crate::source::postgres::{Database, SourceError};
@@ -26,7 +27,7 @@ pub(super) fn now_in(zone: &Zone) -> String {
 }
 
 impl TableMapping {
-    /// See [`PollSession::in_column_zone`](crate::source::poll::PollSession::in_column_zone).
+    /// See [`PollSession::in_column_zone`](crate::source::poll::interface::PollSession::in_column_zone).
     pub(in crate::source::postgres) fn in_column_zone(&self, bound: RowCondition) -> RowCondition {
         let Some((zone, operator, text)) = self.local_bound(&bound) else {
             return bound;

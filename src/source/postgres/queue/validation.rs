@@ -2,7 +2,8 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use crate::model::{Assignment, Column, Finding, Severity, TypeOid, ValueKind};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Assignment, Column, TypeOid, ValueKind};
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::sql::validation::{OPERATION, validate};

@@ -1,7 +1,8 @@
 //! Queries about the user's access to change tables and their source tables.
 
 use super::{CaptureInstance, ChangeLog, INSPECTING};
-use crate::model::{Finding, TableName};
+use crate::model::TableName;
+use crate::model::finding::Finding;
 use crate::source::sqlserver::queue::{Restrictions, TableUse, check_policy_visibility};
 use crate::source::sqlserver::{SqlServerError, bracketed, quoted, row_to_text};
 

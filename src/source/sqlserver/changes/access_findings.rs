@@ -2,7 +2,8 @@
 
 use super::captured::CapturedTables;
 use super::{CaptureInstance, ChangeLog, ChangeTableSource};
-use crate::model::{Finding, Severity, TableName, sql};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{TableName, sql};
 use crate::source::sqlserver::{SqlServerError, bracketed, quoted};
 
 type Result<T> = std::result::Result<T, SqlServerError>;

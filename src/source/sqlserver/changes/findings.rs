@@ -1,7 +1,8 @@
 //! Findings about the prerequisites of change data capture.
 
 use super::{CaptureInstance, CaptureProgress};
-use crate::model::{Finding, Fix, TableName, advice};
+use crate::model::finding::Finding;
+use crate::model::{Fix, TableName, advice};
 use crate::source::sqlserver::{bracketed, literal, quoted};
 
 /// The age after which the capture job is considered stalled. The job polls every 5 s (20 s on

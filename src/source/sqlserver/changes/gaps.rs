@@ -2,7 +2,8 @@
 
 use super::captured::CapturedTables;
 use super::{CaptureInstance, ChangeLog, ChangeTableSource, LogPosition, StoredPosition};
-use crate::model::{Finding, Fix, TableName};
+use crate::model::finding::Finding;
+use crate::model::{Cause, Fix, TableName};
 use crate::source::changes::{ChangeContext, LogGap, Obstacle, SourcePosition};
 use crate::source::sqlserver::{SqlServerError, literal, quoted};
 
@@ -10,7 +11,7 @@ const RUNBOOK: &str = "change-tables";
 
 /// Returns whether the finding is from [`find_gaps`].
 pub(super) fn is_gap(finding: &Finding) -> bool {
-    finding.runbook == Some(RUNBOOK)
+    finding.cause == Some(Cause::ChangesExpired)
 }
 
 /// Returns the oldest capture instance of each outbox that has a gap: the outbox was read up to
@@ -49,8 +50,10 @@ pub(super) async fn find_gaps(
                 .await?;
             let [since, until] = times.map(|time| time.unwrap_or_else(|| "TIME".to_owned()));
             let command = context.recovery_command(Some((&since, &until)));
-            findings
-                .push(gap_finding(source, table, oldest, position, &command).with_runbook(RUNBOOK));
+            findings.push(
+                gap_finding(source, table, oldest, position, &command)
+                    .with_cause(Cause::ChangesExpired),
+            );
         }
     }
     Ok(findings)

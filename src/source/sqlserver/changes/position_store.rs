@@ -6,7 +6,7 @@
 use async_trait::async_trait;
 
 use super::{ChangeTableSession, LogPosition, StoredPosition, access_findings, findings};
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::source::changes::{PositionStore, Result, SourcePosition};
 
 #[async_trait]

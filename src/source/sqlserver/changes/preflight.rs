@@ -2,7 +2,8 @@
 
 use super::gaps::{check_foreign_position, describe_gap, find_gaps, instances_with_gap};
 use super::{CaptureInstance, ChangeTableSession, LogPosition, access_findings, findings};
-use crate::model::{Finding, TableName};
+use crate::model::TableName;
+use crate::model::finding::Finding;
 use crate::source::changes::{ChangeContext, Continuity, Inspection, Result};
 use crate::source::sqlserver::SqlServerError;
 

@@ -12,7 +12,8 @@ use super::window::ChangeWindow;
 use super::{
     CaptureInstance, ChangeLog, ChangeTableSource, LogPosition, StoredPosition, access_findings,
 };
-use crate::model::{CaptureView, Finding, scale_interval};
+use crate::model::finding::Finding;
+use crate::model::{CaptureView, scale_interval};
 use crate::source::changes::{
     Batch, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result,
     SourcePosition,

@@ -7,10 +7,11 @@ use async_trait::async_trait;
 
 use super::ChangeTableSession;
 use super::stored_tables::SourceTables;
-use crate::model::{ErrorClass, Finding, Severity, TableName};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{ErrorClass, TableName};
 use crate::source::SourceOrigin;
 use crate::source::changes::{ChangeSession, ChangeSource, Result, StoredTables};
-use crate::source::poll::PollSource;
+use crate::source::poll::interface::PollSource;
 use crate::source::sqlserver::SqlServerOptions;
 
 /// The settings of a connector that reads change tables.

@@ -3,7 +3,7 @@
 use super::gaps::{find_gaps, is_gap};
 use super::window::ChangeWindow;
 use super::{ChangeTableSession, LogPosition, StoredPosition};
-use crate::model::Finding;
+use crate::model::finding::Finding;
 use crate::source::changes::{ChangeContext, Result};
 use crate::source::sqlserver::{literal, quoted};
 use crate::source::table::FetchSize;

@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-use crate::model::{ErrorChain, ErrorClass, Finding, Severity, TableName, advice, sql};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{ErrorChain, ErrorClass, TableName, advice, sql};
 use crate::source::poll::{Keep, NumberSource, Polling, QueueProblem, TableMapping, findings};
 use crate::source::sqlserver::queue::TableReport;
 use crate::source::sqlserver::{Database, Locking, ServerState, bracketed, quoted};

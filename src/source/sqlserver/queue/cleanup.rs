@@ -47,7 +47,7 @@ SELECT @@ROWCOUNT",
         self.with_seek(mapping, DELETING, run).await
     }
 
-    /// See [`PollSession::purge`](crate::source::poll::PollSession::purge).
+    /// See [`PollSession::purge`](crate::source::poll::interface::PollSession::purge).
     pub(in crate::source::sqlserver) async fn purge(
         &self,
         mapping: &TableMapping,

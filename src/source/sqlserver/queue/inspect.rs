@@ -6,7 +6,8 @@ use super::columns::{declared_types, table_columns};
 use super::dialect::{bracketed, quoted};
 use super::indexes::{Index, IndexAdvisor, filtered_identity_key, unique_keys};
 use super::parameters::Parameters;
-use crate::model::{Finding, MappingOptions};
+use crate::model::MappingOptions;
+use crate::model::finding::Finding;
 use crate::source::poll::{
     ColumnProperties, MappingProblem, NumberSource, QueueFacts, QueueOptions, QueueProblem,
     TableMapping,

@@ -153,7 +153,7 @@ impl Database {
         Ok(silent)
     }
 
-    /// See [`PollSession::find_frozen_instance`](crate::source::poll::PollSession::find_frozen_instance).
+    /// See [`PollSession::find_frozen_instance`](crate::source::poll::interface::PollSession::find_frozen_instance).
     pub(in crate::source::sqlserver) async fn find_frozen_instance(
         &self,
         table: &TableMapping,

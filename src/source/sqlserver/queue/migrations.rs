@@ -20,7 +20,7 @@ const VERSION_SQL: &str = "SELECT s.name, t.name, t.object_id, t.modify_date, \
 const LOCK_TIMEOUT_ERROR: u32 = 1222;
 
 impl Database {
-    /// See [`PollSession::catalog_version`](crate::source::poll::PollSession::catalog_version).
+    /// See [`PollSession::catalog_version`](crate::source::poll::interface::PollSession::catalog_version).
     pub(in crate::source::sqlserver) async fn catalog_version(
         &self,
         selection: &TableSelection,

@@ -17,7 +17,7 @@ use crate::source::sqlserver::{SqlServerError, row_to_text};
 use crate::source::table::StoredRow;
 
 impl Database {
-    /// See [`PollSession::read`](crate::source::poll::PollSession::read).
+    /// See [`PollSession::read`](crate::source::poll::interface::PollSession::read).
     pub(in crate::source::sqlserver) async fn read_ordered(
         &self,
         mapping: &TableMapping,

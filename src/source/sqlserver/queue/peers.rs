@@ -38,7 +38,7 @@ impl Database {
         Ok(ConnectorIdentity::from_bytes(&Vec::from_iter(bytes)))
     }
 
-    /// See [`PollSession::peers`](crate::source::poll::PollSession::peers).
+    /// See [`PollSession::peers`](crate::source::poll::interface::PollSession::peers).
     pub(in crate::source::sqlserver) async fn peers(
         &self,
         own: &ConnectorIdentity,

@@ -4,7 +4,8 @@
 
 use super::catalog::{is_true, query_catalog, text};
 use super::dialect::{bracketed, quoted};
-use crate::model::{Finding, TableName, TableSelection, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{TableName, TableSelection, advice, sql};
 use crate::source::sqlserver::{Session, SqlServerError};
 
 /// Returns the user, the table's columns and its security predicates, each row with a tag.

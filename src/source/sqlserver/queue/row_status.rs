@@ -116,7 +116,7 @@ SELECT @result"
         self.session.batch(MARKING, commit).await.map(drop)
     }
 
-    /// See [`PollSession::record_rejection`](crate::source::poll::PollSession::record_rejection).
+    /// See [`PollSession::record_rejection`](crate::source::poll::interface::PollSession::record_rejection).
     pub(in crate::source::sqlserver) async fn reject(
         &self,
         mapping: &TableMapping,

@@ -6,7 +6,8 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::Database;
 use super::restrictions::{Restrictions, TableUse, check_policy_visibility};
-use crate::model::{Finding, TableName, TableSelection};
+use crate::model::finding::Finding;
+use crate::model::{TableName, TableSelection};
 use crate::source::poll::TableMapping;
 use crate::source::sqlserver::{Session, SqlServerError};
 

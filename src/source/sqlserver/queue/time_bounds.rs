@@ -109,7 +109,7 @@ impl<'c> Bound<'c> {
     }
 }
 
-/// See [`PollSession::in_column_zone`](crate::source::poll::PollSession::in_column_zone).
+/// See [`PollSession::in_column_zone`](crate::source::poll::interface::PollSession::in_column_zone).
 pub(in crate::source::sqlserver) fn in_column_zone(
     mapping: &TableMapping,
     condition: RowCondition,

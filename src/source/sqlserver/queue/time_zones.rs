@@ -2,7 +2,8 @@
 
 use super::Database;
 use super::dialect::{READ_HINTS, literal};
-use crate::model::{Finding, Zone};
+use crate::model::Zone;
+use crate::model::finding::Finding;
 use crate::source::poll::TableMapping;
 use crate::source::poll::findings::{ZoneEvidence, check_zones, invalid_zone};
 use crate::source::sql::SqlDatabase;

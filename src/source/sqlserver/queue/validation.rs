@@ -3,7 +3,8 @@
 use super::Database;
 use super::columns::CatalogColumn;
 use super::dialect::{READ_HINTS, bracketed, quoted};
-use crate::model::{Column, Finding, Severity, ValueKind};
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Column, ValueKind};
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::sql::validation::{OPERATION, SAMPLE_ROWS, validate};
 use crate::source::sql::{SqlDatabase, Validator};

@@ -3,7 +3,8 @@
 use postgres_protocol::escape::escape_identifier;
 
 use crate::config::PostgresSettings;
-use crate::model::{Finding, advice, sql};
+use crate::model::finding::Finding;
+use crate::model::{advice, sql};
 use crate::relay::log::findings::alteration::{
     has_only_outboxes, is_created_on_startup, republish, set_option,
 };

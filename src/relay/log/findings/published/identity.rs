@@ -2,7 +2,8 @@
 
 use super::columns::{affected_statements, extend_column_list};
 use crate::config::PostgresSettings;
-use crate::model::{Finding, sql};
+use crate::model::finding::Finding;
+use crate::model::sql;
 use crate::relay::log::findings::alteration::{has_only_outboxes, set_option};
 use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
 

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::model::{Finding, TableName, Timestamp, advice};
+use crate::model::finding::Finding;
+use crate::model::{Cause, TableName, Timestamp, advice};
 use crate::source::changes::Obstacle;
 use crate::source::mysql::binlog::columns::{ColumnNames, Doubt};
 use crate::source::mysql::binlog::rows::RowError;
@@ -244,6 +245,6 @@ impl Suspicion {
                 ),
             ),
         };
-        finding.with_runbook(RUNBOOK)
+        finding.with_cause(Cause::BinlogStopped)
     }
 }
