@@ -1,4 +1,4 @@
-//! `outboxd gaps`: lists and closes the gaps in a WAL stream.
+//! `outboxd gaps`: lists and closes the gaps in a connector's log.
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
@@ -7,7 +7,9 @@ use super::config_args::ConnectorArgs;
 use super::events::records::escape_line;
 use super::events::timestamp::format_millis;
 use super::{Exit, print_error, print_line, run_command};
-use crate::driver::{self, CommandError, StoredGaps};
+use crate::config::Settings;
+use crate::driver::{self, CommandError};
+use crate::relay::StoredGaps;
 
 /// `outboxd gaps`
 #[derive(Debug, Args)]
@@ -40,7 +42,7 @@ struct CloseArgs {
     /// Id of the gap.
     #[arg(long, value_name = "ID")]
     gap: u64,
-    /// Reason for closing the gap, recorded in the publication's comment.
+    /// Reason for closing the gap, which is stored with the connector's gaps.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     reason: String,
 }
@@ -59,24 +61,27 @@ impl GapsArgs {
         let driver = driver::select(&config);
         run_command(async {
             match &self.command {
-                GapsCommand::List(_) => list(driver.gaps()?).await,
+                GapsCommand::List(_) => list(&config, driver.gaps()?).await,
                 GapsCommand::Close(arguments) => close(driver.gaps()?, arguments).await,
             }
         })
     }
 }
 
-async fn list(stored: StoredGaps<'_>) -> Result<Exit, CommandError> {
+async fn list(config: &Settings, stored: StoredGaps<'_>) -> Result<Exit, CommandError> {
     let gaps = stored.list().await?;
-    for (id, time, reason) in &gaps.dismissed {
-        let time = i64::try_from(*time)
-            .ok()
-            .and_then(|time| format_millis(time * 1000));
-        let (time, reason) = (time.unwrap_or_default(), escape_line(reason));
-        print_line(&format_args!("Gap {id} was closed at {time}: {reason}"));
+    for dismissal in &gaps.dismissed {
+        let seconds = i64::try_from(dismissal.time).ok();
+        let time = seconds.and_then(|seconds| format_millis(seconds * 1000));
+        print_line(&format_args!(
+            "Gap {} was closed at {}: {}",
+            dismissal.id,
+            time.unwrap_or_default(),
+            escape_line(&dismissal.reason)
+        ));
     }
-    for gap in gaps.open.iter().chain(&gaps.unverified) {
-        print_line(&stored.view(gap).description);
+    for gap in gaps.all() {
+        print_line(&gaps.view(config, gap).description);
     }
     if !gaps.is_stored {
         let message = "gaps are not stored, so only the status page of a running outboxd shows all of them; \

@@ -222,7 +222,7 @@ enum Command {
     /// The first line is the verdict: ok, info, warn, page or unknown. Only a running instance can
     /// tell that events are being delivered, so the command asks it over HTTP.
     ///
-    /// With --json, a WAL connector has the keys `gaps`, `gaps_stored` and `unverified`, and a
+    /// With --json, a connector that reads a log has the keys `gaps`, `gaps_stored` and `unverified`, and a
     /// binlog connector has `binlog`. Each polled table
     /// has `rejected_rows`, `stranded_rows`, `stranded_rows_by_state` and
     /// `stranded_rows_partial`, and `open_transactions` lists the transactions that slow polling.
@@ -242,7 +242,7 @@ enum Command {
     Skip(skip::SkipArgs),
     /// List, retry or discard dead rows of a polled outbox.
     Dead(dead::DeadArgs),
-    /// List or close gaps: periods in which events may have bypassed the WAL stream.
+    /// List or close gaps: periods in which events may have bypassed the connector's log.
     Gaps(gaps::GapsArgs),
     /// Print a shell completion script.
     Completions(completions::CompletionsArgs),

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{
     ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal, PoisonPolicy,
 };
-use crate::model::{AvroConverter, AvroConverters, SubmittedConfig};
+use crate::model::{GapAuditOptions, AvroConverter, AvroConverters, SubmittedConfig};
 use crate::sink::{SinkDriver, TransactionOptions};
 use crate::spelling::Spelling;
 use crate::{convert, router};
@@ -24,6 +24,8 @@ pub(crate) struct Settings {
     pub(crate) worker: Option<PathBuf>,
     /// The event router's settings.
     pub(crate) router: router::RouterSettings,
+    /// The settings of the automatic audits of a log's gaps.
+    pub(crate) gap_audit: GapAuditOptions,
     /// The transforms applied before and after the router.
     pub(crate) transforms: Arc<router::Chain>,
     /// The settings for expanding JSON payloads, if enabled (`table.expand.json.payload`).

@@ -126,6 +126,7 @@ pub(super) fn resolve(
         "outboxd.on.fatal",
         &[("stay", Ok(OnFatal::Stay)), ("exit", Ok(OnFatal::Exit))],
     );
+    let gap_audit = gaps::audit_options(reader);
     let poison = poison(reader, topic_prefix.as_deref());
     let log = log(reader);
     let (offsets, worker_offsets) = offsets::stores(reader, is_server);
@@ -186,6 +187,7 @@ pub(super) fn resolve(
         delivery: delivery?,
         on_fatal: on_fatal?,
         poison: poison?,
+        gap_audit,
         log: log?,
         offsets,
         worker_offsets,

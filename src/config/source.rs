@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use super::{ChangeTables, Settings};
 use crate::model::{
-    DatabaseKind, GapAuditOptions, MappingOptions, Predicate, SourceKind, TableName,
+    DatabaseKind, MappingOptions, Predicate, SourceKind, TableName,
 };
 use crate::source::cosmos::CosmosSource;
 use crate::source::mysql::binlog::columns::ColumnNames;
@@ -103,8 +103,6 @@ pub(crate) struct PostgresSettings {
     pub(crate) cleanup_after: Option<Duration>,
     /// The rows that the initial snapshot sends (`outboxd.snapshot.filter`).
     pub(crate) snapshot_filter: Option<Predicate>,
-    /// The settings for auditing the rows of a gap in the WAL.
-    pub(crate) gap_audit: GapAuditOptions,
     /// The source-independent settings.
     pub(crate) common: Settings,
 }

@@ -13,7 +13,9 @@ use super::takeover::{Predecessor, Takeover};
 use crate::model::finding::Finding;
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::{self, ChangeConfig};
-use crate::relay::{self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents};
+use crate::relay::{
+    self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps,
+};
 use crate::source::changes::SourcePosition;
 
 /// The words for a change log in messages.
@@ -99,7 +101,14 @@ impl SourceDriver for ChangeDriver<'_> {
     }
 
     async fn check(&self, _: &dyn Output) -> (Vec<Finding>, Vec<String>) {
-        (changes::check_changes(self.0).await, Vec::new())
+        let mut findings = changes::check_changes(self.0).await;
+        // The findings have the reason if the store cannot be read.
+        if let Ok(gaps) = StoredGaps::Changes(self.0).list().await {
+            findings.extend(gaps.findings(self.0.settings()));
+        }
+
+        let routes = relay::findings::sample_route_values(self.0, &findings).await;
+        (findings, routes)
     }
 
     async fn set_up(
@@ -122,10 +131,13 @@ impl SourceDriver for ChangeDriver<'_> {
                  pending events"
             )));
         }
-        match self.0.detailed_status().await? {
-            Some(summary) => Ok(summary),
-            None => status::summarize(self.0).await,
-        }
+        let mut summary = match self.0.detailed_status().await? {
+            Some(summary) => summary,
+            None => status::summarize(self.0).await?,
+        };
+        let gaps = StoredGaps::Changes(self.0).list().await?;
+        status::add_gaps(&mut summary, &gaps, self.0.settings());
+        Ok(summary)
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
@@ -150,6 +162,10 @@ impl SourceDriver for ChangeDriver<'_> {
 
     async fn adopt(&self) -> Result<Predecessor, CommandError> {
         self.0.adopt().await.map(Predecessor::Debezium)
+    }
+
+    fn gaps(&self) -> Result<StoredGaps<'_>, CommandError> {
+        Ok(StoredGaps::Changes(self.0))
     }
 
     async fn dead_rows(&self) -> Result<DeadRows, CommandError> {

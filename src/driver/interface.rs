@@ -10,12 +10,11 @@ use super::polled::DeadRows;
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
-use super::wal::StoredGaps;
 use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    Failure, Guarantee, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    Failure, Guarantee, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps,
 };
 
 /// The operations of one source. A provided method stands for a feature that the source lacks.
@@ -90,7 +89,7 @@ pub(crate) trait SourceDriver: Send + Sync {
     /// Returns the gaps that the source records.
     fn gaps(&self) -> Result<StoredGaps<'_>, CommandError> {
         Err(CommandError::usage(
-            "gaps are recorded only for PostgreSQL's WAL; use `outboxd audit --all` for this connector",
+            "a polled table has no gaps, because each row shows whether it was sent; use `outboxd audit --all` for this connector",
         ))
     }
 

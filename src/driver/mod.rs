@@ -28,7 +28,6 @@ pub(crate) use polled::DeadRows;
 pub(crate) use run::{run, run_all, run_on_thread};
 pub(crate) use setup::{SetupRequest, set_up};
 pub(crate) use takeover::{Obstacles, Predecessor, Takeover};
-pub(crate) use wal::StoredGaps;
 
 use crate::config::{Connector, PollConfig, SourceSettings};
 use changes::ChangeDriver;

@@ -2,15 +2,12 @@
 
 mod adopt;
 mod check;
-mod gaps;
 mod skip;
 mod status;
 
 use std::time::Duration;
 
 use async_trait::async_trait;
-
-pub(crate) use gaps::StoredGaps;
 
 use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::polled::DeadRows;
@@ -23,7 +20,7 @@ use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    self, Failure, Guarantee, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    self, Failure, Guarantee, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps,
 };
 
 pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);
@@ -110,7 +107,7 @@ impl SourceDriver for WalDriver<'_> {
     }
 
     fn gaps(&self) -> Result<StoredGaps<'_>, CommandError> {
-        Ok(StoredGaps(self.0))
+        Ok(StoredGaps::Wal(self.0))
     }
 
     async fn dead_rows(&self) -> Result<DeadRows, CommandError> {

@@ -6,7 +6,8 @@
 //! - `reader` manages the connector's lifecycle.
 //! - `read_loop` runs one connection attempt.
 //! - `progress` maps the ack window's checkpoints to the source's positions.
-//! - `store` loads and stores the position, and `recorder` decides when.
+//! - `store` loads and stores the position, and `gaps` the gaps, in a table or through `topic`.
+//! - `writer` stores both in the right order, and `recorder` decides when.
 //! - `snapshot` sends the rows that predate the position.
 //! - `obstacle` reports the places at which delivery stops.
 //! - `planner` registers the source's tables with the translator.
@@ -17,6 +18,7 @@
 
 mod adopt;
 mod config;
+mod gaps;
 mod obstacle;
 mod peek;
 mod planner;
@@ -32,11 +34,14 @@ mod status;
 mod store;
 #[cfg(test)]
 mod tests;
+mod topic;
 mod undelivered;
 mod watch;
+mod writer;
 
 pub(crate) use adopt::ChangeAdoption;
 pub(crate) use config::ChangeConfig;
+pub(super) use gaps::{ChangeLedger, LedgerAccess};
 pub(crate) use peek::peek_pending_changes;
 pub(super) use preflight::Preflight;
 pub(crate) use preflight::check_changes;

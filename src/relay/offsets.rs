@@ -118,6 +118,19 @@ pub(super) async fn search_topic(
     Ok(select_offset(&offsets, config, false, matches_source).map(<[u8]>::to_vec))
 }
 
+/// Searches all partitions for the value of a key, if the topic exists and the sink can read it.
+pub(super) async fn search_key(
+    config: &Settings,
+    topic: &str,
+    key: &[u8],
+) -> Result<Option<Vec<u8>>, String> {
+    if config.sink.records().is_err() {
+        return Ok(None);
+    }
+    let values = read_values(config, topic, None, |_| false).await?;
+    Ok(values.and_then(|mut values| values.remove(key)))
+}
+
 /// Returns the connector's offset in a file.
 pub(super) fn search_file(
     config: &Settings,
@@ -137,19 +150,29 @@ async fn read_topic(
     limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
 ) -> Result<StoredOffsets, String> {
+    let values = read_values(config, topic, limits, is_ignored).await?;
+    values.ok_or_else(|| {
+        format!(
+            "topic {topic} does not exist; use --worker to specify the worker file that sets offset.storage.topic"
+        )
+    })
+}
+
+/// Returns the last value of each key, or `None` if the topic does not exist.
+async fn read_values(
+    config: &Settings,
+    topic: &str,
+    limits: Option<ReadLimits>,
+    is_ignored: fn(&[u8]) -> bool,
+) -> Result<Option<StoredOffsets>, String> {
     let Ok(store) = config.sink.records() else {
         return Err("reading offsets from a topic requires a Kafka sink".to_owned());
     };
     let timeout = READ_TIMEOUT + config.open_transaction_time();
     let reader = store.open_reader(timeout, limits).await;
     let reader = reader.map_err(|error| error.to_string())?;
-    match reader.last_values(topic, is_ignored).await {
-        Ok(Some(values)) => Ok(values),
-        Ok(None) => Err(format!(
-            "topic {topic} does not exist; use --worker to specify the worker file that sets offset.storage.topic"
-        )),
-        Err(error) => Err(error.to_string()),
-    }
+    let values = reader.last_values(topic, is_ignored).await;
+    values.map_err(|error| error.to_string())
 }
 
 /// Reads a Kafka `FileOffsetBackingStore` file, which is a serialised `HashMap<byte[], byte[]>`.

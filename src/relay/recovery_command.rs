@@ -43,16 +43,6 @@ pub(crate) fn missing_events_command(config: &Settings, since: Option<u32>) -> S
     command(config, name, &range_args)
 }
 
-/// Returns the command that finds and sends undelivered events written between these times.
-pub(crate) fn time_range_command(config: &Settings, since: &str, until: &str) -> String {
-    let (name, send_flag) = match config.sink.records() {
-        Ok(_) => ("audit", "--send"),
-        _ => ("replay", "--apply"),
-    };
-    let arguments = format!("--since '{since}' --until '{until}' {send_flag}");
-    command(config, name, &arguments)
-}
-
 /// Returns the connector's files and this process's flags, each preceded by a space. A connector
 /// that is configured only by environment variables has no file.
 fn connector_args(config: &Settings) -> String {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::changes::{ChangeConfig, ChangeReader};
 use super::cleanup::{self, CleanupProgress};
 use super::error::RunFailure;
-use super::gaps;
+use super::gaps::{self, ChangeLogGaps, WalGaps};
 use super::log::WalConnector;
 use super::log::gaps::Gaps;
 use super::poll::Publisher;
@@ -19,7 +19,11 @@ pub(crate) async fn run_wal(
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
     let gaps = Gaps::new(config, Arc::new(NetworkServer), context.status);
-    let _resolver = gaps::start(config, context.status, &gaps);
+    let audited = WalGaps {
+        config: config.clone(),
+        gaps: gaps.clone(),
+    };
+    let _resolver = gaps::start(audited, context.status);
     stream_wal(config, context, gaps, process_mode).await
 }
 
@@ -52,12 +56,19 @@ pub(crate) async fn run_changes(
     context: RunContext<'_>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
-    supervise(
-        ChangeReader::new(config.change_source(), context),
-        process_mode,
-    )
-    .await
-    .map(drop)
+    let reader = ChangeReader::new(config.change_source(), context);
+    let _resolver = gaps::start(ChangeLogGaps::new(config, reader.ledger()), context.status);
+    supervise(reader, process_mode).await.map(drop)
+}
+
+/// Runs the change loop without the automatic audit, which needs a real server.
+#[cfg(test)]
+pub(crate) async fn run_changes_unaudited(
+    config: &dyn ChangeConfig,
+    context: RunContext<'_>,
+) -> Result<(), RunFailure> {
+    let reader = ChangeReader::new(config.change_source(), context);
+    supervise(reader, ProcessMode::Alone).await.map(drop)
 }
 
 pub(crate) async fn run_polling(

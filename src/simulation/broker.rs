@@ -279,9 +279,12 @@ impl SinkDriver for BrokerAccess {
         })
     }
 
-    fn offset_topic(&self, _: PositionTopic) -> Option<Arc<dyn OffsetTopic>> {
-        let record = self.broker().offset_record.clone()?;
-        Some(Arc::new(offsets::Offsets(self.clone(), record)))
+    fn offset_topic(&self, topic: PositionTopic) -> Option<Arc<dyn OffsetTopic>> {
+        Some(Arc::new(offsets::Offsets {
+            records: self.broker().offset_record.clone()?,
+            broker: self.clone(),
+            side: crate::source::memory::changes::side_record(&topic.key),
+        }))
     }
 
     fn records(&self) -> Result<&dyn RecordStore, &'static str> {

@@ -5,6 +5,7 @@ mod blocked_rows;
 mod contract;
 mod deletion;
 mod first_start;
+mod gaps;
 mod known_losses;
 mod missing_bindings;
 mod missing_topics;

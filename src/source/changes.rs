@@ -6,7 +6,7 @@
 //! cover the features that a source can omit.
 //!
 //! - `position` defines positions, and the [`PositionStore`] that keeps them.
-//! - `obstacle` describes the places at which delivery stops until an operator skips them.
+//! - `obstacle` describes the places at which the log may hide events.
 //! - `snapshot` is the scan of the rows that predate a position.
 //! - `stored_tables` is the access to the outbox tables themselves.
 
@@ -21,14 +21,17 @@ use std::time::SystemTime;
 use async_trait::async_trait;
 use serde_json::Value;
 
-pub(crate) use obstacle::{Continuity, LogGap, Obstacle};
-pub(crate) use position::{IDLE_STORE_INTERVAL, LogOrder, PositionStore, SourcePosition};
-pub(crate) use snapshot::SnapshotRows;
-pub(crate) use stored_tables::{RowOrder, StoredTables};
+pub(crate) use obstacle::{Continuity, LogGap, Obstacle, Suspicion};
+pub(crate) use position::{
+    IDLE_STORE_INTERVAL, LogOrder, PositionStore, SideRecord, SourcePosition,
+};
+pub(crate) use snapshot::{EarlierRows, SnapshotRows};
+pub(crate) use stored_tables::{Deletions, RowOrder, StoredTables};
 
 use super::table::{StoredRow, Table};
 use super::{DatabaseError, SourceOrigin};
-use crate::model::{CaptureView, ErrorClass, Finding, RelationId, Timestamp};
+use crate::model::finding::Finding;
+use crate::model::{CaptureView, ErrorClass, RelationId, Timestamp};
 
 pub(crate) type Result<T> = std::result::Result<T, DatabaseError>;
 
@@ -43,6 +46,9 @@ pub(crate) trait ChangeSource: Send + Sync {
     /// Describes how long changes remain available while nobody reads them.
     fn describe_retention(&self) -> &'static str;
 
+    /// Returns what `snapshot.mode` says about the rows that a table has when it is first listed.
+    fn earlier_rows(&self) -> EarlierRows;
+
     async fn connect(&self) -> Result<Box<dyn ChangeSession>>;
 
     /// Connects in order to read the outbox tables instead of the log.
@@ -55,8 +61,8 @@ pub(crate) trait ChangeSource: Send + Sync {
     }
 
     /// Starts a scan of the outbox tables, for a position at which a snapshot is
-    /// [due](LogOrder::after_snapshot), or for a preview. Fails if it reaches a server that may
-    /// lack rows from before the position.
+    /// [due](LogOrder::after_snapshot) or an outbox is new, or for a preview. Fails if it reaches a
+    /// server that may lack rows from before the position.
     async fn open_snapshot(
         &self,
         _position: Option<&SourcePosition>,
@@ -83,8 +89,8 @@ pub(crate) trait ChangeContext: Send {
     /// Returns for each column whether events use it, or `None` if the table is not an outbox.
     fn register(&mut self, table: &Table) -> Result<Option<Vec<bool>>>;
 
-    /// Returns the command that recovers the events written between two times, or at any time.
-    fn recovery_command(&self, period: Option<(&str, &str)>) -> String;
+    /// Returns the command that compares all rows with the destination.
+    fn recovery_command(&self) -> String;
 }
 
 /// The outbox tables that a session found.
@@ -92,6 +98,9 @@ pub(crate) trait ChangeContext: Send {
 pub(crate) struct Inspection {
     /// Whether the server keeps no log at all. No position is then loaded.
     pub(crate) is_disabled: bool,
+    /// A clause that says why inserts do not reach the log now, although the log would show no trace
+    /// of that afterwards. An error among the findings has the fix.
+    pub(crate) bypass: Option<String>,
     pub(crate) tables: Vec<Table>,
     /// `run` refuses to start if any of these is an error.
     pub(crate) findings: Vec<Finding>,
@@ -113,6 +122,9 @@ pub(crate) enum Change {
     /// Delivery stops here, unless an operator skips it. The source simply goes on: the entries that
     /// follow are delivered after a skip, so they must be right, and an `End` must pass the obstacle.
     Obstacle(Box<Obstacle>),
+    /// A sign of missed events, which must precede the `End` that passes its place. A source reports
+    /// every one: the shared layer combines them, and limits the audits.
+    Suspicion(Box<Suspicion>),
     /// The end of the open transaction, if there is one. Everything up to this position has been
     /// returned, so reading can resume after it.
     End(SourcePosition),
@@ -158,6 +170,17 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// The connector continues from it if its own store has none.
     async fn former_offset(&self) -> Result<Option<Value>> {
         Ok(None)
+    }
+
+    /// Returns a record from the store that has the [former offset](Self::former_offset).
+    async fn former_record(&self, _record: SideRecord) -> Result<Option<String>> {
+        Ok(None)
+    }
+
+    /// Returns [`ChangeSource::offset_partition`] as Debezium spells it, if that differs. The offset
+    /// is then stored under both keys. The answer does not change after [`inspect`](Self::inspect).
+    fn debezium_partition(&self) -> Option<Vec<(&'static str, String)>> {
+        None
     }
 
     /// Reports why the log cannot be read from the stored position: changes after it are missing,
@@ -207,6 +230,9 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// may exceed `max_bytes` by one row per table (rule R5).
     async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()>;
 
+    /// Replaces the `max_bytes` of [`follow`](Self::follow) for the batches that start from now on.
+    fn limit_batches(&mut self, _max_bytes: usize) {}
+
     /// Starts reading up to the current end of the log, for a command. `None` starts at the oldest
     /// change. This needs no claim, and must not disturb the session that holds it.
     async fn scan(&mut self, after: Option<&SourcePosition>) -> Result<()>;
@@ -216,6 +242,14 @@ pub(crate) trait ChangeSession: Send + Sync {
 
     /// Returns the next entries, without waiting for new ones.
     async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch>;
+
+    /// Closes any stream that the server would otherwise keep writing to, because the caller is
+    /// not reading it (rule R11). The next [`read`](Self::read) then fails with a transient error.
+    fn stop_reading(&self);
+
+    /// Returns whether an outbox existed at the last check, which [`read`](Self::read) repeats every
+    /// few seconds. It may always be `true` if a missing outbox is an error.
+    fn has_outbox(&self) -> bool;
 
     // Monitoring and audit
 
@@ -229,12 +263,6 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// Counts the events after a position, up to a limit of the source's choice.
     async fn count_pending(&self, _after: &SourcePosition) -> Result<Option<u64>> {
         Ok(None)
-    }
-
-    /// Returns the position at which delivery resumes once an operator has accepted the gaps
-    /// after `position`.
-    fn position_after_gaps(&self, position: &SourcePosition) -> Result<SourcePosition> {
-        Ok(position.clone())
     }
 
     /// For a log that receives changes some time after their commit, returns a time that divides

@@ -11,8 +11,8 @@ use super::replay::send;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_command_error, print_error, print_line, try_block_on};
 use crate::config::Connector;
-use crate::driver::{self, StoredGaps};
-use crate::relay::{Audit, Gap, Progress, recovery_command};
+use crate::driver;
+use crate::relay::{Audit, Gap, Progress, StoredGaps, recovery_command};
 use report::{MissingList, format_counts};
 
 /// `outboxd audit`
@@ -80,7 +80,7 @@ impl AuditArgs {
         }
         match (self.report(config, audit, missing).await?, driver.gaps()) {
             (Exit::Clean, Ok(stored)) if self.filter.is_all() => {
-                Box::pin(self.check_open_gaps(stored)).await
+                Box::pin(self.check_open_gaps(config, stored)).await
             }
             (exit, _) => Ok(exit),
         }
@@ -159,14 +159,14 @@ impl AuditArgs {
     }
 
     /// Fails unless every open gap is proven, because a gap can contain events that have no row.
-    async fn check_open_gaps(&self, stored: StoredGaps<'_>) -> anyhow::Result<Exit> {
+    async fn check_open_gaps(&self, config: &Connector, stored: StoredGaps<'_>) -> anyhow::Result<Exit> {
         let gaps = stored.list().await?;
         let mut exit = Exit::Clean;
         for gap in &gaps.open {
             let progress = stored.audit(gap, &mut drop).await?;
             let is_proven = matches!(progress, Progress::Done(result) if result.is_complete());
             if !is_proven {
-                print_line(&format_args!("\n{}", stored.view(gap).description));
+                print_line(&format_args!("\n{}", gaps.view(config, gap).description));
             }
             let may_close = self.send && gaps.is_stored;
             if !is_proven || may_close && close(stored, gap).await? != Exit::Clean {

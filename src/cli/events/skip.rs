@@ -17,8 +17,9 @@ struct TargetArgs {
     /// Id of the event to skip, as shown in the error message. Can be repeated for change tables and the binlog.
     #[arg(long = "id", value_name = "ID")]
     events: Vec<String>,
-    /// Skip a transaction that cannot be read, or a gap in the binlog or the change tables. Use this
-    /// option only with the position from the error message.
+    /// Skip a transaction that cannot be read, or a gap in the binlog or the change tables. In those
+    /// logs, it also skips the pending transactions that are unreadable for the same reason, and stores
+    /// one gap for all. Use this option only with the position from the error message.
     #[arg(long)]
     transaction: bool,
 }

@@ -15,7 +15,8 @@ pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigError
     Ok(match connector {
         Connector::Postgres(mut it) => {
             let carried = Arc::make_mut(&mut it.source.tables.carried);
-            (carried.snapshot_filter, carried.gap_audit) = (it.snapshot_filter, it.gap_audit);
+            carried.snapshot_filter = it.snapshot_filter;
+            carried.gap_audit = it.common.gap_audit;
             AnyConfig::Postgres(Config {
                 source: it.source.into(),
                 polling: it.polling,
@@ -23,12 +24,15 @@ pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigError
                 common: to_common(it.common)?,
             })
         }
-        Connector::SqlServer(it) => AnyConfig::SqlServer(SqlServerConfig {
-            source: it.source.into(),
-            polling: it.polling,
-            changes: it.changes,
-            common: to_common(it.common)?,
-        }),
+        Connector::SqlServer(mut it) => {
+            Arc::make_mut(&mut it.source.tables.carried).gap_audit = it.common.gap_audit;
+            AnyConfig::SqlServer(SqlServerConfig {
+                source: it.source.into(),
+                polling: it.polling,
+                changes: it.changes,
+                common: to_common(it.common)?,
+            })
+        }
         Connector::Cosmos(it) => AnyConfig::Cosmos(CosmosConfig {
             source: it.source.into(),
             polling: it.polling,
@@ -108,6 +112,7 @@ impl From<&Common> for Settings {
             offsets: common.offsets,
             http: common.http,
             settings: common.settings,
+            gap_audit: Default::default(),
             written: Default::default(),
             spelling: crate::spelling::Spelling::default(),
         }
@@ -121,8 +126,10 @@ impl From<&Config> for PostgresSettings {
             polling: config.polling.clone(),
             cleanup_after: config.cleanup_after,
             snapshot_filter: config.source.tables.carried.snapshot_filter.clone(),
-            gap_audit: config.source.tables.carried.gap_audit,
-            common: (&config.common).into(),
+            common: Settings {
+                gap_audit: config.source.tables.carried.gap_audit,
+                ..(&config.common).into()
+            },
         }
     }
 }
@@ -133,7 +140,10 @@ impl From<&SqlServerConfig> for SqlServerSettings {
             source: (&config.source).into(),
             polling: config.polling.clone(),
             changes: config.changes.clone(),
-            common: (&config.common).into(),
+            common: Settings {
+                gap_audit: config.source.tables.carried.gap_audit,
+                ..(&config.common).into()
+            },
         }
     }
 }

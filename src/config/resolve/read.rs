@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use super::{
-    ConfigReader, cleanup, cosmos, documents, gaps, mapping, mysql, polling, source, sqlserver,
+    ConfigReader, cleanup, cosmos, documents, mapping, mysql, polling, source, sqlserver,
 };
 use crate::config::{
     BinlogSettings, ChangeTables, Connector, CosmosSettings, MySqlSettings, Polling,
     PostgresSettings, Settings, SqlServerSettings,
 };
 use crate::model::{
-    ConnectorClass, DatabaseKind, GapAuditOptions, Predicate, SourceKind, TableSelection, TopicName,
+    ConnectorClass, DatabaseKind, Predicate, SourceKind, TableSelection, TopicName,
 };
 use crate::router;
 use crate::source::cosmos::CosmosSource;
@@ -26,7 +26,6 @@ pub(super) enum ResolvedSource {
         polling: Option<Polling>,
         cleanup_after: Option<Duration>,
         snapshot_filter: Option<Predicate>,
-        gap_audit: GapAuditOptions,
     },
     SqlServer {
         source: Box<Mapped<SqlServerOptions>>,
@@ -91,7 +90,6 @@ impl ResolvedSource {
                 let mapping = mapping::options(reader, database, polling.iter().flatten().next());
                 let cleanup_after = cleanup::retention(reader);
                 let snapshot_filter = mapping::snapshot_filter(reader, database);
-                let gap_audit = gaps::audit_options(reader);
                 let options = source::options(reader, has_messages)?;
                 let source = Mapped { options, mapping };
                 Self::Postgres {
@@ -99,7 +97,6 @@ impl ResolvedSource {
                     polling: polling?,
                     cleanup_after: cleanup_after?,
                     snapshot_filter,
-                    gap_audit,
                 }
             }
             DatabaseKind::SqlServer => {
@@ -211,13 +208,11 @@ impl ResolvedSource {
                 polling,
                 cleanup_after,
                 snapshot_filter,
-                gap_audit,
             } => Connector::Postgres(PostgresSettings {
                 source: *source,
                 polling,
                 cleanup_after,
                 snapshot_filter,
-                gap_audit,
                 common,
             }),
             Self::SqlServer {

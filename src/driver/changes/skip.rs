@@ -32,7 +32,7 @@ pub(super) async fn skip(
         let recovery = Box::pin(skip).await.map_err(to_command_error)?;
         return Ok(format!(
             "Skipped the log at {place}. All earlier events were delivered, and the stored position has \
-             advanced past it. Now {recovery}."
+             advanced past it, and past any later transactions that are unreadable for the same reason. {recovery}"
         ));
     };
     let ids = events.join(", ");

@@ -3,12 +3,15 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use serde_json::json;
 
 use super::{ChangeDatabase, LogDetails};
+use crate::config::Settings;
 use crate::driver::CommandError;
 use crate::driver::status::{Summary, causes_of};
 use crate::model::finding::{Finding, Severity};
 use crate::model::quantity;
+use crate::relay::GapList;
 use crate::relay::changes::ChangeStatus;
 
 /// Scripts depend on the JSON form: keys may be added but never renamed. Unknown values are null.
@@ -31,6 +34,23 @@ struct LogStatus {
 pub(super) async fn summarize(config: &dyn ChangeDatabase) -> Result<Summary, CommandError> {
     let state = ChangeStatus::read(config).await?;
     to_summary(&state, config.log_details(state.position.as_ref()).await)
+}
+
+/// Adds the stored gaps to a status, under the same keys as for the WAL.
+pub(super) fn add_gaps(summary: &mut Summary, gaps: &GapList, settings: &Settings) {
+    let open = gaps.views(settings);
+    let unverified = gaps.unverified_view(settings);
+    summary.is_healthy &= open.is_empty();
+    for gap in open.iter().chain(&unverified) {
+        summary.causes.push(gap.state.cause());
+        summary.text += &format!("\n\n{}", gap.description);
+    }
+
+    if let Some(fields) = summary.json.as_object_mut() {
+        fields.insert("gaps".to_owned(), json!(open));
+        fields.insert("unverified".to_owned(), json!(unverified));
+        fields.insert("gaps_stored".to_owned(), json!(gaps.is_stored));
+    }
 }
 
 fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, CommandError> {

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use crate::config::PostgresSettings;
+use crate::config::Settings;
 use crate::model::{GapAuditOptions, scale_limit};
 use crate::sink::ReadLimits;
 
@@ -23,7 +23,7 @@ pub(in crate::relay) struct Limits {
 }
 
 impl Limits {
-    pub(in crate::relay) fn new(config: &PostgresSettings) -> Self {
+    pub(in crate::relay) fn new(config: &Settings) -> Self {
         let max_bytes = config.gap_audit.max_bytes;
         Self {
             rows: scale_limit((config.delivery.max_queue_bytes / BYTES_PER_ROW).max(MIN_ROWS)),

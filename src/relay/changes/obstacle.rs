@@ -2,13 +2,11 @@
 
 use crate::config::Settings;
 use crate::model::finding::Finding;
-use crate::model::{Timestamp, UnsentReason, advice, shell_word};
+use crate::model::{UnsentReason, advice, shell_word};
 use crate::ops::ConnectorStatus;
-use crate::relay::recovery_command::{command, time_range_command};
+use crate::relay::ledger::Gap;
+use crate::relay::recovery_command::command;
 use crate::source::changes::Obstacle;
-
-/// The margin at each end of a period, because rows are written before they are committed.
-const MARGIN_SECS: i64 = 3600;
 
 /// Returns the error with which delivery stops.
 pub(super) fn to_finding(settings: &Settings, obstacle: &Obstacle) -> Finding {
@@ -16,66 +14,34 @@ pub(super) fn to_finding(settings: &Settings, obstacle: &Obstacle) -> Finding {
         "--transaction --position {} --reason 'cannot be read'",
         shell_word(&obstacle.place)
     );
-    let remedy = obstacle.remedy.as_ref().map(|it| format!("{it}; "));
+    let remedy = obstacle.remedy.as_ref().map(|remedy| format!("{remedy}; "));
     let fix = format!(
-        "{}to continue although events may be missing, run `{}`, and then {}",
+        "{}to continue although events may be missing, run `{}`, which stores a gap and prints the command \
+         that sends them",
         remedy.unwrap_or_default(),
         command(settings, "skip", &arguments),
-        describe_recovery(settings, obstacle)
     );
-    Finding {
-        cause: Some(obstacle.cause),
-        ..Finding::error(&obstacle.problem, advice(fix))
-    }
+    Finding::error(&obstacle.problem, advice(fix)).with_cause(obstacle.cause)
 }
 
 /// Logs and counts an obstacle that delivery has passed.
-pub(super) fn record_skip(
-    settings: &Settings,
-    status: &ConnectorStatus,
-    obstacle: &Obstacle,
-    reason: &str,
-) {
+pub(super) fn record_skip(status: &ConnectorStatus, obstacle: &Obstacle, reason: &str) {
     status.record_unsent(UnsentReason::AcceptedGap, 1);
     tracing::warn!(
-        "The log at {} was skipped, and events may be missing: {reason}. {} Now {}.",
+        "The log at {} was skipped, and events may be missing: {reason}. {}",
         obstacle.place,
         obstacle.problem,
-        describe_recovery(settings, obstacle)
     );
 }
 
-/// Returns a clause with the commands that send the missing events.
-pub(super) fn describe_recovery(settings: &Settings, obstacle: &Obstacle) -> String {
-    let period = obstacle.period.and_then(|(since, until)| {
-        format_time(since, -MARGIN_SECS).zip(format_time(until, MARGIN_SECS))
-    });
-    let replay = |range: &str| command(settings, "replay", &format!("{range} --apply"));
-    let commands = match (&period, settings.sink.records()) {
-        (Some((since, until)), Ok(_)) => format!(
-            "`{}`, or with duplicates, `{}`",
-            time_range_command(settings, since, until),
-            replay(&format!("--since '{since}' --until '{until}'"))
-        ),
-        (Some((since, until)), Err(_)) => {
-            format!("`{}`", time_range_command(settings, since, until))
+/// Returns the sentences that tell an operator how to send a gap's events.
+pub(super) fn describe_recovery(settings: &Settings, gap: &Gap) -> String {
+    let command = gap.command(settings, true);
+    let repair = match settings.sink.records() {
+        Ok(_) => format!("the missing events whose rows still exist, run `{command}`"),
+        Err(_) => {
+            format!("the rows of that period, with duplicates, run `{command} --send-unknown`")
         }
-        (None, Ok(_)) => format!("`{}`", command(settings, "audit", "--all --send")),
-        (None, Err(_)) => format!("`{}`", replay("--since TIME")),
     };
-    let zone = match period {
-        Some(_) => {
-            " (the times are in UTC, with an hour's margin; convert them if the table has local times, or \
-             replace them by --all if it has no creation time)"
-        }
-        None => "",
-    };
-    format!("send the missing events whose rows still exist with {commands}{zone}")
-}
-
-fn format_time(time: Timestamp, shift_secs: i64) -> Option<String> {
-    let seconds = time.unix_micros() / 1_000_000 + shift_secs;
-    let time = time::OffsetDateTime::from_unix_timestamp(seconds).ok()?;
-    let (hour, minute, second) = time.to_hms();
-    Some(format!("{} {hour:02}:{minute:02}:{second:02}", time.date()))
+    format!("Gap {} is open. To send {repair}.", gap.id)
 }

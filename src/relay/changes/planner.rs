@@ -1,20 +1,44 @@
-//! The connector's side of a session: its translator, and its recovery commands.
+//! The connector's side of a session: its translator, and the outboxes that it has seen.
 
+use super::gaps::ChangeLedger;
 use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::relay::error::Failure;
-use crate::relay::recovery_command::{missing_events_command, time_range_command};
+use crate::relay::event::translation::build_translator;
+use crate::relay::recovery_command::missing_events_command;
 use crate::source::DatabaseError;
-use crate::source::changes::ChangeContext;
+use crate::source::changes::{ChangeContext, ChangeSession, ChangeSource, Inspection};
 use crate::source::table::Table;
 use crate::translate::EventTranslator;
 
 pub(in crate::relay) struct Planner<'c> {
     pub(super) settings: &'c Settings,
     pub(super) translator: EventTranslator,
+    /// The ledger that records the outboxes which appear during delivery.
+    pub(super) ledger: Option<ChangeLedger>,
 }
 
-impl Planner<'_> {
+impl<'c> Planner<'c> {
+    pub(super) fn new(
+        settings: &'c Settings,
+        source: &dyn ChangeSource,
+        run_id: &str,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            settings,
+            translator: build_translator(settings, source.origin(), run_id)?,
+            ledger: None,
+        })
+    }
+
+    /// Finds and registers the outboxes.
+    pub(super) async fn inspect(
+        &mut self,
+        session: &mut dyn ChangeSession,
+    ) -> Result<Inspection, Failure> {
+        session.inspect(self).await.map_err(to_failure)
+    }
+
     /// Checks the tables' columns against the configuration.
     pub(super) fn check_columns(&self, tables: &[Table]) -> Vec<Finding> {
         let translator = &self.translator;
@@ -40,14 +64,14 @@ impl ChangeContext for Planner<'_> {
         failure.map_err(|failure| DatabaseError::new(failure.class(), failure))?;
         let columns = 0..relation.columns.len();
         let plan = self.translator.plan(relation.id);
+        if let Some(ledger) = self.ledger.as_ref().filter(|_| plan.is_some()) {
+            ledger.change(|record| record.on_outbox(table.name()));
+        }
         Ok(plan.map(|plan| columns.map(|index| plan.uses_column(index)).collect()))
     }
 
-    fn recovery_command(&self, period: Option<(&str, &str)>) -> String {
-        match period {
-            Some((since, until)) => time_range_command(self.settings, since, until),
-            None => missing_events_command(self.settings, None),
-        }
+    fn recovery_command(&self) -> String {
+        missing_events_command(self.settings, None)
     }
 }
 

@@ -1,14 +1,13 @@
 //! Preflight checks for a connector that reads a change log.
 
 use super::obstacle;
-use super::planner::{Planner, to_failure};
+use super::planner::Planner;
 use super::store::Positions;
 use crate::config::Settings;
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{Failure, PreflightError};
-use crate::relay::event::translation::build_translator;
 use crate::source::changes::{ChangeSession, ChangeSource, LogGap, SourcePosition};
 use crate::source::table::Table;
 
@@ -18,6 +17,8 @@ pub(in crate::relay) struct Preflight<'c> {
     pub(super) tables: Vec<Table>,
     /// Whether the server keeps no log at all.
     pub(super) is_disabled: bool,
+    /// See [`Inspection::bypass`](crate::source::changes::Inspection::bypass).
+    pub(super) bypass: Option<String>,
     pub(in crate::relay) findings: Vec<Finding>,
     /// The position up to which everything is delivered, or `None` before the first start.
     pub(in crate::relay) stored: Option<SourcePosition>,
@@ -59,17 +60,15 @@ impl<'c> Preflight<'c> {
         session: &mut dyn ChangeSession,
         run_id: &str,
     ) -> Result<Self, Failure> {
-        let mut planner = Planner {
-            settings,
-            translator: build_translator(settings, source.origin(), run_id)?,
-        };
-        let inspection = session.inspect(&mut planner).await.map_err(to_failure)?;
+        let mut planner = Planner::new(settings, source, run_id)?;
+        let inspection = planner.inspect(session).await?;
         let (tables, mut findings) = (inspection.tables, inspection.findings);
         findings.extend(planner.check_columns(&tables));
         Ok(Self {
             planner,
             tables,
             is_disabled: inspection.is_disabled,
+            bypass: inspection.bypass,
             findings,
             stored: None,
             start: None,
@@ -118,7 +117,7 @@ impl<'c> Preflight<'c> {
             true => {
                 self.start = Some(gap.resume.clone());
                 let fix =
-                    "the connector will take a snapshot, which lacks the rows that were deleted";
+                    "the connector will take a snapshot, and open a gap for the rows that were deleted";
                 Finding::warning(&gap.obstacle.problem, advice(fix))
             }
         });

@@ -3,11 +3,13 @@
 //! A position is stored only after the broker has acknowledged every event before it (rule R1),
 //! only between transactions (rule R2), and only while the session holds the connector's claim.
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::obstacle::{record_skip, to_finding};
+use super::gaps::ChangeLedger;
+use super::obstacle::to_finding;
 use super::planner::{Planner, to_failure};
 use super::preflight::ensure_readable;
 use super::progress::Progress;
@@ -26,6 +28,8 @@ use crate::translate::Position;
 
 /// The interval between session checks while waiting for the broker.
 pub(super) const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of those checks during one send after which the log's stream is closed (rule R11).
+const MAX_PINGS_UNREAD: u32 = 10;
 /// The size from which the records of a batch share their requests, although nothing follows it.
 const MIN_GATHERED_CHANGES: usize = 64;
 /// The interval at which the position is tracked within one batch.
@@ -43,6 +47,9 @@ pub(super) struct ChangeReadLoop<'r, 'c> {
     pub(super) stop: &'r Stop,
     pub(super) status: &'c ConnectorStatus,
     pub(super) recorder: Recorder<'r, 'c>,
+    pub(super) ledger: &'r ChangeLedger,
+    /// Whether an outbox existed after the last read.
+    pub(super) has_outbox: Option<bool>,
     /// The obstacle at which this or the last attempt has stopped, until reading has passed it.
     pub(super) obstacle: &'r mut Option<Problem>,
     /// The request of `outboxd skip`, which ends the loop.
@@ -56,7 +63,9 @@ pub(super) struct ChangeReadLoop<'r, 'c> {
 impl ChangeReadLoop<'_, '_> {
     /// Reads until a stop is requested, a skip is complete or an error occurs.
     pub(super) async fn run(mut self) -> Result<(), Failure> {
+        let _reading = self.ledger.start_reading();
         let outcome = self.read_until_stopped().await;
+        self.session.stop_reading();
         self.delivery.send_gathered();
         match outcome {
             Ok(()) => self.drain().await,
@@ -125,12 +134,24 @@ impl ChangeReadLoop<'_, '_> {
         self.status.record_alive();
         self.delivery.tick();
         self.collect()?;
+        self.report_outbox();
         self.next_tick = Instant::now() + scale_interval(TICK_INTERVAL);
         if self.recorder.is_due() {
             let store = self.recorder.store(&mut *self.session, self.progress);
             self.status.alive_during(Box::pin(store)).await?;
         }
         self.recorder.collect(self.progress)
+    }
+
+    /// Makes the verdict say so while the connector has no outbox.
+    fn report_outbox(&mut self) {
+        let has_outbox = self.session.has_outbox();
+        if self.has_outbox.replace(has_outbox) != Some(has_outbox) {
+            let detail = "No outbox table is visible. One that is created is read from its first row; if it \
+                          exists, correct table.include.list or the privileges, which `outboxd check` verifies.";
+            self.status
+                .set_awaited_table((!has_outbox).then(|| detail.to_owned()));
+        }
     }
 
     /// Collects delivery reports and updates the progress.
@@ -146,6 +167,8 @@ impl ChangeReadLoop<'_, '_> {
 
     /// Reads and sends one batch, or its start if the loop can stop.
     async fn read(&mut self) -> Result<(), Failure> {
+        self.session
+            .limit_batches(self.delivery.limits().max_read_bytes());
         let read = self.session.read(&mut self.planner);
         let batch = self.status.alive_during(read).await.map_err(to_failure)?;
         ensure_readable(&batch.findings)?;
@@ -163,6 +186,9 @@ impl ChangeReadLoop<'_, '_> {
                 } => self.begin(position, committed)?,
                 Change::Insert(relation, row) => self.send(relation, &row).await?,
                 Change::Obstacle(obstacle) => self.pass(&obstacle)?,
+                Change::Suspicion(suspicion) => {
+                    self.ledger.change(|record| record.on_suspicion(&suspicion));
+                }
                 Change::End(position) => {
                     self.end(position)?;
                     // With a slow broker, delivering one batch can take a long time.
@@ -182,18 +208,17 @@ impl ChangeReadLoop<'_, '_> {
         Ok(())
     }
 
-    /// Stops at an obstacle, unless it is the one to skip.
+    /// Stops at an obstacle, unless it is one to skip.
     fn pass(&mut self, obstacle: &Obstacle) -> Result<(), Failure> {
-        let settings = self.planner.settings;
-        let Some(skip) = self.skip.as_mut().filter(|skip| skip.names(obstacle)) else {
-            let failure = Failure::from(to_finding(settings, obstacle));
-            *self.obstacle = Some(failure.to_problem());
-            return Err(failure);
-        };
-        if skip.on_passed(obstacle) {
-            record_skip(settings, self.status, obstacle, &skip.reason);
+        if let Some(skip) = &mut self.skip
+            && skip.pass(obstacle, self.ledger, self.status)
+        {
+            return Ok(());
         }
-        Ok(())
+
+        let failure = Failure::from(to_finding(self.planner.settings, obstacle));
+        *self.obstacle = Some(failure.to_problem());
+        Err(failure)
     }
 
     fn begin(&mut self, transaction: SourcePosition, committed: Timestamp) -> Result<(), Failure> {
@@ -227,11 +252,18 @@ impl ChangeReadLoop<'_, '_> {
             // The connection was lost in the middle of this transaction.
             self.status.record_unsent(UnsentReason::AlreadySent, 1);
         } else if let Some(skip) = &mut self.skip
-            && skip.consume(&self.planner.translator, &event, at)
+            && skip.consume(&self.planner.translator, &event, at, self.ledger)
         {
             self.status.record_unsent(UnsentReason::Operator, 1);
         } else {
             let (session, status) = (&*self.session, self.status);
+            let pings = AtomicU32::new(0);
+            let check = async |_| {
+                if pings.fetch_add(1, Ordering::Relaxed) == MAX_PINGS_UNREAD {
+                    session.stop_reading();
+                }
+                Ok(status.alive_during(session.ping()).await?)
+            };
             let mut sender = EventSender {
                 delivery: &mut *self.delivery,
                 translator: &mut self.planner.translator,
@@ -245,7 +277,7 @@ impl ChangeReadLoop<'_, '_> {
                     },
                     next_check: &mut self.next_ping,
                     interval: scale_interval(PING_INTERVAL),
-                    check: async |_| Ok(status.alive_during(session.ping()).await?),
+                    check,
                 },
             };
             let position = Position::outside_wal_at(*committed);

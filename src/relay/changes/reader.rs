@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use super::gaps::{ChangeLedger, Listing};
 use super::obstacle::record_skip;
 use super::planner::Planner;
 use super::preflight::{Preflight, ensure_readable};
@@ -13,12 +14,13 @@ use super::read_loop::{ChangeReadLoop, PING_INTERVAL};
 use super::recorder::Recorder;
 use super::skip::ChangeSkip;
 use super::snapshot;
-use super::store::Positions;
 use super::watch::CaptureMonitor;
+use super::writer::Writer;
 use crate::model::finding::Severity;
-use crate::model::{Cause, Problem, scale_interval};
+use crate::model::{Cause, ErrorClass, Problem, list_names, scale_interval};
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer, standby_check};
 use crate::relay::error::Failure;
+use crate::relay::ledger::{BackfillState, Gap, selection_hash};
 use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
@@ -36,7 +38,7 @@ pub(in crate::relay) struct ChangeReader<'c> {
     run_id: String,
     /// The producer, used only while the session holds the connector's claim.
     producer: Producer,
-    positions: Positions<'c>,
+    writer: Writer<'c>,
     /// `None` until a position has been loaded.
     progress: Option<Progress>,
     /// The obstacle that has ended the last attempt. A retry is not healthy until it has passed it.
@@ -53,7 +55,7 @@ impl<'c> ChangeReader<'c> {
     pub(in crate::relay) fn new(source: Arc<dyn ChangeSource>, context: RunContext<'c>) -> Self {
         Self {
             watch: CaptureMonitor::start(Arc::clone(&source), context.status),
-            positions: Positions::for_delivery(context.config, &*source),
+            writer: Writer::new(context.config, &*source, context.status),
             source,
             context,
             run_id: new_run_id().to_string(),
@@ -66,6 +68,10 @@ impl<'c> ChangeReader<'c> {
         }
     }
 
+    pub(in crate::relay) fn ledger(&self) -> ChangeLedger {
+        self.writer.ledger.clone()
+    }
+
     /// Claims and checks the log, and returns the stored position.
     async fn open(
         &mut self,
@@ -75,7 +81,7 @@ impl<'c> ChangeReader<'c> {
         self.claim(&mut *session).await?;
         let inspection = Preflight::inspect(settings, &*self.source, &mut *session, &self.run_id);
         let mut preflight = inspection.await?;
-        if !preflight.is_disabled {
+        if !preflight.is_disabled || preflight.bypass.is_some() {
             let position = Box::pin(self.locate(&mut *session, &mut preflight)).await;
             // The findings so far come first, because they can be the cause.
             if position.is_err() {
@@ -95,9 +101,31 @@ impl<'c> ChangeReader<'c> {
                 "This connector has not delivered any events yet. Starting after {start}."
             );
         }
-        Box::pin(self.positions.initialise(&mut *session, &start)).await?;
+        Box::pin(self.writer.positions.initialise(&mut *session, &start)).await?;
         self.watch.set_stored(Some(&start));
+
+        self.check_coverage(&mut preflight, &start);
+        self.writer.start_storing_gaps(&mut *session).await?.await?;
         Ok((session, preflight, start))
+    }
+
+    /// Opens the gaps of the outboxes that the position does not cover.
+    fn check_coverage(&self, preflight: &mut Preflight<'_>, start: &SourcePosition) {
+        let tables = preflight.tables.iter();
+        let outboxes =
+            Vec::from_iter(tables.map(|table| (table.relation.id, table.name().clone())));
+        let listing = Listing {
+            outboxes: &outboxes,
+            selection: selection_hash(self.context.config, self.source.origin().tables),
+            earlier_rows: self.source.earlier_rows(),
+            time: start.time(),
+        };
+
+        self.writer.ledger.change(|record| match preflight.stored {
+            Some(_) => record.on_start(&listing),
+            None => record.on_first_start(&listing),
+        });
+        preflight.planner.ledger = Some(self.ledger());
     }
 
     /// Loads the position, brings it up to date, and checks that the log continues from it.
@@ -107,8 +135,12 @@ impl<'c> ChangeReader<'c> {
         preflight: &mut Preflight<'_>,
     ) -> Result<(), Failure> {
         let mut store_findings = Vec::new();
-        let mut stored = self.positions.load(session, &mut store_findings).await?;
-        store_findings.extend(self.positions.check_writable(session).await?);
+        let mut stored = self
+            .writer
+            .positions
+            .load(session, &mut store_findings)
+            .await?;
+        store_findings.extend(self.writer.positions.check_writable(session).await?);
         let is_writable = ensure_readable(&store_findings).is_ok();
         for finding in store_findings.iter().filter(|_| !self.has_started) {
             if finding.severity < Severity::Wait {
@@ -117,13 +149,37 @@ impl<'c> ChangeReader<'c> {
         }
         preflight.findings.extend(store_findings);
         if is_writable {
+            Box::pin(self.load_gaps(session)).await?;
             stored = self.catch_up(session, stored).await?;
         }
+        if let Some(stored) = stored.as_ref().filter(|_| is_writable) {
+            let bypass = preflight.bypass.as_deref();
+            self.writer
+                .ledger
+                .change(|record| record.set_bypass(bypass, stored.time()));
+            // The attempt is about to fail, and the process may exit.
+            if bypass.is_some() {
+                self.writer.positions.initialise(session, stored).await?;
+                self.writer.start_storing_gaps(session).await?.await?;
+            }
+        }
+        if preflight.is_disabled {
+            return Ok(());
+        }
+
         let checked = preflight.findings.len();
         preflight.check_position(stored, session).await?;
         if let Some(resume) = self.pass_gap(session, preflight).await? {
             preflight.findings.truncate(checked);
             preflight.check_position(Some(resume), session).await?;
+        }
+        Ok(())
+    }
+
+    async fn load_gaps(&mut self, session: &mut dyn ChangeSession) -> Result<(), Failure> {
+        let loaded = self.writer.ledger_store.load(session).await?;
+        if !self.writer.ledger.on_loaded(loaded) {
+            self.forget_progress().await;
         }
         Ok(())
     }
@@ -147,18 +203,21 @@ impl<'c> ChangeReader<'c> {
                 return Ok(loaded);
             }
         }
-        if let Some(delivered) = progress.position_to_store() {
-            self.positions
+        let is_held = self.writer.ledger.holds_position();
+        if let Some(delivered) = progress.position_to_store().filter(|_| !is_held) {
+            self.writer
+                .positions
                 .initialise(session, progress.stored())
                 .await?;
             let (previous, position) = (progress.stored(), &delivered.position);
-            self.positions.store(session, previous, position).await?;
+            self.writer.store(session, previous, position).await?;
             progress.on_stored(delivered);
         }
         Ok(Some(progress.stored().clone()))
     }
 
-    /// Stores the position after the gap, if an operator or the settings accept it, and returns it.
+    /// Stores the gap and the position after it, if an operator or the settings accept it, and
+    /// returns that position.
     async fn pass_gap(
         &mut self,
         session: &mut dyn ChangeSession,
@@ -172,14 +231,15 @@ impl<'c> ChangeReader<'c> {
             return Ok(None);
         }
         ensure_readable(&preflight.findings)?;
-        self.positions.initialise(session, stored).await?;
-        self.positions.store(session, stored, &gap.resume).await?;
-        let RunContext { config, status, .. } = self.context;
-        let reason = skip.map_or("snapshot.mode accepts gaps", |skip| {
-            skip.on_passed(&gap.obstacle);
-            &skip.reason
-        });
-        record_skip(config, status, &gap.obstacle, reason);
+        self.writer.positions.initialise(session, stored).await?;
+
+        let ledger = &self.writer.ledger;
+        let status = self.context.status;
+        if !skip.is_some_and(|skip| skip.pass(&gap.obstacle, ledger, status)) {
+            ledger.change(|record| record.on_obstacle(&gap.obstacle));
+            record_skip(status, &gap.obstacle, "snapshot.mode accepts gaps");
+        }
+        self.writer.store(session, stored, &gap.resume).await?;
         self.forget_progress().await;
         Ok(Some(gap.resume.clone()))
     }
@@ -190,6 +250,88 @@ impl<'c> ChangeReader<'c> {
         (self.progress, self.obstacle) = (None, None);
     }
 
+    /// Sends the rows of all outboxes or of a backfill, and waits until they are acknowledged.
+    async fn send_rows(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        planner: &mut Planner<'_>,
+        (position, backfill): (&SourcePosition, Option<&Gap>),
+        stop: &Stop,
+    ) -> Result<(), Failure> {
+        let RunContext { config, status, .. } = self.context;
+        self.forget_progress().await;
+        let delivery = self.producer.open(&config.delivery, status).await?;
+        let context = RunContext {
+            stop,
+            ..self.context
+        };
+
+        let rows = snapshot::send(
+            &*self.source,
+            position,
+            backfill,
+            planner,
+            delivery,
+            context,
+        );
+        let outcome = while_claimed(session, Box::pin(rows)).await;
+        status.set_snapshot_running(false);
+        if outcome.is_err() {
+            // Another instance may have the claim, so nothing more may arrive (rule R3).
+            self.producer.reset().await;
+        }
+        outcome
+    }
+
+    /// Sends the rows of the outboxes that are new to the position, before any later event. If one is
+    /// rejected, the gap stays open, and the other outboxes are still delivered.
+    async fn send_backfills(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        preflight: &mut Preflight<'_>,
+        position: &SourcePosition,
+        stop: &Stop,
+    ) -> Result<(), Failure> {
+        let mut gaps = self.writer.ledger.gaps().open;
+        gaps.retain(|gap| gap.has_backfill(BackfillState::Pending));
+
+        for gap in &gaps {
+            let outboxes = preflight
+                .tables
+                .iter()
+                .filter(|table| gap.covers(table.name()));
+            let mut is_complete = outboxes.count() == gap.tables.len();
+
+            // A snapshot that is due has these rows too.
+            if position.after_snapshot().is_none() {
+                tracing::info!("Snapshot: sending the rows of {}.", list_names(&gap.tables));
+                let planner = &mut preflight.planner;
+                match self
+                    .send_rows(session, planner, (position, Some(gap)), stop)
+                    .await
+                {
+                    Err(error) if error.class() == ErrorClass::Poison => {
+                        tracing::error!("{error}. Gap {} has the rows that were not sent.", gap.id);
+                        is_complete = false;
+                    }
+                    outcome => outcome?,
+                }
+            }
+
+            let state = if is_complete {
+                BackfillState::Sent
+            } else {
+                BackfillState::Failed
+            };
+            self.writer
+                .ledger
+                .change(|record| record.on_backfill_end(gap, state));
+            let write = self.writer.start_storing_gaps(session).await?;
+            self.context.status.alive_during(write).await?;
+        }
+        Ok(())
+    }
+
     /// Sends the snapshot that is due at `start`, and then stores `end`.
     async fn send_snapshot(
         &mut self,
@@ -198,34 +340,17 @@ impl<'c> ChangeReader<'c> {
         (start, end): (&SourcePosition, &SourcePosition),
         stop: &Stop,
     ) -> Result<(), Failure> {
-        let RunContext { config, status, .. } = self.context;
-        self.forget_progress().await;
+        let status = self.context.status;
         tracing::info!(
             "Snapshot: sending the rows that exist at {end}. If interrupted, the snapshot will restart from the beginning."
         );
-        let delivery = self.producer.open(&config.delivery, status).await?;
-        let context = RunContext {
-            stop,
-            ..self.context
-        };
-        let rows = Box::pin(snapshot::send(
-            &*self.source,
-            start,
-            planner,
-            delivery,
-            context,
-        ));
-        let outcome = while_claimed(session, rows).await;
-        status.set_snapshot_running(false);
-        if outcome.is_err() {
-            // Another instance may have the claim, so nothing more may arrive (rule R3).
-            self.producer.reset().await;
-        }
-        outcome?;
+        self.send_rows(session, planner, (start, None), stop)
+            .await?;
+
         // If the write fails, the next attempt repeats it instead of the snapshot.
         let progress = self.progress.insert(Progress::new(start.clone()));
         progress.advance_to(end.clone());
-        let write = self.positions.store(session, start, end);
+        let write = self.writer.store(session, start, end);
         status.alive_during(write).await?;
         self.progress = None;
         self.watch.set_stored(Some(end));
@@ -243,7 +368,11 @@ impl<'c> ChangeReader<'c> {
             "connector {} is running on another instance; this instance will take over when that one stops",
             config.name
         );
+        // The other instance reports these.
         self.watch.set_stored(None);
+        status.set_gaps(Vec::new(), true);
+        status.set_awaited_table(None);
+
         let _broker_check = standby_check::start(&config.sink, status);
         status.report_standby(Problem::new(Cause::Standby, &reason));
         tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
@@ -304,9 +433,10 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             self.progress = Some(Progress::new(start));
             return Ok(());
         }
+        Box::pin(self.send_backfills(&mut *session, &mut preflight, &start, stop)).await?;
         if let Some(end) = start.after_snapshot() {
-            let (session, planner) = (&mut *session, &mut preflight.planner);
-            Box::pin(self.send_snapshot(session, planner, (&start, &end), stop)).await?;
+            let planner = &mut preflight.planner;
+            Box::pin(self.send_snapshot(&mut *session, planner, (&start, &end), stop)).await?;
             start = end;
         }
         let progress = self.progress.get_or_insert_with(|| Progress::new(start));
@@ -332,7 +462,9 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             }
         }
         let read_loop = ChangeReadLoop {
-            recorder: Recorder::new(&self.positions, &self.watch, &mut self.has_progressed),
+            recorder: Recorder::new(&self.writer, &self.watch, &mut self.has_progressed),
+            ledger: &self.writer.ledger,
+            has_outbox: None,
             session,
             planner: preflight.planner,
             delivery,

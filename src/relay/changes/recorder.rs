@@ -1,13 +1,16 @@
-//! The schedule on which an attempt stores its position.
+//! The schedule on which an attempt stores its position and its gaps.
 
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
+use super::gaps::Loaded;
 use super::progress::{Delivered, Progress};
-use super::store::{Positions, TopicWrite, idle_interval};
+use super::store::idle_interval;
+use super::topic::TopicRequest;
 use super::watch::CaptureMonitor;
+use super::writer::Writer;
 use crate::model::scale_interval;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
@@ -16,16 +19,24 @@ use crate::source::changes::ChangeSession;
 
 /// The interval at which the position is stored during delivery.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
+/// The interval at which open gaps are read again, because a command may have closed them.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// The least ratio of that interval to the time that a read takes, which can be long in a topic.
+const RELOAD_PAUSE_FACTOR: u32 = 10;
 /// The time for which the last write is awaited after the shutdown timeout.
 const OVERDUE_GRACE: Duration = Duration::from_secs(1);
 
 /// The writes of one attempt. Delivery continues during a write to the topic, and after its
 /// transient failure.
 pub(super) struct Recorder<'r, 'c> {
-    positions: &'r Positions<'c>,
+    writer: &'r Writer<'c>,
     watch: &'r CaptureMonitor,
     has_stored: &'r mut bool,
-    write: Option<(TopicWrite, Delivered)>,
+    /// The write in progress, with its position unless it stores only gaps.
+    write: Option<(TopicRequest<()>, Option<Delivered>)>,
+    /// The read of the gaps that is in progress, and the time at which it began.
+    reload: Option<(TopicRequest<Loaded>, Instant)>,
+    next_reload: Instant,
     has_failed: bool,
     next_store: Instant,
     /// The time at which the last write has started.
@@ -34,15 +45,17 @@ pub(super) struct Recorder<'r, 'c> {
 
 impl<'r, 'c> Recorder<'r, 'c> {
     pub(super) fn new(
-        positions: &'r Positions<'c>,
+        writer: &'r Writer<'c>,
         watch: &'r CaptureMonitor,
         has_stored: &'r mut bool,
     ) -> Self {
         Self {
-            positions,
+            writer,
             watch,
             has_stored,
             write: None,
+            reload: None,
+            next_reload: Instant::now() + scale_interval(RELOAD_INTERVAL),
             has_failed: false,
             next_store: Instant::now(),
             last_write: Instant::now(),
@@ -63,8 +76,15 @@ impl<'r, 'c> Recorder<'r, 'c> {
         let now = Instant::now();
         self.next_store = now + scale_interval(STORE_INTERVAL);
         let is_stale = now >= self.last_write + scale_interval(idle_interval(session));
-        if is_stale || progress.is_store_urgent() {
+        let ledger = &self.writer.ledger;
+        let has_unstored_gaps = ledger.unstored().is_some();
+        if has_unstored_gaps || is_stale || progress.is_store_urgent() {
             self.start(session, progress).await?;
+        }
+
+        let is_reload_due = now >= self.next_reload && self.reload.is_none() && !has_unstored_gaps;
+        if is_reload_due && ledger.gaps().reported().next().is_some() {
+            self.reload = Some((self.writer.ledger_store.start_load(session).await?, now));
         }
         Ok(())
     }
@@ -74,27 +94,33 @@ impl<'r, 'c> Recorder<'r, 'c> {
         session: &mut dyn ChangeSession,
         progress: &mut Progress,
     ) -> Result<(), Failure> {
-        let Some(delivered) = progress.position_to_store() else {
-            return Ok(());
+        let writer = self.writer;
+        let delivered = progress.position_to_store();
+        let delivered = delivered.filter(|_| !writer.ledger.holds_position());
+
+        // A read that overlaps a write of the gaps would show neither state reliably.
+        self.reload.take_if(|_| writer.ledger.unstored().is_some());
+        let write = match &delivered {
+            Some(delivered) => {
+                self.last_write = Instant::now();
+                let previous = progress.stored();
+                writer
+                    .start_store(session, previous, &delivered.position)
+                    .await?
+            }
+            None => writer.start_storing_gaps(session).await?,
         };
-        self.last_write = Instant::now();
-        let (previous, position) = (progress.stored(), &delivered.position);
-        match self
-            .positions
-            .start_store(session, previous, position)
-            .await?
-        {
-            Some(write) => self.write = Some((write, delivered)),
-            None => self.on_stored(progress, delivered),
-        }
+        self.write = Some((write, delivered));
         Ok(())
     }
 
-    /// Advances the write to the topic without waiting.
+    /// Advances the requests to the topic without waiting.
     ///
     /// # Errors
     /// Fails if the topic refuses the position.
     pub(super) fn collect(&mut self, progress: &mut Progress) -> Result<(), Failure> {
+        self.collect_reload();
+
         let outcome = self.write.as_mut().and_then(|(it, _)| it.now_or_never());
         match outcome.and_then(|outcome| Some((outcome, self.write.take()?.1))) {
             None => {}
@@ -110,6 +136,23 @@ impl<'r, 'c> Recorder<'r, 'c> {
             Some((Err(error), _)) => return Err(error.into()),
         }
         Ok(())
+    }
+
+    fn collect_reload(&mut self) {
+        let Some((reload, started)) = &mut self.reload else {
+            return;
+        };
+        let Some(outcome) = reload.now_or_never() else {
+            return;
+        };
+
+        let pause = started.elapsed() * RELOAD_PAUSE_FACTOR;
+        self.next_reload = Instant::now() + pause.max(scale_interval(RELOAD_INTERVAL));
+        self.reload = None;
+        // After a failure, a closed gap is only reported for a little longer.
+        if let Ok(loaded) = outcome {
+            self.writer.ledger.on_reloaded(loaded);
+        }
     }
 
     /// Stores the position, and waits until that is durable or the stop is overdue.
@@ -138,7 +181,10 @@ impl<'r, 'c> Recorder<'r, 'c> {
         Ok(())
     }
 
-    fn on_stored(&mut self, progress: &mut Progress, delivered: Delivered) {
+    fn on_stored(&mut self, progress: &mut Progress, delivered: Option<Delivered>) {
+        let Some(delivered) = delivered else {
+            return;
+        };
         self.watch.set_stored(Some(&delivered.position));
         progress.on_stored(delivered);
         (*self.has_stored, self.has_failed) = (true, false);

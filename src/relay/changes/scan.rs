@@ -58,6 +58,7 @@ pub(super) async fn scan(
                     step
                 }
                 Change::Obstacle(obstacle) => visit(translator, Entry::Obstacle(&obstacle)),
+                Change::Suspicion(_) => continue,
                 Change::End(position) => {
                     next = None;
                     visit(translator, Entry::End(&position))
@@ -79,7 +80,7 @@ pub(super) async fn scan_snapshot(
     planner: &mut Planner<'_>,
     mut visit: impl FnMut(&mut EventTranslator, &Event<'_>) -> Step,
 ) -> Step {
-    let snapshot = Snapshot::open(source, None, planner).await?;
+    let snapshot = Snapshot::open(source, None, None, planner).await?;
     let mut rows = snapshot.scan(planner);
     while let Some(row) = rows.next(&mut planner.translator).await? {
         if visit(&mut planner.translator, &row.event()?)?.is_break() {

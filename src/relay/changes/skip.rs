@@ -2,14 +2,17 @@
 
 use std::ops::ControlFlow;
 
-use super::obstacle::describe_recovery;
+use super::gaps::ChangeLedger;
+use super::obstacle::{describe_recovery, record_skip};
 use super::preflight::{Preflight, ensure_readable};
 use super::reader::ChangeReader;
 use super::scan::{Entry, EventPosition, scan};
 use crate::config::OnFatal;
+use crate::model::Timestamp;
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{Failure, RunFailure};
+use crate::relay::ledger::{Gap, Skipped};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
 use crate::source::changes::{Obstacle, SourcePosition};
@@ -84,10 +87,10 @@ struct Target {
 pub(super) struct ChangeSkip {
     /// The events in log order.
     targets: Vec<Target>,
-    /// The place of the obstacle to pass.
-    place: Option<String>,
-    /// That obstacle, once it is passed.
-    passed: Option<Obstacle>,
+    /// The first obstacle to pass, with a period that includes the later ones of its kind.
+    stretch: Option<Obstacle>,
+    /// The gap that stands for them, once they are being passed.
+    gap: Option<Gap>,
     /// The position with which the skip is complete. `None` stands for any position.
     end: Option<SourcePosition>,
     pub(super) reason: String,
@@ -99,13 +102,33 @@ impl ChangeSkip {
         self.end.as_ref().is_none_or(|end| position.covers(end))
     }
 
+    /// Returns whether this is the obstacle that the operator has named.
     pub(super) fn names(&self, obstacle: &Obstacle) -> bool {
-        self.place.as_ref() == Some(&obstacle.place)
+        let mut stretch = self.stretch.iter();
+        stretch.any(|first| first.place == obstacle.place)
     }
 
-    /// Records that the obstacle is passed. Returns `true` the first time.
-    pub(super) fn on_passed(&mut self, obstacle: &Obstacle) -> bool {
-        self.passed.replace(obstacle.clone()).is_none()
+    /// Opens the gap and returns `true` if the obstacle is one to pass. The skip ends before any
+    /// obstacle that it has not seen.
+    pub(super) fn pass(
+        &mut self,
+        obstacle: &Obstacle,
+        ledger: &ChangeLedger,
+        status: &ConnectorStatus,
+    ) -> bool {
+        let Some(stretch) = self
+            .stretch
+            .as_ref()
+            .filter(|first| first.kind == obstacle.kind)
+        else {
+            return false;
+        };
+
+        let gap = ledger.change(|record| record.on_obstacle(stretch));
+        if self.gap.replace(gap).is_none() {
+            record_skip(status, stretch, &self.reason);
+        }
+        true
     }
 
     /// Logs the event and returns `true` if it is one to skip.
@@ -114,6 +137,7 @@ impl ChangeSkip {
         translator: &EventTranslator,
         event: &Event<'_>,
         position: &EventPosition,
+        ledger: &ChangeLedger,
     ) -> bool {
         let Some(target) = self.targets.iter_mut().find(|it| it.position == *position) else {
             return false;
@@ -129,6 +153,12 @@ impl ChangeSkip {
                 self.reason
             );
         }
+
+        let skipped = Skipped {
+            event: Some(id),
+            transaction: None,
+        };
+        ledger.change(|record| record.gaps.add_skip(&skipped));
         true
     }
 
@@ -190,8 +220,9 @@ pub(crate) async fn skip_changes(
     }
 }
 
-/// Delivers the changes up to the first obstacle, which must be at `place`, and stores a position
-/// after it. Returns a clause with the commands that send the missing events.
+/// Passes the first obstacle, which must be at `place`, and the following ones of its kind, as one gap.
+/// The readable changes before and between them are delivered. Returns the sentences that say how to
+/// send the missing events.
 ///
 /// # Errors
 /// Fails before anything is sent if delivery does not stop there, and otherwise like
@@ -203,52 +234,84 @@ pub(crate) async fn skip_obstacle(
     place: String,
     reason: String,
 ) -> Result<String, ChangeSkipError> {
-    let end = tokio::select! {
+    let (stretch, end) = tokio::select! {
         biased;
-        end = Box::pin(find_obstacle(config, &place)) => end?,
+        stretch = Box::pin(find_stretch(config, &place)) => stretch?,
         () = stop.requested() => return Err(ChangeSkipError::Interrupted),
     };
     let skip = ChangeSkip {
-        place: Some(place.clone()),
+        stretch: Some(stretch),
         end,
         reason,
         ..ChangeSkip::default()
     };
-    match Box::pin(skip.run(config, stop, status)).await?.passed {
-        Some(obstacle) => Ok(describe_recovery(config.settings(), &obstacle)),
+    match Box::pin(skip.run(config, stop, status)).await?.gap {
+        Some(gap) => Ok(describe_recovery(config.settings(), &gap)),
         None => Err(ChangeSkipError::Passed(place)),
     }
 }
 
-/// Checks that the first obstacle is at `place`. Returns the first position that passes it, or
-/// `None` for a gap.
-async fn find_obstacle(
+/// Checks that the first obstacle is at `place`, and returns it with the period of its whole stretch.
+/// Also returns the first position that passes the stretch, or `None` for a gap after the position.
+async fn find_stretch(
     config: &dyn ChangeConfig,
     place: &str,
-) -> Result<Option<SourcePosition>, ChangeSkipError> {
+) -> Result<(Obstacle, Option<SourcePosition>), ChangeSkipError> {
     let (mut session, mut preflight) = Preflight::connect(config).await?;
-    let (mut first, mut end) = (preflight.gap.take().map(|gap| gap.obstacle.place), None);
-    if first.is_none() {
-        ensure_readable(&preflight.findings)?;
-        let (after, planner) = (preflight.log_start(), &mut preflight.planner);
-        scan(&mut *session, planner, after.as_ref(), |_, entry| {
-            match entry {
-                Entry::Obstacle(it) if first.is_none() => first = Some(it.place.clone()),
-                Entry::End(position) if first.is_some() => {
-                    end = Some(position.clone());
-                    return Ok(ControlFlow::Break(()));
-                }
-                _ => {}
-            }
-            Ok(ControlFlow::Continue(()))
-        })
-        .await?;
-        first = first.filter(|_| end.is_some());
+    let (first, end) = match preflight.gap.take() {
+        Some(gap) => (gap.obstacle, None),
+        None => {
+            ensure_readable(&preflight.findings)?;
+            let mut stretch = Stretch::default();
+            let after = preflight.log_start();
+            let planner = &mut preflight.planner;
+            let visit = |_: &mut _, entry: Entry<'_, '_>| Ok(stretch.extend(&entry));
+            let outcome = scan(&mut *session, planner, after.as_ref(), visit).await;
+
+            // Whatever stops the scan after the stretch is a problem for later.
+            let Some((first, end)) = stretch.first.zip(stretch.end) else {
+                outcome?;
+                return Err(ChangeSkipError::NoObstacle);
+            };
+            (first, Some(end))
+        }
+    };
+
+    if first.place != place {
+        return Err(ChangeSkipError::OtherPlace(first.place));
     }
-    match first {
-        None => Err(ChangeSkipError::NoObstacle),
-        Some(first) if first != place => Err(ChangeSkipError::OtherPlace(first)),
-        Some(_) => Ok(end),
+    Ok((first, end))
+}
+
+/// The obstacles of one kind, up to the first of another.
+#[derive(Default)]
+struct Stretch {
+    first: Option<Obstacle>,
+    /// The first position after the last complete transaction with such an obstacle.
+    end: Option<SourcePosition>,
+    /// Whether the scan has met an obstacle since `end`.
+    is_inside: bool,
+}
+
+impl Stretch {
+    fn extend(&mut self, entry: &Entry<'_, '_>) -> ControlFlow<()> {
+        match *entry {
+            Entry::Obstacle(obstacle) => {
+                let first = self.first.get_or_insert_with(|| obstacle.clone());
+                if first.kind != obstacle.kind {
+                    return ControlFlow::Break(());
+                }
+                let times = first.since.zip(obstacle.since);
+                first.since = times.map(|(first, other)| Timestamp(first.0.min(other.0)));
+                self.is_inside = true;
+            }
+            Entry::End(position) if self.is_inside => {
+                self.end = Some(position.clone());
+                self.is_inside = false;
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
     }
 }
 

@@ -1,4 +1,4 @@
-//! The snapshot that is due at a position: the rows that predate it.
+//! The snapshot that is due at a position, or for new outboxes: the rows that predate it.
 //!
 //! Its rows can differ each time they are read, so nothing is assumed to be sent already. The
 //! position at which it is due stays stored until every row is acknowledged. An interrupted snapshot
@@ -10,6 +10,7 @@ use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
+use crate::relay::ledger::Gap;
 use crate::relay::supervisor::RunContext;
 use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows, SourcePosition};
 use crate::source::table::{RowSelection, Table};
@@ -21,14 +22,17 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
+    /// Selects all outboxes, or those of a backfill.
     pub(super) async fn open(
         source: &dyn ChangeSource,
         position: Option<&SourcePosition>,
+        backfill: Option<&Gap>,
         planner: &mut Planner<'_>,
     ) -> Result<Self, Failure> {
         let (rows, mut outboxes) = (source.open_snapshot(position).await?, Vec::new());
         for (table, selection) in rows.tables() {
-            if planner.register(&table).map_err(to_failure)?.is_some() {
+            let is_wanted = backfill.is_none_or(|gap| gap.covers(table.name()));
+            if is_wanted && planner.register(&table).map_err(to_failure)?.is_some() {
                 outboxes.push((table, selection));
             }
         }
@@ -48,13 +52,14 @@ impl Snapshot {
     }
 }
 
-/// Sends the rows, and waits until all are acknowledged.
+/// Sends the rows of all outboxes or of a backfill, and waits until all are acknowledged.
 ///
 /// # Errors
 /// Returns [`Failure::Overdue`] as soon as a stop is requested.
 pub(super) async fn send(
     source: &dyn ChangeSource,
     position: &SourcePosition,
+    backfill: Option<&Gap>,
     planner: &mut Planner<'_>,
     delivery: &mut Delivery,
     RunContext {
@@ -64,7 +69,7 @@ pub(super) async fn send(
     }: RunContext<'_>,
 ) -> Result<(), Failure> {
     let open = Box::pin(async {
-        let mut snapshot = Snapshot::open(source, Some(position), planner).await?;
+        let mut snapshot = Snapshot::open(source, Some(position), backfill, planner).await?;
         snapshot.wait_for_commits().await.map(|()| snapshot)
     });
     let snapshot = tokio::select! {

@@ -3,19 +3,20 @@
 //! Every stored position follows the acknowledgement of all earlier events. A write that arrives
 //! late, or a position from a former store, can therefore cause duplicates, but no loss.
 
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 use tokio::time::timeout;
 
+use super::topic::{TopicRequest, missing_topic, open_topic, source_partition};
 use crate::config::{OffsetStore, Settings};
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::offsets;
-use crate::sink::{OffsetTopic, PositionTopic, TransactionSetupError};
+use crate::sink::{OffsetTopic, TransactionSetupError};
 use crate::source::changes::{ChangeSession, ChangeSource, IDLE_STORE_INTERVAL, SourcePosition};
 
 /// The start of the names of the fields that Debezium does not write.
@@ -24,9 +25,6 @@ const OWN_PREFIX: &str = "outboxd_";
 const LOCATION_FIELD: &str = "outboxd_source";
 /// The time for which a command waits for a topic that is only a former store.
 const FORMER_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A write to the topic, which completes while delivery continues.
-pub(super) type TopicWrite = BoxFuture<'static, Result<(), TransactionSetupError>>;
 
 /// The access to one connector's position. It outlives the sessions.
 pub(super) struct Positions<'c> {
@@ -37,6 +35,8 @@ pub(super) struct Positions<'c> {
     topic_name: String,
     /// `None` if the sink has no such topic.
     topic: Option<Arc<dyn OffsetTopic>>,
+    /// The same topic under Debezium's key, if that is spelt differently.
+    debezium_topic: Option<Arc<dyn OffsetTopic>>,
     /// Whether the connector is to run, so that no store may remain unread.
     is_delivering: bool,
     /// Whether the topic is known to exist and to be writable.
@@ -48,18 +48,16 @@ pub(super) struct Positions<'c> {
 impl<'c> Positions<'c> {
     /// Creates the access for a command that stores nothing.
     pub(super) fn for_command(settings: &'c Settings, source: &dyn ChangeSource) -> Self {
-        let mut partition = Map::from_iter([("server".to_owned(), json!(settings.topic_prefix))]);
-        let fields = source.offset_partition().into_iter();
-        partition.extend(fields.map(|(name, value)| (name.to_owned(), json!(value))));
+        let partition = source_partition(settings, source.offset_partition());
         let topic_name = settings.offsets.position_topic().to_owned();
-        let partition = Value::from(partition);
-        let topic = open_topic(settings, &topic_name, &partition);
+        let topic = open_position(settings, &topic_name, &partition);
         Self {
             settings,
             location: source.location(),
             partition,
             topic_name,
             topic,
+            debezium_topic: None,
             is_delivering: false,
             is_prepared: false,
             is_in_topic: false,
@@ -75,18 +73,9 @@ impl<'c> Positions<'c> {
 
     /// Returns the topic that is the connector's store.
     fn own_topic(&self) -> Result<Arc<dyn OffsetTopic>, Failure> {
-        self.topic.clone().ok_or_else(|| {
-            Failure::from(Finding::error(
-                format!(
-                    "The position cannot be stored, because {} has no offsets topic.",
-                    self.settings.sink.capabilities().name
-                ),
-                advice(
-                    "set outboxd.position.table to a table in the source database, and run `outboxd setup FILE` \
-                     for the statements that create it",
-                ),
-            ))
-        })
+        self.topic
+            .clone()
+            .ok_or_else(|| missing_topic(self.settings))
     }
 
     /// Returns the position, or `None` before the first start. If the selected store has none, the
@@ -166,7 +155,7 @@ impl<'c> Positions<'c> {
         name: &str,
         findings: &mut Vec<Finding>,
     ) -> Result<Option<Value>, Failure> {
-        let Some(topic) = open_topic(self.settings, name, &self.partition) else {
+        let Some(topic) = open_position(self.settings, name, &self.partition) else {
             return Ok(None);
         };
         let read = self.read_topic(name, &*topic);
@@ -281,35 +270,27 @@ impl<'c> Positions<'c> {
             let message = format!("topic {name} has a position after all; loading it again");
             return Err(Failure::NotYet(message));
         }
-        self.store(session, start, start).await?;
+        self.debezium_topic = session.debezium_partition().and_then(|fields| {
+            let partition = source_partition(self.settings, fields);
+            open_position(self.settings, &self.topic_name, &partition)
+        });
+        self.start_store(session, start, start).await?.await?;
         tracing::info!("The position is stored in topic {}.", self.topic_name);
         (self.is_prepared, self.is_in_topic) = (true, true);
         Ok(())
     }
 
-    /// Replaces the position, and waits until that is durable.
-    pub(super) async fn store(
-        &self,
-        session: &mut dyn ChangeSession,
-        previous: &SourcePosition,
-        position: &SourcePosition,
-    ) -> Result<(), Failure> {
-        match self.start_store(session, previous, position).await? {
-            Some(write) => Ok(write.await?),
-            None => Ok(()),
-        }
-    }
-
-    /// Replaces the position in the source's store, or returns the write to the topic.
+    /// Replaces the position in the source's store, or returns the request to the topic. Only
+    /// the [`Writer`](super::writer::Writer) may move it, because the gaps must be stored first.
     pub(super) async fn start_store(
         &self,
         session: &mut dyn ChangeSession,
         previous: &SourcePosition,
         position: &SourcePosition,
-    ) -> Result<Option<TopicWrite>, Failure> {
+    ) -> Result<TopicRequest<()>, Failure> {
         if let Some(store) = session.position_store() {
             store.store(previous, position).await?;
-            return Ok(None);
+            return Ok(Box::pin(ready(Ok(()))));
         }
         // The topic cannot compare positions, so only the claim keeps writers apart.
         session.ping().await?;
@@ -318,7 +299,13 @@ impl<'c> Positions<'c> {
             fields.insert(LOCATION_FIELD.to_owned(), json!(self.location));
         }
         let value = offset.to_string().into_bytes();
-        Ok(Some(Box::pin(async move { topic.write(value).await })))
+        let debezium_topic = self.debezium_topic.clone();
+        Ok(Box::pin(async move {
+            if let Some(debezium_topic) = debezium_topic {
+                debezium_topic.write(value.clone()).await?;
+            }
+            topic.write(value).await
+        }))
     }
 }
 
@@ -328,11 +315,12 @@ pub(super) fn idle_interval(session: &mut dyn ChangeSession) -> Duration {
     store.map_or(IDLE_STORE_INTERVAL, |store| store.idle_interval())
 }
 
-fn open_topic(settings: &Settings, name: &str, partition: &Value) -> Option<Arc<dyn OffsetTopic>> {
-    settings.sink.offset_topic(PositionTopic {
-        name: name.to_owned(),
-        key: json!([settings.name, partition]).to_string().into_bytes(),
-    })
+fn open_position(
+    settings: &Settings,
+    name: &str,
+    partition: &Value,
+) -> Option<Arc<dyn OffsetTopic>> {
+    open_topic(settings, name, &json!([settings.name, partition]))
 }
 
 fn is_own(offset: &Value) -> bool {

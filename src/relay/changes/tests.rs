@@ -1,5 +1,7 @@
 //! Tests of the loop and the commands with an in-memory change log.
 
+mod coverage;
+mod gaps;
 mod obstacles;
 mod snapshots;
 mod stores;
@@ -174,6 +176,20 @@ async fn lost_connection_resends_unacknowledged_events() {
     connector.run(TestRun::new(), script).await.unwrap();
     assert_eq!(connector.sink.ids(), ["a", "b", "c", "c", "d"]);
     assert_eq!(connector.stored(), Some(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn stream_is_closed_while_the_broker_holds_up_reading() {
+    let mut connector = TestConnector::new(&[&["a"], &["b", "c"], &["d"]]);
+    connector.settings.delivery.max_queue_size = 1;
+    connector.sink.acknowledge(1);
+    let script = async {
+        wait_for(&connector.log.state, |log| log.closed_streams > 0).await;
+        connector.sink.acknowledge(usize::MAX);
+        connector.sink.wait_for_records(4).await;
+    };
+    connector.run(TestRun::new(), script).await.unwrap();
+    assert_eq!(connector.sink.ids(), ["a", "b", "c", "d"]);
 }
 
 #[tokio::test]

@@ -33,11 +33,9 @@ impl<'c> PositionSnapshot<'c> {
         if let Some(gap) = preflight.gap.take() {
             preflight.start = Some(gap.resume);
         }
-        let position = preflight.log_start();
-        let position = position.map(|it| session.position_after_gaps(&it));
         Ok(Some(Self {
             snapshot: preflight.is_snapshot_due().then(|| config.change_source()),
-            position: position.transpose()?,
+            position: preflight.log_start(),
             session,
             planner: preflight.planner,
         }))

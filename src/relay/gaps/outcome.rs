@@ -1,7 +1,7 @@
 //! Decides what becomes of a gap after an automatic audit.
 
 use super::audit::GapAudit;
-use crate::relay::log::gaps::{AuditResult, Gap};
+use crate::relay::ledger::{AuditResult, Gap};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -30,14 +30,16 @@ impl Outcome {
             Some(omission) if !has_loss && (gap.is_precaution() || had_loss) => {
                 Self::without_result(gap, omission.to_string())
             }
-            None if gap.is_precaution() && !has_loss => match gap.has_only_new_tables {
-                true => Self::PublishedAtCreation(result.summary()),
-                false => Self::Unverified(AuditResult {
+            None if gap.is_precaution() && !has_loss && gap.has_only_new_tables => {
+                Self::PublishedAtCreation(result.summary())
+            }
+            None if (gap.is_precaution() || result.is_doubt_unfounded) && !has_loss => {
+                Self::Unverified(AuditResult {
                     missing: 0,
                     has_nothing_to_send: true,
                     ..result.to_result()
-                }),
-            },
+                })
+            }
             _ => Self::Open(Box::new(result.apply_to(gap))),
         }
     }

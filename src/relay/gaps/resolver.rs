@@ -1,4 +1,4 @@
-//! The background task that audits open gaps while this process reads the slot.
+//! The background task that audits open gaps while this process reads the log.
 
 use std::collections::HashMap;
 
@@ -6,49 +6,74 @@ use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-use super::audit::{GapAudit, wait_until_auditable};
+use super::audit::GapAudit;
 use super::outcome::Outcome;
 use super::schedule::{MAX_ATTEMPTS, Schedule};
 use crate::clock;
-use crate::config::PostgresSettings;
+use crate::config::Settings;
 use crate::convert::STACK_BYTES;
 use crate::model::{Cause, ErrorChain, ErrorClass, GapAuditOptions, Problem};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
-use crate::relay::log::gaps::{BackfillState, Gap, Gaps};
+use crate::relay::ledger::{AuditResult, BackfillState, Gap};
 
 /// Held during an audit, so that a process has the clients and buffers of only one.
 static AUDIT_LOCK: Mutex<()> = Mutex::const_new(());
 
+/// The ledger and the rows of a connector that is running.
+pub(in crate::relay) trait AuditedLog: Clone + Send + Sync + 'static {
+    fn settings(&self) -> &Settings;
+
+    /// Returns the connector's [`routing_hash`](crate::relay::ledger::routing_hash).
+    fn routing(&self) -> u32;
+
+    /// Returns whether gaps survive a restart.
+    fn can_store(&self) -> bool;
+
+    /// Waits until a gap is open while this process reads the log, and returns the open gaps. It must
+    /// not return more often than every few seconds.
+    fn open_gaps(&self) -> impl Future<Output = Vec<Gap>> + Send;
+
+    /// Waits until the gap is known to need no audit, which for most gaps is never.
+    async fn wait_until_explained(&self, gap: &Gap);
+
+    /// Waits until a gap that has ended can be audited, or returns the reason that this may take long.
+    async fn wait_until_auditable(&self, gap: &Gap) -> Result<Option<String>, Failure>;
+
+    /// Audits a gap within the [limits](crate::relay::audit::Limits).
+    async fn audit(&self, gap: &Gap) -> Result<GapAudit, Failure>;
+
+    /// Stores a gap's audited version, or closes it. Returns `false` if the gap has changed or been
+    /// closed in the meantime.
+    async fn replace(&self, old: &Gap, new: Option<&Gap>) -> Result<bool, Failure>;
+
+    /// Adds a tentative gap to the unverified period, and returns that period.
+    async fn add_unverified(&self, gap: &Gap, result: &AuditResult) -> Result<Gap, Failure>;
+}
+
 #[derive(Clone)]
-struct Resolver {
-    config: PostgresSettings,
+struct Resolver<L> {
+    log: L,
     status: ConnectorStatus,
-    gaps: Gaps,
 }
 
 /// Starts the task. Dropping the returned set stops it.
-pub(in crate::relay) fn start(
-    config: &PostgresSettings,
-    status: &ConnectorStatus,
-    gaps: &Gaps,
-) -> JoinSet<()> {
+pub(in crate::relay) fn start(log: impl AuditedLog, status: &ConnectorStatus) -> JoinSet<()> {
     let resolver = Resolver {
-        config: config.clone(),
+        log,
         status: status.clone(),
-        gaps: gaps.clone(),
     };
     let mut tasks = JoinSet::new();
     tasks.spawn(resolver.run().in_current_span());
     tasks
 }
 
-impl Resolver {
+impl<L: AuditedLog> Resolver<L> {
     async fn run(self) {
         let mut schedules = HashMap::new();
         loop {
-            let open = self.gaps.open_gaps().await;
+            let open = self.log.open_gaps().await;
             let key = |gap: &Gap| (gap.id, gap.until_xid);
             schedules.retain(|known, _| open.iter().any(|gap| key(gap) == *known));
             for gap in &open {
@@ -98,9 +123,9 @@ impl Resolver {
         let original = gap.clone();
         let outcome = tokio::select! {
             biased;
-            () = self.gaps.wait_until_explained(&original) => {
+            () = self.log.wait_until_explained(&original) => {
                 tracing::debug!("The position in Kafka accounts for the slot's progress before the crash.");
-                self.gaps.replace(&gap, None).await?;
+                self.log.replace(&gap, None).await?;
                 return Ok(());
             }
             outcome = Box::pin(self.attempt(&mut gap, schedule)) => outcome?,
@@ -119,7 +144,11 @@ impl Resolver {
         gap: &mut Gap,
         schedule: &mut Schedule,
     ) -> Result<Option<Outcome>, Failure> {
-        match wait_until_auditable(&self.config, gap, true).await {
+        let wait = match gap.reason_to_wait() {
+            None => self.log.wait_until_auditable(gap).await,
+            reason => Ok(reason),
+        };
+        match wait {
             Ok(None) => {}
             Ok(Some(reason)) => {
                 schedule.report_wait(gap, &reason);
@@ -137,7 +166,7 @@ impl Resolver {
                 attempts: gap.attempts + 1,
                 ..gap.clone()
             };
-            if !self.gaps.replace(gap, Some(&counted)).await? {
+            if !self.log.replace(gap, Some(&counted)).await? {
                 return Ok(None);
             }
             (*gap, schedule.has_open_attempt) = (counted, true);
@@ -148,18 +177,16 @@ impl Resolver {
             gap.attempts
         );
         failpoint::maybe_crash(CrashPoint::DuringAudit);
-        let mut on_missing = drop;
-        let audit = GapAudit::run_with(&self.config, gap, Some(&self.gaps), &mut on_missing);
-        let outcome = schedule
-            .run_audit(gap, gap.is_rerouted(&self.config), Box::pin(audit))
-            .await;
+        let is_rerouted = gap.is_rerouted(self.log.routing());
+        let audit = Box::pin(self.log.audit(gap));
+        let outcome = schedule.run_audit(gap, is_rerouted, audit).await;
         if schedule.has_open_attempt {
             // An outage does not count. If the database is unavailable, the attempt is reused instead.
             let refunded = Gap {
                 attempts: gap.attempts.saturating_sub(1),
                 ..gap.clone()
             };
-            let result = self.gaps.replace(gap, Some(&refunded)).await;
+            let result = self.log.replace(gap, Some(&refunded)).await;
             schedule.has_open_attempt = !matches!(result, Ok(true));
         }
         Ok(outcome)
@@ -167,7 +194,7 @@ impl Resolver {
 
     /// Returns the reason that a gap must not be audited automatically.
     fn find_refusal(&self, gap: &Gap, schedule: &Schedule) -> Option<String> {
-        let is_disabled = self.config.gap_audit.max_bytes == 0;
+        let is_disabled = self.log.settings().gap_audit.max_bytes == 0;
         // The rows of a backfill were acknowledged, so only the statistics remain to be checked.
         if is_disabled && !gap.has_backfill(BackfillState::Sent) {
             return Some(format!(
@@ -187,18 +214,22 @@ impl Resolver {
         outcome: Outcome,
         schedule: &mut Schedule,
     ) -> Result<bool, Failure> {
-        let describe = |gap: &Gap| gap.view(&self.config, self.gaps.can_store()).description;
+        let log = &self.log;
+        let describe = |gap: &Gap| {
+            gap.view(log.settings(), log.routing(), log.can_store())
+                .description
+        };
         let audited = match &outcome {
             Outcome::Open(audited) => Some(&**audited),
             Outcome::Proven | Outcome::PublishedAtCreation(_) => None,
             Outcome::Unverified(result) => {
                 // This comes first, so that a kill cannot leave the period without a record.
-                let period = self.gaps.add_unverified(gap, result).await?;
+                let period = self.log.add_unverified(gap, result).await?;
                 tracing::warn!(cause = %Cause::GapUnverified, "{}", describe(&period));
                 None
             }
         };
-        if !self.gaps.replace(gap, audited).await? {
+        if !self.log.replace(gap, audited).await? {
             return Ok(false);
         }
         let (id, cause) = (gap.id, &gap.cause);

@@ -9,7 +9,7 @@ use super::outcome::Outcome;
 use crate::clock;
 use crate::model::{ErrorChain, ExponentialBackoff, scale_interval};
 use crate::relay::error::Failure;
-use crate::relay::log::gaps::Gap;
+use crate::relay::ledger::Gap;
 use crate::source::postgres::SourceError;
 
 /// The bounds of the delay between audits of a gap. It doubles, because each audit scans a table.

@@ -5,16 +5,17 @@
 //!
 //! - `inspection` reports the outboxes, and `check` observes the server.
 //! - `tracker` compares successive observations, by the rules in `cause`.
-//! - `ledger` holds the open gaps, and `resolution` lets audits close them.
-//! - `gap`, `known_tables` and `store` define what is kept in the publication's comment.
+//! - `open_gaps` holds the gaps, and `resolution` lets audits close them.
+//! - `store` keeps the ledger and the last `mark` in the publication's comment.
+//! - `first_start` covers the time before the slot exists.
 //! - `streamed` remembers the latest events.
 
 mod cause;
 mod check;
-mod gap;
+mod first_start;
 mod inspection;
-mod known_tables;
-mod ledger;
+mod mark;
+mod open_gaps;
 mod resolution;
 mod store;
 mod streamed;
@@ -29,17 +30,16 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 pub(super) use check::record_skip;
-pub(crate) use gap::Gap;
-pub(in crate::relay) use gap::{AuditResult, Backfill, BackfillState, Scope};
-pub(super) use known_tables::Origin;
-pub(in crate::relay) use store::{Dismissal, Skipped, Stored, decode};
+pub(super) use first_start::FirstStartNote;
+pub(in crate::relay) use store::Stored;
 pub(super) use tracker::{Exclusion, Occasion};
 
 use crate::config::PostgresSettings;
 use crate::model::{Begin, Lsn, Xid};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::IdHash;
-use crate::source::postgres::{SlotServer, SlotSession, SourceError, SourceOptions};
+use crate::relay::ledger::{routing_hash, selection_hash};
+use crate::source::postgres::{SlotServer, SlotSession, SnapshotMode, SourceError, SourceOptions};
 use tracker::{Settings, Tracker};
 
 /// A shared handle to a connector's gap detection.
@@ -75,7 +75,9 @@ impl Gaps {
             publication: config.source.publication.to_string(),
             writer: fastrand::u32(..),
             destination: foldhash::quality::FixedState::default().hash_one(destination) as u32,
-            routing: gap::routing_hash(config),
+            routing: routing_hash(config, &config.source.tables),
+            selection: selection_hash(config, &config.source.tables),
+            wants_earlier_rows: config.source.snapshot != SnapshotMode::NoData,
             drops_slot: config.source.drop_on_stop,
         };
         Self(Arc::new(Shared {
@@ -119,8 +121,9 @@ impl Gaps {
     fn publish(&self) {
         let tracker = self.tracker();
         let ledger = &tracker.ledger;
+        let routing = tracker.settings.routing;
         let gaps = tracker.gaps().filter(|gap| !gap.is_tentative);
-        let views = gaps.map(|gap| gap.view(&self.0.config, ledger.can_store()));
+        let views = gaps.map(|gap| gap.view(&self.0.config, routing, ledger.can_store()));
         let periods = [
             (
                 ledger.stored().and_then(|it| it.gaps.unverified.as_ref()),
@@ -130,7 +133,7 @@ impl Gaps {
         ];
         let views = views.chain(periods.into_iter().filter_map(|(period, is_stored)| {
             let period = period.filter(|it| !it.has_expired())?;
-            Some(period.view(&self.0.config, is_stored))
+            Some(period.view(&self.0.config, routing, is_stored))
         }));
         // A publication that does not exist yet will belong to the role that creates it.
         let is_stored = !ledger.is_read_only();

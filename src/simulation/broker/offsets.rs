@@ -1,4 +1,4 @@
-//! A change log's position in the broker's offsets topic.
+//! A change log's position and gaps in the broker's offsets topic.
 
 use std::sync::Arc;
 
@@ -7,15 +7,21 @@ use async_trait::async_trait;
 use super::BrokerAccess;
 use crate::model::finding::Finding;
 use crate::sink::{OffsetTopic, StoredValue, TransactionSetupError};
+use crate::source::changes::SideRecord;
 
-/// The record. The database supplies it, because it knows the events that a position confirms.
+/// The records: the position, or one beside it. The database supplies them, because it knows the events
+/// that they stand for.
 pub(in crate::simulation) trait OffsetRecord: Send + Sync {
-    fn get(&self) -> Option<Vec<u8>>;
+    fn get(&self, side: Option<SideRecord>) -> Option<Vec<u8>>;
 
-    fn set(&self, value: &[u8]);
+    fn set(&self, side: Option<SideRecord>, value: &[u8]);
 }
 
-pub(super) struct Offsets(pub(super) BrokerAccess, pub(super) Arc<dyn OffsetRecord>);
+pub(super) struct Offsets {
+    pub(super) broker: BrokerAccess,
+    pub(super) records: Arc<dyn OffsetRecord>,
+    pub(super) side: Option<SideRecord>,
+}
 
 fn timeout() -> TransactionSetupError {
     TransactionSetupError::Transient("the request has timed out".to_owned())
@@ -28,8 +34,8 @@ impl Offsets {
         request: impl Fn(&dyn OffsetRecord) -> T + Clone + Send + 'static,
     ) -> Result<T, TransactionSetupError> {
         for _ in 0..5 {
-            let (record, request) = (Arc::clone(&self.1), request.clone());
-            if let Some(response) = self.0.exchange(move |_, _| request(&*record)).await {
+            let (record, request) = (Arc::clone(&self.records), request.clone());
+            if let Some(response) = self.broker.exchange(move |_, _| request(&*record)).await {
                 return Ok(response);
             }
         }
@@ -40,8 +46,12 @@ impl Offsets {
 #[async_trait]
 impl OffsetTopic for Offsets {
     async fn read(&self) -> Result<Option<StoredValue>, TransactionSetupError> {
-        let (partition, value) = (0, self.request(|record| record.get()).await?);
-        Ok(Some(StoredValue { partition, value }))
+        let side = self.side;
+        let value = self.request(move |records| records.get(side)).await?;
+        Ok(Some(StoredValue {
+            partition: 0,
+            value,
+        }))
     }
 
     async fn prepare(&self) -> Result<Option<Finding>, TransactionSetupError> {
@@ -49,6 +59,7 @@ impl OffsetTopic for Offsets {
     }
 
     async fn write(&self, value: Vec<u8>) -> Result<(), TransactionSetupError> {
-        self.request(move |record| record.set(&value)).await
+        let side = self.side;
+        self.request(move |records| records.set(side, &value)).await
     }
 }

@@ -15,21 +15,21 @@ use super::{Database, Launch, execute};
 use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::relay::changes::{ChangeConfig, skip_obstacle};
-use crate::relay::run::run_changes;
-use crate::relay::{ChangeSkipRequest, ProcessMode, RunContext, RunFailure, skip_changes};
+use crate::relay::run::run_changes_unaudited;
+use crate::relay::{ChangeSkipRequest, RunContext, RunFailure, skip_changes};
 use crate::simulation::broker::OffsetRecord;
 use crate::simulation::fault::Fault;
-use crate::simulation::known_loss::KnownLoss;
 use crate::simulation::link::{Network, Session};
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
 use crate::simulation::world::{World, delay};
 use crate::source::SourceOrigin;
 use crate::source::changes::{
-    Batch, ChangeContext, ChangeSession, ChangeSource, Continuity, Inspection, PositionStore,
-    Result, SnapshotRows, SourcePosition,
+    Batch, ChangeContext, ChangeSession, ChangeSource, Continuity, EarlierRows, Inspection,
+    PositionStore, Result, SideRecord, SnapshotRows, SourcePosition,
 };
 use crate::source::memory::changes::{LogState, MemoryLog, Offset};
+use crate::source::memory::table;
 
 /// The interval at which an idle log is read, which shows a lost connection.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,15 +41,32 @@ struct Server {
     committed: Notify,
     /// The furthest position so far. A delayed write to the topic can replace it with an earlier one.
     furthest: Mutex<usize>,
+    /// The events that the log will not supply, until a stored gap covers them.
+    bypassed: Mutex<Vec<EventNumber>>,
 }
 
 impl OffsetRecord for Server {
-    fn get(&self) -> Option<Vec<u8>> {
+    fn get(&self, side: Option<SideRecord>) -> Option<Vec<u8>> {
+        if let Some(side) = side {
+            return self
+                .state
+                .borrow()
+                .records
+                .get(&side)
+                .cloned()
+                .map(Into::into);
+        }
         let offset = self.state.borrow().offset()?;
         Some(offset.to_json().to_string().into_bytes())
     }
 
-    fn set(&self, value: &[u8]) {
+    fn set(&self, side: Option<SideRecord>, value: &[u8]) {
+        if let Some(side) = side {
+            let text = String::from_utf8(value.to_vec()).unwrap();
+            self.state
+                .send_modify(|state| drop(state.records.insert(side, text)));
+            return self.excuse_events_in_gaps();
+        }
         let offset = Offset::from_json(&serde_json::from_slice(value).unwrap()).unwrap();
         let before = self.stored();
         self.state.send_modify(|state| state.set_offset(offset));
@@ -71,6 +88,30 @@ impl Server {
         let events = self.events(before, stored);
         (self.world).record(actor, format_args!("stores {stored}, after {events:?}"));
         (events.into_iter()).for_each(|event| self.world.on_confirmed(event));
+    }
+
+    /// Excuses the bypassed events that a stored gap covers, unless it promises to send their rows.
+    fn excuse_events_in_gaps(&self) {
+        let ledger = self
+            .state
+            .borrow()
+            .records
+            .get(&SideRecord::Ledger)
+            .cloned();
+        let ledger: Value = ledger.map_or(Value::Null, |text| text.parse().unwrap());
+
+        for gap in ledger["open"].as_array().into_iter().flatten() {
+            let tables = gap["tables"].as_array().unwrap();
+            let promises_rows = gap["backfill"].is_object() && gap["backfill"]["state"] != "failed";
+            let is_covered = |event: &mut EventNumber| {
+                let row = self.world.oracle().row(*event).clone();
+                let name = table(row.table).name().to_string();
+                let has_table = tables.is_empty() || tables.iter().any(|table| *table == name);
+                has_table && (row.is_deleted || !promises_rows)
+            };
+            let covered = Vec::from_iter(self.bypassed.lock().extract_if(.., is_covered));
+            self.world.excuse("are in a gap", &covered);
+        }
     }
 
     /// Excuses the rows that are gone before the connector has stored its first position.
@@ -119,6 +160,7 @@ impl ChangeDatabase {
                 state,
                 committed: Notify::new(),
                 furthest: Mutex::default(),
+                bypassed: Mutex::default(),
             }),
             open_transactions: Mutex::default(),
         }
@@ -189,12 +231,7 @@ impl Database for ChangeDatabase {
     }
 
     async fn run(&self, launch: Launch<'_>) -> std::result::Result<(), RunFailure> {
-        run_changes(
-            &self.config(launch, false),
-            launch.context,
-            ProcessMode::Alone,
-        )
-        .await
+        run_changes_unaudited(&self.config(launch, false), launch.context).await
     }
 
     async fn skip(&self, launch: Launch<'_>, event: EventNumber) -> bool {
@@ -220,7 +257,7 @@ impl Database for ChangeDatabase {
         let world = &self.server.world;
         let mut events = self.server.events(0, usize::MAX);
         events.retain(|event| world.oracle().row(*event).table == table);
-        world.on_known_loss(KnownLoss::OutboxListedLater, &events);
+        self.server.bypassed.lock().extend(events);
     }
 
     fn inject(&self, fault: Fault) {
@@ -268,19 +305,20 @@ struct Client {
 }
 
 impl Client {
-    /// Excuses the events that are lost once this process passes the gap after a position.
+    /// Records the events that are lost once this process passes the gap after a position.
     fn on_gap(&self, stored: usize) {
         let server = &self.server;
+        let mut lost = Vec::new();
         if self.skips_gap {
             let removed = server.state.borrow().removed;
-            server
-                .world
-                .excuse("an operator has given up", &server.events(stored, removed));
+            lost = server.events(stored, removed);
         } else if server.world.options.accepts_gaps {
-            server
-                .world
-                .on_known_loss(KnownLoss::ForgottenGap, &server.deleted_events());
+            lost = server.deleted_events();
         }
+
+        server.bypassed.lock().extend(lost);
+        // An interrupted attempt may have stored the gap already.
+        server.excuse_events_in_gaps();
     }
 }
 
@@ -296,6 +334,10 @@ impl ChangeSource for Client {
 
     fn describe_retention(&self) -> &'static str {
         self.log.describe_retention()
+    }
+
+    fn earlier_rows(&self) -> EarlierRows {
+        self.log.earlier_rows()
     }
 
     async fn connect(&self) -> Result<Box<dyn ChangeSession>> {
@@ -400,6 +442,14 @@ impl ChangeSession for LogSession {
         self.session.request(|it| execute(it.scan(after))).await
     }
 
+    fn stop_reading(&self) {
+        self.session.peek(|session| session.stop_reading());
+    }
+
+    fn has_outbox(&self) -> bool {
+        self.session.peek(|session| session.has_outbox()) != Some(false)
+    }
+
     async fn readable(&mut self) {
         let has_entries = |it: &mut (dyn ChangeSession + 'static)| {
             let readable = tokio::task::unconstrained(it.readable());
@@ -447,5 +497,21 @@ impl PositionStore for LogSession {
             Ok(())
         });
         store.await
+    }
+
+    async fn read_record(&self, record: SideRecord) -> Result<Option<String>> {
+        let read = self
+            .session
+            .request(|session| execute(session.position_store().unwrap().read_record(record)));
+        read.await
+    }
+
+    async fn write_record(&self, record: SideRecord, text: &str) -> Result<()> {
+        let write = self.session.request(|session| {
+            execute(session.position_store().unwrap().write_record(record, text))?;
+            self.client.server.excuse_events_in_gaps();
+            Ok(())
+        });
+        write.await
     }
 }

@@ -1,10 +1,12 @@
-//! The places at which delivery stops until an operator accepts that events may be missing.
+//! The places at which a log may hide events.
 //!
-//! A source only describes them. The shared layer stops there, prints the commands, and passes them
-//! for `outboxd skip --transaction --position PLACE` (rules R8 and R18).
+//! A source only describes them. The shared layer stores a gap for each before the position passes it
+//! (rule R8). It stops at an [`Obstacle`] until an operator runs `outboxd skip --transaction --position
+//! PLACE`, and continues past a [`Suspicion`].
 
 use super::SourcePosition;
-use crate::model::{Finding, Timestamp};
+use crate::model::finding::Finding;
+use crate::model::{Cause, TableName, Timestamp};
 
 /// A part of the log whose events cannot be read, or cannot be shown to be complete.
 #[derive(Debug, Clone, PartialEq)]
@@ -12,14 +14,29 @@ pub(crate) struct Obstacle {
     /// The name by which an operator skips it. It is the same each time the log is read, and needs
     /// no quotes in a shell. All obstacles of one transaction have the same place.
     pub(crate) place: String,
+    /// A short clause that says what happened, without a place, such as "inserts were logged in
+    /// statement format". One skip passes all pending obstacles of the same kind.
+    pub(crate) kind: &'static str,
     /// Whole sentences that say what happened, and where.
     pub(crate) problem: String,
     /// A clause that says how to avoid the skip or the next such stop, such as "set
     /// binlog_format=ROW for all sessions".
     pub(crate) remedy: Option<String>,
-    /// The first and last commit times of the events that may be missing, if both are known.
-    pub(crate) period: Option<(Timestamp, Timestamp)>,
-    pub(crate) runbook: Option<&'static str>,
+    /// A time before which none of the events that may be missing was committed, if one is certain.
+    pub(crate) since: Option<Timestamp>,
+    pub(crate) cause: Cause,
+}
+
+/// A sign that events may have bypassed the log, which usually has a harmless explanation. The
+/// outboxes are audited, and only a missing event is an incident.
+#[derive(Debug, Clone, PartialEq)]
+pub(crate) struct Suspicion {
+    /// A short clause that says what happened, such as "the connector moved to another server".
+    pub(crate) cause: String,
+    /// See [`Obstacle::since`].
+    pub(crate) since: Option<Timestamp>,
+    /// The outbox that it concerns, or `None` for all.
+    pub(crate) table: Option<TableName>,
 }
 
 /// An obstacle directly after the stored position: the log has lost what follows, or is another

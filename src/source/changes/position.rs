@@ -8,7 +8,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::Result;
-use crate::model::{ErrorClass, Finding};
+use crate::model::finding::Finding;
+use crate::model::{ErrorClass, Timestamp};
 use crate::source::DatabaseError;
 
 /// The interval at which a position that has passed no events is stored, where each write has a
@@ -30,6 +31,11 @@ pub(crate) trait LogOrder: Any + fmt::Display + Send + Sync {
         None
     }
 
+    /// Returns a time before which nothing after this position was committed, if one is certain.
+    fn time(&self) -> Option<Timestamp> {
+        None
+    }
+
     /// Returns whether this position should replace `stored` soon, although no event lies between
     /// them: for example, because the part of the log with `stored` could now be removed.
     fn supersedes(&self, _stored: &Self) -> bool {
@@ -42,6 +48,7 @@ trait ErasedOrder: Any + fmt::Display + Send + Sync {
     fn covers_any(&self, other: &dyn Any) -> bool;
     fn supersedes_any(&self, stored: &dyn Any) -> bool;
     fn after_any_snapshot(&self) -> Option<SourcePosition>;
+    fn any_time(&self) -> Option<Timestamp>;
 }
 
 impl<P: LogOrder> ErasedOrder for P {
@@ -55,6 +62,10 @@ impl<P: LogOrder> ErasedOrder for P {
 
     fn after_any_snapshot(&self) -> Option<SourcePosition> {
         self.after_snapshot().map(SourcePosition::new)
+    }
+
+    fn any_time(&self) -> Option<Timestamp> {
+        self.time()
     }
 }
 
@@ -80,6 +91,11 @@ impl SourcePosition {
     /// See [`LogOrder::after_snapshot`].
     pub(crate) fn after_snapshot(&self) -> Option<Self> {
         self.0.after_any_snapshot()
+    }
+
+    /// See [`LogOrder::time`].
+    pub(crate) fn time(&self) -> Option<Timestamp> {
+        self.0.any_time()
     }
 
     /// Returns the source's own position.
@@ -116,8 +132,28 @@ impl fmt::Debug for SourcePosition {
     }
 }
 
+/// A JSON text that is stored beside the position. An earlier release neither reads nor changes it.
+/// Each has one kind of writer, so the last write may simply win.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum SideRecord {
+    /// The open gaps, and the outboxes that the position covers. The holder of the claim writes it.
+    Ledger,
+    /// The gaps that commands have closed. They write it without the claim.
+    Closures,
+}
+
+impl SideRecord {
+    /// Returns the word that is part of the record's key.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Ledger => "gaps",
+            Self::Closures => "closed",
+        }
+    }
+}
+
 /// The durable record of the position up to which a connector's events are delivered (rule R7).
-/// Only the session that holds the connector's claim writes to it.
+/// Only the session that holds the connector's claim writes the position.
 #[async_trait]
 pub(crate) trait PositionStore: Send + Sync {
     /// Returns the position, or `None` before the first start. A store that is unreadable must
@@ -146,6 +182,12 @@ pub(crate) trait PositionStore: Send + Sync {
     /// Replaces the position. Fails with a transient error if it is no longer `previous`, so that
     /// an operator's correction is not overwritten.
     async fn store(&mut self, previous: &SourcePosition, position: &SourcePosition) -> Result<()>;
+
+    /// Returns a record, or `None` if it has never been written. A reader never sees half a write.
+    async fn read_record(&self, record: SideRecord) -> Result<Option<String>>;
+
+    /// Creates or replaces a record, which can have tens of kilobytes of any text.
+    async fn write_record(&self, record: SideRecord, text: &str) -> Result<()>;
 }
 
 #[cfg(test)]

@@ -5,6 +5,17 @@ use async_trait::async_trait;
 use super::Result;
 use crate::source::table::{RowSelection, Table, TableReader};
 
+/// What becomes of the rows that a table has when it is first listed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum EarlierRows {
+    /// A snapshot sends them.
+    Sent,
+    /// They are wanted, but the connector takes no snapshot, so a gap covers them.
+    Audited,
+    /// They are not wanted (`snapshot.mode=no_data`).
+    LeftOut,
+}
+
 /// The outbox tables, for a position at which a snapshot is due. Another snapshot at that position
 /// can have other rows. Its reader holds no lock between two calls, because the caller can wait for
 /// the broker.

@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 
 use super::Result;
+use crate::model::{TableName, Timestamp};
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 
 /// The columns that record when a table's rows were written.
@@ -13,11 +14,29 @@ pub(crate) struct RowOrder {
     pub(crate) created_column: Option<String>,
 }
 
+/// What the server knows about the deletion of a table's rows. An audit sees only the rows that
+/// exist, so this decides whether it can prove a gap.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Deletions {
+    /// No row has been removed since this time. The server knows nothing about earlier ones.
+    NoneSince(Timestamp),
+    /// Rows have been removed at some time.
+    Seen,
+    /// The server does not tell. The clause says why, and what would change that.
+    Unknown(String),
+}
+
 /// A read-only connection to the outbox tables.
 #[async_trait]
 pub(crate) trait StoredTables: Send + Sync {
     /// Returns the tables that the configuration selects.
     async fn list(&self) -> Result<Vec<OutboxFacts>>;
+
+    /// Estimates the bytes that a scan of the table reads, without scanning it.
+    async fn size(&self, table: &TableName) -> Result<u64>;
+
+    /// Reports whether rows have been removed from the table, at a small and bounded cost.
+    async fn deletions(&self, table: &TableName) -> Result<Deletions>;
 
     /// Detects the order of a table's rows. `key` is the column with the record's key.
     async fn row_order(&self, _outbox: &OutboxFacts, _key: &str) -> Result<Option<RowOrder>> {

@@ -2,7 +2,9 @@
 //!
 //! It is small, so it also serves as an example.
 
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
 use serde_json::{Value, json};
@@ -11,10 +13,11 @@ use tokio::sync::watch;
 use super::session::table;
 use super::snapshot::MemorySnapshot;
 use crate::model::finding::Finding;
-use crate::model::{ErrorClass, TableSelection, Timestamp, advice};
+use crate::model::{Cause, ErrorClass, TableSelection, Timestamp, advice};
 use crate::source::changes::{
-    Batch, Change, ChangeContext, ChangeSession, ChangeSource, Continuity, Inspection, LogGap,
-    LogOrder, Obstacle, PositionStore, Result, SnapshotRows, SourcePosition,
+    Batch, Change, ChangeContext, ChangeSession, ChangeSource, Continuity, EarlierRows, Inspection,
+    LogGap, LogOrder, Obstacle, PositionStore, Result, SideRecord, SnapshotRows, SourcePosition,
+    Suspicion,
 };
 use crate::source::table::StoredRow;
 use crate::source::{DatabaseError, SourceOrigin};
@@ -55,17 +58,28 @@ pub(crate) fn position(transactions: usize) -> SourcePosition {
     SourcePosition::new(Offset(transactions, false))
 }
 
+/// Returns the record that a key of the offsets topic names, or `None` for the position.
+pub(crate) fn side_record(key: &[u8]) -> Option<SideRecord> {
+    let is_named = |record: &SideRecord| {
+        key.starts_with(format!("[\"outboxd {} of ", record.name()).as_bytes())
+    };
+    [SideRecord::Ledger, SideRecord::Closures]
+        .into_iter()
+        .find(is_named)
+}
+
 fn offset(position: &SourcePosition) -> Result<usize> {
     Ok(position.get::<Offset>()?.0)
 }
 
-fn obstacle(number: usize) -> Obstacle {
+fn obstacle(number: usize, kind: &'static str) -> Obstacle {
     Obstacle {
         place: number.to_string(),
+        kind,
         problem: "Changes cannot be read.".to_owned(),
         remedy: None,
-        period: Some((Timestamp(0), Timestamp(0))),
-        runbook: None,
+        since: None,
+        cause: Cause::BinlogStopped,
     }
 }
 
@@ -78,8 +92,12 @@ pub(crate) struct LogState {
     pub(crate) read_ahead: usize,
     /// The number of transactions that have been removed from the log.
     pub(crate) removed: usize,
-    /// The indexes of the transactions that end with an obstacle.
-    pub(crate) obstacles: Vec<usize>,
+    /// The indexes of the transactions that end with an obstacle, and its kind.
+    pub(crate) obstacles: BTreeMap<usize, &'static str>,
+    /// The indexes of the transactions that end with a suspicion.
+    pub(crate) suspicions: Vec<usize>,
+    /// Whether the server keeps inserts out of the log.
+    pub(crate) is_bypassed: bool,
     /// The IDs of the events whose rows have been deleted from the table.
     pub(crate) deleted: Vec<String>,
     /// The IDs of the events that are in the second table, which exists only if this is set.
@@ -92,12 +110,17 @@ pub(crate) struct LogState {
     pub(crate) stored: Option<usize>,
     /// Whether a snapshot is due at `stored`.
     pub(crate) is_snapshot_due: bool,
+    pub(crate) records: BTreeMap<SideRecord, String>,
+    /// Whether writes of those records fail.
+    pub(crate) refuses_records: bool,
     pub(crate) is_claimed: bool,
     pub(crate) refused_claims: usize,
     /// The number of events that have been read for delivery.
     pub(crate) events_read: usize,
     /// The value of `events_read` at which the reader's connection is lost, once.
     pub(crate) disconnect_at: Option<usize>,
+    /// The number of streams that were closed because they were not being read.
+    pub(crate) closed_streams: usize,
     /// Whether the reader's next ping fails.
     pub(crate) drops_claim: bool,
 }
@@ -143,8 +166,15 @@ impl LogState {
         };
         // A removed transaction is passed, as on a server. Only the batch's finding shows that.
         let Some(values) = events.get(*index).filter(|_| *number >= self.removed) else {
-            if self.obstacles.contains(number) {
-                changes.push(Change::Obstacle(Box::new(obstacle(*number))));
+            if let Some(kind) = self.obstacles.get(number) {
+                changes.push(Change::Obstacle(Box::new(obstacle(*number, kind))));
+            }
+            if self.suspicions.contains(number) {
+                changes.push(Change::Suspicion(Box::new(Suspicion {
+                    cause: "a statement was logged".to_owned(),
+                    since: None,
+                    table: None,
+                })));
             }
             (*number, *index) = (*number + 1, 0);
             return changes.push(Change::End(position(*number)));
@@ -196,12 +226,21 @@ impl ChangeSource for MemoryLog {
         "Changes remain in memory"
     }
 
+    fn earlier_rows(&self) -> EarlierRows {
+        if self.state.borrow().starts_with_snapshot {
+            EarlierRows::Sent
+        } else {
+            EarlierRows::Audited
+        }
+    }
+
     async fn connect(&self) -> Result<Box<dyn ChangeSession>> {
         Ok(Box::new(MemoryLogSession {
             log: self.clone(),
             outboxes: self.outboxes(),
             has_claim: false,
             is_lost: false,
+            is_stream_closed: AtomicBool::new(false),
             next: (0, 0),
         }))
     }
@@ -227,6 +266,7 @@ struct MemoryLogSession {
     outboxes: Vec<usize>,
     has_claim: bool,
     is_lost: bool,
+    is_stream_closed: AtomicBool,
     /// The index of the next transaction to read, and of its next event.
     next: (usize, usize),
 }
@@ -269,6 +309,11 @@ impl ChangeSession for MemoryLogSession {
                 inspection.tables.push(table);
             }
         }
+        if self.log.state.borrow().is_bypassed {
+            inspection.bypass = Some("inserts were not logged".to_owned());
+            let error = Finding::error("Inserts are not logged.", advice("log them"));
+            inspection.findings.push(error);
+        }
         Ok(inspection)
     }
 
@@ -290,6 +335,10 @@ impl ChangeSession for MemoryLogSession {
         self.execute(|state| state.offset().map(Offset::to_json))
     }
 
+    async fn former_record(&self, record: SideRecord) -> Result<Option<String>> {
+        self.read_record(record).await
+    }
+
     async fn check_position(
         &self,
         stored: Option<&SourcePosition>,
@@ -299,7 +348,7 @@ impl ChangeSession for MemoryLogSession {
         self.execute(|state| Continuity {
             findings: Vec::new(),
             gap: stored.filter(|it| *it < state.removed).map(|it| LogGap {
-                obstacle: obstacle(it),
+                obstacle: obstacle(it, "changes were removed"),
                 resume: state.after_gap(),
                 is_accepted: state.accepts_gaps,
             }),
@@ -343,7 +392,21 @@ impl ChangeSession for MemoryLogSession {
         Ok(())
     }
 
+    fn stop_reading(&self) {
+        self.is_stream_closed.store(true, Ordering::Relaxed);
+        self.log
+            .state
+            .send_modify(|state| state.closed_streams += 1);
+    }
+
+    fn has_outbox(&self) -> bool {
+        !self.outboxes.is_empty()
+    }
+
     async fn readable(&mut self) {
+        if *self.is_stream_closed.get_mut() {
+            return;
+        }
         let (mut state, (next, _)) = (self.log.state.subscribe(), self.next);
         // The sender is in `self`, so the channel stays open.
         let _ = state.wait_for(|it| it.transactions.len() > next).await;
@@ -351,6 +414,12 @@ impl ChangeSession for MemoryLogSession {
 
     /// Returns few entries at a time, so that batches end inside transactions.
     async fn read(&mut self, _: &mut dyn ChangeContext) -> Result<Batch> {
+        if *self.is_stream_closed.get_mut() {
+            return Err(DatabaseError::new(
+                ErrorClass::Retry,
+                "the stream was closed",
+            ));
+        }
         if self.execute(|it| {
             it.disconnect_at
                 .take_if(|at| *at == it.events_read)
@@ -394,5 +463,19 @@ impl PositionStore for MemoryLogSession {
             (state.offset() == Some(previous)).then(|| state.set_offset(position))
         })?;
         result.ok_or_else(|| DatabaseError::new(ErrorClass::Retry, "the position has changed"))
+    }
+
+    async fn read_record(&self, record: SideRecord) -> Result<Option<String>> {
+        self.execute(|state| state.records.get(&record).cloned())
+    }
+
+    async fn write_record(&self, record: SideRecord, text: &str) -> Result<()> {
+        if self.log.state.borrow().refuses_records {
+            return Err(DatabaseError::new(
+                ErrorClass::Retry,
+                "the record is locked",
+            ));
+        }
+        self.execute(|state| drop(state.records.insert(record, text.to_owned())))
     }
 }

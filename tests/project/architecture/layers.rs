@@ -84,7 +84,7 @@ const RELAY_LAYERS: [&[&str]; 9] = [
     &["audit"],
     &["replay"],
     &["log", "poll", "changes"],
-    &["event", "supervisor"],
+    &["event", "supervisor", "ledger"],
     &["delivery"],
     &[
         "error",

@@ -9,7 +9,7 @@ use crate::relay::changes::{ChangeSkipError, peek_pending_changes, skip_obstacle
 use crate::relay::error::{Failure, RunFailure};
 
 impl TestConnector {
-    async fn skip_place(&self, place: &str) -> Result<String, ChangeSkipError> {
+    pub(super) async fn skip_place(&self, place: &str) -> Result<String, ChangeSkipError> {
         let (run, place) = (TestRun::new(), place.to_owned());
         let result = skip_obstacle(self, &run.stop, &run.status, place, "test".to_owned()).await;
         let metrics = run.status.render_metrics();
@@ -24,7 +24,7 @@ impl TestConnector {
 async fn obstacle_stops_delivery_after_the_earlier_events() {
     let mut connector = TestConnector::new(&[&["a"], &[], &["b"]]);
     connector.settings.on_fatal = OnFatal::Exit;
-    connector.change(|log| (log.obstacles, log.read_ahead) = (vec![1], 100));
+    connector.change(|log| (log.obstacles, log.read_ahead) = ([(1, "damaged")].into(), 100));
     let result = connector.run(TestRun::new(), pending()).await;
     assert!(matches!(
         result,
@@ -37,29 +37,41 @@ async fn obstacle_stops_delivery_after_the_earlier_events() {
 }
 
 #[tokio::test]
-async fn skip_passes_only_the_first_obstacle_and_sends_what_is_readable() {
-    let connector = TestConnector::new(&[&["a"], &["b"], &[], &["c"]]);
+async fn skip_passes_the_obstacles_of_one_kind_as_one_gap_and_sends_what_is_readable() {
+    let connector = TestConnector::new(&[&["a"], &["b"], &["c"], &[], &[], &[], &["d"]]);
     let result = connector.skip_place("1").await;
     assert!(matches!(result, Err(ChangeSkipError::NoObstacle)));
-    connector.change(|log| (log.obstacles, log.read_ahead) = (vec![1, 2], 100));
-    let result = connector.skip_place("2").await;
+
+    connector.change(|log| {
+        log.obstacles = [
+            (1, "damaged"),
+            (3, "damaged"),
+            (4, "unknown"),
+            (5, "damaged"),
+        ]
+        .into();
+        log.read_ahead = 100;
+    });
+    let result = connector.skip_place("3").await;
     assert!(matches!(result, Err(ChangeSkipError::OtherPlace(place)) if place == "1"));
     assert_eq!((connector.sink.ids().len(), connector.stored()), (0, None));
 
     let recovery = connector.skip_place("1").await.unwrap();
-    let range = "--since '1999-12-31 23:00:00' --until '2000-01-01 01:00:00' --apply";
-    assert!(recovery.contains(range), "{recovery}");
-    assert_eq!(connector.sink.ids(), ["a", "b"]);
-    assert_eq!(connector.stored(), Some(2));
-    connector.skip_place("2").await.unwrap();
-    connector.run_until_sent(3).await;
+    let gaps = connector.gaps().await.open;
+    assert!(matches!(&gaps[..], [gap] if recovery.contains(&format!("--gap {} --send", gap.id))));
     assert_eq!(connector.sink.ids(), ["a", "b", "c"]);
+    assert_eq!(connector.stored(), Some(4));
+
+    connector.skip_place("4").await.unwrap();
+    connector.skip_place("5").await.unwrap();
+    connector.run_until_sent(4).await;
+    assert_eq!(connector.gaps().await.open.len(), 3);
 }
 
 #[tokio::test(start_paused = true)]
 async fn failed_connector_resumes_after_a_skip() {
     let connector = TestConnector::new(&[&["a"], &[], &["b"]]);
-    connector.change(|log| log.obstacles = vec![1]);
+    connector.change(|log| log.obstacles = [(1, "damaged")].into());
     let run = TestRun::new();
     let status = run.status.clone();
     let script = async {
@@ -108,6 +120,7 @@ async fn accepted_gap_is_counted_and_followed_by_a_snapshot() {
     };
     connector.run(run, script).await.unwrap();
     assert_eq!(connector.sink.ids(), ["a", "b", "c"]);
+    assert_eq!(connector.gaps().await.open.len(), 1);
     let metrics = status.render_metrics();
     assert!((metrics.lines()).any(|it| it.contains("accepted_gap") && it.ends_with(" 1")));
 }

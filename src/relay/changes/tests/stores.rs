@@ -1,5 +1,6 @@
 //! Tests of the position in the offsets topic, and of changes between the stores.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +20,13 @@ use crate::sink::{
     Capabilities, Endpoint, OffsetTopic, PositionTopic, Reports, SinkDriver, SinkError,
     SinkProducer, StoredValue,
 };
+use crate::source::changes::SideRecord;
+use crate::source::memory::changes::side_record;
 
 #[derive(Debug, Default)]
 struct TopicState {
     value: Option<Vec<u8>>,
+    records: BTreeMap<SideRecord, Vec<u8>>,
     reads: usize,
     writes: usize,
     read_error: Option<TransactionSetupError>,
@@ -62,7 +66,34 @@ impl SinkDriver for Topic {
 
     fn offset_topic(&self, topic: PositionTopic) -> Option<Arc<dyn OffsetTopic>> {
         assert!(topic.key.ends_with(br#"",{"server":"test"}]"#));
-        Some(Arc::new(self.clone()))
+        Some(match side_record(&topic.key) {
+            Some(record) => Arc::new(Beside(self.1.clone(), record)),
+            None => Arc::new(self.clone()),
+        })
+    }
+}
+
+/// A record beside the position.
+struct Beside(watch::Sender<TopicState>, SideRecord);
+
+#[async_trait]
+impl OffsetTopic for Beside {
+    async fn read(&self) -> Result<Option<StoredValue>, TransactionSetupError> {
+        let value = self.0.borrow().records.get(&self.1).cloned();
+        Ok(Some(StoredValue {
+            partition: 0,
+            value,
+        }))
+    }
+
+    async fn prepare(&self) -> Result<Option<Finding>, TransactionSetupError> {
+        Ok(None)
+    }
+
+    async fn write(&self, value: Vec<u8>) -> Result<(), TransactionSetupError> {
+        self.0
+            .send_modify(|state| drop(state.records.insert(self.1, value)));
+        Ok(())
     }
 }
 
@@ -216,6 +247,29 @@ async fn empty_store_continues_from_the_other_one() {
     connector.run(TestRun::new(), script).await.unwrap();
     assert_eq!(connector.sink.ids(), ["b", "c"]);
     assert_eq!(connector.stored(), Some(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn gaps_and_their_closures_move_to_the_other_store() {
+    for starts_in_topic in [true, false] {
+        let (connector, _topic) = with_topic(None);
+        connector.change(|log| {
+            log.uses_topic = starts_in_topic;
+            log.starts_with_snapshot = false;
+            log.obstacles = [(0, "damaged"), (1, "unknown")].into();
+        });
+        connector.skip_place("0").await.unwrap();
+        connector.skip_place("1").await.unwrap();
+        let gaps = connector.gaps().await.open;
+        assert!(connector.dismiss(gaps[0].id).await);
+
+        connector.change(|log| {
+            log.uses_topic = !starts_in_topic;
+            log.transactions.push(vec![event("c")]);
+        });
+        connector.run_until_sent(3).await;
+        assert_eq!(connector.gaps().await.open, gaps[1..]);
+    }
 }
 
 #[tokio::test]

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::gap::GapKind;
-use super::store::{Checkpoint, Skipped};
+use super::store::Checkpoint;
 use super::{Gaps, Occasion, Stored, Tracker};
 use crate::model::ErrorChain;
+use crate::relay::ledger::{GapKind, Skipped};
 use crate::source::postgres::{
     Fingerprint, Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, SourceOptions,
     TimelineSwitch, ignore_deferrable_error,

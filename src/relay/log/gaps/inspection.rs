@@ -2,8 +2,9 @@
 
 use std::sync::atomic::Ordering;
 
-use super::{BackfillState, Exclusion, Gap, Gaps, Stored};
+use super::{Exclusion, Gaps, Stored};
 use crate::model::{Lsn, RelationId, TableName};
+use crate::relay::ledger::{BackfillState, Gap};
 use crate::source::postgres::{OutboxFacts, StreamFacts};
 
 impl Gaps {
@@ -11,7 +12,10 @@ impl Gaps {
     pub(in crate::relay::log) fn set_facts(&self, stream: &StreamFacts, excluded: Vec<Exclusion>) {
         let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
         *self.0.retains_wal.lock() = Some(has_slot);
-        let stored = Stored::from_facts(stream, &self.source().slot).gaps.open;
+        let stored = Stored::from_facts(stream, &self.source().slot)
+            .gaps
+            .ledger
+            .open;
         let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
         if stored.iter().any(is_pending) || excluded.iter().any(|it| it.is_publishable) {
             self.0.needs_backfill.store(true, Ordering::Relaxed);

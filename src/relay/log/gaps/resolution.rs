@@ -1,8 +1,9 @@
 //! What the audit of open gaps reads from gap detection, and the results that it stores.
 
-use super::{AuditResult, Gap, Gaps, Stored};
+use super::{Gaps, Stored};
 use crate::model::{Lsn, Xid};
 use crate::relay::event::ids::IdSet;
+use crate::relay::ledger::{AuditResult, Gap, replace_gap};
 use crate::source::postgres::SourceError;
 
 impl Gaps {
@@ -77,7 +78,7 @@ impl Gaps {
             let stored = Stored::update(&*database, self.source(), change).await?;
             self.tracker_for_change()
                 .ledger
-                .on_written(|it| it.gaps.unverified = stored.gaps.unverified);
+                .on_written(|it| it.gaps.unverified = stored.gaps.ledger.unverified);
         } else {
             extend(&mut self.tracker().ledger.unverified);
         }
@@ -93,10 +94,7 @@ impl Gaps {
     ) -> Result<bool, SourceError> {
         let mut is_replaced = false;
         let mut replace = |gaps: &mut Vec<Gap>| {
-            if let Some(index) = gaps.iter().position(|gap| gap == old) {
-                gaps.splice(index..=index, new.cloned());
-                is_replaced = true;
-            }
+            is_replaced |= replace_gap(gaps, old, new);
         };
         if self.tracker().ledger.unstored.contains(old) {
             replace(&mut self.tracker_for_change().ledger.unstored);
@@ -106,7 +104,7 @@ impl Gaps {
             let stored = Stored::update(&*database, self.source(), change).await?;
             self.tracker_for_change()
                 .ledger
-                .on_written(|it| it.gaps.open = stored.gaps.open);
+                .on_written(|it| it.gaps.open = stored.gaps.ledger.open);
         }
         self.publish();
         Ok(is_replaced)

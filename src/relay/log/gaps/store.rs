@@ -12,22 +12,18 @@
 //! The comment is written at startup, pause and shutdown, shortly after each connection, when a gap
 //! changes, and every ten minutes while events flow.
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use std::ops::{Deref, DerefMut};
+
 use serde::{Deserialize, Serialize};
 
-use super::gap::{Gap, Mark};
-use super::known_tables::KnownTables;
+use super::first_start::FirstStartNote;
 use crate::model::SlotName;
+use crate::relay::ledger::{GapLedger, KnownTables, Mark};
 use crate::source::postgres::{
     Fingerprint, PublicationFacts, SlotRecord, SlotSession, SourceError, SourceOptions,
     StreamFacts, slot_mark,
 };
 
-/// The number of gaps closed by an operator whose reasons are kept.
-const MAX_DISMISSALS: usize = 5;
-/// The number of skips that are kept. Only those since the last checkpoint can be in a new gap.
-const MAX_SKIPS: usize = 16;
 /// The number of attempts to change the comment. Connectors that share a publication and start
 /// together each lose one attempt to every other.
 const MAX_ATTEMPTS: usize = 200;
@@ -43,17 +39,14 @@ pub(crate) struct Stored {
 #[serde(default)]
 pub(crate) struct StoredGaps {
     pub(super) checkpoint: Option<Checkpoint>,
-    pub(crate) open: Vec<Gap>,
-    /// The tentative gaps that were left to a manual audit, as one period.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) unverified: Option<Gap>,
-    pub(crate) dismissed: Vec<Dismissal>,
-    /// What `outboxd skip` has passed most recently. Audits of gaps leave it out.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) skipped: Vec<Skipped>,
+    #[serde(flatten)]
+    pub(crate) ledger: GapLedger,
     /// Whether the slot's events have been delivered exactly once, with a position in Kafka.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) exactly_once: bool,
+    /// Set from the creation of a holding slot until the first checkpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay::log) first_start: Option<FirstStartNote>,
 }
 
 /// The state up to which the publication has been checked.
@@ -63,7 +56,7 @@ pub(super) struct Checkpoint {
     pub(super) writer: u32,
     /// A hash of the brokers and topics that this process sent to.
     pub(super) destination: u32,
-    /// See [`routing_hash`](super::gap::routing_hash). Earlier releases store only `destination`.
+    /// See [`routing_hash`](crate::relay::ledger::routing_hash). Earlier releases store only `destination`.
     #[serde(default)]
     pub(super) routing: Option<u32>,
     pub(super) fingerprint: Option<Fingerprint>,
@@ -75,60 +68,24 @@ pub(super) struct Checkpoint {
     pub(super) timeline: Option<u32>,
 }
 
-/// A gap that an operator closed without proof.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Dismissal {
-    pub(crate) id: u64,
-    /// Unix seconds.
-    pub(crate) time: u64,
-    pub(crate) reason: String,
-}
-
-/// An event or a whole transaction that an operator has skipped.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct Skipped {
-    pub(crate) event: Option<String>,
-    pub(crate) transaction: Option<u32>,
-}
-
 impl StoredGaps {
-    pub(super) fn add_skip(&mut self, skipped: &Skipped) {
-        self.skipped.retain(|it| it != skipped);
-        self.skipped.push(skipped.clone());
-        let excess = self.skipped.len().saturating_sub(MAX_SKIPS);
-        self.skipped.drain(..excess);
-    }
-
     /// Returns the outboxes that have been streamed, if a checkpoint lists them.
     pub(crate) fn known_tables(&self) -> Option<&KnownTables> {
         self.checkpoint.as_ref()?.tables.as_ref()
     }
+}
 
-    /// Adds a gap, or replaces the one with the same id.
-    pub(crate) fn put(&mut self, gap: &Gap) {
-        self.close(gap.id);
-        self.open.push(gap.clone());
+impl Deref for StoredGaps {
+    type Target = GapLedger;
+
+    fn deref(&self) -> &GapLedger {
+        &self.ledger
     }
+}
 
-    /// Removes a gap, and returns whether it was open.
-    pub(crate) fn close(&mut self, id: u64) -> bool {
-        let count = self.open.len();
-        self.open.retain(|gap| gap.id != id);
-        self.open.len() < count
-    }
-
-    /// Closes a gap without proof, and returns whether it was open.
-    pub(crate) fn dismiss(&mut self, dismissal: Dismissal) -> bool {
-        let was_open = self.close(dismissal.id)
-            || self
-                .unverified
-                .take_if(|it| it.id == dismissal.id)
-                .is_some();
-        self.dismissed.extend(was_open.then_some(dismissal));
-        let excess = self.dismissed.len().saturating_sub(MAX_DISMISSALS);
-        self.dismissed.drain(..excess);
-        was_open
+impl DerefMut for StoredGaps {
+    fn deref_mut(&mut self) -> &mut GapLedger {
+        &mut self.ledger
     }
 }
 
@@ -147,11 +104,7 @@ impl Stored {
         let mut parts = comment.unwrap_or_default().split([';', '\n']);
         let json = parts.find_map(|part| part.trim().strip_prefix(&prefix));
         let damaged = |_| StoredGaps {
-            open: vec![Gap {
-                id: 1,
-                cause: "the gaps in the publication's comment were damaged".to_owned(),
-                ..Gap::default()
-            }],
+            ledger: GapLedger::damaged("the gaps in the publication's comment were damaged"),
             ..StoredGaps::default()
         };
         Self {
@@ -223,23 +176,10 @@ impl Stored {
     }
 }
 
-/// Encodes a gap that is not stored as a command-line argument.
-pub(super) fn encode(gap: &Gap) -> String {
-    let gap = Gap {
-        result: None,
-        ..gap.clone()
-    };
-    URL_SAFE_NO_PAD.encode(serde_json::to_vec(&gap).unwrap_or_default())
-}
-
-/// Reverses [`encode`].
-pub(crate) fn decode(argument: &str) -> Option<Gap> {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(argument).ok()?).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::relay::ledger::Gap;
 
     const RECORD: &str = "outboxd slot=claims left=0/1A2B3C8 xid=731 read=12 system=7123456789012345678 since=1766042345";
 
@@ -288,11 +228,5 @@ mod tests {
     fn damaged_list_is_an_open_gap() {
         let stored = Stored::parse(Some(r#"outboxd gaps of claims: {"open":[{"#), &slot());
         assert_eq!(stored.gaps.open.len(), 1);
-    }
-
-    #[test]
-    fn gap_survives_encoding_as_an_argument() {
-        assert_eq!(decode(&encode(&gap())), Some(gap()));
-        assert_eq!(decode("1766042345"), None);
     }
 }

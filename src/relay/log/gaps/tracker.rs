@@ -9,17 +9,15 @@ use outboxes::Outboxes;
 use reader::{Anchor, Phase};
 
 use super::cause::{Suspicion, long_changes, publication_change, slot_change};
-use super::gap::{Gap, GapKind, MIXED_ROUTING, Mark};
-use super::ledger::Ledger;
+use super::mark::mark_at;
+use super::open_gaps::OpenGaps;
 use super::store::Stored;
 use super::streamed::Streamed;
 use crate::model::{Lsn, RelationId, TableName, Xid};
+use crate::relay::ledger::{Gap, GapKind, MAX_GAPS, MIXED_ROUTING, Mark};
 use crate::source::postgres::{
     Fingerprint, Observation, ObservedPublication, ObservedSlot, SlotRecord,
 };
-
-/// The number of open gaps beyond which the last one is extended, to keep the comment small.
-const MAX_GAPS: usize = 8;
 
 /// The reason for an observation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,8 +40,12 @@ pub(super) struct Settings {
     pub(super) writer: u32,
     /// A hash of the brokers and topics that this process sends to.
     pub(super) destination: u32,
-    /// See [`routing_hash`](super::gap::routing_hash).
+    /// See [`routing_hash`](crate::relay::ledger::routing_hash).
     pub(super) routing: u32,
+    /// See [`selection_hash`](crate::relay::ledger::selection_hash).
+    pub(super) selection: u32,
+    /// Whether the rows that a table has when it is first listed are to be sent (`snapshot.mode`).
+    pub(super) wants_earlier_rows: bool,
     /// Whether the slot is dropped at every shutdown, so that a new one is expected.
     pub(super) drops_slot: bool,
 }
@@ -55,7 +57,7 @@ pub(super) struct Tracker {
     /// Whether the last inspection found that no outbox's inserts are published.
     pub(super) is_unpublished: bool,
     pub(super) outboxes: Outboxes,
-    pub(super) ledger: Ledger,
+    pub(super) ledger: OpenGaps,
     pub(super) streamed: Streamed,
     /// The first transaction whose events were streamed since the slot last moved.
     pub(super) first_xid: Option<Xid>,
@@ -89,6 +91,21 @@ impl Tracker {
 
     pub(super) fn is_streaming(&self) -> bool {
         matches!(self.phase, Phase::Streaming { .. })
+    }
+
+    /// Makes detection begin at this time, unless a relay has already accounted for a slot.
+    pub(super) fn begin_at(&mut self, mark: Mark, fingerprint: Option<Fingerprint>) {
+        if self.anchor().is_none() {
+            self.passed = Some(mark);
+            self.fingerprint = fingerprint;
+        }
+    }
+
+    /// Lets the next check list the known outboxes anew, unless a slot has had a list of its own.
+    pub(super) fn forget_tables(&mut self) {
+        if self.anchor().is_none() {
+            self.outboxes.known = None;
+        }
     }
 
     pub(super) fn on_connected(&mut self, pid: i32) {
@@ -172,7 +189,7 @@ impl Tracker {
                 // of transactions can be lower again.
                 self.passed
                     .take_if(|mark| !mark.may_precede(now.oldest_running.0));
-                self.passed.get_or_insert_with(|| Mark::at(now, None));
+                self.passed.get_or_insert_with(|| mark_at(now, None));
                 let current = publication.map(|publication| publication.fingerprint.clone());
                 self.fingerprint = self.fingerprint.take().or(current);
                 self.streamed.resume(Lsn::ZERO);
@@ -208,6 +225,11 @@ impl Tracker {
         if is_other_relay {
             self.streamed.interrupt();
         }
+        let has_checked_tables = is_reader && publication.is_some();
+        let mut opened = Vec::new();
+        if has_checked_tables {
+            opened = self.check_coverage(now);
+        }
         let is_vouched = publication.is_some_and(|publication| {
             if is_reader || self.fingerprint.is_none() && predates_slot {
                 let others;
@@ -228,8 +250,7 @@ impl Tracker {
             .into_iter()
             .chain(publication_gap)
             .chain(table_gaps);
-        let mut opened: Vec<Gap> = gaps.map(|gap| self.open(gap, now)).collect();
-        let has_checked_tables = is_reader && publication.is_some();
+        opened.extend(gaps.map(|gap| self.open(gap, now)));
         if has_checked_tables {
             opened.extend(self.check_exclusions(now));
         }
@@ -241,7 +262,7 @@ impl Tracker {
                 let has_passed = |mark: &mut Mark| mark.lsn <= slot.confirmed.offset();
                 self.passed = self.ahead.take_if(has_passed).or(self.passed.take());
                 self.ahead
-                    .get_or_insert_with(|| Mark::at(now, self.passed.as_ref()));
+                    .get_or_insert_with(|| mark_at(now, self.passed.as_ref()));
             }
             if has_checked_tables {
                 self.update_known_tables();

@@ -2,7 +2,8 @@
 
 use super::{Occasion, Tracker};
 use crate::model::{Lsn, Xid};
-use crate::relay::log::gaps::gap::Mark;
+use crate::relay::ledger::Mark;
+use crate::relay::log::gaps::mark::mark_at;
 use crate::relay::log::gaps::store::Checkpoint;
 use crate::source::postgres::{Fingerprint, Observation, SlotRecord};
 
@@ -87,7 +88,7 @@ impl Tracker {
             !self.is_unpublished && self.fingerprint.as_ref() == Some(&publication.fingerprint);
         let mut mark = self.mark_before(anchor.confirmed);
         if is_vouched && now.log_end <= anchor.confirmed {
-            mark = Mark::at(now, Some(&mark));
+            mark = mark_at(now, Some(&mark));
         }
         let position = Lsn::new(mark.xid_lsn);
         if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {

@@ -4,14 +4,15 @@ use std::collections::{HashMap, HashSet};
 
 use super::Tracker;
 use crate::model::{RelationId, TableName, list_names};
-use crate::relay::log::gaps::gap::{Gap, Mark};
-use crate::relay::log::gaps::known_tables::{KnownTables, Origin};
+use crate::relay::ledger::{Gap, KnownTables, Mark, Origin};
 use crate::source::postgres::{Observation, ObservedPublication};
 
 /// The number of failed attempts to publish a new outbox after which a gap opens.
 const MAX_FAILURES: u32 = 3;
 /// The time that a restore may take before a gap opens for its unpublished outbox.
 const RESTORE_TIME_MS: i64 = 15 * 60 * 1000;
+/// The age beyond which a mark's transaction IDs may have been used again.
+const MAX_MARK_AGE_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 /// The number of problems that an ongoing gap quotes.
 const MAX_QUOTED_PROBLEMS: usize = 3;
 
@@ -99,6 +100,39 @@ impl Tracker {
         tables.any(|(id, table)| removed.contains(&id.0) && !is_excluded(table))
     }
 
+    /// Opens the gaps of the outboxes that changed settings have added, and returns them. The slot may
+    /// have passed their events, if the publication included them.
+    pub(super) fn check_coverage(&mut self, now: &Observation) -> Vec<Gap> {
+        let Some(known) = &self.outboxes.known else {
+            return Vec::new();
+        };
+
+        // The stream follows a renamed outbox by its OID (rule R12).
+        let tables = self.tables.iter().filter(|(id, _)| !known.contains_id(*id));
+        let names = tables.map(|(_, name)| name);
+        let mut uncovered = known.find_uncovered(self.settings.selection, names);
+
+        // A backfill sends the rows of the tables that outboxd publishes itself.
+        let backfilled: HashSet<&TableName> = self.outboxes.publishable().collect();
+        let is_wanted = self.settings.wants_earlier_rows;
+        uncovered
+            .new
+            .retain(|name| is_wanted && !backfilled.contains(name));
+
+        let is_recent = |mark: &Mark| mark.time > Some(now.time - MAX_MARK_AGE_MS);
+        let since = Some(known.unlisted_since()).filter(is_recent);
+        let gaps = uncovered.into_gaps(since.unwrap_or_default());
+        let open = |gap| {
+            let gap = Gap {
+                // The statistics of the other outboxes say nothing about these.
+                has_only_new_tables: true,
+                ..gap
+            };
+            self.open(gap, now)
+        };
+        gaps.into_iter().map(open).collect()
+    }
+
     /// Returns the gaps of the new outboxes that somebody else has published, and the publication
     /// with only the entries that remain unexplained.
     pub(super) fn check_entries(
@@ -112,8 +146,9 @@ impl Tracker {
             self.tables.iter().map(|(id, name)| (id.0, name)).collect();
         let has_gap = |table: &TableName, xid: u32| {
             self.gaps().any(|gap| {
+                let is_just_listed = gap.has_only_new_tables && gap.until_xid == now.next_xid.0;
                 gap.backfill.is_some_and(|backfill| backfill.xid == xid)
-                    || gap.ongoing.is_some() && gap.covers(table)
+                    || (is_just_listed || gap.ongoing.is_some()) && gap.covers(table)
             })
         };
         let known = self.outboxes.known.as_ref();
@@ -255,7 +290,8 @@ impl Tracker {
             _ => self.passed.clone().unwrap_or_default(),
         };
         let mut next = known.cloned().unwrap_or_default();
-        next.update(&self.tables, |name| !waiting.contains(name), since);
+        let is_streamed = |name: &TableName| !waiting.contains(name);
+        next.update(&self.tables, is_streamed, self.settings.selection, since);
         self.outboxes.known = Some(next);
     }
 }

@@ -380,7 +380,7 @@ fn gaps_are_stored_again_after_the_comment_is_erased() {
     let mut process = server.run();
     server.republish_outbox();
     server.observe(&mut process, CHECK);
-    let gaps = std::mem::take(&mut server.stored).gaps.open;
+    let gaps = std::mem::take(&mut server.stored).gaps.ledger.open;
     server.observe(&mut process, CHECK);
     assert_eq!((gaps.len(), &server.stored.gaps.open), (1, &gaps));
     // A gap that an operator closes stays closed.

@@ -1,7 +1,7 @@
 //! Tests of the gaps of single outboxes.
 
 use super::*;
-use crate::relay::log::gaps::{Backfill, BackfillState};
+use crate::relay::ledger::{Backfill, BackfillState};
 
 fn name(tenant: u32) -> TableName {
     TableName {

@@ -1,25 +1,26 @@
 //! A gap, in the form in which it is stored.
+//!
+//! The WAL locates a gap by positions and transaction IDs. A change log has only a time, and leaves
+//! those fields empty.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 
+use super::signatures::MIXED_ROUTING;
 use crate::clock;
-use crate::config::{PoisonPolicy, PostgresSettings, Settings};
-use crate::model::{GapState, GapView, Lsn, TableName, Xid, short_digest};
+use crate::config::Settings;
+use crate::model::{GapState, GapView, Lsn, TableName, Timestamp, Xid};
 use crate::relay::recovery_command;
-use crate::source::postgres::{Observation, TableActivity};
+use crate::source::postgres::TableActivity;
 
 /// The number of tables beyond which a gap covers all of them.
 const MAX_LISTED_TABLES: usize = 20;
 /// The time for which an unverified period is reported.
 const UNVERIFIED_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
-
-/// The routing hash for events that were sent with several settings.
-pub(super) const MIXED_ROUTING: u32 = 0;
-/// The prefixes of the options that select a record's topic, id, key and bytes.
-const RECORD_OPTIONS: [&str; 3] = ["transforms", "predicates", "outboxd.message."];
 
 /// A point in time before which every event is accounted for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,27 +40,17 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
-    /// Returns whether this transaction can have committed after the mark.
-    pub(super) fn may_precede(&self, xid: u32) -> bool {
-        self.xid.is_none_or(|first| Xid(xid).follows(Xid(first)))
+    /// Returns the mark for a time in a change log. Without one, it precedes every event.
+    pub(crate) fn from_time(time: Option<Timestamp>) -> Self {
+        Self {
+            time: time.map(|time| time.unix_micros() / 1000),
+            ..Self::default()
+        }
     }
 
-    /// Returns the mark for an observation. `previous` is any earlier mark.
-    pub(super) fn at(now: &Observation, previous: Option<&Self>) -> Self {
-        let began_after = |xid| now.oldest_running.follows(Xid(xid));
-        let xid_lsn = match previous {
-            _ if began_after(now.next_xid.0) => now.log_end.offset(),
-            Some(previous) if previous.next_xid.is_some_and(began_after) => previous.lsn,
-            previous => previous.map_or(0, |previous| previous.xid_lsn),
-        };
-        Self {
-            lsn: now.log_end.offset(),
-            xid: Some(now.oldest_running.0),
-            xid_lsn,
-            next_xid: Some(now.next_xid.0),
-            time: Some(now.time),
-            activity: Some(now.activity.clone()),
-        }
+    /// Returns whether this transaction can have committed after the mark.
+    pub(crate) fn may_precede(&self, xid: u32) -> bool {
+        self.xid.is_none_or(|first| Xid(xid).follows(Xid(first)))
     }
 }
 
@@ -101,11 +92,14 @@ pub(crate) struct Gap {
     pub(crate) ongoing: Option<String>,
     /// Set if outboxd published the tables. Only those that had ever had a row are then listed.
     pub(crate) backfill: Option<Backfill>,
+    /// Whether the log still has every event that is owed besides the backfill's rows.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) ends_with_backfill: bool,
     pub(crate) scope: Option<Scope>,
     pub(crate) result: Option<AuditResult>,
     /// The number of automatic audits that have started since one last finished.
     pub(crate) attempts: u32,
-    /// The [`routing_hash`] with which the events were sent, if known.
+    /// The [`routing_hash`](super::routing_hash) with which the events were sent, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) routing: Option<u32>,
     /// For an unverified period, the time until which it is reported, in Unix seconds.
@@ -115,18 +109,18 @@ pub(crate) struct Gap {
 
 /// What a gap stands for. It is computed, because the stored fields must stay as they are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum GapKind<'g> {
+pub(crate) enum GapKind<'g> {
     /// A period with an ordinary cause, such as a crash.
     Precaution,
     /// A period in which events could bypass the stream.
     Bypass,
     /// A bypass that continues because of this problem.
     Ongoing(&'g str),
-    /// The rows that were written before outboxd published their tables.
+    /// The rows that were written before their tables were published or listed.
     Backfill(BackfillState),
 }
 
-/// The sending of the rows that were written before their tables were published.
+/// The sending of the rows that were written before their tables were published or listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Backfill {
     /// The transaction that published the tables.
@@ -173,36 +167,8 @@ pub(crate) struct AuditResult {
     pub(crate) has_nothing_to_send: bool,
 }
 
-/// Returns a hash of everything that decides whether and where a row is sent, and how its
-/// record is recognised.
-pub(super) fn routing_hash(config: &PostgresSettings) -> u32 {
-    let dead_letters = match &config.poison {
-        PoisonPolicy::DeadLetter(topic) => topic.as_str(),
-        PoisonPolicy::Stop => "",
-    };
-    let (tables, destination) = (
-        config.source.tables.signature(),
-        config.destination_signature(),
-    );
-    let formats = format!("{} {}", config.converters(), config.null_values);
-    // Predicates before the router see the prefix.
-    let mut parts: Vec<&str> = vec![
-        &tables,
-        &destination,
-        &config.topic_prefix,
-        dead_letters,
-        &formats,
-    ];
-    for (key, value) in &config.settings {
-        if RECORD_OPTIONS.iter().any(|prefix| key.starts_with(prefix)) {
-            parts.extend([key.as_str(), value.as_str()]);
-        }
-    }
-    u32::from_be_bytes(short_digest(&parts.join("\n")))
-}
-
 impl Gap {
-    pub(super) fn kind(&self) -> GapKind<'_> {
+    pub(crate) fn kind(&self) -> GapKind<'_> {
         match (self.backfill, &self.ongoing) {
             (Some(backfill), _) => GapKind::Backfill(backfill.state),
             (None, Some(problem)) => GapKind::Ongoing(problem),
@@ -216,9 +182,18 @@ impl Gap {
         self.kind() == GapKind::Precaution
     }
 
-    /// Returns whether the gap's events may have been filtered or routed by other settings.
-    pub(crate) fn is_rerouted(&self, config: &PostgresSettings) -> bool {
-        self.routing.is_some_and(|old| old != routing_hash(config))
+    /// Returns whether the gap's events may have been sent with settings that have another hash.
+    pub(crate) fn is_rerouted(&self, routing: u32) -> bool {
+        self.routing.is_some_and(|old| old != routing)
+    }
+
+    /// Returns the reason that the gap cannot be audited yet, if it has one of its own.
+    pub(crate) fn reason_to_wait(&self) -> Option<String> {
+        match self.kind() {
+            GapKind::Ongoing(problem) => Some(format!("it has not ended. {problem}")),
+            GapKind::Backfill(BackfillState::Pending) => Some("its rows are being sent".to_owned()),
+            _ => None,
+        }
     }
 
     pub(crate) fn has_expired(&self) -> bool {
@@ -227,7 +202,7 @@ impl Gap {
     }
 
     /// Returns the unverified period that consists of an earlier one and this gap.
-    pub(super) fn to_unverified(&self, earlier: Option<Self>, result: &AuditResult) -> Self {
+    pub(crate) fn to_unverified(&self, earlier: Option<Self>, result: &AuditResult) -> Self {
         let (mut period, mut result) = (self.clone(), result.clone());
         if let Some(mut earlier) = earlier.filter(|it| !it.has_expired()) {
             result.has_nothing_to_send &= earlier.result.iter().all(|it| it.has_nothing_to_send);
@@ -245,6 +220,8 @@ impl Gap {
             _ if !self.is_tentative => &format!("of gap {}", self.id),
             Some(_) => "around an unclean stop",
             None if self.has_only_new_tables => "of a new outbox",
+            // Only the WAL's gaps name their cluster.
+            None if self.system.is_empty() => &format!("from when {}", self.cause),
             None => "around a change of the publication",
         };
         format!("the events {period}")
@@ -261,13 +238,13 @@ impl Gap {
 
     /// Returns whether the gap is only the progress of a process that was killed, given that every
     /// transaction between these positions was delivered.
-    pub(super) fn is_explained_by(&self, delivered: &RangeInclusive<Lsn>) -> bool {
+    pub(crate) fn is_explained_by(&self, delivered: &RangeInclusive<Lsn>) -> bool {
         let is_within = |lsn: Option<u64>| lsn.is_some_and(|it| delivered.contains(&Lsn::new(it)));
         self.is_tentative && is_within(self.moved_from) && is_within(self.moved_to)
     }
 
     /// Lists the affected tables, unless there are too many.
-    pub(super) fn set_tables(&mut self, mut tables: Vec<String>) {
+    pub(crate) fn set_tables(&mut self, mut tables: Vec<String>) {
         tables.sort();
         tables.dedup();
         if tables.len() > MAX_LISTED_TABLES {
@@ -277,7 +254,7 @@ impl Gap {
     }
 
     /// Adds a definite gap that was found at the same time.
-    pub(super) fn combine(&mut self, other: Self) {
+    pub(crate) fn combine(&mut self, other: Self) {
         self.cause = match self.is_tentative {
             true => other.cause,
             false => format!("{}, and {}", self.cause, other.cause),
@@ -291,13 +268,13 @@ impl Gap {
 
     /// Extends this gap to the end of a later one. It keeps its attempts, because each kill during
     /// an audit extends it.
-    pub(super) fn absorb(&mut self, later: Self) {
+    pub(crate) fn absorb(&mut self, later: Self) {
         if !self.is_tentative {
             let first_cause = self.cause.split(", and ").next().unwrap_or_default();
             self.cause = format!("{first_cause}, and {}", later.cause);
         }
         self.until_xid = later.until_xid;
-        if later.since.lsn < self.since.lsn {
+        if (later.since.lsn, later.since.time) < (self.since.lsn, self.since.time) {
             self.since = later.since;
         }
         match self.tables.is_empty() || later.tables.is_empty() {
@@ -328,12 +305,26 @@ impl Gap {
     fn audit_command(&self, config: &Settings, is_stored: bool, flags: &str) -> String {
         let argument = match is_stored {
             true => self.id.to_string(),
-            false => super::store::encode(self),
+            false => self.encode(),
         };
         recovery_command::command(config, "audit", &format!("--gap {argument}{flags}"))
     }
 
-    pub(crate) fn view(&self, config: &PostgresSettings, is_stored: bool) -> GapView {
+    /// Encodes a gap that is not stored as a command-line argument.
+    fn encode(&self) -> String {
+        let gap = Self {
+            result: None,
+            ..self.clone()
+        };
+        URL_SAFE_NO_PAD.encode(serde_json::to_vec(&gap).unwrap_or_default())
+    }
+
+    /// Returns the gap that a command-line argument contains, if it is more than an id.
+    pub(crate) fn decode(argument: &str) -> Option<Self> {
+        serde_json::from_slice(&URL_SAFE_NO_PAD.decode(argument).ok()?).ok()
+    }
+
+    pub(crate) fn view(&self, config: &Settings, routing: u32, is_stored: bool) -> GapView {
         let (id, cause) = (self.id, &self.cause);
         if let GapKind::Ongoing(problem) = self.kind() {
             return GapView {
@@ -346,7 +337,7 @@ impl Gap {
             };
         }
         if let Some(result) = self.result.as_ref().filter(|_| self.is_tentative) {
-            let (purpose, command) = match self.is_rerouted(config) {
+            let (purpose, command) = match self.is_rerouted(routing) {
                 // With the current settings, delivered events would be sent again.
                 true => (
                     "The routing has changed since. To verify them, with the earlier settings in the file",
@@ -410,6 +401,16 @@ impl Gap {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn gap_survives_encoding_as_an_argument() {
+        let gap = Gap {
+            cause: "it's; odd\n$$".to_owned(),
+            ..Gap::default()
+        };
+        assert_eq!(Gap::decode(&gap.encode()), Some(gap));
+        assert_eq!(Gap::decode("1766042345"), None);
+    }
 
     #[test]
     fn unverified_period_is_extended_until_it_expires() {

@@ -1,7 +1,7 @@
 //! The open gaps of a connector, of which the publication's comment holds as many as it can.
 
-use super::gap::Gap;
 use super::store::Stored;
+use crate::relay::ledger::Gap;
 
 /// What this process can do with the publication's comment.
 #[derive(Debug, Default)]
@@ -16,7 +16,7 @@ enum Comment {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Ledger {
+pub(super) struct OpenGaps {
     comment: Comment,
     /// Gaps that are not in the comment, or are newer than their versions there.
     pub(super) unstored: Vec<Gap>,
@@ -26,7 +26,7 @@ pub(super) struct Ledger {
     last_id: u64,
 }
 
-impl Ledger {
+impl OpenGaps {
     /// Returns the comment's content if the role can write it.
     pub(super) fn stored(&self) -> Option<&Stored> {
         match &self.comment {
@@ -60,7 +60,7 @@ impl Ledger {
             _ if may_alter => Comment::Writable(Box::new(stored)),
             Comment::Unread => {
                 // Only once, or they would open again after this process has closed them.
-                self.unstored.extend(stored.gaps.open);
+                self.unstored.extend(stored.gaps.ledger.open);
                 Comment::ReadOnly
             }
             Comment::ReadOnly | Comment::Writable(_) => Comment::ReadOnly,
@@ -117,13 +117,13 @@ mod tests {
         stored
     }
 
-    fn ids(ledger: &Ledger) -> Vec<u64> {
+    fn ids(ledger: &OpenGaps) -> Vec<u64> {
         ledger.gaps().map(|gap| gap.id).collect()
     }
 
     #[test]
     fn read_only_comment_is_taken_over_once() {
-        let mut ledger = Ledger::default();
+        let mut ledger = OpenGaps::default();
         ledger.load(comment(&[1]), false);
         assert_eq!(ids(&ledger), [1]);
         ledger.unstored.clear();
@@ -134,9 +134,9 @@ mod tests {
 
     #[test]
     fn gaps_survive_the_loss_of_write_access_during_a_save() {
-        let mut ledger = Ledger::default();
+        let mut ledger = OpenGaps::default();
         ledger.load(comment(&[1]), true);
-        let saved = comment(&[2]).gaps.open;
+        let saved = comment(&[2]).gaps.ledger.open;
         ledger.put(saved[0].clone());
         ledger.load(comment(&[1]), false);
         ledger.on_saved(comment(&[1, 2]), &saved);

@@ -10,7 +10,7 @@ use std::collections::{BinaryHeap, HashMap};
 use crate::model::{RelationId, TypeOid, Xid};
 use crate::relay::audit::{CLOCK_SKEW_MS, Limits, Omission, TIME_ZONE_MS};
 use crate::relay::error::Failure;
-use crate::relay::log::gaps::Gap;
+use crate::relay::ledger::Gap;
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::source::postgres::{
     Database, PageSummary, RowCondition, RowReader, TableSize, dated_since, from_page, in_pages,

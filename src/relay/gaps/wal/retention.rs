@@ -10,7 +10,7 @@ use crate::config::PostgresSettings;
 use crate::model::Xid;
 use crate::relay::audit::Limits;
 use crate::relay::error::Failure;
-use crate::relay::log::gaps::{BackfillState, Gap};
+use crate::relay::ledger::{BackfillState, Gap};
 use crate::relay::replay::Replay;
 use crate::source::postgres::{
     Database, OutboxFacts, RowCondition, RowSelection, TableActivity, written_before,

@@ -1,0 +1,192 @@
+//! The gaps of a change log, as the instance that holds the connector's claim knows them.
+//!
+//! A change takes effect in memory first. Every write of the position stores it before the position,
+//! so a stored position never passes a gap that is not stored (rule R8).
+//!
+//! - `record` is the stored state, and decides which gaps open.
+//! - `store` reads and writes it.
+
+mod record;
+mod store;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+pub(super) use record::{Listing, Record};
+pub(in crate::relay) use store::LedgerAccess;
+pub(super) use store::{LedgerStore, Loaded};
+
+use crate::config::Settings;
+use crate::ops::ConnectorStatus;
+use crate::relay::error::Failure;
+use crate::relay::ledger::{GapLedger, routing_hash};
+use crate::source::changes::ChangeSource;
+
+/// The time for which an audit waits until its result is stored.
+const STORE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A shared handle to a connector's ledger.
+#[derive(Clone)]
+pub(in crate::relay) struct ChangeLedger(Arc<Shared>);
+
+struct Shared {
+    settings: Settings,
+    status: ConnectorStatus,
+    routing: u32,
+    state: Mutex<State>,
+    /// Notified whenever the state changes.
+    changes: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct State {
+    record: Record,
+    /// What the connector's store has.
+    stored: Record,
+    /// Whether a read loop is running, which will store a change.
+    is_reading: bool,
+}
+
+impl State {
+    fn is_stored(&self) -> bool {
+        self.record == self.stored
+    }
+}
+
+/// The sign of a running read loop.
+pub(super) struct Reading(ChangeLedger);
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.0.modify(|state| state.is_reading = false);
+    }
+}
+
+impl ChangeLedger {
+    pub(super) fn new(
+        settings: &Settings,
+        source: &dyn ChangeSource,
+        status: &ConnectorStatus,
+    ) -> Self {
+        Self(Arc::new(Shared {
+            settings: settings.clone(),
+            status: status.clone(),
+            routing: routing_hash(settings, source.origin().tables),
+            state: Mutex::default(),
+            changes: watch::Sender::default(),
+        }))
+    }
+
+    pub(in crate::relay) fn gaps(&self) -> GapLedger {
+        self.0.state.lock().record.gaps.clone()
+    }
+
+    pub(in crate::relay) fn is_reading(&self) -> bool {
+        self.0.state.lock().is_reading
+    }
+
+    /// Applies an audit's change, and waits until the read loop has stored it.
+    pub(in crate::relay) async fn update<T>(
+        &self,
+        change: impl FnOnce(&mut GapLedger) -> T,
+    ) -> Result<T, Failure> {
+        let unstored = || Failure::NotYet("the gaps cannot be stored at present".to_owned());
+        if !self.is_reading() {
+            return Err(unstored());
+        }
+
+        let result = self.change(|record| change(&mut record.gaps));
+        let is_stored = || self.0.state.lock().is_stored();
+        let mut changes = self.0.changes.subscribe();
+        let wait = changes.wait_for(|()| is_stored() || !self.is_reading());
+        let _ = timeout(STORE_TIMEOUT, wait).await;
+        is_stored().then_some(result).ok_or_else(unstored)
+    }
+
+    /// Changes the record in memory, and reports the gaps that this opens.
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Record) -> T) -> T {
+        let last_id = self.0.state.lock().record.last_id();
+        let result = self.modify(|state| {
+            let result = change(&mut state.record);
+            for gap in state
+                .record
+                .gaps
+                .open
+                .iter_mut()
+                .filter(|gap| gap.id > last_id)
+            {
+                gap.routing.get_or_insert(self.0.routing);
+                if !gap.is_tentative {
+                    tracing::warn!("Gap {} opened: {}.", gap.id, gap.cause);
+                }
+            }
+            result
+        });
+        self.publish();
+        result
+    }
+
+    /// Takes over what the store has after the claim was free. Returns `false` if that discards a
+    /// change, whose cause must then be read from the log again.
+    pub(super) fn on_loaded(&self, loaded: Loaded) -> bool {
+        let is_complete = self.modify(|state| {
+            let is_own = |record: &Record| *record == state.stored || *record == state.record;
+            let foreign = loaded.record.clone().filter(|record| !is_own(record));
+            let is_complete = foreign.is_none() || state.is_stored();
+            if let Some(record) = foreign {
+                state.record = record;
+            }
+            is_complete
+        });
+        self.on_reloaded(loaded);
+        is_complete
+    }
+
+    /// Takes over the gaps that commands have closed. This instance has held the claim since it loaded
+    /// the ledger, so any other content is from a late write, and will be replaced.
+    pub(super) fn on_reloaded(&self, loaded: Loaded) {
+        self.modify(|state| {
+            state.record.apply(&loaded.closures);
+            let stored = loaded.record.filter(|_| !loaded.is_from_former_store);
+            state.stored = stored.unwrap_or_default();
+        });
+        self.publish();
+    }
+
+    /// Returns the record if the store does not have it yet.
+    pub(super) fn unstored(&self) -> Option<Record> {
+        let state = self.0.state.lock();
+        (!state.is_stored()).then(|| state.record.clone())
+    }
+
+    pub(super) fn on_stored(&self, record: Record) {
+        self.modify(|state| state.stored = record);
+    }
+
+    /// See [`Record::holds_position`].
+    pub(super) fn holds_position(&self) -> bool {
+        self.0.state.lock().record.holds_position
+    }
+
+    pub(super) fn start_reading(&self) -> Reading {
+        self.modify(|state| state.is_reading = true);
+        Reading(self.clone())
+    }
+
+    /// Shows the open gaps on the status page and in the metrics.
+    fn publish(&self) {
+        let shared = &*self.0;
+        let views = self.gaps().views(&shared.settings, shared.routing);
+        shared.status.set_gaps(views, true);
+    }
+
+    fn modify<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+        let result = change(&mut self.0.state.lock());
+        self.0.changes.send_replace(());
+        result
+    }
+}

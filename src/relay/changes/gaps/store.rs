@@ -1,0 +1,231 @@
+//! Reads and writes the ledger beside the position: in the source's table, or in the offsets topic.
+//!
+//! The topic cannot compare a value before it replaces it, so two writers could erase each other's
+//! change. Only the holder of the claim therefore writes the ledger. A command adds the gap that it
+//! closes to a second record, and if that write is erased, the gap merely stays open.
+
+use std::future::ready;
+
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::record::{Closures, Record};
+use crate::config::Settings;
+use crate::relay::changes::ChangeConfig;
+use crate::relay::changes::planner::Planner;
+use crate::relay::changes::topic::{TopicRequest, missing_topic, open_topic, source_partition};
+use crate::relay::error::Failure;
+use crate::relay::ledger::{Dismissal, GapLedger};
+use crate::relay::offsets;
+use crate::sink::TransactionSetupError;
+use crate::source::changes::{ChangeSession, ChangeSource, SideRecord};
+
+/// What a store has.
+pub(in crate::relay::changes) struct Loaded {
+    pub(super) record: Option<Record>,
+    pub(super) closures: Closures,
+    /// Whether this is from a store that the settings no longer select.
+    pub(super) is_from_former_store: bool,
+}
+
+impl Loaded {
+    fn parse(record: Option<&str>, closures: Option<&str>) -> Self {
+        let closures = closures.and_then(|text| serde_json::from_str(text).ok());
+        Self {
+            record: record.map(Record::parse),
+            closures: closures.unwrap_or_default(),
+            is_from_former_store: false,
+        }
+    }
+}
+
+/// The access to one connector's two records.
+pub(in crate::relay::changes) struct LedgerStore<'c> {
+    settings: &'c Settings,
+    partition: Value,
+}
+
+impl<'c> LedgerStore<'c> {
+    pub(in crate::relay::changes) fn new(
+        settings: &'c Settings,
+        source: &dyn ChangeSource,
+    ) -> Self {
+        Self {
+            settings,
+            partition: source_partition(settings, source.offset_partition()),
+        }
+    }
+
+    /// Reads the records. If the connector's store has no ledger, it continues from the other one.
+    pub(in crate::relay::changes) async fn load(
+        &self,
+        session: &mut dyn ChangeSession,
+    ) -> Result<Loaded, Failure> {
+        let loaded = self.start_load(session).await?.await?;
+        if loaded.record.is_some() {
+            return Ok(loaded);
+        }
+
+        let former = if session.position_store().is_some() {
+            match self.start_topic_load().await {
+                // A connector that may not read the topic cannot have started with it.
+                Err(TransactionSetupError::Denied(_)) => return Ok(loaded),
+                former => former?,
+            }
+        } else if let Some(moved) = self.search_topic().await? {
+            Loaded::parse(Some(&moved), None)
+        } else {
+            let record = session.former_record(SideRecord::Ledger).await?;
+            let closures = session.former_record(SideRecord::Closures).await?;
+            Loaded::parse(record.as_deref(), closures.as_deref())
+        };
+
+        let mut record = former.record;
+        if let Some(record) = &mut record {
+            record.apply(&former.closures);
+        }
+        Ok(Loaded {
+            record,
+            is_from_former_store: true,
+            ..loaded
+        })
+    }
+
+    /// Reads the records from the source's table, or returns the request to the topic.
+    pub(in crate::relay::changes) async fn start_load(
+        &self,
+        session: &mut dyn ChangeSession,
+    ) -> Result<TopicRequest<Loaded>, Failure> {
+        let Some(store) = session.position_store() else {
+            return Ok(self.start_topic_load());
+        };
+        let record = store.read_record(SideRecord::Ledger).await?;
+        let closures = store.read_record(SideRecord::Closures).await?;
+        let loaded = Loaded::parse(record.as_deref(), closures.as_deref());
+        Ok(Box::pin(ready(Ok(loaded))))
+    }
+
+    fn start_topic_load(&self) -> TopicRequest<Loaded> {
+        let record = self.read_topic(SideRecord::Ledger);
+        let closures = self.read_topic(SideRecord::Closures);
+        Box::pin(async move {
+            let (record, closures) = tokio::try_join!(biased; record, closures)?;
+            Ok(Loaded::parse(record.as_deref(), closures.as_deref()))
+        })
+    }
+
+    fn read_topic(&self, record: SideRecord) -> TopicRequest<Option<String>> {
+        let topic = open_topic(self.settings, self.topic_name(), &self.key(record));
+        Box::pin(async move {
+            let Some(topic) = topic else {
+                return Ok(None);
+            };
+            let value = topic.read().await?.and_then(|stored| stored.value);
+            Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        })
+    }
+
+    /// Searches all partitions for the ledger, because a key's partition changes when some are added.
+    async fn search_topic(&self) -> Result<Option<String>, Failure> {
+        let key = self.key(SideRecord::Ledger).to_string();
+        let search = offsets::search_key(self.settings, self.topic_name(), key.as_bytes());
+        let value = search.await.map_err(|reason| {
+            TransactionSetupError::Transient(format!("cannot read the gaps: {reason}"))
+        })?;
+        Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    /// Writes a record to the source's table, or returns the request to the topic.
+    pub(in crate::relay::changes) async fn start_write(
+        &self,
+        session: &mut dyn ChangeSession,
+        record: SideRecord,
+        content: &(impl Serialize + Sync),
+    ) -> Result<TopicRequest<()>, Failure> {
+        let text = json!(content).to_string();
+        if let Some(store) = session.position_store() {
+            store.write_record(record, &text).await?;
+            return Ok(Box::pin(ready(Ok(()))));
+        }
+
+        // Only the claim keeps the ledger's writers apart.
+        session.ping().await?;
+        let topic = open_topic(self.settings, self.topic_name(), &self.key(record));
+        let topic = topic.ok_or_else(|| missing_topic(self.settings))?;
+        Ok(Box::pin(
+            async move { topic.write(text.into_bytes()).await },
+        ))
+    }
+
+    fn topic_name(&self) -> &str {
+        self.settings.offsets.position_topic()
+    }
+
+    /// Returns a key that neither Kafka Connect nor an earlier release takes for the connector's.
+    fn key(&self, record: SideRecord) -> Value {
+        let name = format!("outboxd {} of {}", record.name(), self.settings.name);
+        json!([name, self.partition])
+    }
+}
+
+/// A command's access to the ledger. It needs neither the claim nor the log.
+pub(in crate::relay) struct LedgerAccess<'c> {
+    store: LedgerStore<'c>,
+    session: Box<dyn ChangeSession>,
+}
+
+impl<'c> LedgerAccess<'c> {
+    pub(in crate::relay) async fn open(config: &'c dyn ChangeConfig) -> Result<Self, Failure> {
+        let source = config.change_source();
+        let mut session = source.connect().await?;
+
+        // The inspection selects the store.
+        let mut planner = Planner::new(config.settings(), &*source, "")?;
+        planner.inspect(&mut *session).await?;
+        Ok(Self {
+            store: LedgerStore::new(config.settings(), &*source),
+            session,
+        })
+    }
+
+    /// Returns the gaps that no command has closed.
+    pub(in crate::relay) async fn read(&mut self) -> Result<GapLedger, Failure> {
+        let loaded = Box::pin(self.store.load(&mut *self.session)).await?;
+        let mut record = loaded.record.unwrap_or_default();
+        record.apply(&loaded.closures);
+        Ok(record.gaps)
+    }
+
+    /// Closes a gap, which is proven unless it is dismissed. Returns whether it was open.
+    pub(in crate::relay) async fn close(
+        &mut self,
+        id: u64,
+        dismissal: Option<Dismissal>,
+    ) -> Result<bool, Failure> {
+        let loaded = Box::pin(self.store.load(&mut *self.session)).await?;
+        let mut record = loaded.record.unwrap_or_default();
+        let mut closures = loaded.closures;
+
+        // An instance has taken over the other closures.
+        let is_in_ledger = |id: u64| record.gaps.all().any(|gap| gap.id == id);
+        closures.proven.retain(|id| is_in_ledger(*id));
+        closures
+            .dismissed
+            .retain(|dismissal| is_in_ledger(dismissal.id));
+
+        record.apply(&closures);
+        if !record.gaps.close(id) {
+            return Ok(false);
+        }
+
+        match dismissal {
+            Some(dismissal) => closures.dismissed.push(dismissal),
+            None => closures.proven.push(id),
+        }
+        let write = self
+            .store
+            .start_write(&mut *self.session, SideRecord::Closures, &closures);
+        write.await?.await?;
+        Ok(true)
+    }
+}

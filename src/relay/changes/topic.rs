@@ -1,0 +1,49 @@
+//! The keys and records of Kafka Connect's offsets topic.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use serde_json::{Map, Value, json};
+
+use crate::config::Settings;
+use crate::model::advice;
+use crate::model::finding::Finding;
+use crate::relay::error::Failure;
+use crate::sink::{OffsetTopic, PositionTopic, TransactionSetupError};
+
+/// A request to the topic, which completes while delivery continues.
+pub(super) type TopicRequest<T> = BoxFuture<'static, Result<T, TransactionSetupError>>;
+
+/// Returns Debezium's source partition, with these fields after `server`.
+pub(super) fn source_partition(settings: &Settings, fields: Vec<(&'static str, String)>) -> Value {
+    let mut partition = Map::from_iter([("server".to_owned(), json!(settings.topic_prefix))]);
+    let fields = fields.into_iter();
+    partition.extend(fields.map(|(name, value)| (name.to_owned(), json!(value))));
+    partition.into()
+}
+
+/// Returns the record with this key, or `None` if the sink has no such topic.
+pub(super) fn open_topic(
+    settings: &Settings,
+    name: &str,
+    key: &Value,
+) -> Option<Arc<dyn OffsetTopic>> {
+    settings.sink.offset_topic(PositionTopic {
+        name: name.to_owned(),
+        key: key.to_string().into_bytes(),
+    })
+}
+
+/// Returns the error for a connector that has neither a position table nor such a topic.
+pub(super) fn missing_topic(settings: &Settings) -> Failure {
+    Failure::from(Finding::error(
+        format!(
+            "The position cannot be stored, because {} has no offsets topic.",
+            settings.sink.capabilities().name
+        ),
+        advice(
+            "set outboxd.position.table to a table in the source database, and run `outboxd setup FILE` \
+             for the statements that create it",
+        ),
+    ))
+}

@@ -1,0 +1,129 @@
+//! What gap detection keeps about a first start while only its holding slot exists.
+//!
+//! The holding slot alone prevents the loss of events. The note in the publication's comment lets a
+//! later process notice if that slot or the publication was lost or changed in the meantime.
+
+use serde::{Deserialize, Serialize};
+
+use super::mark::mark_at;
+use super::{Gaps, Stored};
+use crate::model::Xid;
+use crate::relay::ledger::{Gap, Mark};
+use crate::source::postgres::{Fingerprint, SlotSession, SourceError, ignore_deferrable_error};
+
+/// The state of the database just before the holding slot was created.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::relay) struct FirstStartNote {
+    since: Mark,
+    fingerprint: Option<Fingerprint>,
+    /// Whether the connector has had an outbox, so that the slot may have events.
+    pub(in crate::relay::log) has_outbox: bool,
+    /// The gap for a lost position, until a new position ends it.
+    pub(in crate::relay::log) gap: Option<u64>,
+}
+
+impl FirstStartNote {
+    /// Moves the note's time back, for a slot that exists already and needs this transaction.
+    pub(in crate::relay::log) fn backdate(&mut self, oldest_needed: Option<Xid>) {
+        self.since = Mark {
+            xid: oldest_needed.map(|xid| xid.0),
+            ..Mark::default()
+        };
+    }
+}
+
+impl Gaps {
+    /// Returns the note for a holding slot that is about to be created.
+    pub(in crate::relay::log) async fn observe_first_start(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<FirstStartNote, SourceError> {
+        let now = database.observe(self.source(), &self.table_ids()).await?;
+        Ok(FirstStartNote {
+            since: mark_at(&now, None),
+            fingerprint: now.publication.map(|publication| publication.fingerprint),
+            ..FirstStartNote::default()
+        })
+    }
+
+    /// Makes detection begin at the held position, which can be older than this process.
+    pub(in crate::relay::log) fn recall_first_start(&self, note: &FirstStartNote) {
+        let mut tracker = self.tracker_for_change();
+        tracker.begin_at(note.since.clone(), note.fingerprint.clone());
+    }
+
+    /// Records that the wait for a table has ended. The first start covers the outboxes that exist now.
+    pub(in crate::relay::log) fn on_first_outbox(&self) {
+        self.tracker_for_change().forget_tables();
+    }
+
+    /// Replaces or removes the note, and stores the gaps that are not stored yet. Does nothing if the
+    /// comment is locked.
+    pub(in crate::relay::log) async fn store_first_start(
+        &self,
+        database: &dyn SlotSession,
+        note: Option<&FirstStartNote>,
+    ) -> Result<(), SourceError> {
+        let gaps = self.tracker().ledger.unstored.clone();
+        let change = |stored: &mut Stored| {
+            stored.gaps.first_start = note.cloned();
+            gaps.iter().for_each(|gap| stored.gaps.put(gap));
+        };
+
+        let result = Stored::update(database, self.source(), change).await;
+        let result = result.map(|written| {
+            self.tracker_for_change().ledger.on_saved(written, &gaps);
+            self.publish();
+        });
+        ignore_deferrable_error(result)
+    }
+
+    /// Opens a gap for a position that was lost after the time of this note, and returns its id.
+    pub(in crate::relay::log) async fn open_first_start_gap(
+        &self,
+        database: &dyn SlotSession,
+        cause: String,
+        note: &FirstStartNote,
+    ) -> Result<u64, SourceError> {
+        let now = database.observe(self.source(), &[]).await?;
+        let id = self.allocate_id(now.time);
+        tracing::warn!(
+            "Gap {id} opened: {cause}. The first start begins again, and the outbox will be audited for that period."
+        );
+
+        let mut tracker = self.tracker_for_change();
+        let gap = Gap {
+            id,
+            cause,
+            system: now.reads.system,
+            since: note.since.clone(),
+            until_xid: now.next_xid.0,
+            routing: Some(tracker.settings.routing),
+            ..Gap::default()
+        };
+        tracker.ledger.put(gap);
+        drop(tracker);
+
+        self.publish();
+        Ok(id)
+    }
+
+    /// Extends such a gap to the present, once a new position exists.
+    pub(in crate::relay::log) async fn end_first_start_gap(
+        &self,
+        database: &dyn SlotSession,
+        id: u64,
+    ) -> Result<(), SourceError> {
+        let now = database.observe(self.source(), &[]).await?;
+        self.on_backfill(now.log_end);
+
+        let mut tracker = self.tracker_for_change();
+        let gap = tracker.gaps().find(|gap| gap.id == id).cloned();
+        if let Some(mut gap) = gap {
+            gap.until_xid = now.next_xid.0;
+            tracker.ledger.put(gap);
+        }
+        Ok(())
+    }
+}
