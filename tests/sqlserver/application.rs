@@ -76,7 +76,11 @@ pub fn execute(state: &mut DatabaseState, sql: &str) -> StatementResult {
             state.cdc = super::cdc::CdcState::default();
             state.cdc.captures_on_commit = true;
         }
-        ADD_SECOND_INSTANCE => state.cdc.add_instance(0, "dbo_OutboxMessages_2".to_owned()),
+        ADD_SECOND_INSTANCE => {
+            state
+                .cdc
+                .add_instance(0, "dbo_OutboxMessages_2".to_owned(), state.utc_offset)
+        }
         DROP_FIRST_INSTANCE => drop(state.cdc.instances.remove(0)),
         SELECT_CHANGE_POSITIONS => {
             let change_positions = state.cdc.instances.first()?.change_positions();
@@ -86,7 +90,7 @@ pub fn execute(state: &mut DatabaseState, sql: &str) -> StatementResult {
             }]));
         }
         COUNT_CAPTURED_CHANGES => return number(state.cdc.instances.last()?.len()),
-        CLEAN_UP => state.cdc.clean_up(),
+        CLEAN_UP => state.cdc.clean_up(state.utc_offset),
         _ if sql.starts_with("DELETE FROM [dbo].[outboxd_position] WHERE")
             && !sql.contains("; ") =>
         {

@@ -19,6 +19,7 @@ const SELECT_INDEXES: &str = "SELECT i.name, i.is_unique, i.has_filter, i.filter
 const SELECT_CHECKS: &str = "SELECT COL_NAME(parent_object_id, parent_column_id), definition FROM sys.check_constraints WHERE parent_object_id = OBJECT_ID(@P1) AND parent_column_id > 0 AND is_disabled = 0 AND definition IS NOT NULL";
 const COUNT_TRIGGERS: &str =
     "SELECT COUNT(*) FROM sys.triggers WHERE parent_id = OBJECT_ID(@P1) AND is_disabled = 0";
+const SELECT_STORAGE: &str = "SELECT SUM(a.used_pages), MAX(p.partition_number) FROM sys.partitions AS p JOIN sys.allocation_units AS a ON a.container_id = p.partition_id WHERE p.object_id = OBJECT_ID(@P1) AND p.index_id IN (0, 1)";
 const SELECT_CLOCK: &str = "SELECT DATEDIFF_BIG(second, '19700101', SYSUTCDATETIME()), DATEPART(TZOFFSET, SYSDATETIMEOFFSET())";
 const SELECT_TIME_ZONE: &str = "SELECT CURRENT_TIMEZONE()";
 const SELECT_LOCK_SETTINGS: &str = "SELECT (SELECT is_read_committed_snapshot_on FROM sys.databases WHERE name = DB_NAME()), (SELECT lock_escalation_desc FROM sys.tables WHERE object_id = OBJECT_ID(@P1)), (SELECT COUNT(*) FROM sys.indexes WHERE object_id = OBJECT_ID(@P1) AND type IN (0, 1, 2) AND allow_row_locks = 0)";
@@ -177,6 +178,11 @@ pub fn execute(state: &DatabaseState, sql: &str, values: &[Value]) -> StatementR
                 .count();
             single_row(vec![(DataType::Number, Value::count(count))])
         }
+        // Each row is taken to fill an eighth of a page.
+        SELECT_STORAGE => vec![ResultSet::from_rows(vec![match table {
+            Some(table) => vec![Value::count(table.rows.len().div_ceil(8)), number(1)],
+            None => vec![Value::Null, Value::Null],
+        }])],
         SELECT_CLOCK => {
             let Value::Time(ticks) = now() else {
                 return None;

@@ -2,6 +2,7 @@
 //!
 //! Tests run the capture and cleanup jobs explicitly.
 
+mod position_table;
 mod rows;
 
 use std::collections::BTreeMap;
@@ -16,15 +17,13 @@ use super::{DatabaseState, MockSqlServer, StatementResult, now, single_row};
 const SELECT_CDC_ENABLED: &str = "SELECT is_cdc_enabled FROM sys.databases WHERE name = DB_NAME()";
 const SELECT_INSTANCES: &str = "SELECT object_id, capture_instance, source_object_id, OBJECT_SCHEMA_NAME(source_object_id), OBJECT_NAME(source_object_id), start_lsn FROM cdc.change_tables ORDER BY source_object_id, start_lsn, create_date, object_id";
 const SELECT_LAST_CAPTURED: &str = "SELECT TOP (1) start_lsn, DATEDIFF(second, tran_end_time, GETDATE()) FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC";
-const SELECT_INSERTS: &str = "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time)) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), {} FROM [cdc].[{}_CT] WHERE __$operation = 2 AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval";
+const SELECT_INSERTS: &str = "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', {}) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), {} FROM [cdc].[{}_CT] WHERE __$operation = 2 AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval";
 const SELECT_LAG: &str = "SELECT DATEDIFF(second, (SELECT TOP (1) tran_end_time FROM cdc.lsn_time_mapping WHERE start_lsn > CONVERT(binary(10), @P1, 1) ORDER BY start_lsn), (SELECT TOP (1) tran_end_time FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC))";
 const SELECT_RETENTION: &str = "DECLARE @q nvarchar(200) = CASE WHEN CAST(SERVERPROPERTY('EngineEdition') AS int) = 5 THEN N'SELECT retention FROM cdc.cdc_jobs WHERE job_type = N''cleanup''' ELSE N'SELECT retention FROM msdb.dbo.cdc_jobs WHERE job_type = N''cleanup'' AND database_id = DB_ID()' END; BEGIN TRY EXEC (@q) END TRY BEGIN CATCH SELECT NULL END CATCH";
 const SELECT_SIZE_LIMITED_COLUMNS: &str = "SELECT c.name, CAST(s.value_in_use AS bigint) FROM sys.configurations AS s JOIN sys.columns AS c ON c.object_id = OBJECT_ID(@P1) AND c.max_length = -1 WHERE s.name = N'max text repl size (B)' AND CAST(s.value_in_use AS bigint) >= 0";
 const COUNT_INSERTS: &str = "SELECT COUNT(*) FROM (SELECT TOP (100000) __$start_lsn AS n FROM [cdc].[{}_CT] WHERE __$operation = 2 AND __$start_lsn > CONVERT(binary(10), @P1, 1) AND __$start_lsn <= CONVERT(binary(10), @P2, 1)) AS counted";
-const SELECT_POSITIONS: &str =
-    "SELECT table_id, commit_lsn FROM [dbo].[outboxd_position] WHERE connector = @P1";
-const INSERT_POSITION: &str = "INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (@P1, @P2, CONVERT(binary(10), @P3, 1))";
-const UPDATE_POSITION: &str = "UPDATE [dbo].[outboxd_position] SET commit_lsn = CONVERT(binary(10), @P3, 1), stored_at = SYSUTCDATETIME(), committed_at = (SELECT TOP (1) DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn <= CONVERT(binary(10), @P3, 1) ORDER BY start_lsn DESC) WHERE connector = @P1 AND commit_lsn = CONVERT(binary(10), @P2, 1); SELECT @@ROWCOUNT";
+const SELECT_LAST_COMMIT: &str = "SELECT TOP (1) DATEDIFF_BIG(microsecond, '19700101', tran_end_time), DATEPART(TZOFFSET, SYSDATETIMEOFFSET()) FROM cdc.lsn_time_mapping WHERE start_lsn <= CONVERT(binary(10), @P1, 1) AND start_lsn >= (SELECT MIN(start_lsn) FROM cdc.change_tables) AND tran_id <> 0x00 ORDER BY start_lsn DESC";
+const SELECT_NEXT_ENTRY: &str = "SELECT TOP (1) DATEDIFF_BIG(microsecond, '19700101', tran_end_time), DATEPART(TZOFFSET, SYSDATETIMEOFFSET()) FROM cdc.lsn_time_mapping WHERE start_lsn >= CONVERT(binary(10), @P1, 1) ORDER BY start_lsn";
 const SELECT_GAP_TIMES: &str = "SELECT (SELECT CONVERT(nvarchar(19), DATEADD(hour, -1, MAX(committed_at)), 120) FROM [dbo].[outboxd_position] WHERE connector = @P1), (SELECT TOP (1) CONVERT(nvarchar(19), DATEADD(minute, 60 + DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time), 120) FROM cdc.lsn_time_mapping WHERE start_lsn >= CONVERT(binary(10), @P2, 1) ORDER BY start_lsn)";
 
 const INVALID_OBJECT_NAME: SqlError = SqlError {
@@ -36,7 +35,7 @@ const INVALID_OBJECT_NAME: SqlError = SqlError {
 pub type Lsn = u128;
 
 /// The CDC state of a database.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct CdcState {
     pub is_enabled: bool,
     /// Whether the capture job runs after every commit rather than only when a test triggers it.
@@ -45,7 +44,7 @@ pub struct CdcState {
     /// Committed transactions that have not been captured yet.
     log: Vec<Commit>,
     /// `cdc.lsn_time_mapping`
-    pub commit_times: BTreeMap<Lsn, i64>,
+    entries: BTreeMap<Lsn, Entry>,
     /// The end of the transaction log.
     pub last_lsn: Lsn,
     /// The cleanup retention in minutes, or `None` if the user lacks the privilege to read it.
@@ -54,10 +53,39 @@ pub struct CdcState {
     pub max_text_repl_size: Option<i64>,
     /// The rows of `dbo.outboxd_position` by connector and table, or `None` if it does not exist.
     pub positions: Option<BTreeMap<(String, i64), Lsn>>,
+    /// The `connector` values of that table's further rows by their key, in the order of `table_id`.
+    pub records: BTreeMap<String, Vec<String>>,
     /// The commit time of the stored position, by connector.
     committed_at: BTreeMap<String, i64>,
 }
 
+/// A row of `cdc.lsn_time_mapping`.
+#[derive(Clone, Copy)]
+struct Entry {
+    /// The time in UTC, in ticks.
+    time: i64,
+    /// The server's offset at that time, in minutes.
+    utc_offset: i64,
+    /// Whether the entry only records the capture job's progress.
+    is_idle: bool,
+}
+
+impl Entry {
+    fn now(utc_offset: i64, is_idle: bool) -> Self {
+        Self {
+            time: to_ticks(&now()),
+            utc_offset,
+            is_idle,
+        }
+    }
+
+    /// Returns `tran_end_time` in microseconds, less an offset in minutes.
+    fn micros_less(&self, utc_offset: i64) -> Value {
+        Value::Number(self.time / 10 + (self.utc_offset - utc_offset) * 60_000_000)
+    }
+}
+
+#[derive(Clone)]
 pub struct CaptureInstance {
     pub name: String,
     id: i64,
@@ -66,7 +94,10 @@ pub struct CaptureInstance {
     start: Lsn,
     /// Whether `start_lsn` is still NULL.
     is_start_pending: bool,
+    /// The inserts.
     changes: Vec<Change>,
+    /// The commit of each delete.
+    deletes: Vec<Lsn>,
 }
 
 #[derive(Clone)]
@@ -77,10 +108,18 @@ struct Change {
     values: Vec<Value>,
 }
 
+#[derive(Clone)]
 struct Commit {
     position: Lsn,
-    time: Value,
-    rows: Vec<(usize, Vec<Value>)>,
+    entry: Entry,
+    writes: Writes,
+}
+
+/// The changes of a transaction, each with the index of its table.
+#[derive(Clone, Default)]
+pub(super) struct Writes {
+    pub(super) inserts: Vec<(usize, Vec<Value>)>,
+    pub(super) deletes: Vec<usize>,
 }
 
 impl CaptureInstance {
@@ -94,17 +133,40 @@ impl CaptureInstance {
         let changes = self.changes.iter();
         changes.map(|change| [change.commit, change.sequence].map(lsn_to_value))
     }
+
+    fn capture(&mut self, commit: &Commit) {
+        for (sequence, (table, values)) in (1..).zip(&commit.writes.inserts) {
+            if *table == self.table {
+                self.changes.push(Change {
+                    commit: commit.position,
+                    command: Some(1),
+                    sequence: commit.position + sequence,
+                    values: values.clone(),
+                });
+            }
+        }
+        let deletes = commit.writes.deletes.iter();
+        let deletes = deletes.filter(|table| **table == self.table);
+        self.deletes.extend(deletes.map(|_| commit.position));
+    }
+
+    fn clean_up(&mut self, low_water_mark: Lsn) {
+        self.start = self.start.max(low_water_mark);
+        self.changes
+            .retain(|change| change.commit >= low_water_mark);
+        self.deletes.retain(|commit| *commit >= low_water_mark);
+    }
 }
 
 impl CdcState {
-    /// Records the commit of a transaction that inserted `rows`.
-    pub(super) fn record_commit(&mut self, rows: Vec<(usize, Vec<Value>)>) {
-        if !rows.is_empty() {
-            let lsn = self.next_lsn();
+    /// Records the commit of a transaction.
+    pub(super) fn record_commit(&mut self, writes: Writes, utc_offset: i64) {
+        if !writes.inserts.is_empty() || !writes.deletes.is_empty() {
+            let position = self.next_lsn();
             self.log.push(Commit {
-                position: lsn,
-                time: now(),
-                rows,
+                position,
+                entry: Entry::now(utc_offset, false),
+                writes,
             });
         }
         if self.captures_on_commit {
@@ -130,8 +192,15 @@ impl CdcState {
         self.last_lsn
     }
 
-    pub(super) fn add_instance(&mut self, table: usize, name: String) {
-        let start = self.next_lsn();
+    /// Adds an entry without a transaction at the end of the log, and returns its LSN.
+    fn add_idle_entry(&mut self, utc_offset: i64) -> Lsn {
+        let lsn = self.next_lsn();
+        self.entries.insert(lsn, Entry::now(utc_offset, true));
+        lsn
+    }
+
+    pub(super) fn add_instance(&mut self, table: usize, name: String, utc_offset: i64) {
+        let start = self.add_idle_entry(utc_offset);
         self.instances.push(CaptureInstance {
             name,
             id: 1000 + i64::try_from(start >> 20 & 0xffff).unwrap(),
@@ -139,40 +208,36 @@ impl CdcState {
             start,
             is_start_pending: false,
             changes: Vec::new(),
+            deletes: Vec::new(),
         });
-        self.commit_times.insert(start, to_ticks(&now()));
+    }
+
+    /// Drops the capture instances of the tables that have been dropped.
+    pub(super) fn on_table_dropped(&mut self, tables: &[Table]) {
+        self.instances
+            .retain(|instance| !tables[instance.table].is_dropped());
     }
 
     pub(super) fn capture(&mut self) {
         for commit in std::mem::take(&mut self.log) {
-            self.commit_times
-                .insert(commit.position, to_ticks(&commit.time));
-            for (sequence, (table, values)) in (1..).zip(commit.rows) {
-                let captures_commit = |candidate: &&mut CaptureInstance| {
-                    candidate.table == table && candidate.start <= commit.position
-                };
-                for instance in self.instances.iter_mut().filter(captures_commit) {
-                    instance.changes.push(Change {
-                        commit: commit.position,
-                        command: Some(1),
-                        sequence: commit.position + sequence,
-                        values: values.clone(),
-                    });
-                }
+            self.entries.insert(commit.position, commit.entry);
+            let instances = self.instances.iter_mut();
+            for instance in instances.filter(|instance| instance.start <= commit.position) {
+                instance.capture(&commit);
             }
         }
     }
 
-    pub(super) fn clean_up(&mut self) {
-        let low_water_mark = self.next_lsn();
+    pub(super) fn clean_up(&mut self, utc_offset: i64) {
+        let low_water_mark = self.add_idle_entry(utc_offset);
+        self.clean_up_to(low_water_mark);
+    }
+
+    fn clean_up_to(&mut self, low_water_mark: Lsn) {
         for instance in &mut self.instances {
-            instance.start = instance.start.max(low_water_mark);
-            instance
-                .changes
-                .retain(|change| change.commit >= low_water_mark);
+            instance.clean_up(low_water_mark);
         }
-        self.commit_times.retain(|lsn, _| *lsn >= low_water_mark);
-        self.commit_times.insert(low_water_mark, to_ticks(&now()));
+        self.entries.retain(|lsn, _| *lsn >= low_water_mark);
     }
 }
 
@@ -210,21 +275,13 @@ impl MockSqlServer {
         state
             .permissions
             .apply_to_user(Verb::Grant, &["SELECT"], &change_table);
-        state.cdc.add_instance(table, name);
+        let utc_offset = state.utc_offset;
+        state.cdc.add_instance(table, name, utc_offset);
     }
 
     /// Drops the oldest capture instance.
     pub fn drop_instance(&self) {
         self.state().cdc.instances.remove(0);
-    }
-
-    /// Moves all stored positions past the changes removed by cleanup, as an operator would.
-    pub fn skip_gap(&self) {
-        let cdc = &mut self.state().cdc;
-        let gap_end = cdc.instances[0].start - 1;
-        for position in cdc.positions.iter_mut().flat_map(BTreeMap::values_mut) {
-            *position = gap_end;
-        }
     }
 
     /// Sets whether the newest capture instance has NULL as its start LSN, as it does until the
@@ -237,16 +294,15 @@ impl MockSqlServer {
     /// Moves the commit time of every uncaptured transaction `seconds` into the past.
     pub fn backdate_uncaptured_commits(&self, seconds: i64) {
         for commit in &mut self.state().cdc.log {
-            if let Value::Time(ticks) = &mut commit.time {
-                *ticks -= seconds * 10_000_000;
-            }
+            commit.entry.time -= seconds * 10_000_000;
         }
     }
 
-    /// Moves the commit time of every captured transaction `seconds` into the past.
+    /// Moves the commit time of every captured transaction `seconds` into the past. To a connector
+    /// that has read one of them, the database then looks restored.
     pub fn backdate_captured_commits(&self, seconds: i64) {
-        for ticks in self.state().cdc.commit_times.values_mut() {
-            *ticks -= seconds * 10_000_000;
+        for entry in self.state().cdc.entries.values_mut() {
+            entry.time -= seconds * 10_000_000;
         }
     }
 
@@ -255,23 +311,37 @@ impl MockSqlServer {
         self.state().cdc.capture();
     }
 
+    /// Runs the capture job on an idle database, which adds an entry without a transaction.
+    pub fn run_idle_capture(&self) {
+        let DatabaseState {
+            cdc, utc_offset, ..
+        } = &mut *self.state();
+        cdc.capture();
+        cdc.add_idle_entry(*utc_offset);
+    }
+
     /// Returns whether the stored position has reached the last captured commit.
     pub fn has_stored_last_commit(&self) -> bool {
         let cdc = &self.state().cdc;
         let stored = cdc.positions.iter().flat_map(|row| row.values()).min();
-        stored >= cdc.commit_times.keys().next_back()
+        stored >= cdc.entries.keys().next_back()
     }
 
     /// Adds `claims` changes, each with its own commit, directly to the change table. The rows are
     /// not stored in the source table.
     pub fn capture_many(&self, claims: u64, kind: &str, payload: &str) {
         let mut state = self.state();
-        let DatabaseState { tables, cdc, .. } = &mut *state;
+        let DatabaseState {
+            tables,
+            cdc,
+            utc_offset,
+            ..
+        } = &mut *state;
         for _ in 0..claims {
-            let (commit, at) = (cdc.next_lsn(), now());
+            let commit = cdc.next_lsn();
             let claim = format!("CLM-{}", commit >> 20 & 0x3fff);
             let (_, values) = tables[0].new_message(uuid::Uuid::new_v4(), kind, payload, &claim);
-            cdc.commit_times.insert(commit, to_ticks(&at));
+            cdc.entries.insert(commit, Entry::now(*utc_offset, false));
             cdc.instances[0].changes.push(Change {
                 commit,
                 command: Some(1),
@@ -283,7 +353,25 @@ impl MockSqlServer {
 
     /// Runs the cleanup job, which removes all changes captured so far.
     pub fn run_cleanup(&self) {
-        self.state().cdc.clean_up();
+        let DatabaseState {
+            cdc, utc_offset, ..
+        } = &mut *self.state();
+        cdc.clean_up(*utc_offset);
+    }
+
+    /// Runs the cleanup job with the newest entry as its low water mark.
+    pub fn clean_up_to_last_entry(&self) {
+        let cdc = &mut self.state().cdc;
+        cdc.clean_up_to(*cdc.entries.keys().next_back().unwrap());
+    }
+
+    /// Removes all changes of one capture instance, as `sp_cdc_cleanup_change_table` does.
+    pub fn clean_up_instance(&self, index: usize) {
+        let DatabaseState {
+            cdc, utc_offset, ..
+        } = &mut *self.state();
+        let low_water_mark = cdc.add_idle_entry(*utc_offset);
+        cdc.instances[index].clean_up(low_water_mark);
     }
 }
 
@@ -317,7 +405,13 @@ fn parse_lsn(value: Option<&Value>) -> Lsn {
 
 pub fn execute(state: &mut DatabaseState, sql: &str, values: &[Value]) -> StatementResult {
     if let Some(parts) = match_pattern(SELECT_INSERTS, sql) {
-        return Some(rows::select_inserts(state, parts[0], parts[1], values));
+        return Some(rows::select_inserts(state, &parts, values));
+    }
+    if let Some(parts) = match_pattern(rows::SEARCH_DELETES, sql) {
+        return Some(rows::search_deletes(&state.cdc, parts[0]));
+    }
+    if let Some(result) = position_table::execute(&mut state.cdc, sql, values) {
+        return Some(result);
     }
     if let Some(parts) = match_pattern(rows::FILL_COMMAND_IDS, sql) {
         return Some(rows::fill_command_ids(&mut state.cdc, parts[0]));
@@ -349,8 +443,13 @@ pub fn execute(state: &mut DatabaseState, sql: &str, values: &[Value]) -> Statem
         tables,
         cdc,
         permissions,
+        utc_offset,
         ..
     } = state;
+    let to_time_row = |entry: Option<&Entry>| {
+        let row = entry.map(|entry| vec![entry.micros_less(0), Value::Number(*utc_offset)]);
+        Ok(vec![ResultSet::from_rows(Vec::from_iter(row))])
+    };
     Some(match sql {
         SELECT_CDC_ENABLED => Ok(single_row(vec![(
             DataType::Flag,
@@ -388,19 +487,35 @@ pub fn execute(state: &mut DatabaseState, sql: &str, values: &[Value]) -> Statem
             }])
         }
         SELECT_LAST_CAPTURED => {
-            let newest = cdc.commit_times.last_key_value();
-            let rows = newest
-                .map(|(lsn, at)| vec![lsn_to_value(*lsn), seconds_between(*at, to_ticks(&now()))]);
+            let newest = cdc.entries.last_key_value();
+            let rows = newest.map(|(lsn, entry)| {
+                vec![
+                    lsn_to_value(*lsn),
+                    seconds_between(entry.time, to_ticks(&now())),
+                ]
+            });
             Ok(vec![ResultSet {
                 columns: vec![DataType::Binary, DataType::Number],
                 rows: rows.into_iter().collect(),
             }])
         }
+        SELECT_LAST_COMMIT => {
+            let oldest = cdc.instances.iter().map(|instance| instance.start).min();
+            let mut earlier = cdc.entries.range(..=parse_lsn(values.first()));
+            let last = earlier.rfind(|(lsn, entry)| {
+                !entry.is_idle && oldest.is_some_and(|oldest| **lsn >= oldest)
+            });
+            to_time_row(last.map(|(_, entry)| entry))
+        }
+        SELECT_NEXT_ENTRY => {
+            let next = cdc.entries.range(parse_lsn(values.first())..).next();
+            to_time_row(next.map(|(_, entry)| entry))
+        }
         SELECT_LAG => {
-            let mut later_commits = cdc.commit_times.range(parse_lsn(values.first()) + 1..);
-            let lag = later_commits.next().zip(cdc.commit_times.last_key_value());
+            let mut later_commits = cdc.entries.range(parse_lsn(values.first()) + 1..);
+            let lag = later_commits.next().zip(cdc.entries.last_key_value());
             let lag = lag.map_or(Value::Null, |((_, from), (_, until))| {
-                seconds_between(*from, *until)
+                seconds_between(from.time, until.time)
             });
             Ok(single_row(vec![(DataType::Number, lag)]))
         }
@@ -429,45 +544,11 @@ pub fn execute(state: &mut DatabaseState, sql: &str, values: &[Value]) -> Statem
                     text(&format_time(at + hours * 36_000_000_000))
                 })
             };
-            let until = cdc.commit_times.range(parse_lsn(values.get(1))..).next();
+            let until = cdc.entries.range(parse_lsn(values.get(1))..).next();
             Ok(single_row(vec![
                 (DataType::Text, time(cdc.committed_at.get(&connector), -1)),
-                (DataType::Text, time(until.map(|(_, at)| at), 1)),
+                (DataType::Text, time(until.map(|(_, entry)| &entry.time), 1)),
             ]))
-        }
-        SELECT_POSITIONS | INSERT_POSITION | UPDATE_POSITION => {
-            let Some(positions) = &mut cdc.positions else {
-                return Some(Err(INVALID_OBJECT_NAME));
-            };
-            match sql {
-                SELECT_POSITIONS => {
-                    let rows = positions.iter().filter(|((name, _), _)| *name == connector);
-                    let rows =
-                        rows.map(|((_, table), at)| vec![Value::Number(*table), lsn_to_value(*at)]);
-                    Ok(vec![ResultSet {
-                        columns: vec![DataType::Number, DataType::Binary],
-                        rows: rows.collect(),
-                    }])
-                }
-                INSERT_POSITION => {
-                    positions.insert((connector, values[1].as_number()), parse_lsn(values.get(2)));
-                    Ok(Vec::new())
-                }
-                _ => {
-                    let (before, position) = (parse_lsn(values.get(1)), parse_lsn(values.get(2)));
-                    let mut count = 0;
-                    for ((name, _), at) in positions {
-                        if *name == connector && *at == before {
-                            *at = position;
-                            count += 1;
-                        }
-                    }
-                    if let Some((_, at)) = cdc.commit_times.range(..=position).next_back() {
-                        cdc.committed_at.insert(connector, *at);
-                    }
-                    Ok(single_row(vec![(DataType::Number, Value::Number(count))]))
-                }
-            }
         }
         _ => return None,
     })

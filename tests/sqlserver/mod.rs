@@ -12,6 +12,7 @@
 )]
 
 pub mod application;
+pub mod backup;
 pub mod catalog;
 pub mod cdc;
 mod channel;

@@ -94,7 +94,10 @@ impl Script<'_> {
             self.state.cdc.is_enabled = true;
         } else if let Some(it) = parts(ENABLE_TABLE) {
             let table = self.find_table(it[0])?;
-            self.state.cdc.add_instance(table, format!("dbo_{}", it[0]));
+            let name = format!("dbo_{}", it[0]);
+            self.state
+                .cdc
+                .add_instance(table, name, self.state.utc_offset);
         } else if statement.contains("EXEC sp_configure ") || statement == "RECONFIGURE" {
             self.state.cdc.max_text_repl_size = None;
         } else if parts("{}CREATE TABLE [dbo].[outboxd_position] ({})").is_some() {

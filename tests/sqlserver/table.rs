@@ -6,6 +6,7 @@ use super::sql::Expr;
 use super::value::{SqlType, Value};
 
 /// A table in the `dbo` schema.
+#[derive(Clone)]
 pub struct Table {
     pub name: String,
     pub columns: Vec<Column>,

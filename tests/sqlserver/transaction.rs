@@ -1,6 +1,9 @@
 //! Transactions: row locks and the undo log.
 
+use std::collections::BTreeMap;
+
 use super::DatabaseState;
+use super::cdc::Writes;
 use super::value::Value;
 
 /// A table index, a row number and the row's previous values (`None` for an inserted row).
@@ -38,13 +41,28 @@ impl DatabaseState {
 
     pub(super) fn commit(&mut self, session: u64) {
         let undo = std::mem::take(&mut self.session(session).undo);
-        let inserted = undo.iter().filter(|entry| entry.2.is_none());
-        let inserted = inserted.filter_map(|UndoEntry(table, number, _)| {
-            Some((*table, self.tables[*table].rows.get(number)?.values.clone()))
-        });
-        let inserted = inserted.collect();
-        self.cdc.record_commit(inserted);
+        let writes = self.find_writes(undo);
+        self.cdc.record_commit(writes, self.utc_offset);
         self.unlock(session);
+    }
+
+    /// Returns the inserts and deletes of a transaction, including rows that it has deleted again.
+    fn find_writes(&self, undo: Vec<UndoEntry>) -> Writes {
+        let mut writes = Writes::default();
+        // Going backwards, these are the values that each row had before its next write.
+        let mut later_values = BTreeMap::new();
+        for UndoEntry(table, number, before) in undo.into_iter().rev() {
+            let is_insert = before.is_none();
+            let current = || Some(self.tables[table].rows.get(&number)?.values.clone());
+            let after = later_values.insert((table, number), before);
+            match after.unwrap_or_else(current) {
+                Some(values) if is_insert => writes.inserts.push((table, values)),
+                Some(_) => {}
+                None => writes.deletes.push(table),
+            }
+        }
+        writes.inserts.reverse();
+        writes
     }
 
     /// Undoes all but the first `kept` changes of a transaction.

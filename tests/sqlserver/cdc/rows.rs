@@ -11,6 +11,9 @@ use super::{CdcState, Change, INVALID_OBJECT_NAME, lsn_to_value, parse_lsn};
 
 pub(super) const FILL_COMMAND_IDS: &str = "UPDATE [cdc].[{}_CT] SET __$command_id = 0 WHERE __$start_lsn IN (SELECT __$start_lsn FROM [cdc].[{}_CT] WHERE __$command_id IS NULL)";
 
+pub(super) const SEARCH_DELETES: &str = "SELECT COUNT(*), MIN(__$operation), MIN(__$start_lsn) FROM (SELECT TOP (100000) __$start_lsn, __$operation FROM [cdc].[{}_CT] ORDER BY __$start_lsn DESC) AS newest";
+const UTC_OFFSET: &str = "DATEPART(TZOFFSET, SYSDATETIMEOFFSET())";
+
 impl MockSqlServer {
     /// Sets `__$command_id` to NULL in all captured changes.
     pub fn clear_command_ids(&self) {
@@ -40,9 +43,28 @@ pub(super) fn fill_command_ids(cdc: &mut CdcState, name: &str) -> Result<Vec<Res
     Ok(Vec::new())
 }
 
+pub(super) fn search_deletes(cdc: &CdcState, name: &str) -> Result<Vec<ResultSet>, SqlError> {
+    let instance = cdc.instances.iter().find(|instance| instance.name == name);
+    let instance = instance.ok_or(INVALID_OBJECT_NAME)?;
+    let deletes = instance.deletes.iter().map(|commit| (*commit, 1));
+    let inserts = instance.changes.iter().map(|change| (change.commit, 2));
+
+    let mut newest = Vec::from_iter(deletes.chain(inserts));
+    newest.sort_unstable_by(|a, b| b.cmp(a));
+    newest.truncate(100_000);
+
+    let operation = newest.iter().map(|(_, operation)| *operation).min();
+    let oldest = newest.last().map(|(commit, _)| lsn_to_value(*commit));
+    Ok(vec![ResultSet::from_rows(vec![vec![
+        Value::count(newest.len()),
+        operation.map_or(Value::Null, Value::Number),
+        oldest.unwrap_or(Value::Null),
+    ]])])
+}
+
 /// Returns the index of the column that a select list item reads, if any, and the item's type.
 fn resolve_item(table: &Table, item: &str) -> (Option<usize>, DataType) {
-    if item == "NULL" {
+    if ["NULL", UTC_OFFSET].contains(&item) {
         return (None, DataType::Number);
     }
     let cast = match_pattern("CAST({} AS {})", item);
@@ -59,10 +81,16 @@ fn resolve_item(table: &Table, item: &str) -> (Option<usize>, DataType) {
 
 pub(super) fn select_inserts(
     state: &DatabaseState,
-    items: &str,
-    name: &str,
+    parts: &[&str],
     values: &[Value],
 ) -> Result<Vec<ResultSet>, SqlError> {
+    let &[time, items, name] = parts else {
+        unreachable!("the pattern has three placeholders");
+    };
+    // Earlier releases convert the time on the server, instead of selecting the offset.
+    let selects_offset = time == "tran_end_time";
+    let subtracted_offset = if selects_offset { 0 } else { state.utc_offset };
+
     let instance = state.cdc.instances.iter().find(|entry| entry.name == name);
     let instance = instance.ok_or(INVALID_OBJECT_NAME)?;
     let table = &state.tables[instance.table];
@@ -79,12 +107,12 @@ pub(super) fn select_inserts(
     let first = instance.changes.partition_point(is_excluded);
     let change_table = format!("cdc.{name}_CT");
     let to_row = |change: &Change| {
-        let ticks = state.cdc.commit_times.get(&change.commit);
+        let entry = state.cdc.entries.get(&change.commit);
         let mut row = vec![
             lsn_to_value(change.commit),
             change.command.map_or(Value::Null, Value::Number),
             lsn_to_value(change.sequence),
-            Value::Number(ticks.map_or(0, |ticks| ticks / 10)),
+            entry.map_or(Value::Null, |entry| entry.micros_less(subtracted_offset)),
         ];
         for (index, kind) in &items {
             let value = index.and_then(|index| change.values.get(index));
@@ -102,6 +130,9 @@ pub(super) fn select_inserts(
             } else {
                 value
             });
+        }
+        if selects_offset {
+            row[4] = Value::Number(state.utc_offset);
         }
         Ok(row)
     };

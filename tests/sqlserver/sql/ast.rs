@@ -94,6 +94,8 @@ pub enum SchemaChange {
     Create(Vec<Column>, Vec<Index>),
     AddColumns(Vec<Column>, Vec<Index>),
     AlterColumn(Column),
+    /// The column, and its default with the definition in the catalog.
+    AddDefault(String, (Expr, Option<String>)),
     Rename(String),
     Drop,
     CreateIndex(Index),

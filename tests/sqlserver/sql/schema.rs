@@ -65,6 +65,10 @@ impl Batch<'_> {
                 }
                 table.columns[index] = column;
             }
+            SchemaChange::AddDefault(column, default) => {
+                let index = self.column_index(name, &column)?;
+                self.table_mut(name)?.columns[index].default = default;
+            }
             SchemaChange::Rename(new_name) => {
                 self.database
                     .permissions
@@ -74,6 +78,7 @@ impl Batch<'_> {
             SchemaChange::Drop => {
                 self.database.permissions.on_object_renamed(name, None);
                 self.table_mut(name)?.name.clear();
+                self.database.cdc.on_table_dropped(&self.database.tables);
             }
             SchemaChange::CreateIndex(index) => {
                 self.validate_index(name, &index)?;

@@ -180,6 +180,18 @@ impl Parser<'_> {
         Ok(Statement::Insert(table, columns.unwrap_or_default(), rows))
     }
 
+    /// Parses a default, and returns it with its definition in the catalog.
+    fn default(&mut self) -> Result<(Expr, Option<String>)> {
+        let (start, value) = (self.position, self.value()?);
+        // The catalog puts a number in a second pair of parentheses.
+        let text = match (self.text_since(start), &value) {
+            (text, Expr::Literal(Value::Number(_))) => format!("(({text}))"),
+            (text, Expr::Call(..)) => format!("({})", text.to_lowercase()),
+            (text, _) => format!("({text})"),
+        };
+        Ok((value, Some(text)))
+    }
+
     fn schema_change(&mut self) -> Result<(String, SchemaChange)> {
         if self.accept("CREATE TABLE") {
             return Ok((self.table_name()?, self.table_definition()?));
@@ -191,6 +203,11 @@ impl Parser<'_> {
                 return Ok((table, SchemaChange::AlterColumn(self.column(&mut indexes)?)));
             }
             self.expect("ADD")?;
+            if self.accept("DEFAULT") {
+                let default = self.default()?;
+                self.expect("FOR")?;
+                return Ok((table, SchemaChange::AddDefault(self.name()?, default)));
+            }
             let columns = self.list(|parser| parser.column(&mut indexes))?;
             return Ok((table, SchemaChange::AddColumns(columns, indexes)));
         }
@@ -286,14 +303,7 @@ impl Parser<'_> {
             } else if self.accept("NOT NULL") {
                 column.is_nullable = false;
             } else if self.accept("DEFAULT") {
-                let (start, value) = (self.position, self.value()?);
-                // The catalog puts a number in a second pair of parentheses.
-                let text = match (self.text_since(start), &value) {
-                    (text, Expr::Literal(Value::Number(_))) => format!("(({text}))"),
-                    (text, Expr::Call(..)) => format!("({})", text.to_lowercase()),
-                    (text, _) => format!("({text})"),
-                };
-                column.default = (value, Some(text));
+                column.default = self.default()?;
             } else if !self.accept("NULL") {
                 return Ok(column);
             }
