@@ -13,6 +13,7 @@ mod errors;
 pub mod events;
 mod existing_database;
 mod faults;
+mod gaps;
 mod in_flight;
 mod init;
 mod isolation;

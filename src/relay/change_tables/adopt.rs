@@ -5,9 +5,11 @@ use serde_json::Value;
 use super::inspect;
 use crate::config::SqlServerSettings;
 use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, Fix};
 use crate::relay::error::Failure;
 use crate::relay::offsets::{self, OffsetLookup};
-use crate::source::sqlserver::LogPosition;
+use crate::source::changes::SourcePosition;
+use crate::source::sqlserver::{LogPosition, ResumePoint};
 
 /// The state of Debezium and outboxd before a takeover.
 pub(crate) struct ChangesAdoption {
@@ -72,7 +74,7 @@ impl ChangesAdoption {
     pub(crate) async fn assess_with_store(
         config: &SqlServerSettings,
     ) -> Result<(Self, bool), Failure> {
-        let (session, mut preflight) = inspect(config).await?;
+        let (session, preflight) = inspect(config).await?;
         let database = session.log().canonical_name().await?;
         let matches_database = |partition: &Value| {
             // Older versions do not store the database name.
@@ -80,10 +82,12 @@ impl ChangesAdoption {
             partition_database.is_none_or(|name| name.eq_ignore_ascii_case(&database))
         };
         let offset = offsets::find(config, matches_database, ChangeOffset::parse).await;
+        let stored = preflight.stored.as_ref();
+        let stored = stored.map(SourcePosition::get::<ResumePoint>).transpose()?;
         let mut adoption = Self {
             server: session.log().server().to_owned(),
             offset,
-            stored: session.stored_position(),
+            stored: stored.map(|point| point.lsn),
             obstacles: Vec::new(),
             repeats: None,
             taking_over: None,
@@ -95,9 +99,12 @@ impl ChangesAdoption {
         {
             // With the topic, the connector continues from the offset by itself.
             if !session.uses_topic() {
-                let (position, planner) = (offset.delivered(), &mut preflight.planner);
-                let statements = session.plan_takeover(position, &mut findings, planner);
-                adoption.taking_over = Some(statements.await?);
+                let statements = session.takeover_statements(offset.delivered());
+                // A gap after an older position of outboxd no longer matters.
+                findings.retain(|finding| finding.cause != Some(Cause::ChangesExpired));
+                let gap = session.describe_gap_after(offset.delivered()).await?;
+                findings.extend(gap.map(|gap| gap_finding(&gap, &statements)));
+                adoption.taking_over = Some(statements);
             }
             adoption.repeats = Some(match offset.change {
                 Some(last) => session.count_changes(offset.commit, last).await?,
@@ -108,6 +115,15 @@ impl ChangesAdoption {
         adoption.obstacles = findings;
         Ok((adoption, session.uses_topic()))
     }
+}
+
+/// Reports a gap after Debezium's offset. It can be skipped only once that is outboxd's position.
+fn gap_finding(gap: &str, statements: &str) -> Finding {
+    let message = format!(
+        "{gap} To take over nevertheless, stop Debezium, set the position as follows, and skip the gap: {}",
+        statements.replace('\n', " ")
+    );
+    Finding::error(message, Fix::Sql(statements.to_owned())).with_cause(Cause::ChangesExpired)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use crate::model::finding::Finding;
 use crate::relay::changes::ChangeStatus;
 use crate::relay::error::Failure;
 use crate::source::changes::SourcePosition;
-use crate::source::sqlserver::{CaptureInstance, CaptureProgress, LogPosition};
+use crate::source::sqlserver::{CaptureInstance, CaptureProgress, LogPosition, ResumePoint};
 
 /// The status of a connector that reads change tables, as reported by `outboxd status`.
 pub(crate) struct ChangeTableStatus {
@@ -42,18 +42,18 @@ impl ChangeTableStatus {
             false => None,
         };
         let lag = match (&preflight.start, captured) {
-            (Some(start), Some(_)) => log.lag(*start.get()?).await?,
+            (Some(start), Some(_)) => log.lag(start.get::<ResumePoint>()?.lsn).await?,
             _ => 0,
         };
         let status = ChangeStatus::of_session(&session, preflight).await?;
         let position = status
             .position
             .as_ref()
-            .map(SourcePosition::get)
+            .map(SourcePosition::get::<ResumePoint>)
             .transpose()?;
         Ok(Self {
             instances: session.instances().to_vec(),
-            position: position.copied(),
+            position: position.map(|point| point.lsn),
             captured,
             pending: status.pending.unwrap_or_default(),
             lag,

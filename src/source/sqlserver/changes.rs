@@ -3,36 +3,45 @@
 //! The change tables are queried directly, which requires no privileges on the source tables.
 //!
 //! - `source`, `session`, `position_store` and `stored_tables` implement `source::changes`.
-//! - `offset` converts the position for the offsets topic, which replaces a missing table.
+//! - `resume_point` is the connector's position, and `offset` converts it for the offsets topic.
 //! - `captured` tracks the change tables, and `window` merges their rows.
+//! - `table_changes` follows the outboxes that are captured late or only at times.
 //! - `preflight` runs the checks of `findings`, `access_findings` and `gaps`.
 //! - `takeover` continues from Debezium's offset.
-//! - This file, `access`, `jobs` and `position_table` contain the queries.
+//! - This file, `access`, `commit_time`, `history` and `jobs` contain the queries of the change tables.
+//! - `position_table` and `record_rows` contain those of the position table.
 
 mod access;
 mod access_findings;
 mod captured;
+mod commit_time;
 mod findings;
 mod gaps;
+mod history;
 mod jobs;
 mod offset;
 mod position;
 mod position_store;
 mod position_table;
 mod preflight;
+mod record_rows;
+mod resume_point;
 mod session;
 mod source;
 mod stored_tables;
+mod table_changes;
 mod takeover;
 mod window;
 
 pub use position::{LogPosition, ParseLogPositionError};
 pub use position_table::StoredPosition;
+pub(crate) use resume_point::ResumePoint;
 pub(crate) use session::ChangeTableSession;
 pub(crate) use source::ChangeTableSource;
 
 use tiberius::ToSql;
 
+use self::commit_time::EntryTime;
 use super::queue::{TableUses, describe_change_table};
 use super::{Session, SqlServerError, SqlServerOptions, quoted, row_to_text, select_expression};
 use crate::model::{Column, Relation, RelationId, TableName};
@@ -68,6 +77,18 @@ impl CaptureInstance {
             schema: "cdc".to_owned(),
             name: format!("{}_CT", self.name),
         }
+    }
+
+    /// Returns whether the source table has this name. As in the include list, case does not matter.
+    fn is_of(&self, name: &TableName) -> bool {
+        let normalise = |name: &TableName| name.to_string().to_lowercase();
+        self.table.as_ref().map(normalise) == Some(normalise(name))
+    }
+
+    /// Returns the name of the source table, or that of the instance if the table is not visible.
+    fn describe_table(&self) -> String {
+        let table = self.table.as_ref();
+        table.map_or_else(|| self.name.clone(), TableName::to_string)
     }
 }
 
@@ -112,6 +133,13 @@ pub struct CapturedInsert {
     pub row: StoredRow,
 }
 
+/// A captured insert, with its commit time as the server has recorded it.
+struct TimedInsert {
+    insert: CapturedInsert,
+    /// `None` if the cleanup job has already removed the time.
+    time: Option<EntryTime>,
+}
+
 const INSPECTING: &str = "inspecting the change tables";
 const READING: &str = "reading a change table";
 
@@ -121,6 +149,7 @@ const INSTANCES_SQL: &str = "SELECT object_id, capture_instance, source_object_i
 const CAPTURE_PROGRESS_SQL: &str = "SELECT TOP (1) start_lsn, DATEDIFF(second, tran_end_time, GETDATE()) FROM cdc.lsn_time_mapping ORDER BY start_lsn DESC";
 
 /// A result row with its values as text.
+#[derive(Default)]
 struct TextRow(Vec<Option<String>>);
 
 impl TextRow {
@@ -128,9 +157,12 @@ impl TextRow {
         self.0.get(index)?.as_deref()
     }
 
+    fn optional_number<N: std::str::FromStr>(&self, index: usize) -> Option<N> {
+        self.text(index)?.parse().ok()
+    }
+
     fn number<N: std::str::FromStr + Default>(&self, index: usize) -> N {
-        let number = self.text(index).and_then(|text| text.parse().ok());
-        number.unwrap_or_default()
+        self.optional_number(index).unwrap_or_default()
     }
 
     fn position(&self, index: usize) -> LogPosition {
@@ -179,6 +211,17 @@ impl ChangeLog {
             .map(row_to_text)
             .map(TextRow)
             .collect())
+    }
+
+    /// Returns the first row of a query. If there is none, all values of the result are NULL.
+    async fn query_row(
+        &self,
+        sql: &str,
+        parameters: &[&dyn ToSql],
+    ) -> Result<TextRow, SqlServerError> {
+        let results = self.session.query(INSPECTING, sql, parameters).await?;
+        let row = results.into_iter().flatten().next();
+        Ok(row.map(row_to_text).map(TextRow).unwrap_or_default())
     }
 
     /// Returns whether CDC is enabled for the database.
@@ -261,12 +304,13 @@ impl ChangeLog {
     ) -> Result<Vec<CapturedInsert>, SqlServerError> {
         let columns: Vec<_> = relation.columns.iter().map(Some).collect();
         let batch = self.read_batch(instance, &columns, after, until, limit, usize::MAX);
-        Ok(batch.await?.0)
+        let (changes, _) = batch.await?;
+        Ok(changes.into_iter().map(|change| change.insert).collect())
     }
 
     /// Like [`Self::read_inserts`], but ends with the position that reaches `max_bytes`, and has
     /// NULL for the columns that are `None`. Also returns whether more changes may follow.
-    pub(crate) async fn read_batch(
+    async fn read_batch(
         &self,
         instance: &CaptureInstance,
         columns: &[Option<&Column>],
@@ -274,13 +318,13 @@ impl ChangeLog {
         until: LogPosition,
         max_rows: usize,
         max_bytes: usize,
-    ) -> Result<(Vec<CapturedInsert>, bool), SqlServerError> {
-        const METADATA_COLUMNS: usize = 4;
+    ) -> Result<(Vec<TimedInsert>, bool), SqlServerError> {
+        const METADATA_COLUMNS: usize = 5;
         let columns = columns.iter();
         let columns = columns.map(|column| column.map_or("NULL".to_owned(), select_expression));
         let columns: Vec<String> = columns.collect();
         let sql = format!(
-            "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time)) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), {} FROM {} WHERE __$operation = 2 AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval",
+            "SELECT TOP (@P1) WITH TIES __$start_lsn, __$command_id, __$seqval, (SELECT DATEDIFF_BIG(microsecond, '19700101', tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn = __$start_lsn), DATEPART(TZOFFSET, SYSDATETIMEOFFSET()), {} FROM {} WHERE __$operation = 2 AND __$start_lsn >= CONVERT(binary(10), @P2, 1) AND __$start_lsn <= CONVERT(binary(10), @P3, 1) AND (__$start_lsn > CONVERT(binary(10), @P2, 1) OR __$command_id > @P4 OR __$command_id = @P4 AND __$seqval > CONVERT(binary(10), @P5, 1)) ORDER BY __$start_lsn, __$command_id, __$seqval",
             columns.join(", "),
             quoted(&instance.change_table()),
         );
@@ -297,19 +341,20 @@ impl ChangeLog {
                 command: row.number(1),
                 sequence: row.position(2),
             };
-            let committed = row.number(3);
+            let time = EntryTime::from_row(&row, 3);
+
             row.0.drain(..METADATA_COLUMNS.min(row.0.len()));
             let row = StoredRow::from_texts(row.0);
             let size = row.size();
-            batch.add(
-                place,
-                CapturedInsert {
+            let change = TimedInsert {
+                insert: CapturedInsert {
                     place,
-                    committed,
+                    committed: time.map_or(0, EntryTime::unix_micros),
                     row,
                 },
-                size,
-            );
+                time,
+            };
+            batch.add(place, change, size);
         };
         let parameters: [&dyn ToSql; 5] = [&limit, &from, &until, &after.command, &sequence];
         let result = self
@@ -337,7 +382,10 @@ impl ChangeLog {
             )));
         }
         let (changes, first_discarded) = batch.finish();
-        if changes.iter().any(|change| change.place.commit.is_none()) {
+        if changes
+            .iter()
+            .any(|change| change.insert.place.commit.is_none())
+        {
             return Err(SqlServerError::Protocol {
                 server: self.server().to_owned(),
                 doing: READING,

@@ -20,7 +20,7 @@ pub use changes::{
     CaptureInstance, CaptureProgress, CapturedInsert, ChangeLog, ChangePosition, LogPosition,
     ParseLogPositionError, StoredPosition,
 };
-pub(crate) use changes::{ChangeTableSession, ChangeTableSource};
+pub(crate) use changes::{ChangeTableSession, ChangeTableSource, ResumePoint};
 pub use connection::Session;
 pub use error::SqlServerError;
 pub use options::{ApplicationIntent, Encryption, ServerTrust, SqlServerLogin, SqlServerOptions};

@@ -77,6 +77,18 @@ impl CdcFixture {
         let records = topic::read_until(&self.kafka, &self.topic, |records| records.len() >= count);
         records.iter().map(topic::Record::id).collect()
     }
+
+    /// Runs the connector until it has delivered exactly what was written.
+    pub(super) async fn deliver(&self) {
+        let mut outboxd = self.setup.spawn();
+        assert_eq!(self.wait_for_ids(), self.written);
+        assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+        assert_eq!(
+            topic::count(&self.kafka, &self.topic),
+            self.written.len() as i64
+        );
+        self.mock.assert_no_unknown_statements();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,7 +124,7 @@ async fn copied_file_with_the_same_name_is_reported() {
         let check = fixture.setup.run_command("check", &["--set", name]);
         check.assert_exit(0, &[]);
         assert_eq!(
-            check.stdout.contains("dbo_OutboxMessages"),
+            check.stdout.contains("has read table dbo.OutboxMessages"),
             is_reported,
             "{check}"
         );
@@ -157,49 +169,6 @@ async fn connection_reset_and_deadlock_cause_no_duplicates() {
     .await;
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     assert_eq!(topic::count(&fixture.kafka, &fixture.topic), 30);
-    fixture.mock.assert_no_unknown_statements();
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn audit_recovers_unread_events_removed_by_cdc_cleanup() {
-    let mut fixture = CdcFixture::with_changes();
-    fixture.submit(1..3);
-    let mut outboxd = fixture.setup.spawn();
-    fixture.wait_for_ids();
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    fixture.submit(3..5);
-    fixture.mock.run_cleanup();
-    fixture.setup.worker = Some("producer.linger.ms=1".to_owned());
-    let (code, output) = fixture.setup.run_until_exit();
-    assert_eq!(code, 3, "{output}");
-    let update = "UPDATE [dbo].[outboxd_position] SET commit_lsn = 0x";
-    assert!(output.contains(update), "{output}");
-    let missing = ["were either removed from the change tables"];
-    fixture
-        .setup
-        .run_command("check", &[])
-        .assert_exit(3, &missing);
-
-    let (_, command) = output.split_once("outboxd audit ").expect("a command");
-    let (command, _) = command.split_once(" --send").expect("the --send flag");
-    assert!(command.contains(" --worker /"), "{command}");
-    assert!(command.contains(" --set bootstrap.servers="), "{command}");
-    let quoted: Vec<&str> = command.split('\'').collect();
-    let [_, since, " --until ", until, _] = quoted[..] else {
-        panic!("{command}");
-    };
-    let times = ["--since", since, "--until", until];
-    let dry_run = fixture.setup.run_command("replay", &times);
-    dry_run.assert_exit(0, &["4 events would be sent again", &fixture.written[3]]);
-    let sent = fixture
-        .setup
-        .run_command("audit", &[&times[..], &["--send"]].concat());
-    sent.assert_exit(0, &["missing        2\n", "2 events sent"]);
-    fixture.mock.skip_gap();
-    fixture.submit(5..6);
-    let mut outboxd = fixture.setup.spawn();
-    assert_eq!(fixture.wait_for_ids(), fixture.written);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     fixture.mock.assert_no_unknown_statements();
 }
 
@@ -384,7 +353,7 @@ async fn commands_show_pending_events_and_required_database_setup() {
 async fn disabling_capture_stops_delivery_and_leaves_gap() {
     let mut fixture = CdcFixture::with_changes();
     fixture.submit(1..3);
-    let outboxd = fixture.setup.spawn();
+    let mut outboxd = fixture.setup.spawn();
     fixture.wait_for_ids();
     fixture.mock.drop_instance();
     fixture.submit(3..5);
@@ -395,23 +364,24 @@ async fn disabling_capture_stops_delivery_and_leaves_gap() {
         )
         .await;
     outboxd.wait_for_ready_status(503).await;
-    // The table is recreated, so its id differs from the one in the stored position.
-    if let Some(positions) = &mut fixture.mock.state().cdc.positions {
+    outboxd.stop().await;
+
+    // An earlier release has stored the position, which thus has no names, and the table is recreated.
+    {
+        let cdc = &mut fixture.mock.state().cdc;
+        cdc.records.clear();
+        let positions = cdc.positions.as_mut().unwrap();
         let ((connector, _), position) = positions.pop_first().expect("a position");
         positions.insert((connector, 99), position);
     }
     fixture.mock.add_instance(0, "");
-    outboxd
-        .wait_for_problem(
-            "changes_expired",
-            "written while the table was not being captured",
-        )
-        .await;
-    let sent = fixture.setup.run_command("audit", &["--all", "--send"]);
-    sent.assert_exit(0, &["2 events sent"]);
-    fixture.mock.skip_gap();
+    let gap = fixture.skip_gap("written while the table was not being captured");
+    let audit = fixture
+        .setup
+        .run_command("audit", &["--gap", &gap, "--send"]);
+    audit.assert_exit(1, &["2 events sent"]);
     fixture.submit(5..6);
-    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    fixture.deliver().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -423,17 +393,7 @@ async fn position_from_another_database_is_rejected() {
     fixture.submit(1..3);
     let copied = (("test".to_owned(), 1), 1 << 70);
     fixture.mock.state().cdc.positions = Some([copied].into());
-    let output = fixture.setup.run_command("check", &[]);
-    output.assert_exit(
-        3,
-        &[
-            "was copied from another database",
-            "SET commit_lsn = 0x",
-            "errors: 1",
-        ],
-    );
     assert_eq!(fixture.setup.run_until_exit().0, 3);
-    fixture.mock.skip_gap();
-    let _outboxd = fixture.setup.spawn();
-    assert_eq!(fixture.wait_for_ids(), fixture.written);
+    fixture.skip_gap("the position comes from another database");
+    fixture.deliver().await;
 }

@@ -21,23 +21,11 @@ impl CdcFixture {
     }
 
     fn stored_offset(&self) -> Value {
-        let record = topic::read_all(&self.kafka, &self.offsets_topic())
-            .pop()
+        let mut records = topic::read_all(&self.kafka, &self.offsets_topic()).into_iter();
+        let record = records
+            .rfind(|record| record.key_text() == offset_key())
             .unwrap();
-        assert_eq!(record.key_text(), offset_key());
         serde_json::from_slice(&record.value.unwrap()).unwrap()
-    }
-
-    /// Runs the connector until it has delivered exactly what was written.
-    async fn deliver(&self) {
-        let mut outboxd = self.setup.spawn();
-        assert_eq!(self.wait_for_ids(), self.written);
-        assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-        assert_eq!(
-            topic::count(&self.kafka, &self.topic),
-            self.written.len() as i64
-        );
-        self.mock.assert_no_unknown_statements();
     }
 }
 
@@ -87,31 +75,20 @@ async fn first_start_continues_from_the_offset_of_debezium() {
     let record = BaseRecord::to(&offsets).key(&key).payload(value.as_str());
     topic::write_record(&fixture.kafka, record);
     fixture.written.clear();
+    // Debezium's key has the server's spelling of the database.
+    fixture
+        .setup
+        .set("database.names", &DATABASE.to_uppercase());
     fixture.submit(1..3);
     let adopt = fixture.setup.run_command("adopt", &[]);
     adopt.assert_exit(0, &["in the offsets topic"]);
     assert!(!adopt.stdout.contains("INSERT INTO"), "{adopt}");
     fixture.deliver().await;
-}
 
-#[tokio::test(flavor = "multi_thread")]
-async fn removed_changes_stop_delivery_until_they_are_skipped() {
-    let mut fixture = CdcFixture::without_position_table();
-    fixture.submit(0..2);
-    fixture.deliver().await;
-    fixture.submit(2..4);
-    fixture.mock.run_cleanup();
-    let offset = fixture.stored_offset();
-    let place = offset["commit_lsn"].as_str().unwrap();
-    assert_eq!(fixture.setup.run_until_exit().0, 3);
-    let check = fixture.setup.run_command("check", &[]);
-    check.assert_exit(3, &[&format!("--transaction --position {place}")]);
-
-    let arguments = ["--transaction", "--position", place, "--reason", "test"];
-    let skip = fixture.setup.run_command("skip", &arguments);
-    skip.assert_exit(0, &["--all --send"]);
-    let audit = fixture.setup.run_command("audit", &["--all", "--send"]);
-    audit.assert_exit(0, &["2 events sent"]);
-    fixture.submit(4..5);
-    fixture.deliver().await;
+    let status = fixture.setup.run_command("status", &["--json"]);
+    let status: Value = serde_json::from_str(&status.stdout).unwrap();
+    assert_eq!(
+        fixture.stored_offset()["commit_lsn"],
+        status["captured_lsn"]
+    );
 }

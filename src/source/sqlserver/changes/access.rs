@@ -1,10 +1,10 @@
 //! Queries about the user's access to change tables and their source tables.
 
-use super::{CaptureInstance, ChangeLog, INSPECTING};
+use super::{CaptureInstance, ChangeLog};
 use crate::model::TableName;
 use crate::model::finding::Finding;
 use crate::source::sqlserver::queue::{Restrictions, TableUse, check_policy_visibility};
-use crate::source::sqlserver::{SqlServerError, bracketed, quoted, row_to_text};
+use crate::source::sqlserver::{SqlServerError, bracketed, quoted};
 
 const USER_SQL: &str = "SELECT USER_NAME()";
 const EDITION_SQL: &str = "SELECT CAST(SERVERPROPERTY('EngineEdition') AS int)";
@@ -17,9 +17,8 @@ impl ChangeLog {
         sql: &str,
         parameters: &[&dyn tiberius::ToSql],
     ) -> Result<Option<String>, SqlServerError> {
-        let results = self.session.query(INSPECTING, sql, parameters).await?;
-        let row = results.into_iter().flatten().next().map(row_to_text);
-        Ok(row.and_then(|row| row.into_iter().next()?))
+        let row = self.query_row(sql, parameters).await?;
+        Ok(row.text(0).map(str::to_owned))
     }
 
     /// Returns the name of the database user, which can differ from the login's.

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
 
-use super::{CaptureInstance, ChangeLog, LogPosition};
+use super::{CaptureInstance, ChangeLog, LogPosition, ResumePoint};
 use crate::model::{Column, MatchError, RelationId, TableKind, TableName, TableSelection};
 use crate::source::DatabaseError;
 use crate::source::changes::ChangeContext;
@@ -19,7 +19,14 @@ pub(super) struct CapturedTables {
     /// The capture instances, grouped by source table, with the newest last in each group.
     pub(super) instances: Vec<CaptureInstance>,
     /// The schema of every capture instance; `None` if it does not belong to an outbox.
-    schemas: HashMap<RelationId, Option<Arc<CapturedSchema>>>,
+    schemas: HashMap<SchemaKey, Option<Arc<CapturedSchema>>>,
+}
+
+/// The ID of a change table, and the name of its source table, which decides whether it is an outbox.
+type SchemaKey = (RelationId, Option<TableName>);
+
+fn schema_key(instance: &CaptureInstance) -> SchemaKey {
+    (instance.id, instance.table.clone())
 }
 
 /// The columns of a change table, as they are registered with the connector.
@@ -70,10 +77,10 @@ impl CapturedTables {
         let started: Vec<RelationId> = started.map(|it| it.source).collect();
         // Until the capture job reaches a table's second instance, the first one has all changes.
         instances.retain(|it| !it.start.is_none() || !started.contains(&it.source));
-        self.schemas
-            .retain(|id, _| instances.iter().any(|candidate| candidate.id == *id));
+        let keys = Vec::from_iter(instances.iter().map(schema_key));
+        self.schemas.retain(|key, _| keys.contains(key));
         for instance in &instances {
-            if let Entry::Vacant(entry) = self.schemas.entry(instance.id) {
+            if let Entry::Vacant(entry) = self.schemas.entry(schema_key(instance)) {
                 entry.insert(
                     load_schema(log, instance, selection, context)
                         .await?
@@ -94,7 +101,7 @@ impl CapturedTables {
     }
 
     pub(super) fn schema(&self, instance: &CaptureInstance) -> Option<&Arc<CapturedSchema>> {
-        self.schemas.get(&instance.id)?.as_ref()
+        self.schemas.get(&schema_key(instance))?.as_ref()
     }
 
     /// Returns the definition of each change table.
@@ -114,16 +121,31 @@ impl CapturedTables {
         self.by_table().filter_map(<[_]>::first)
     }
 
+    /// Returns the ID and name of each outbox table.
+    pub(super) fn outboxes(&self) -> Vec<(RelationId, String)> {
+        let identify = |instance: &CaptureInstance| (instance.source, instance.describe_table());
+        self.oldest().map(identify).collect()
+    }
+
+    /// Returns the position from which every change is read, unless there is no change table.
+    pub(super) fn before_oldest_change(&self) -> Option<LogPosition> {
+        let starts = self.instances.iter().map(|instance| instance.start);
+        starts.min().map(LogPosition::previous)
+    }
+
+    /// Returns the position of another program that has read all outboxes up to `lsn`.
+    pub(super) fn assume_read_until(&self, lsn: LogPosition) -> ResumePoint {
+        ResumePoint::of_tables(lsn, self.oldest().map(|instance| instance.source))
+    }
+
     /// Returns the part of the range `(after, until]` to read from each change table.
     pub(super) fn ranges(&self, after: LogPosition, until: LogPosition) -> Vec<LogRange<'_>> {
         let mut ranges = Vec::new();
         for instances in self.by_table() {
             for (index, instance) in instances.iter().enumerate() {
-                let (mut after, mut until) = (after, until);
-                // Earlier changes are read from the older instance.
-                if index > 0 {
-                    after = after.max(instance.start.previous());
-                }
+                // Earlier changes are in the older instance, or the cleanup job is deleting them.
+                let after = after.max(instance.start.previous());
+                let mut until = until;
                 if let Some(newer_instance) = instances.get(index + 1) {
                     until = until.min(newer_instance.start.previous());
                 }

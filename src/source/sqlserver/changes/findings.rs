@@ -61,28 +61,14 @@ pub(super) fn position_table_missing(position_table: &TableName, user: &str) -> 
     )
 }
 
-/// Reports a captured table that shares the connector's position, but is not one of its outboxes.
-pub(super) fn table_left_behind(
-    connector: &str,
-    position_table: Option<&TableName>,
-    instance: &CaptureInstance,
-) -> Finding {
-    let removal = position_table.map(|table| {
-        let id = instance.source.0;
-        format!(
-            "; or, if the table was removed on purpose, delete its row (table_id {id}) from {table}"
-        )
-    });
+/// Reports a table that the position covers, but that is not among the outboxes any more.
+pub(super) fn table_no_longer_read(connector: &str, table: &TableName) -> Finding {
     Finding::warning(
         format!(
-            "A connector named {connector} has read capture instance {}, which this configuration does not select. \
-             Its stored position advances with this connector's, so its events are skipped.",
-            instance.name
+            "A connector named {connector} has read table {table}, which this configuration does not select, or \
+             which is no longer captured. Its undelivered events are not sent."
         ),
-        advice(format!(
-            "give this connector its own name{}",
-            removal.unwrap_or_default()
-        )),
+        advice("if another connector reads that table, give this one its own name"),
     )
 }
 

@@ -19,15 +19,8 @@ impl ChangeLog {
     /// # Errors
     /// Fails if the query fails.
     pub async fn lag(&self, after: LogPosition) -> Result<u64, SqlServerError> {
-        let after = after.literal();
-        let rows = self.session.query(INSPECTING, LAG_SQL, &[&after]).await?;
-        let row = rows
-            .into_iter()
-            .flatten()
-            .map(row_to_text)
-            .map(TextRow)
-            .next();
-        Ok(row.map_or(0, |row| row.number(0)))
+        let row = self.query_row(LAG_SQL, &[&after.literal()]).await?;
+        Ok(row.number(0))
     }
 
     /// Counts the rows inserted after the commit `after`, up to and including the commit `until`.
@@ -46,18 +39,8 @@ impl ChangeLog {
             Self::MAX_COUNT,
             quoted(&instance.change_table()),
         );
-        let (after, until) = (after.literal(), until.literal());
-        let rows = self
-            .session
-            .query(INSPECTING, &sql, &[&after, &until])
-            .await?;
-        let row = rows
-            .into_iter()
-            .flatten()
-            .map(row_to_text)
-            .map(TextRow)
-            .next();
-        Ok(row.map_or(0, |row| row.number(0)))
+        let bounds: [&dyn tiberius::ToSql; 2] = [&after.literal(), &until.literal()];
+        Ok(self.query_row(&sql, &bounds).await?.number(0))
     }
 
     /// Returns the cleanup job's retention period in seconds, or `None` if the user cannot read the

@@ -1,17 +1,19 @@
 //! The position in Kafka Connect's offsets topic, for a connector that has no position table.
 //!
-//! The fields are Debezium's (`SqlServerOffsetContext`). `outboxd_tables` takes the place of the
-//! table's rows: it lists the tables whose changes have been read, as text, because Kafka Connect
-//! accepts only scalar fields.
+//! The fields are Debezium's (`SqlServerOffsetContext`), and two of outboxd's own. `outboxd_tables`
+//! lists the tables whose changes have been read, which is all that earlier releases know, and
+//! `outboxd_position` has the rest of the position. Both are text, because Kafka Connect accepts only
+//! scalar fields.
 
 use serde_json::{Value, json};
 
-use super::{ChangeTableSession, LogPosition, StoredPosition};
+use super::{ChangeTableSession, LogPosition, ResumePoint};
 use crate::model::{ErrorClass, RelationId};
 use crate::source::DatabaseError;
 use crate::source::changes::Result;
 
 const TABLES: &str = "outboxd_tables";
+const DETAILS: &str = "outboxd_position";
 /// The change position that sorts after every change of a commit.
 const LAST_CHANGE: &str = "ffffffff:ffffffff:ffff";
 
@@ -36,24 +38,21 @@ impl LogPosition {
     }
 }
 
-impl ChangeTableSession {
-    /// Records that the position is being stored, and returns its offset.
-    pub(super) fn store_offset(&mut self, position: LogPosition) -> Value {
-        let left_behind = Vec::from_iter(self.instances_left_behind().map(|it| it.source));
-        self.positions.retain(|it| !left_behind.contains(&it.table));
-        let added = self.unregistered_tables(position);
-        self.positions.extend(added);
-        (self.positions.iter_mut()).for_each(|it| it.position = position);
-        let mut offset = position.to_offset();
+impl ResumePoint {
+    pub(super) fn to_offset(&self) -> Value {
+        let ids = Vec::from_iter(self.tables.iter().map(|table| table.id.0.to_string()));
+        let mut offset = self.lsn.to_offset();
         if let Some(fields) = offset.as_object_mut() {
-            let tables = Vec::from_iter(self.positions.iter().map(|it| it.table.0.to_string()));
-            fields.insert(TABLES.to_owned(), tables.join(",").into());
+            fields.insert(TABLES.to_owned(), ids.join(",").into());
+            fields.insert(DETAILS.to_owned(), self.to_details().into());
         }
         offset
     }
+}
 
-    /// Continues from an offset. Debezium is assumed to have read all outboxes.
-    pub(super) fn load_offset(&mut self, offset: &Value) -> Result<LogPosition> {
+impl ChangeTableSession {
+    /// Returns the position of an offset. Debezium is assumed to have read all outboxes.
+    pub(super) fn parse_offset(&self, offset: &Value) -> Result<ResumePoint> {
         let unusable = |reason: &str| {
             let connector = &self.source.connector;
             let message = format!("the stored offset of connector {connector} {reason}");
@@ -68,20 +67,19 @@ impl ChangeTableSession {
                 "belongs to an unfinished snapshot; let Debezium complete it, or give this connector its own name",
             ));
         }
-        let position = change.map_or(commit, |_| commit.previous());
-        let tables: Vec<RelationId> = match offset.get(TABLES).and_then(Value::as_str) {
-            Some(ids) => {
-                let ids = ids
-                    .split_terminator(',')
-                    .map(|id| id.parse().ok().map(RelationId));
-                let ids: Option<_> = ids.collect();
-                ids.ok_or_else(|| unusable("has an invalid list of tables"))?
-            }
-            None => self.tables.oldest().map(|it| it.source).collect(),
+
+        let lsn = change.map_or(commit, |_| commit.previous());
+        let text = |field: &str| offset.get(field)?.as_str();
+        if let Some(point) = text(DETAILS).and_then(|text| ResumePoint::from_details(text, lsn)) {
+            return Ok(point);
+        }
+        let Some(ids) = text(TABLES) else {
+            return Ok(self.tables.assume_read_until(lsn));
         };
-        let rows = tables.into_iter();
-        self.positions = Vec::from_iter(rows.map(|table| StoredPosition { table, position }));
-        self.is_from_offset = true;
-        Ok(position)
+
+        let ids = ids.split_terminator(',');
+        let ids: Option<Vec<_>> = ids.map(|id| id.parse().ok().map(RelationId)).collect();
+        let ids = ids.ok_or_else(|| unusable("has an invalid list of tables"))?;
+        Ok(ResumePoint::of_tables(lsn, ids))
     }
 }

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::source::changes::LogOrder;
-
 /// A position in the SQL Server transaction log (`binary(10)`), such as a commit LSN. Displayed in
 /// Debezium's format: `00000027:00000758:0005`.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,12 +55,6 @@ impl LogPosition {
             .strip_prefix("0x")
             .or_else(|| text.strip_prefix("\\x"))?;
         hex::FromHex::from_hex(digits).ok().map(Self)
-    }
-}
-
-impl LogOrder for LogPosition {
-    fn covers(&self, other: &Self) -> bool {
-        self >= other
     }
 }
 

@@ -1,26 +1,36 @@
 //! The position table as a [`PositionStore`].
 //!
-//! It has a row for each table whose changes are read, which shows later which tables may have
-//! missing events. The session that writes it also holds the connector's lock.
+//! It has a row with the LSN for each table whose changes have been read, which is all that earlier
+//! releases know. The rest of the position is a record beside them (see `record_rows`). The session
+//! that writes the position also holds the connector's lock.
 
 use async_trait::async_trait;
 
-use super::{ChangeTableSession, LogPosition, StoredPosition, access_findings, findings};
+use super::record_rows::{DETAILS, StoredRows};
+use super::{
+    ChangeTableSession, LogPosition, ResumePoint, StoredPosition, access_findings, findings,
+};
 use crate::model::finding::Finding;
-use crate::source::changes::{PositionStore, Result, SourcePosition};
+use crate::source::changes::{PositionStore, Result, SideRecord, SourcePosition};
 
 #[async_trait]
 impl PositionStore for ChangeTableSession {
     async fn load(&mut self, results: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
-        let table = &self.source.position_table;
-        match self.log.positions(table, &self.source.connector).await? {
-            Some(positions) => self.positions = positions,
-            None => {
-                let user = self.log.user_name().await?;
-                results.push(findings::position_table_missing(table, &user));
-            }
-        }
-        Ok(self.stored_position().map(SourcePosition::new))
+        let Some(stored) = self.stored_rows(DETAILS).await? else {
+            let user = self.log.user_name().await?;
+            let table = &self.source.position_table;
+            results.push(findings::position_table_missing(table, &user));
+            return Ok(None);
+        };
+        self.rows = stored.positions;
+        let Some(lsn) = self.newest_row() else {
+            return Ok(None);
+        };
+
+        let details = stored.record.unwrap_or_default();
+        let point = ResumePoint::from_details(&details, lsn)
+            .unwrap_or_else(|| ResumePoint::of_tables(lsn, self.rows.iter().map(|row| row.table)));
+        Ok(Some(SourcePosition::new(point)))
     }
 
     async fn check_writable(&self) -> Result<Option<Finding>> {
@@ -28,49 +38,70 @@ impl PositionStore for ChangeTableSession {
     }
 
     async fn initialise(&mut self, start: &SourcePosition) -> Result<()> {
-        if self.is_from_offset {
-            for row in self.positions.clone() {
-                self.insert(row).await?;
-            }
-            self.is_from_offset = false;
+        if !self.rows.is_empty() {
+            return Ok(());
         }
-        self.register_tables(*start.get()?).await
+
+        // The details have no effect until a row has their LSN.
+        let start: &ResumePoint = start.get()?;
+        self.write_text(DETAILS, &start.to_details()).await?;
+        self.add_missing_rows(start).await
     }
 
     async fn store(&mut self, previous: &SourcePosition, position: &SourcePosition) -> Result<()> {
-        let (table, connector) = (&self.source.position_table, &self.source.connector);
-        let (previous, position) = (*previous.get()?, *position.get()?);
-        self.log.store(table, connector, previous, position).await?;
-        self.register_tables(position).await
+        let previous: &ResumePoint = previous.get()?;
+        let point: &ResumePoint = position.get()?;
+        let table = &self.source.position_table;
+        self.log
+            .store_point(table, &self.source.connector, previous.lsn, point)
+            .await?;
+        self.add_missing_rows(point).await
+    }
+
+    async fn read_record(&self, record: SideRecord) -> Result<Option<String>> {
+        let stored = self.stored_rows(record.name()).await?;
+        Ok(stored.and_then(|stored| stored.record))
+    }
+
+    async fn write_record(&self, record: SideRecord, text: &str) -> Result<()> {
+        self.write_text(record.name(), text).await
     }
 }
 
 impl ChangeTableSession {
-    /// Returns the position that was loaded, or `None` before the first start.
-    pub(crate) fn stored_position(&self) -> Option<LogPosition> {
-        self.positions.iter().map(|stored| stored.position).max()
+    /// Returns the LSN that was loaded from the position table, if it had one.
+    pub(super) fn newest_row(&self) -> Option<LogPosition> {
+        self.rows.iter().map(|row| row.position).max()
     }
 
-    /// Returns a row for each table that has none, although its changes are now being read.
-    pub(super) fn unregistered_tables(&self, position: LogPosition) -> Vec<StoredPosition> {
-        let instances = self.tables.oldest();
-        let read = instances.filter(|it| !it.start.is_none() && it.start <= position.next());
-        let tables = read.map(|instance| instance.source);
-        let new = tables.filter(|table| !self.positions.iter().any(|it| it.table == *table));
-        new.map(|table| StoredPosition { table, position })
-            .collect()
+    async fn stored_rows(&self, record: &str) -> Result<Option<StoredRows>> {
+        let table = &self.source.position_table;
+        let stored = self.log.stored_rows(table, &self.source.connector, record);
+        Ok(stored.await?)
     }
 
-    async fn register_tables(&mut self, position: LogPosition) -> Result<()> {
-        for row in self.unregistered_tables(position) {
-            self.insert(row).await?;
-            self.positions.push(row);
+    async fn write_text(&self, record: &str, text: &str) -> Result<()> {
+        let table = &self.source.position_table;
+        let connector = &self.source.connector;
+        Ok(self
+            .log
+            .write_record(table, connector, record, text)
+            .await?)
+    }
+
+    async fn add_missing_rows(&mut self, point: &ResumePoint) -> Result<()> {
+        let table = &self.source.position_table;
+        let connector = &self.source.connector;
+        for read in point.tables.iter() {
+            if self.rows.iter().all(|row| row.table != read.id) {
+                let row = StoredPosition {
+                    table: read.id,
+                    position: point.lsn,
+                };
+                self.log.insert_position(table, connector, row).await?;
+                self.rows.push(row);
+            }
         }
         Ok(())
-    }
-
-    async fn insert(&self, row: StoredPosition) -> Result<()> {
-        let (table, connector) = (&self.source.position_table, &self.source.connector);
-        Ok(self.log.insert_position(table, connector, row).await?)
     }
 }

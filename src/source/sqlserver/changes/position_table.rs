@@ -5,8 +5,8 @@ use crate::model::{RelationId, TableName};
 use crate::source::sqlserver::{SqlServerError, quoted, row_to_text};
 
 const LOCKING: &str = "acquiring the connector lock";
-const READING: &str = "reading the stored position";
-const STORING: &str = "storing the position";
+pub(super) const READING: &str = "reading the stored position";
+pub(super) const STORING: &str = "storing the position";
 
 /// The stored position of one captured table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,13 +153,22 @@ impl ChangeLog {
         previous: LogPosition,
         position: LogPosition,
     ) -> Result<(), SqlServerError> {
-        let sql = format!(
-            "UPDATE {} SET commit_lsn = CONVERT(binary(10), @P3, 1), stored_at = SYSUTCDATETIME(), committed_at = (SELECT TOP (1) DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn <= CONVERT(binary(10), @P3, 1) ORDER BY start_lsn DESC) WHERE connector = @P1 AND commit_lsn = CONVERT(binary(10), @P2, 1); SELECT @@ROWCOUNT",
-            quoted(position_table)
-        );
+        let sql = update_sql(position_table);
         let (previous, position) = (previous.literal(), position.literal());
         let values: [&dyn tiberius::ToSql; 3] = [&connector, &previous, &position];
-        let response = self.session.query(STORING, &sql, &values).await?;
+        self.update_position(position_table, connector, &sql, &values)
+            .await
+    }
+
+    /// Runs a batch that contains [`update_sql`], and fails if that has found no row.
+    pub(super) async fn update_position(
+        &self,
+        position_table: &TableName,
+        connector: &str,
+        sql: &str,
+        values: &[&dyn tiberius::ToSql],
+    ) -> Result<(), SqlServerError> {
+        let response = self.session.query(STORING, sql, values).await?;
         let response = response
             .into_iter()
             .flatten()
@@ -174,6 +183,14 @@ impl ChangeLog {
             Some(_) => Ok(()),
         }
     }
+}
+
+/// Returns the statements that move connector `@P1` from `@P2` to `@P3`, and count its rows.
+pub(super) fn update_sql(position_table: &TableName) -> String {
+    format!(
+        "UPDATE {} SET commit_lsn = CONVERT(binary(10), @P3, 1), stored_at = SYSUTCDATETIME(), committed_at = (SELECT TOP (1) DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn <= CONVERT(binary(10), @P3, 1) ORDER BY start_lsn DESC) WHERE connector = @P1 AND commit_lsn = CONVERT(binary(10), @P2, 1); SELECT @@ROWCOUNT",
+        quoted(position_table)
+    )
 }
 
 fn lock_name(connector: &str) -> String {

@@ -1,7 +1,6 @@
 //! The checks of the change tables, before and while they are read.
 
-use super::gaps::{check_foreign_position, describe_gap, find_gaps, instances_with_gap};
-use super::{CaptureInstance, ChangeTableSession, LogPosition, access_findings, findings};
+use super::{ChangeTableSession, LogPosition, ResumePoint, access_findings, findings};
 use crate::model::TableName;
 use crate::model::finding::Finding;
 use crate::source::changes::{ChangeContext, Continuity, Inspection, Result};
@@ -27,19 +26,14 @@ impl ChangeTableSession {
                 .await?)
                 .is_none();
         let user = log.user_name().await?;
-        self.all_instances = log.instances().await?;
-        let hidden = access_findings::check_visibility(&self.all_instances, source, &user);
+        let all_instances = log.instances().await?;
+        let hidden = access_findings::check_visibility(&all_instances, source, &user);
         let mut results = Vec::from_iter(hidden);
         let selection = &source.options.tables;
         self.tables.refresh(log, selection, context).await?;
         results.extend(access_findings::check_change_tables(log, &self.tables).await?);
         let instances = &self.tables.instances;
-        // Include and exclude lists are case-insensitive.
-        let normalise = |name: &TableName| name.to_string().to_lowercase();
-        let is_captured = |name: &TableName| {
-            let mut captured = instances.iter().filter_map(|it| it.table.as_ref());
-            captured.any(|it| normalise(it) == normalise(name))
-        };
+        let is_captured = |name: &TableName| instances.iter().any(|instance| instance.is_of(name));
         let named = selection.named_outboxes().unwrap_or_default();
         let missing = named.iter().filter(|name| !is_captured(name));
         results.extend(missing.map(findings::table_not_captured));
@@ -49,6 +43,7 @@ impl ChangeTableSession {
         results.extend(instances.iter().filter_map(findings::check_start_position));
         Ok(Inspection {
             is_disabled: false,
+            bypass: None,
             tables: self.tables.definitions(),
             findings: results,
         })
@@ -57,95 +52,48 @@ impl ChangeTableSession {
     /// Checks the capture job, and that the change tables continue from `stored`.
     pub(super) async fn check_continuity(
         &self,
-        stored: Option<LogPosition>,
-        context: &mut dyn ChangeContext,
+        stored: Option<&ResumePoint>,
     ) -> Result<Continuity> {
         // Read this after the position, because a running instance keeps advancing that.
-        let captured = self.log.capture_progress().await?;
-        let mut results = Continuity::from(Vec::from_iter(findings::check_capture_job(captured)));
-        let Some(position) = stored else {
-            return Ok(results);
-        };
-        let captured = captured.map(|it| it.position);
-        if self.is_from_offset || self.uses_topic {
-            results.gap = describe_gap(&self.tables, &self.positions, position, captured);
-            return Ok(results);
+        let progress = self.log.capture_progress().await?;
+        let mut continuity =
+            Continuity::from(Vec::from_iter(findings::check_capture_job(progress)));
+
+        if let Some(point) = stored {
+            let captured = progress.map(|progress| progress.position);
+            continuity.gap = self.find_gap(point, captured).await?;
+            continuity
+                .findings
+                .extend(self.tables_no_longer_read(point));
         }
-        (results.findings).extend(self.find_gaps(position, context).await?);
-        results.findings.extend(captured.and_then(|captured| {
-            check_foreign_position(&self.source, &self.tables, captured, position, context)
-        }));
-        Ok(results)
+        Ok(continuity)
     }
 
-    async fn find_gaps(
-        &self,
-        position: LogPosition,
-        context: &mut dyn ChangeContext,
-    ) -> Result<Vec<Finding>> {
-        let (log, source, tables) = (&self.log, &self.source, &self.tables);
-        if self.uses_topic {
-            return match instances_with_gap(tables, &self.positions, position).next() {
-                Some(_) => Err(discontinuity().into()),
-                None => Ok(Vec::new()),
-            };
-        }
-        Ok(find_gaps(log, source, tables, &self.positions, position, context).await?)
-    }
-
-    /// Returns the findings that end the reading. Their SQL needs a position table, so without one
-    /// the next attempt reports a gap instead.
-    pub(super) fn interrupt_for(&self, findings: Vec<Finding>) -> Result<Vec<Finding>> {
-        match self.uses_topic && !findings.is_empty() {
-            true => Err(discontinuity().into()),
-            false => Ok(findings),
-        }
-    }
-
-    /// Refreshes the change tables, and reports why reading cannot continue after `position`.
+    /// Refreshes the change tables, and checks that they still continue from `point`.
     ///
     /// # Errors
-    /// Fails if a table is no longer captured, because the position must not advance without it.
-    /// The next attempt reports what is missing.
+    /// Fails with a transient error if they do not, or if the outboxes have changed, because the
+    /// position must not advance before the checks of the next attempt.
     pub(super) async fn refresh(
         &mut self,
-        position: LogPosition,
+        point: &ResumePoint,
+        captured: LogPosition,
         context: &mut dyn ChangeContext,
-    ) -> Result<Vec<Finding>> {
-        let previous = self.tables.instances.clone();
+    ) -> Result<()> {
+        let previous = self.tables.outboxes();
         let selection = &self.source.options.tables;
         self.tables.refresh(&self.log, selection, context).await?;
-        let mut instances = self.tables.instances.iter();
-        if let Some(unstarted) = instances.find_map(findings::check_start_position) {
-            return Ok(vec![unstarted]);
-        }
-        if let Some(dropped) = previous
-            .iter()
-            .find(|it| !self.tables.is_captured(it.source))
-        {
-            let message = format!(
-                "capture instance {} no longer exists, and its table has no other capture instance",
-                dropped.name
-            );
-            return Err(SqlServerError::NotYet(message).into());
-        }
-        self.find_gaps(position, context).await
-    }
 
-    /// Returns the captured tables that another configuration with this connector's name has read.
-    pub(super) fn instances_left_behind(&self) -> impl Iterator<Item = &CaptureInstance> {
-        let tables = &self.tables;
-        let stored = (self.positions.iter()).filter(|it| !tables.is_captured(it.table));
-        stored.filter_map(|stored| {
-            let mut instances = self.all_instances.iter();
-            instances.find(|it| it.source == stored.table && tables.schema(it).is_none())
-        })
-    }
-
-    pub(super) fn tables_left_behind(&self) -> Vec<Finding> {
-        let table = Some(&self.source.position_table).filter(|_| !self.uses_topic);
-        let report = |it| findings::table_left_behind(&self.source.connector, table, it);
-        self.instances_left_behind().map(report).collect()
+        let instances = &self.tables.instances;
+        let has_unstarted = instances.iter().any(|instance| instance.start.is_none());
+        let change = if has_unstarted || self.tables.outboxes() != previous {
+            "the captured outbox tables have changed"
+        } else if (self.find_discontinuity(point, Some(captured)).await?).is_some() {
+            "the change tables do not continue from the position"
+        } else {
+            return Ok(());
+        };
+        Err(SqlServerError::NotYet(format!("{change}; checking them again")).into())
     }
 
     /// Checks the captured tables themselves, which delivery does not read.
@@ -161,9 +109,4 @@ impl ChangeTableSession {
         }
         Ok(results)
     }
-}
-
-fn discontinuity() -> SqlServerError {
-    let message = "the change tables do not continue from the position; checking them again";
-    SqlServerError::NotYet(message.to_owned())
 }

@@ -7,15 +7,15 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep_until};
 
 use super::captured::CapturedTables;
-use super::gaps::{check_foreign_position, instances_with_gap};
 use super::window::ChangeWindow;
 use super::{
-    CaptureInstance, ChangeLog, ChangeTableSource, LogPosition, StoredPosition, access_findings,
+    CaptureInstance, ChangeLog, ChangeTableSource, LogPosition, ResumePoint, StoredPosition,
+    access_findings,
 };
 use crate::model::finding::Finding;
 use crate::model::{CaptureView, scale_interval};
 use crate::source::changes::{
-    Batch, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result,
+    Batch, Change, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result,
     SourcePosition,
 };
 use crate::source::table::FetchSize;
@@ -24,13 +24,11 @@ use crate::source::table::FetchSize;
 pub(crate) struct ChangeTableSession {
     pub(super) source: ChangeTableSource,
     pub(super) log: ChangeLog,
-    /// The capture instances at the inspection, including those of other tables.
-    pub(super) all_instances: Vec<CaptureInstance>,
+    /// The name of the database as the server spells it.
+    database: String,
     pub(super) tables: CapturedTables,
-    /// The rows of the position table as they were loaded or added.
-    pub(super) positions: Vec<StoredPosition>,
-    /// Whether those come from an offset, and are not in the table.
-    pub(super) is_from_offset: bool,
+    /// The connector's rows in the position table, as they were loaded or added.
+    pub(super) rows: Vec<StoredPosition>,
     /// Whether the position belongs in the offsets topic.
     pub(super) uses_topic: bool,
     /// The range of the log that is being read.
@@ -42,10 +40,10 @@ pub(crate) struct ChangeTableSession {
 }
 
 /// The state between two windows of a session that follows the capture job.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 struct Follower {
     /// The end of the last window.
-    position: LogPosition,
+    position: ResumePoint,
     max_bytes: usize,
     /// The time of the next query for the capture job's progress.
     next_poll: Instant,
@@ -53,13 +51,13 @@ struct Follower {
 
 impl ChangeTableSession {
     pub(crate) async fn connect(source: ChangeTableSource) -> Result<Self> {
+        let log = ChangeLog::connect(&source.options).await?;
         Ok(Self {
-            log: ChangeLog::connect(&source.options).await?,
+            database: log.canonical_name().await?,
+            log,
             source,
-            all_instances: Vec::new(),
             tables: CapturedTables::default(),
-            positions: Vec::new(),
-            is_from_offset: false,
+            rows: Vec::new(),
             uses_topic: false,
             window: None,
             follower: None,
@@ -82,35 +80,53 @@ impl ChangeTableSession {
     }
 
     /// Returns the newest captured commit, if any.
-    async fn newest(&self) -> Result<Option<LogPosition>> {
+    pub(super) async fn newest(&self) -> Result<Option<LogPosition>> {
         Ok(self.log.capture_progress().await?.map(|it| it.position))
     }
 
+    /// Returns the position that any instance has stored in the position table. A missing table is
+    /// queried only once, because the client logs each failure.
+    async fn position_in_table(&mut self) -> Result<Option<LogPosition>> {
+        if self.uses_topic {
+            return Ok(None);
+        }
+        let table = &self.source.position_table;
+        let rows = self.log.positions(table, &self.source.connector).await?;
+        self.uses_topic = self.source.may_use_topic && rows.is_none();
+        Ok(rows.iter().flatten().map(|row| row.position).max())
+    }
+
     /// Opens a window on everything that has been captured since the last one. Returns the
-    /// findings that prevent this.
-    async fn poll(
-        &mut self,
-        follower: Follower,
-        context: &mut dyn ChangeContext,
-    ) -> Result<Vec<Finding>> {
-        let after = follower.position;
-        let Some(until) = self.newest().await? else {
-            return Ok(Vec::new());
+    /// warnings and suspicions that precede its changes.
+    async fn poll(&mut self, follower: Follower, context: &mut dyn ChangeContext) -> Result<Batch> {
+        let after = &follower.position;
+        let Some(newest) = self.newest().await?.filter(|newest| *newest != after.lsn) else {
+            return Ok(Batch::default());
         };
-        if until <= after {
-            let foreign = check_foreign_position(&self.source, &self.tables, until, after, context);
-            return self.interrupt_for(Vec::from_iter(foreign));
+        self.refresh(after, newest, context).await?;
+        if newest < after.lsn {
+            return Ok(Batch::default());
         }
-        let findings = self.refresh(after, context).await?;
-        if findings.is_empty() {
-            let window = ChangeWindow::new(&self.tables, after, until, follower.max_bytes);
-            self.window = Some(window);
-            self.follower = Some(Follower {
-                position: until,
-                ..follower
-            });
-        }
-        Ok(findings)
+
+        let until = ResumePoint {
+            tables: self.tables_after(after),
+            skipped_gaps: after.skipped_gaps,
+            ..self.log.point_at(newest).await?
+        };
+        let window = ChangeWindow::new(&self.tables, after.lsn, until.clone(), follower.max_bytes);
+        let suspicions = self.suspect_new_tables(after).into_iter().map(Box::new);
+        let preface = Batch {
+            changes: suspicions.map(Change::Suspicion).collect(),
+            findings: self.tables_no_longer_read(after),
+            has_more: false,
+        };
+
+        self.window = Some(window);
+        self.follower = Some(Follower {
+            position: until,
+            ..follower
+        });
+        Ok(preface)
     }
 }
 
@@ -132,35 +148,40 @@ impl ChangeSession for ChangeTableSession {
     }
 
     fn encode_offset(&mut self, position: &SourcePosition) -> Result<Value> {
-        Ok(self.store_offset(*position.get()?))
+        Ok(position.get::<ResumePoint>()?.to_offset())
     }
 
     async fn decode_offset(&mut self, offset: &Value) -> Result<SourcePosition> {
-        self.load_offset(offset).map(SourcePosition::new)
+        self.parse_offset(offset).map(SourcePosition::new)
+    }
+
+    fn debezium_partition(&self) -> Option<Vec<(&'static str, String)>> {
+        let is_respelled = self.database != self.source.options.database;
+        is_respelled.then(|| vec![("database", self.database.clone())])
     }
 
     async fn check_position(
         &self,
         stored: Option<&SourcePosition>,
-        context: &mut dyn ChangeContext,
+        _context: &mut dyn ChangeContext,
     ) -> Result<Continuity> {
         let stored = stored.map(SourcePosition::get).transpose()?;
-        self.check_continuity(stored.copied(), context).await
+        self.check_continuity(stored).await
     }
 
     async fn first_position(&self) -> Result<Option<SourcePosition>> {
-        let starts = self.tables.instances.iter().map(|instance| instance.start);
-        let oldest = starts.min().map(LogPosition::previous);
-        let first = match self.source.starts_at_oldest {
-            true => oldest,
-            // A change table can start after everything that has been captured so far.
-            false => oldest.max(self.newest().await?),
-        };
-        Ok(first.filter(|it| !it.is_none()).map(SourcePosition::new))
-    }
+        let oldest = self.tables.before_oldest_change().unwrap_or_default();
+        let mut first = ResumePoint::at(oldest);
 
-    fn warnings(&self) -> Vec<Finding> {
-        self.tables_left_behind()
+        // A change table can start after everything that has been captured so far.
+        if !self.source.starts_at_oldest
+            && let Some(newest) = self.newest().await?.filter(|newest| *newest > oldest)
+        {
+            first = self.log.point_at(newest).await?;
+        }
+
+        first.tables = self.tables_after(&first);
+        Ok((!first.lsn.is_none()).then(|| SourcePosition::new(first)))
     }
 
     async fn check_environment(&self) -> Result<Vec<Finding>> {
@@ -192,7 +213,7 @@ impl ChangeSession for ChangeTableSession {
     async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()> {
         self.window = None;
         self.follower = Some(Follower {
-            position: *after.get()?,
+            position: after.get::<ResumePoint>()?.clone(),
             max_bytes,
             next_poll: Instant::now(),
         });
@@ -200,36 +221,50 @@ impl ChangeSession for ChangeTableSession {
     }
 
     async fn scan(&mut self, after: Option<&SourcePosition>) -> Result<()> {
-        let after = after.map(SourcePosition::get).transpose()?;
-        let (after, newest) = (after.copied().unwrap_or_default(), self.newest().await?);
+        let after = after.map(lsn_of).transpose()?.unwrap_or_default();
+        let until = self.newest().await?.filter(|newest| *newest > after);
         let open = |until| ChangeWindow::new(&self.tables, after, until, FetchSize::MAX_BYTES);
-        self.window = newest.filter(|until| *until > after).map(open);
+        self.window = until.map(ResumePoint::at).map(open);
         self.follower = None;
         Ok(())
     }
 
     async fn readable(&mut self) {
-        if let (None, Some(follower)) = (&self.window, self.follower) {
+        if let (None, Some(follower)) = (&self.window, &self.follower) {
             sleep_until(follower.next_poll).await;
         }
     }
 
     async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
-        let mut findings = Vec::new();
-        if let (None, Some(follower)) = (&self.window, self.follower) {
-            findings = self.poll(follower, context).await?;
+        let mut batch = Batch::default();
+        if let (None, Some(follower)) = (&self.window, self.follower.clone()) {
+            batch = self.poll(follower, context).await?;
         }
-        let batch = match &mut self.window {
-            Some(window) => window.read(&self.log).await?,
-            None => Batch::default(),
-        };
+        if let Some(window) = &mut self.window {
+            window.read_into(&mut batch, &self.log).await?;
+        }
+
         if !batch.has_more {
             self.window = None;
         }
         if let Some(follower) = &mut self.follower {
             follower.next_poll = Instant::now() + scale_interval(self.source.poll_interval);
         }
-        Ok(Batch { findings, ..batch })
+        Ok(batch)
+    }
+
+    fn limit_batches(&mut self, max_bytes: usize) {
+        if let Some(follower) = &mut self.follower {
+            follower.max_bytes = max_bytes;
+        }
+    }
+
+    /// Each query has been read to its end, so the server never waits for this session.
+    fn stop_reading(&self) {}
+
+    /// A missing outbox is an error.
+    fn has_outbox(&self) -> bool {
+        true
     }
 
     async fn measure(&mut self, stored: Option<&SourcePosition>) -> Result<Option<CaptureView>> {
@@ -239,11 +274,8 @@ impl ChangeSession for ChangeTableSession {
         let age = u64::try_from(progress.age).unwrap_or_default();
         let previous = self.measured.replace(progress.position);
         let has_advanced = previous.is_some_and(|previous| previous != progress.position);
-        let (table, connector) = (&self.source.position_table, &self.source.connector);
-        let positions = self.log.positions(table, connector).await?;
-        self.positions = positions.unwrap_or_default();
-        let stored = stored.map(SourcePosition::get).transpose()?;
-        let lag = match self.stored_position().or(stored.copied()) {
+        let in_table = self.position_in_table().await?;
+        let lag = match in_table.or(stored.map(lsn_of).transpose()?) {
             Some(position) => self.log.lag(position).await?,
             None => 0,
         };
@@ -256,7 +288,8 @@ impl ChangeSession for ChangeTableSession {
     }
 
     async fn count_pending(&self, after: &SourcePosition) -> Result<Option<u64>> {
-        let (after, mut count) = (*after.get()?, 0);
+        let after = lsn_of(after)?;
+        let mut count = 0;
         if let Some(until) = self.newest().await? {
             for range in self.tables.ranges(after, until) {
                 count += self
@@ -266,14 +299,6 @@ impl ChangeSession for ChangeTableSession {
             }
         }
         Ok(Some(count.min(ChangeLog::MAX_COUNT)))
-    }
-
-    fn position_after_gaps(&self, position: &SourcePosition) -> Result<SourcePosition> {
-        // Recovery from a gap resumes after the gap, for all tables.
-        let position = *position.get()?;
-        let instances = instances_with_gap(&self.tables, &self.positions, position);
-        let end = instances.map(|instance| instance.start.previous()).max();
-        Ok(SourcePosition::new(end.unwrap_or(position)))
     }
 
     /// The boundary is the midpoint of the period that the change tables cover, so that clock skew
@@ -288,4 +313,8 @@ impl ChangeSession for ChangeTableSession {
         let age = Duration::from_secs(progress.age.max(0).unsigned_abs() + span / 2);
         Ok(Some(now.checked_sub(age).unwrap_or(SystemTime::UNIX_EPOCH)))
     }
+}
+
+fn lsn_of(position: &SourcePosition) -> Result<LogPosition> {
+    Ok(position.get::<ResumePoint>()?.lsn)
 }

@@ -10,7 +10,7 @@ use super::stored_tables::SourceTables;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{ErrorClass, TableName};
 use crate::source::SourceOrigin;
-use crate::source::changes::{ChangeSession, ChangeSource, Result, StoredTables};
+use crate::source::changes::{ChangeSession, ChangeSource, EarlierRows, Result, StoredTables};
 use crate::source::poll::interface::PollSource;
 use crate::source::sqlserver::SqlServerOptions;
 
@@ -40,6 +40,14 @@ impl ChangeSource for ChangeTableSource {
 
     fn describe_retention(&self) -> &'static str {
         "Changes remain in their change tables until the cleanup job removes them"
+    }
+
+    fn earlier_rows(&self) -> EarlierRows {
+        if self.starts_at_oldest {
+            EarlierRows::Audited
+        } else {
+            EarlierRows::LeftOut
+        }
     }
 
     async fn connect(&self) -> Result<Box<dyn ChangeSession>> {

@@ -1,9 +1,11 @@
 //! Reading of the captured tables themselves, instead of their change tables.
 
 use async_trait::async_trait;
+use tokio::sync::OnceCell;
 
-use crate::model::TableSelection;
-use crate::source::changes::{Result, RowOrder, StoredTables};
+use super::ChangeLog;
+use crate::model::TableName;
+use crate::source::changes::{Deletions, Result, RowOrder, StoredTables};
 use crate::source::poll::{Keep, QueueColumns, QueueOptions};
 use crate::source::sqlserver::queue::TableUse;
 use crate::source::sqlserver::{Database, RowReader, SqlServerOptions};
@@ -11,22 +13,38 @@ use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 
 pub(super) struct SourceTables {
     database: Database,
-    selection: TableSelection,
+    options: SqlServerOptions,
+    /// A second connection, which only the audit of a gap needs.
+    log: OnceCell<ChangeLog>,
 }
 
 impl SourceTables {
     pub(super) async fn connect(options: &SqlServerOptions) -> Result<Self> {
         Ok(Self {
             database: Database::connect(options).await?,
-            selection: options.tables.clone(),
+            options: options.clone(),
+            log: OnceCell::new(),
         })
+    }
+
+    async fn log(&self) -> Result<&ChangeLog> {
+        let connect = || ChangeLog::connect(&self.options);
+        Ok(self.log.get_or_try_init(connect).await?)
     }
 }
 
 #[async_trait]
 impl StoredTables for SourceTables {
     async fn list(&self) -> Result<Vec<OutboxFacts>> {
-        Ok(self.database.outboxes(&self.selection).await?.tables)
+        Ok(self.database.outboxes(&self.options.tables).await?.tables)
+    }
+
+    async fn size(&self, table: &TableName) -> Result<u64> {
+        Ok(self.log().await?.storage(table).await?.bytes)
+    }
+
+    async fn deletions(&self, table: &TableName) -> Result<Deletions> {
+        Ok(self.log().await?.deletions(table).await?)
     }
 
     async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<RowOrder>> {

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::captured::{CapturedSchema, CapturedTables};
-use super::{CaptureInstance, CapturedInsert, ChangeLog, ChangePosition, LogPosition};
+use super::commit_time::EntryTime;
+use super::{CaptureInstance, ChangeLog, ChangePosition, LogPosition, ResumePoint, TimedInsert};
 use crate::model::{RelationId, Timestamp};
 use crate::source::changes::{Batch, Change, SourcePosition};
 use crate::source::sqlserver::SqlServerError;
@@ -14,9 +15,9 @@ use crate::source::table::FetchSize;
 /// log order. Only a few changes are in memory at a time.
 pub(super) struct ChangeWindow {
     cursors: Vec<TableCursor>,
-    until: LogPosition,
-    /// The commit of the transaction that has begun but not ended.
-    open_commit: Option<LogPosition>,
+    until: ResumePoint,
+    /// The position after the transaction that has begun but not ended.
+    open_commit: Option<ResumePoint>,
 }
 
 /// A cursor over one change table's part of the window.
@@ -27,7 +28,7 @@ struct TableCursor {
     fetched_position: ChangePosition,
     until: LogPosition,
     /// Changes that have been fetched but not yet consumed.
-    changes: VecDeque<CapturedInsert>,
+    changes: VecDeque<TimedInsert>,
     fetch_size: FetchSize,
     /// Whether there is nothing more to fetch.
     is_done: bool,
@@ -38,10 +39,10 @@ impl ChangeWindow {
     pub(super) fn new(
         tables: &CapturedTables,
         after: LogPosition,
-        until: LogPosition,
+        until: ResumePoint,
         max_bytes: usize,
     ) -> Self {
-        let ranges = tables.ranges(after, until);
+        let ranges = tables.ranges(after, until.lsn);
         let max_bytes = max_bytes / ranges.len().max(1);
         let cursors = ranges.into_iter().filter_map(|range| {
             Some(TableCursor {
@@ -61,30 +62,41 @@ impl ChangeWindow {
         }
     }
 
-    /// Fetches changes, and returns those that can be merged without another query.
-    pub(super) async fn read(&mut self, log: &ChangeLog) -> Result<Batch, SqlServerError> {
+    /// Fetches changes, and appends those that can be merged without another query.
+    pub(super) async fn read_into(
+        &mut self,
+        batch: &mut Batch,
+        log: &ChangeLog,
+    ) -> Result<(), SqlServerError> {
         self.fetch(log).await?;
         let end = |position| Change::End(SourcePosition::new(position));
-        let mut batch = Batch::default();
+
         while let Some((relation, change)) = self.pop() {
-            let commit = change.place.commit;
-            if self.open_commit != Some(commit) {
-                batch
-                    .changes
-                    .extend(self.open_commit.replace(commit).map(end));
+            let insert = change.insert;
+            let commit = insert.place.commit;
+            if self.open_commit.as_ref().map(|open| open.lsn) != Some(commit) {
+                let after_commit = ResumePoint {
+                    lsn: commit,
+                    last_commit: change.time.map(EntryTime::to_commit_time),
+                    since: change.time.map(EntryTime::earliest),
+                    ..self.until.clone()
+                };
+                let finished = self.open_commit.replace(after_commit);
+                batch.changes.extend(finished.map(end));
                 batch.changes.push(Change::Begin {
-                    position: SourcePosition::new(commit),
-                    committed: Timestamp::from_unix_micros(change.committed),
+                    position: SourcePosition::new(ResumePoint::at(commit)),
+                    committed: Timestamp::from_unix_micros(insert.committed),
                 });
             }
-            batch.changes.push(Change::Insert(relation, change.row));
+            batch.changes.push(Change::Insert(relation, insert.row));
         }
+
         batch.has_more = self.needs_fetch();
         if !batch.has_more {
             batch.changes.extend(self.open_commit.take().map(end));
-            batch.changes.push(end(self.until));
+            batch.changes.push(end(self.until.clone()));
         }
-        Ok(batch)
+        Ok(())
     }
 
     /// Returns whether the next change requires a query to the server.
@@ -102,13 +114,14 @@ impl ChangeWindow {
     }
 
     /// Returns the next change and the ID of its change table, unless that requires a query.
-    pub(super) fn pop(&mut self) -> Option<(RelationId, CapturedInsert)> {
+    pub(super) fn pop(&mut self) -> Option<(RelationId, TimedInsert)> {
         if self.needs_fetch() {
             return None;
         }
         let cursors = self.cursors.iter_mut();
         let cursors = cursors.filter(|cursor| !cursor.changes.is_empty());
-        let first = cursors.min_by_key(|cursor| cursor.changes.front().map(|it| it.place))?;
+        let first =
+            cursors.min_by_key(|cursor| cursor.changes.front().map(|next| next.insert.place))?;
         Some((first.instance.id, first.changes.pop_front()?))
     }
 }
@@ -159,9 +172,9 @@ impl TableCursor {
         self.check_not_cleaned_up(log).await?;
         self.is_done = !has_more;
         self.fetch_size
-            .learn(changes.iter().map(|change| &change.row));
+            .learn(changes.iter().map(|change| &change.insert.row));
         if let Some(last) = changes.last() {
-            self.fetched_position = last.place;
+            self.fetched_position = last.insert.place;
         }
         self.changes = changes.into();
         Ok(())

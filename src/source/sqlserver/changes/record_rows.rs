@@ -1,0 +1,153 @@
+//! Texts that are stored in further rows of the position table.
+//!
+//! The table has no column for text, and the user may not delete from it. A text is therefore split
+//! into pieces, which follow a key in the `connector` column and are numbered by `table_id`. If it
+//! becomes shorter, the surplus rows keep only the key. The text is in Base64, so that no collation
+//! can affect the search for the key.
+//!
+//! A write is one batch that locks the small table, so no client can keep it locked, and a reader
+//! never sees half of it.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use openssl::sha::sha256;
+
+use super::position_table::{READING, STORING, update_sql};
+use super::{ChangeLog, LogPosition, ResumePoint, StoredPosition, TextRow};
+use crate::model::{RelationId, TableName};
+use crate::source::sqlserver::{SqlServerError, quoted, row_to_text};
+
+/// The name of the record with the [details](ResumePoint::to_details) of the position.
+pub(super) const DETAILS: &str = "position";
+/// The characters that fit into `connector nvarchar(200)` after the longest key.
+const PIECE_LENGTH: usize = 160;
+
+/// A connector's rows in the position table, and one of its records, at the same moment.
+#[derive(Default)]
+pub(super) struct StoredRows {
+    pub(super) positions: Vec<StoredPosition>,
+    pub(super) record: Option<String>,
+}
+
+/// Returns the start of the `connector` value of a record's rows. The hash is that of `HASHBYTES`
+/// for an `nvarchar`, so that an operator can find the rows.
+fn record_key(connector: &str, record: &str) -> String {
+    let name = Vec::from_iter(connector.encode_utf16().flat_map(u16::to_le_bytes));
+    let [a, b, c, d, e, f, g, h, ..] = sha256(&name);
+    let hash = hex::encode_upper([a, b, c, d, e, f, g, h]);
+    format!("outboxd:{hash}:{record}:")
+}
+
+/// Returns the statements that write a record. `key` and `text` are the names of parameters.
+fn write_sql(table: &TableName, key: &str, text: &str) -> String {
+    let table = quoted(table);
+    format!(
+        "UPDATE {table} WITH (TABLOCKX) SET connector = {key} + SUBSTRING({text}, table_id * {PIECE_LENGTH} + 1, {PIECE_LENGTH}), stored_at = SYSUTCDATETIME() WHERE connector LIKE {key} + N'%'; \
+         DECLARE @n int = @@ROWCOUNT; \
+         WHILE @n * {PIECE_LENGTH} <= LEN({text}) BEGIN \
+         INSERT INTO {table} (connector, table_id, commit_lsn) VALUES ({key} + SUBSTRING({text}, @n * {PIECE_LENGTH} + 1, {PIECE_LENGTH}), @n, 0x00); \
+         SET @n = @n + 1; END"
+    )
+}
+
+impl ChangeLog {
+    /// Returns a connector's positions and one of its records, or `None` if the table is missing.
+    pub(super) async fn stored_rows(
+        &self,
+        table: &TableName,
+        connector: &str,
+        record: &str,
+    ) -> Result<Option<StoredRows>, SqlServerError> {
+        let sql = format!(
+            "SELECT connector, table_id, commit_lsn FROM {} WITH (TABLOCK) WHERE connector = @P1 OR connector LIKE @P2 + N'%' ORDER BY table_id",
+            quoted(table)
+        );
+        let key = record_key(connector, record);
+        let response = match self.session.query(READING, &sql, &[&connector, &key]).await {
+            Err(error) if error.number() == Some(208) => return Ok(None),
+            response => response?,
+        };
+
+        let mut positions = Vec::new();
+        let mut encoded: Option<String> = None;
+        for row in response.into_iter().flatten().map(row_to_text).map(TextRow) {
+            match row.text(0).and_then(|value| value.strip_prefix(&key)) {
+                Some(piece) => encoded.get_or_insert_default().push_str(piece),
+                None => positions.push(StoredPosition {
+                    table: RelationId(row.number(1)),
+                    position: row.position(2),
+                }),
+            }
+        }
+
+        let decode = |encoded: String| {
+            let bytes = STANDARD.decode(encoded).ok();
+            let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+            text.ok_or_else(|| {
+                SqlServerError::Unusable(format!(
+                    "the rows of {table} whose connector starts with {key} have been altered; restore them, or \
+                     delete them to forget what they record"
+                ))
+            })
+        };
+        let record = encoded.map(decode).transpose()?;
+        Ok(Some(StoredRows { positions, record }))
+    }
+
+    /// Creates or replaces a record.
+    pub(super) async fn write_record(
+        &self,
+        table: &TableName,
+        connector: &str,
+        record: &str,
+        text: &str,
+    ) -> Result<(), SqlServerError> {
+        let write = write_sql(table, "@P1", "@P2");
+        let sql = format!("BEGIN TRANSACTION; {write}; COMMIT TRANSACTION");
+        let key = record_key(connector, record);
+        let text = STANDARD.encode(text);
+        self.session.query(STORING, &sql, &[&key, &text]).await?;
+        Ok(())
+    }
+
+    /// Like [`Self::store`], and writes the position's details in the same transaction.
+    pub(super) async fn store_point(
+        &self,
+        table: &TableName,
+        connector: &str,
+        previous: LogPosition,
+        point: &ResumePoint,
+    ) -> Result<(), SqlServerError> {
+        // The table lock comes first: two connectors that held row locks would wait for each other.
+        let write = write_sql(table, "@P4", "@P5");
+        let update = update_sql(table);
+        let sql = format!("BEGIN TRANSACTION; {write}; {update}; COMMIT TRANSACTION");
+
+        let previous = previous.literal();
+        let position = point.lsn.literal();
+        let key = record_key(connector, DETAILS);
+        let details = STANDARD.encode(point.to_details());
+        let values: [&dyn tiberius::ToSql; 5] = [&connector, &previous, &position, &key, &details];
+        self.update_position(table, connector, &sql, &values).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::changes::SideRecord;
+
+    /// The key is stored, and the manual computes it in T-SQL.
+    #[test]
+    fn key_has_the_hash_of_the_name_in_utf16_and_leaves_room_for_a_piece() {
+        assert_eq!(
+            record_key("größe", "gaps"),
+            "outboxd:59480A15AD870FA2:gaps:"
+        );
+
+        let records = [SideRecord::Ledger, SideRecord::Closures].map(SideRecord::name);
+        for record in records.into_iter().chain([DETAILS]) {
+            assert!(record_key("claims", record).len() + PIECE_LENGTH <= 200);
+        }
+    }
+}

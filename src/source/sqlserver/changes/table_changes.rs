@@ -1,0 +1,76 @@
+//! The outboxes that come and go although the settings stay the same.
+//!
+//! The shared layer opens a gap when the settings select other tables. But a table that a pattern
+//! matches is read only while it is captured, which can begin late, end, and begin again.
+
+use std::sync::Arc;
+
+use super::resume_point::ReadTable;
+use super::{CaptureInstance, ChangeTableSession, ResumePoint, findings};
+use crate::model::TableKind;
+use crate::model::finding::Finding;
+use crate::source::changes::Suspicion;
+
+/// The number of tables that are remembered after they have stopped being captured.
+const MAX_ABSENT: usize = 100;
+
+impl ChangeTableSession {
+    /// Returns the tables of a position that follows `point`: the current outboxes, and those that the
+    /// settings would select if they were still captured.
+    pub(super) fn tables_after(&self, point: &ResumePoint) -> Arc<[ReadTable]> {
+        let selection = &self.source.options.tables;
+        let is_selected = |read: &&ReadTable| {
+            let kind = read.name.as_ref().map(|name| selection.kind_by_name(name));
+            kind.is_some_and(|kind| !matches!(kind, Ok(TableKind::Foreign)))
+        };
+        let absent = self.missing_tables(point).filter(is_selected);
+        let absent = absent.take(MAX_ABSENT).map(|read| ReadTable {
+            is_absent: true,
+            ..read.clone()
+        });
+
+        let current = self.tables.oldest().map(ReadTable::of);
+        current.chain(absent).collect()
+    }
+
+    /// Warns about the tables that were read up to `point`, but will not be read after it.
+    pub(super) fn tables_no_longer_read(&self, point: &ResumePoint) -> Vec<Finding> {
+        let missing = self.missing_tables(point).filter(|read| !read.is_absent);
+        let names = missing.filter_map(|read| read.name.as_ref());
+        let warn = |name| findings::table_no_longer_read(&self.source.connector, name);
+        names.map(warn).collect()
+    }
+
+    /// Asks for an audit of each outbox that a pattern has found after `point`, if its earlier rows
+    /// are wanted.
+    pub(super) fn suspect_new_tables(&self, point: &ResumePoint) -> Vec<Suspicion> {
+        if !self.source.starts_at_oldest {
+            return Vec::new();
+        }
+
+        // A table that is listed by its name can be new only because the settings have changed.
+        let named = self.source.options.tables.named_outboxes();
+        let named = named.unwrap_or_default();
+        let is_new = |instance: &&CaptureInstance| {
+            let mut names = named.iter();
+            point.table(instance.source).is_none() && !names.any(|name| instance.is_of(name))
+        };
+        let suspect = |instance: &CaptureInstance| Suspicion {
+            cause: format!(
+                "{} may have had events before it was captured",
+                instance.describe_table()
+            ),
+            since: None,
+            table: instance.table.clone(),
+        };
+        self.tables.oldest().filter(is_new).map(suspect).collect()
+    }
+
+    /// Returns the tables of `point` whose ID and name no current outbox has.
+    fn missing_tables<'p>(&self, point: &'p ResumePoint) -> impl Iterator<Item = &'p ReadTable> {
+        point.tables.iter().filter(|read| {
+            let mut outboxes = self.tables.oldest();
+            !outboxes.any(|instance| read.id == instance.source || read.has_name_of(instance))
+        })
+    }
+}
