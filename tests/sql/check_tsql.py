@@ -25,11 +25,12 @@ def read_collected(directory: Path) -> dict[str, int | None]:
 
 
 def read_shipped() -> list[str]:
-    """Returns the scripts, and the statements of the runbook for change tables."""
+    """Returns the scripts, and the statements of the manual for change tables."""
     sections = (ROOT / "docs/runbooks/behind.md").read_text().split("\n## ")
     runbook = "".join(it for it in sections if not it.startswith("The binlog"))
+    manual = (ROOT / "docs/sources/sqlserver.md").read_text()
     scripts = [path.read_text() for path in sorted(ROOT.glob("sql/sqlserver/*.sql"))]
-    return scripts + re.findall(r"```sql\n(.*?)```", runbook, re.DOTALL)
+    return scripts + re.findall(r"```sql\n(.*?)```", runbook + manual, re.DOTALL)
 
 
 def to_shape(batch: str) -> str:
