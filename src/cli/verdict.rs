@@ -171,7 +171,7 @@ impl CommandVerdict {
     pub(super) fn headline(&self) -> String {
         let problem = self.most_urgent().map(|problem| match problem.severity {
             ProblemSeverity::Info => problem.cause.clone(),
-            _ if problem.runbook == "README" => {
+            _ if Cause::find(&problem.cause).is_some_and(|cause| cause.runbook().is_none()) => {
                 format!("{} (see `outboxd runbook`)", problem.cause)
             }
             _ => Runbook::append_reference(&problem.cause, &problem.runbook),

@@ -62,6 +62,7 @@ impl Finding {
         Self::with_fix(Severity::Unknown, message, fix)
     }
 
+    #[cfg(test)]
     pub(crate) fn is_unknown(&self) -> bool {
         self.severity == Severity::Unknown
     }

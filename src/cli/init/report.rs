@@ -10,8 +10,7 @@ use crate::config::Connector;
 use crate::driver;
 use crate::infer::setting::Setting;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{TableName, list_names, shell_word};
-use crate::relay::BacklogReport;
+use crate::model::{Cause, TableName, list_names, shell_word};
 
 pub(super) struct Report<'a> {
     file: &'a Path,
@@ -45,7 +44,7 @@ impl Report<'_> {
     pub(super) async fn finish(&self, config: &Connector, draft: &ConfigDraft) -> Exit {
         let mut findings = Box::pin(driver::check_connector(config, &Terminal)).await;
         // The backlog is still the old worker's, and its size has been shown.
-        findings.retain(|finding| !BacklogReport::is_lateness(finding));
+        findings.retain(|finding| finding.cause != Some(Cause::RowsLate));
         self.print_problems(&findings, &self.switch_steps(draft))
     }
 

@@ -15,9 +15,6 @@ use crate::source::poll::{Backlog, StrandedRows, StrandedScan, TableMapping};
 /// The time for which a command searches a table for stranded rows.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
 
-const LATE_ADVICE: &str =
-    "start outboxd if it is not running; otherwise see outboxd runbook polling-behind";
-
 /// The undelivered rows of a table.
 pub(crate) struct BacklogReport {
     pub(crate) backlog: Backlog,
@@ -62,11 +59,6 @@ impl BacklogReport {
         self.backlog.pending > 0 && (!table.has_creation_time() || table.age_doubt().is_some())
     }
 
-    /// Returns whether a finding is the warning that a table is late.
-    pub(crate) fn is_lateness(finding: &Finding) -> bool {
-        finding.mend == Some(advice(LATE_ADVICE))
-    }
-
     fn is_late(&self) -> bool {
         self.backlog.pending > 0 && self.backlog.oldest >= QueueMetrics::LATE_AFTER
     }
@@ -98,10 +90,10 @@ impl BacklogReport {
             ));
         }
         if self.is_late() {
-            findings.push(Finding::warning(
-                format!("Table {name} is late: {backlog}."),
-                advice(LATE_ADVICE),
-            ));
+            let fix =
+                "start outboxd if it is not running; otherwise see outboxd runbook polling-behind";
+            let late = Finding::warning(format!("Table {name} is late: {backlog}."), advice(fix));
+            findings.push(late.with_cause(Cause::RowsLate));
         }
         findings
     }

@@ -145,6 +145,8 @@ impl PolledTables {
             let text = text.trim_end_matches(';');
             match finding.severity {
                 Severity::Error => tracing::error!("{text}. The other tables are still polled."),
+                // These are doubts about the order of rows or an index, which need no action.
+                Severity::Unknown => tracing::info!("{text}."),
                 _ => tracing::warn!("{text}."),
             }
         }

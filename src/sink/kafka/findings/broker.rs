@@ -178,18 +178,13 @@ mod tests {
 
     #[test]
     fn missing_topic_severity_depends_on_auto_creation() {
-        use Severity::{Ok, Wait, Warning};
+        use Severity::{Ok, Unknown, Wait, Warning};
         let topics = ["claims.claim.events", "claims.policy.events"];
-        assert_eq!(severities(Some(true), &topics), [Ok, Ok, Ok]);
+        assert_eq!(severities(Some(true), &topics), [Ok, Ok, Unknown]);
         assert_eq!(severities(Some(false), &topics), [Ok, Ok, Wait]);
         assert_eq!(severities(None, &topics), [Ok, Ok, Warning]);
         assert_eq!(severities(Some(false), &topics[..1]), [Ok, Ok]);
         assert_eq!(severities(Some(false), &[]), [Ok, Warning]);
-    }
-
-    #[test]
-    fn topic_that_will_be_created_is_a_doubt() {
-        assert!(missing_topics_finding("a", Some(true)).is_unknown());
     }
 
     #[test]

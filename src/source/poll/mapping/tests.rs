@@ -291,7 +291,7 @@ fn table_without_a_recorded_order_is_reported() {
     assert_eq!(severity("id uuid key, key text"), Some(Severity::Warning));
     assert_eq!(
         severity("id uuid key, key text, created_at time"),
-        Some(Severity::Ok)
+        Some(Severity::Unknown)
     );
     assert_eq!(severity("id int key, key text"), None);
 }
