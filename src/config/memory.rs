@@ -1,6 +1,7 @@
 //! The memory budget that the connectors of one process share (rule R5).
 //!
-//! Each connector gets an equal, fixed share, so no connector can delay another by filling its own.
+//! Each connector gets an equal share, so no connector can delay another by filling its own. The
+//! shares are fixed, except in a worker, whose connectors come and go.
 
 use super::DeliveryOptions;
 use super::options::names::BUDGET;

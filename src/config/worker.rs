@@ -12,6 +12,7 @@ use super::raw::overrides::is_secret_override;
 use super::reader::ConfigReader;
 use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
 use super::resolve::worker::{self, WorkerSettings};
+use super::settings::DeliveryOptions;
 use super::source::Connector;
 use crate::model::{HIDDEN_VALUE, SubmittedConfig, registered_argument};
 
@@ -88,14 +89,20 @@ impl WorkerConfig {
         }
     }
 
-    /// Returns the connector as the worker runs it: within one of `shares` shares of the memory
-    /// budget, and keeping its slot when it stops, because the worker stops it to change that share.
+    /// Returns the connector as the worker starts it: within one of `shares` shares of the memory
+    /// budget, and keeping its slot when it stops, because an update or a restart also stops it.
     pub(crate) fn fit(&self, connector: &Connector, shares: usize) -> Connector {
-        let mut connector = connector.clone();
-        self.budget
-            .enforce(shares, &mut connector.common_mut().delivery);
-        connector.keep_slot();
-        connector
+        let mut fitted = connector.clone();
+        fitted.common_mut().delivery = self.limits(connector, shares);
+        fitted.keep_slot();
+        fitted
+    }
+
+    /// Returns the connector's limits within one of `shares` shares of the memory budget.
+    pub(crate) fn limits(&self, connector: &Connector, shares: usize) -> DeliveryOptions {
+        let mut limits = connector.delivery;
+        self.budget.enforce(shares, &mut limits);
+        limits
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! - `lifecycle` opens, replaces and closes a delivery, and `stream` follows the source.
 //! - `send` assigns sequence numbers to records and enqueues them.
+//! - `limits` follows the connector's share of the memory budget.
 //! - `gather` lets batches grow during a backlog.
 //! - `collect` processes delivery reports.
 //! - `ack` determines which `checkpoint` may be confirmed.
@@ -29,6 +30,7 @@ mod health;
 pub(super) mod heartbeat;
 mod isolation;
 mod lifecycle;
+mod limits;
 mod producer;
 pub(super) mod resume;
 pub(super) mod schemas;
@@ -124,10 +126,11 @@ pub(super) struct Delivery {
 }
 
 impl Delivery {
-    /// Updates the timestamp applied to newly enqueued records. Called once per loop iteration, to
-    /// avoid reading the clock for every event.
+    /// Updates the timestamp applied to newly enqueued records, and the limits. Called once per
+    /// loop iteration, to avoid reading the clock for every event.
     pub(super) fn tick(&mut self) {
         self.batches.tick(clock::now());
+        self.update_limits();
     }
 
     /// Returns the first and the last of the rows that may have been rejected.

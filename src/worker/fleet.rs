@@ -90,14 +90,10 @@ impl Fleet {
             }
         }
         let modes = self.plan(stored, obstacle.is_none());
-        let shares = plan::count_shares(modes.values().filter(|it| **it == Mode::Run).count());
         let mut ending = Vec::new();
         for (name, member) in &self.members {
-            let task = member.task.as_ref().filter(|task| {
-                task.is_outdated
-                    || modes.get(name) != Some(&task.mode)
-                    || task.mode == Mode::Run && task.shares < shares
-            });
+            let is_ending = |task: &&Task| task.is_outdated || modes.get(name) != Some(&task.mode);
+            let task = member.task.as_ref().filter(is_ending);
             ending.extend(
                 task.inspect(|it| it.stop.cancel())
                     .map(|it| it.finished.clone()),
@@ -121,6 +117,13 @@ impl Fleet {
             .values()
             .filter_map(|it| it.loaded.as_ref().ok());
         self.abandoned.watch_unused(&Vec::from_iter(in_use));
+
+        // The running connectors get their new shares before another one starts.
+        let running = modes.values().filter(|mode| **mode == Mode::Run).count();
+        let shares = plan::count_shares(running);
+        for member in self.members.values() {
+            self.launcher.resize(member, shares);
+        }
         for ((name, member), mode) in self.members.iter_mut().zip(modes.into_values()) {
             self.launcher.apply(name, member, (mode, shares), obstacle);
         }

@@ -39,7 +39,6 @@ pub(super) struct Member {
 /// A running connector, or the status of one that does not run.
 pub(super) struct Task {
     pub(super) mode: Mode,
-    pub(super) shares: usize,
     pub(super) status: ConnectorStatus,
     /// Whether the member has been loaded again since the task started.
     pub(super) is_outdated: bool,
@@ -110,6 +109,17 @@ impl Launcher {
         }
     }
 
+    /// Gives a running connector one of `shares` shares of the memory budget, without stopping it.
+    pub(super) fn resize(&self, member: &Member, shares: usize) {
+        if let (Ok(config), Some(task)) = (&member.loaded, &member.task)
+            && member.is_running()
+        {
+            let limits = self.config.limits(config, shares);
+            task.status
+                .assign_limits(limits.max_queue_size, limits.max_queue_bytes);
+        }
+    }
+
     pub(super) fn remove(&self, task: Option<Task>) {
         if let Some(task) = task {
             self.monitor.remove(&task.status);
@@ -143,7 +153,6 @@ impl Launcher {
         });
         let task = Task {
             mode,
-            shares,
             status: status.clone(),
             is_outdated: false,
             offset: member

@@ -68,8 +68,8 @@ pub(super) fn describe_limit() -> String {
     format!("a worker has at most {MAX_CONNECTORS} connectors; delete one, or use another worker")
 }
 
-/// Returns the number of shares for this many connectors. A running connector must restart to get a
-/// smaller share, so the number grows in steps.
+/// Returns the number of shares for this many connectors. It grows in steps, so that most new
+/// connectors get a share that no other has used.
 pub(super) fn count_shares(connectors: usize) -> usize {
     connectors.next_power_of_two().max(MIN_SHARES)
 }

@@ -78,6 +78,11 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
         }
     }
 
+    /// Replaces the limits. A window that exceeds them has no room until it has drained below them.
+    pub(super) fn set_limits(&mut self, limits: Limits) {
+        self.limits = limits;
+    }
+
     // === Input from the stream ===
 
     /// Starts a transaction.

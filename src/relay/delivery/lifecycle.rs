@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use tokio::task::JoinSet;
 
-use super::ack::{AckWindow, Limits};
+use super::ack::AckWindow;
 use super::batches::Batches;
 use super::broker_health::BrokerHealth;
 use super::broker_watch::watch_brokers;
 use super::exactly_once::ExactlyOnce;
+use super::limits::window_limits;
 use super::resume::ResumeHistory;
 use super::spans::Spans;
 use super::{Delivery, Isolation};
@@ -95,23 +96,19 @@ impl Delivery {
         }: Inheritance,
     ) -> Self {
         let broker_health = BrokerHealth::new(limits.ready_max_unacknowledged, reason);
-        // One transaction is read while another is committed, whose records need no memory.
-        let queues = if exactly_once.is_some() { 2 } else { 1 };
+        let window = AckWindow::new(window_limits(limits, exactly_once.is_some()));
         let mut broker_watch = JoinSet::new();
         if let Some(probe) = sink.probe() {
             broker_watch.spawn(watch_brokers(probe, broker_health.clone()));
         }
-        Self {
+        let mut delivery = Self {
             options: options.clone(),
             limits: *limits,
             sink,
             exactly_once,
             size_limits: SizeLimits::default(),
             reports,
-            window: AckWindow::new(Limits {
-                events: limits.max_queue_size.saturating_mul(queues),
-                bytes: limits.max_queue_bytes,
-            }),
+            window,
             resume: history.unwrap_or_else(|| ResumeHistory::new(limits.resume_transactions)),
             pending: None,
             gathering: None,
@@ -130,7 +127,9 @@ impl Delivery {
             _broker_watch: broker_watch,
             last_reported: Confirmed::default(),
             disconnected_at: None,
-        }
+        };
+        delivery.update_limits();
+        delivery
     }
 
     /// Replaces a failed producer. The history of sent records is kept, including those of the open

@@ -1,4 +1,4 @@
-//! Tests of what a producer inherits from the one that it replaces.
+//! Tests of what a producer inherits from the one that it replaces, and of its limits.
 
 use std::time::Duration;
 
@@ -185,4 +185,32 @@ async fn next_producer_continues_after_the_acknowledged_prefix() {
     let delivery = producer.open(&LIMITS, &status).await.unwrap();
     assert_eq!(send_transaction(delivery), [0, 1, 2, 3]);
     producer.close().await;
+}
+
+#[tokio::test]
+async fn assigned_limits_apply_to_a_running_delivery() {
+    let mut delivery = open_delivery().await;
+    delivery.begin_rows(Timestamp(0)).unwrap();
+    let fill = |delivery: &mut Delivery, events, bytes| {
+        delivery.status.assign_limits(events, bytes);
+        delivery.tick();
+        while delivery.try_enqueue(100, &RECORD).unwrap() {
+            delivery.mark_handled();
+        }
+        delivery.in_flight()
+    };
+
+    // The limits can exceed those with which the delivery was opened.
+    assert_eq!(fill(&mut delivery, 12, 5000), 12);
+
+    // After they have shrunk, nothing is withdrawn, and acknowledgements first remove the excess.
+    assert_eq!(fill(&mut delivery, 4, 5000), 12);
+    for number in 0..10 {
+        let report = DeliveryReport::delivered(Sequence(number));
+        delivery.reports.put(report);
+    }
+    delivery.collect().unwrap();
+    assert_eq!(fill(&mut delivery, 4, 300), 3);
+    assert_eq!(fill(&mut delivery, 4, 5000), 4);
+    assert_eq!(delivery.capacity_for(1), 0);
 }

@@ -107,6 +107,7 @@ impl<'r> RowScan<'r> {
                         number,
                     }));
                 }
+                self.fetch_size.set_max_bytes(self.limits.max_read_bytes());
                 let fetched = self.reader.fetch(&mut self.fetch_size).await;
                 let fetched = fetched.map_err(|error| {
                     Failure::from(error).with_table_context(table, self.last_event_id.take())

@@ -41,6 +41,11 @@ impl FetchSize {
         self.max_bytes
     }
 
+    /// Changes that size. The number of rows follows after the next batch.
+    pub(crate) fn set_max_bytes(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes.clamp(1, Self::MAX_BYTES);
+    }
+
     /// Updates the estimate from the rows just fetched.
     pub fn learn<'r>(&mut self, rows: impl ExactSizeIterator<Item = &'r StoredRow>) {
         let count = rows.len();

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::peers::load_connector;
 use super::view::{Entry, FILE, View, has_same_slot, slot};
-use crate::config::Connector;
+use crate::config::{Connector, DeliveryOptions};
 use crate::model::{Lsn, SubmittedConfig, TargetState};
 use crate::ops::{Change, ConnectorStatus, Outcome, Refusal};
 use crate::relay::ack::{AckWindow, Limits};
@@ -23,23 +23,29 @@ const MAX_CHECK_AGE: Duration = Duration::from_secs(2);
 /// The same for offsets, which rely on the periodic check.
 const MAX_PERIODIC_CHECK_AGE: Duration = Duration::from_secs(45);
 
-/// Excuses the one known fault: a connector is restarted to make its share of memory smaller, which
-/// loses events if it interrupts a snapshot.
-fn is_restarted_for_memory(run: &Run, connectors: usize) -> bool {
-    run.memory * connectors > BUDGET
-}
-
 /// A connector that is running.
 pub(super) struct Run {
     pub(super) status: ConnectorStatus,
     config: SubmittedConfig,
     version: i64,
-    memory: usize,
+    /// The limits with which the run started.
+    limits: DeliveryOptions,
     /// The end of the view when the run started.
     started_at: i64,
     /// The end of the view when the run failed.
     pub(super) failed_at: Option<i64>,
     was_paused: bool,
+}
+
+impl Run {
+    /// Returns the memory that the connector may use now.
+    pub(super) fn memory(&self) -> usize {
+        let mut limits = self.limits;
+        if let Some((_, bytes)) = self.status.assigned_limits() {
+            limits.max_queue_bytes = bytes;
+        }
+        limits.max_queue_bytes + limits.max_read_bytes()
+    }
 }
 
 /// A request that has not been answered.
@@ -228,15 +234,18 @@ impl Oracle {
             status: status.clone(),
             config,
             version,
-            memory: loaded.delivery.max_queue_bytes + loaded.delivery.max_read_bytes(),
+            limits: loaded.delivery,
             started_at: self.view.end,
             failed_at: None,
             was_paused: is_paused,
         };
         self.runs.insert(name.clone(), run);
+        self.check_memory()
+    }
 
-        // Rule R5.
-        ensure!(self.runs.values().map(|run| run.memory).sum::<usize>() <= BUDGET);
+    /// Rule R5.
+    fn check_memory(&self) -> Result<()> {
+        ensure!(self.runs.values().map(Run::memory).sum::<usize>() <= BUDGET);
         Ok(())
     }
 
@@ -249,9 +258,8 @@ impl Oracle {
         // A run can fail while a restart is waiting for the group to be checked.
         let has_restart = self.is_restart_due(name, run)
             || run.failed_at.is_some() && self.view.has_restart(name, true, run.started_at);
-        let is_restarted = has_restart || is_restarted_for_memory(run, expected.len());
 
-        let has_reason = is_outdated || is_restarted && self.may_start;
+        let has_reason = is_outdated || has_restart && self.may_start;
         ensure!(has_reason, "{name} is stopped without a reason");
         Ok(())
     }
@@ -278,7 +286,7 @@ impl Oracle {
         for run in self.runs.values_mut() {
             run.was_paused = run.status.desired_state().paused;
         }
-        Ok(())
+        self.check_memory()
     }
 
     // === Debezium's offsets ===

@@ -73,16 +73,24 @@ impl Replica {
     }
 }
 
-/// Known fault: the restart interrupts a snapshot, which loses the events that were inserted and
-/// deleted meanwhile. The shares should shrink while the connectors run.
 #[tokio::test(start_paused = true)]
-async fn fifth_connector_restarts_the_others() {
+async fn fifth_connector_changes_the_shares_without_a_restart() {
     let replica = start_with(&["a", "b", "c"]).await;
-    assert_eq!(replica.count_starts("a"), 1);
+    let share = || replica.peers.oracle.lock().runs["a"].memory() >> 20;
+    assert_eq!(share(), 18);
 
     replica.put("d", "d").await.unwrap();
-    assert_eq!(replica.count_starts("a"), 2);
-    assert_eq!(replica.count_starts(FILE), 2);
+    assert_eq!(share(), 9);
+    let limit = replica.metric("outboxd_in_flight_bytes_limit");
+    assert_eq!(limit, Some((8 << 20).to_string()));
+
+    replica.request("b", Change::Delete).await.unwrap();
+    replica.wait_with(None).await;
+    assert_eq!(share(), 18);
+
+    for name in ["a", "d", FILE] {
+        assert_eq!(replica.count_starts(name), 1);
+    }
     replica.finish().await;
 }
 

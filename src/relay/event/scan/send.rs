@@ -77,10 +77,12 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     ) -> Result<(), Failure> {
         let mut skipped = 0;
         self.sender.delivery.begin_rows(clock::wall_time().into())?;
-        // The ack window bounds the records, but not their rows, which can be far larger. Rows and
-        // records together get half the limit, because the driver also reads several rows ahead.
-        let max_bytes = rows.limits.max_queue_bytes / 4;
         loop {
+            rows.limits = self.sender.delivery.limits();
+            // The ack window bounds the records, but not their rows, which can be far larger. Rows
+            // and records together get half the limit, because the driver also reads rows ahead.
+            let max_bytes = rows.limits.max_queue_bytes / 4;
+
             let outcome = match self.next(&mut rows).await? {
                 Some(row) if !self.has_capacity(&row, max_bytes) => {
                     self.retry_queue.push_front(row);

@@ -105,6 +105,8 @@ impl PollLoop<'_, '_> {
     }
 
     async fn read_and_send(&mut self, table: &mut PolledTable) -> Result<(), Failure> {
+        let max_bytes = self.delivery.limits().max_read_bytes();
+        table.fetch_size.set_max_bytes(max_bytes);
         let limit = self.delivery.capacity_for(table.fetch_size.rows());
         // Rows that are being marked count as in flight, since the read may not see their mark.
         let in_flight = self.unmarked.rows(table.id());
