@@ -21,7 +21,9 @@ use super::raw::{RawConfig, load_raw};
 use super::reader::ConfigReader;
 use super::report::{ConfigFinding, ConfigReport};
 use super::resolve::message::overridden_options;
+use super::source::Connector;
 use super::transforms::Transforms;
+use crate::model::SourceKind;
 use differences::{check_tables, list_differences};
 use masking::masked_value;
 pub use reference::reference;
@@ -127,11 +129,11 @@ pub(super) fn explain_raw(
     for (key, entry) in raw.iter() {
         let mut property = explain_entry(&raw, key, entry, &transforms, &report);
         if property.status == PropertyStatus::Honoured
-            && config.as_ref().is_some_and(|it| it.transactions.is_none())
-            && needs_transactions(key, entry)
+            && let Some(config) = &config
+            && let Some(reason) = find_reason_unused(config, key, entry)
         {
             property.status = PropertyStatus::NoEffect;
-            property.why = "events are delivered at least once, without transactions".to_owned();
+            property.why = reason.to_owned();
         }
         properties.push((entry, property));
     }
@@ -222,6 +224,22 @@ fn explain_entry(
         why: reason,
         meaning,
     }
+}
+
+/// Returns why an option that outboxd honours elsewhere has no effect on this connector.
+fn find_reason_unused(config: &Connector, key: &str, entry: &Entry) -> Option<&'static str> {
+    let stores_position = matches!(
+        config.source().kind(),
+        SourceKind::MySqlBinlog | SourceKind::SqlServerCdc
+    );
+    if stores_position && exactly_once::OFFSETS_TOPICS.contains(&key) {
+        // Even with a position table, the first start continues from the topic.
+        let has_topic = config.sink.capabilities().stores_records;
+        return (!has_topic).then_some("this sink has no offsets topic");
+    }
+
+    (config.transactions.is_none() && needs_transactions(key, entry))
+        .then_some("events are delivered at least once, without transactions")
 }
 
 /// Returns whether the property requests exactly-once delivery, or has no effect without it.

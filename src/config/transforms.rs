@@ -153,11 +153,7 @@ impl Transforms {
                     (Some(Action::DropNull), None)
                 }
                 Some(UNWRAP) if matches!(condition, Some(None)) => {
-                    let message = "this transform runs before the event router, which would skip every event because unwrapped records are no longer change events";
-                    let remedy = format!(
-                        "remove {alias} from transforms, or restrict it to other tables with a predicate"
-                    );
-                    reader.problem(&class_key, message, remedy);
+                    refuse_unwrapping(reader, alias, &aliases);
                     (None, None)
                 }
                 Some(UNWRAP) => (Some(Action::Unwrap), None),
@@ -310,6 +306,28 @@ fn router_advice(reader: &ConfigReader<'_>, aliases: &[String]) -> String {
     match unlisted {
         Some(_) => format!("set transforms={list}"),
         None => format!("set transforms={list} and transforms.outbox.type={EVENT_ROUTER}"),
+    }
+}
+
+/// Refuses an `ExtractNewRecordState` that applies to the outbox and follows no event router.
+fn refuse_unwrapping(reader: &mut ConfigReader<'_>, alias: &str, aliases: &[String]) {
+    let class_key = |alias: &str| format!("transforms.{alias}.type");
+    let has_router = aliases
+        .iter()
+        .any(|alias| reader.configured_value(&class_key(alias)) == Some(EVENT_ROUTER));
+
+    if has_router {
+        let message = "this transform runs before the event router, which would skip every event because unwrapped records are no longer change events";
+        let remedy = format!(
+            "remove {alias} from transforms, or restrict it to other tables with a predicate"
+        );
+        reader.problem(&class_key(alias), message, remedy);
+    } else {
+        let message = "outboxd cannot send flat rows, only events in the format of Debezium's outbox event router";
+        let remedy = format!(
+            "keep this connector on Debezium or, if its consumers can accept other topics, keys and values, replace this transform and its options with {EVENT_ROUTER}"
+        );
+        reader.problem(&class_key(alias), message, remedy);
     }
 }
 

@@ -294,6 +294,36 @@ fn settings_that_are_not_followed_cause_a_warning() {
 }
 
 #[test]
+fn offsets_topic_takes_effect_without_transactions_only_for_a_change_log() {
+    use PropertyStatus::{Honoured, NoEffect};
+    use SourceKind::{MySqlBinlog, MySqlPoll, SqlServerCdc};
+
+    let in_table = ("outboxd.position.table", "shop.position");
+    let to_stdout = ("outboxd.sink.type", "stdout");
+    for (source, changes, expected) in [
+        (MySqlBinlog, &[][..], Honoured),
+        (MySqlBinlog, &[in_table], Honoured),
+        (MySqlBinlog, &[in_table, to_stdout], NoEffect),
+        (SqlServerCdc, &[], Honoured),
+        (MySqlPoll, &[], NoEffect),
+        (PostgresLog, &[], NoEffect),
+    ] {
+        let of_worker = named(source, changes).worker("offset.storage.topic=shop-offsets");
+        let own = named(
+            source,
+            &[changes, &[("offsets.storage.topic", "own")]].concat(),
+        );
+        for (fixture, key) in [
+            (of_worker, "offset.storage.topic"),
+            (own, "offsets.storage.topic"),
+        ] {
+            let status = explain_property(&fixture, key).status;
+            assert_eq!(status, expected, "{source:?} {changes:?}: {key}");
+        }
+    }
+}
+
+#[test]
 fn explain_tells_whether_the_options_take_effect() {
     let status = |fixture: &ConfigFixture, key| explain_property(fixture, key).status;
     let worker = format!("{ENABLED}group.id=g");

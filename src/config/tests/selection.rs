@@ -77,6 +77,26 @@ fn transforms_for_other_tables_are_accepted() {
 }
 
 #[test]
+fn flat_rows_are_refused_once_without_blaming_a_router() {
+    let with_only = |class| {
+        ConfigFixture::minimal(&[
+            ("transforms", "unwrap"),
+            ("transforms.unwrap.type", class),
+            ("transforms.outbox.type", ""),
+        ])
+    };
+
+    let problems = with_only(UNWRAP).problems();
+    assert_eq!(problems.len(), 1, "{problems:#?}");
+    let (reason, fix) = problems[0].split_once("; ").unwrap();
+    assert!(reason.contains("cannot send flat rows"), "{reason}");
+    assert!(fix.contains("other topics, keys and values"), "{fix}");
+
+    let replacement = fix.rsplit(' ').next().unwrap();
+    with_only(replacement).load().unwrap();
+}
+
+#[test]
 fn outbox_that_the_routers_predicate_excludes_is_not_routed() {
     for (pattern, negate, expected) in [
         ("outbox", "false", TableKind::Outbox),
