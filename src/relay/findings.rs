@@ -7,6 +7,7 @@ mod exactly_once;
 mod large_objects;
 mod namesakes;
 mod registry;
+mod routes;
 mod sink;
 
 pub(crate) use exactly_once::{
@@ -15,6 +16,7 @@ pub(crate) use exactly_once::{
 pub(crate) use large_objects::check_large_objects;
 pub(crate) use namesakes::check_namesakes;
 use registry::check_registries;
+pub(crate) use routes::sample_route_values;
 pub(crate) use sink::check_with_sink;
 pub(crate) use sink::route_values_to_topics;
 
