@@ -20,7 +20,7 @@ use crate::relay::{
 use crate::source::changes::SourcePosition;
 use crate::source::postgres::NetworkServer;
 use crate::source::postgres::{Database, Facts, SlotHistory, SourceError, StreamFacts};
-use crate::source::sqlserver::LogPosition;
+use crate::source::sqlserver::{LogPosition, ResumePoint};
 
 /// Runs one connector until a stop is requested, retrying transient errors and reporting its state
 /// to `status`.
@@ -85,8 +85,8 @@ pub async fn peek_changes(
     visit: &mut dyn FnMut(Result<PeekedRecord, String>, LogPosition) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
     let mut visit = |record, commit: Option<&SourcePosition>| {
-        let commit = commit.and_then(|it| it.get().ok().copied());
-        visit(record, commit.unwrap_or_default())
+        let point = commit.and_then(|commit| commit.get::<ResumePoint>().ok());
+        visit(record, point.map(|point| point.lsn).unwrap_or_default())
     };
     Ok(changes::peek_pending_changes(&SqlServerSettings::from(config), &mut visit).await?)
 }

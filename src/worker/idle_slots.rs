@@ -65,9 +65,10 @@ impl AbandonedSlots {
 
 /// Exports the WAL that the slot retains, until it has been dropped or has another reader.
 async fn watch(host: Arc<dyn Host>, former: Connector, monitor: Monitor) {
-    let Some(slot) = driver::select(&former).slot().map(ToString::to_string) else {
+    let Some(slot) = driver::select(&former).slot().cloned() else {
         return;
     };
+    let holding = slot.holding();
     let mut gauge = None;
     loop {
         let retained = match host.inspect_slot(&former).await {
@@ -82,9 +83,10 @@ async fn watch(host: Arc<dyn Host>, former: Connector, monitor: Monitor) {
                 connector = former.name,
                 "No connector reads replication slot {slot} any more. It is kept, so that no event is \
                  lost, and retains WAL until the database's disk is full. Register a connector for it, \
-                 or drop it with: SELECT pg_drop_replication_slot('{slot}');"
+                 or drop it with: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
+                 WHERE slot_name IN ('{slot}', '{holding}');"
             );
-            monitor.add_abandoned_slot(&former.name, &slot)
+            monitor.add_abandoned_slot(&former.name, slot.as_str())
         });
         gauge.set(retained);
         tokio::time::sleep(scale_interval(INTERVAL)).await;

@@ -78,7 +78,11 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
         Cause::RowsRejected => table().set_rejected_rows(1),
         Cause::RowsStranded => table().set_stranded_rows(1, &Default::default(), false),
         Cause::CheckFailing => status.set_check_failure(Some("timed out")),
-        Cause::TableAtRisk | Cause::ExactlyOnceFallback => {
+        Cause::TableAwaited => status.set_awaited_table(Some(problem.detail)),
+        Cause::TableAtRisk
+        | Cause::ExactlyOnceFallback
+        | Cause::HoldingSlotLeft
+        | Cause::TableMissing => {
             status.set_standing_problems(cause, vec![problem.detail]);
         }
         Cause::Standby => status.report_standby(problem),
