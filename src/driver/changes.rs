@@ -135,8 +135,12 @@ impl SourceDriver for ChangeDriver<'_> {
             Some(summary) => summary,
             None => status::summarize(self.0).await?,
         };
-        let gaps = StoredGaps::Changes(self.0).list().await?;
-        status::add_gaps(&mut summary, &gaps, self.0.settings());
+        match StoredGaps::Changes(self.0).list().await {
+            Ok(gaps) => status::add_gaps(&mut summary, &gaps, self.0.settings()),
+            // The status has the reason, such as a missing position table.
+            Err(_) if !summary.is_healthy => {}
+            Err(error) => return Err(error.into()),
+        }
         Ok(summary)
     }
 

@@ -8,9 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tokio::time::timeout;
 
-use super::topic::{TopicRequest, missing_topic, open_topic, source_partition};
+use super::topic::{TopicRequest, missing_topic, open_topic, read_former, source_partition};
 use crate::config::{OffsetStore, Settings};
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
@@ -23,8 +22,6 @@ use crate::source::changes::{ChangeSession, ChangeSource, IDLE_STORE_INTERVAL, S
 const OWN_PREFIX: &str = "outboxd_";
 /// The field that tells two connectors with the same key apart.
 const LOCATION_FIELD: &str = "outboxd_source";
-/// The time for which a command waits for a topic that is only a former store.
-const FORMER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The access to one connector's position. It outlives the sessions.
 pub(super) struct Positions<'c> {
@@ -43,6 +40,8 @@ pub(super) struct Positions<'c> {
     is_prepared: bool,
     /// Whether the last load has found a position in the topic.
     is_in_topic: bool,
+    /// Whether it has found one in the source's table.
+    pub(super) is_in_table: bool,
 }
 
 impl<'c> Positions<'c> {
@@ -61,6 +60,7 @@ impl<'c> Positions<'c> {
             is_delivering: false,
             is_prepared: false,
             is_in_topic: false,
+            is_in_table: false,
         }
     }
 
@@ -90,8 +90,10 @@ impl<'c> Positions<'c> {
     ) -> Result<Option<SourcePosition>, Failure> {
         let offset = match session.position_store() {
             Some(store) => {
-                if let Some(position) = store.load(findings).await? {
-                    return Ok(Some(position));
+                let position = store.load(findings).await?;
+                self.is_in_table = position.is_some();
+                if self.is_in_table {
+                    return Ok(position);
                 }
                 if findings.iter().any(|it| it.severity == Severity::Error) {
                     return Ok(None);
@@ -159,23 +161,14 @@ impl<'c> Positions<'c> {
             return Ok(None);
         };
         let read = self.read_topic(name, &*topic);
-        let result = match self.is_delivering {
-            true => Some(read.await),
-            false => timeout(FORMER_TIMEOUT, read).await.ok(),
-        };
-        match result {
-            Some(Ok(offset)) => return Ok(offset),
-            Some(Err(error @ TransactionSetupError::Transient(_))) if self.is_delivering => {
-                return Err(error.into());
-            }
-            // A connector that may not read the topic cannot have started with it.
-            _ => findings.push(Finding::unknown(
-                format!(
-                    "Cannot tell whether topic {name} has an earlier position of this connector."
-                ),
-                advice("if it has, make the topic readable before the first start"),
-            )),
+        if let Some(offset) = read_former(read, self.is_delivering).await? {
+            return Ok(offset);
         }
+
+        findings.push(Finding::unknown(
+            format!("Cannot tell whether topic {name} has an earlier position of this connector."),
+            advice("if it has, make the topic readable before the first start"),
+        ));
         Ok(None)
     }
 

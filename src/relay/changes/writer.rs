@@ -26,7 +26,7 @@ impl<'c> Writer<'c> {
         Self {
             positions: Positions::for_delivery(settings, source),
             ledger: ChangeLedger::new(settings, source, status),
-            ledger_store: LedgerStore::new(settings, source),
+            ledger_store: LedgerStore::new(settings, source, true),
         }
     }
 

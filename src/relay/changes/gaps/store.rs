@@ -13,7 +13,9 @@ use super::record::{Closures, Record};
 use crate::config::Settings;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::changes::planner::Planner;
-use crate::relay::changes::topic::{TopicRequest, missing_topic, open_topic, source_partition};
+use crate::relay::changes::topic::{
+    TopicRequest, missing_topic, open_topic, read_former, source_partition,
+};
 use crate::relay::error::Failure;
 use crate::relay::ledger::{Dismissal, GapLedger};
 use crate::relay::offsets;
@@ -21,6 +23,7 @@ use crate::sink::TransactionSetupError;
 use crate::source::changes::{ChangeSession, ChangeSource, SideRecord};
 
 /// What a store has.
+#[derive(Default)]
 pub(in crate::relay::changes) struct Loaded {
     pub(super) record: Option<Record>,
     pub(super) closures: Closures,
@@ -43,35 +46,38 @@ impl Loaded {
 pub(in crate::relay::changes) struct LedgerStore<'c> {
     settings: &'c Settings,
     partition: Value,
+    /// Whether the connector is to run, so that no store may remain unread.
+    is_delivering: bool,
 }
 
 impl<'c> LedgerStore<'c> {
     pub(in crate::relay::changes) fn new(
         settings: &'c Settings,
         source: &dyn ChangeSource,
+        is_delivering: bool,
     ) -> Self {
         Self {
             settings,
             partition: source_partition(settings, source.offset_partition()),
+            is_delivering,
         }
     }
 
-    /// Reads the records. If the connector's store has no ledger, it continues from the other one.
+    /// Reads the records. If the connector's store has no ledger, it continues from the other one,
+    /// unless that is a topic and the position is in the table already.
     pub(in crate::relay::changes) async fn load(
         &self,
         session: &mut dyn ChangeSession,
+        is_position_in_table: bool,
     ) -> Result<Loaded, Failure> {
         let loaded = self.start_load(session).await?.await?;
-        if loaded.record.is_some() {
+        if loaded.record.is_some() || is_position_in_table {
             return Ok(loaded);
         }
 
         let former = if session.position_store().is_some() {
-            match self.start_topic_load().await {
-                // A connector that may not read the topic cannot have started with it.
-                Err(TransactionSetupError::Denied(_)) => return Ok(loaded),
-                former => former?,
-            }
+            let former = read_former(self.start_topic_load(), self.is_delivering).await?;
+            former.unwrap_or_default()
         } else if let Some(moved) = self.search_topic().await? {
             Loaded::parse(Some(&moved), None)
         } else {
@@ -183,14 +189,24 @@ impl<'c> LedgerAccess<'c> {
         let mut planner = Planner::new(config.settings(), &*source, "")?;
         planner.inspect(&mut *session).await?;
         Ok(Self {
-            store: LedgerStore::new(config.settings(), &*source),
+            store: LedgerStore::new(config.settings(), &*source, false),
             session,
         })
     }
 
+    async fn load(&mut self) -> Result<Loaded, Failure> {
+        let position = match self.session.position_store() {
+            Some(table) => table.load(&mut Vec::new()).await?,
+            None => None,
+        };
+        self.store
+            .load(&mut *self.session, position.is_some())
+            .await
+    }
+
     /// Returns the gaps that no command has closed.
     pub(in crate::relay) async fn read(&mut self) -> Result<GapLedger, Failure> {
-        let loaded = Box::pin(self.store.load(&mut *self.session)).await?;
+        let loaded = Box::pin(self.load()).await?;
         let mut record = loaded.record.unwrap_or_default();
         record.apply(&loaded.closures);
         Ok(record.gaps)
@@ -202,7 +218,7 @@ impl<'c> LedgerAccess<'c> {
         id: u64,
         dismissal: Option<Dismissal>,
     ) -> Result<bool, Failure> {
-        let loaded = Box::pin(self.store.load(&mut *self.session)).await?;
+        let loaded = Box::pin(self.load()).await?;
         let mut record = loaded.record.unwrap_or_default();
         let mut closures = loaded.closures;
 
