@@ -180,7 +180,10 @@ pub fn execute(state: &DatabaseState, sql: &str, values: &[Value]) -> StatementR
         }
         // Each row is taken to fill an eighth of a page.
         SELECT_STORAGE => vec![ResultSet::from_rows(vec![match table {
-            Some(table) => vec![Value::count(table.rows.len().div_ceil(8)), number(1)],
+            Some(table) => vec![
+                Value::count(table.rows.len().div_ceil(8)),
+                number(table.partitions),
+            ],
             None => vec![Value::Null, Value::Null],
         }])],
         SELECT_CLOCK => {

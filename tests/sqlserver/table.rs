@@ -14,6 +14,7 @@ pub struct Table {
     /// The rows by their number, which is also the value of an `IDENTITY` column.
     pub rows: BTreeMap<i64, Row>,
     pub allows_row_locks: bool,
+    pub partitions: i64,
     /// A concurrent update applied to every row just before the next UPDATE or DELETE.
     pub before_next_write: Option<fn(&mut Row)>,
     /// A trigger that runs on each updated row.
@@ -59,6 +60,7 @@ impl Table {
             indexes,
             rows: BTreeMap::new(),
             allows_row_locks: true,
+            partitions: 1,
             before_next_write: None,
             update_trigger: None,
             schema_version: 0,

@@ -192,3 +192,41 @@ async fn daylight_saving_time_and_cleanup_are_no_restore() {
     fixture.submit(2..3);
     fixture.deliver().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_closes_a_gap_only_if_the_change_table_rules_out_deletes() {
+    let mut fixture = CdcFixture::with_two_outboxes();
+    fixture.setup.set("outboxd.gaps.audit.max.bytes", "0");
+    fixture.mock.backdate_captured_commits(3 * 3600);
+    for tables in ["dbo.Outbox.*", "dbo.OutboxMessages", "dbo.Outbox.*"] {
+        fixture.setup.set("table.include.list", tables);
+        fixture.submit(0..1);
+        fixture.deliver().await;
+    }
+    let mock = fixture.mock.clone();
+    let gap = word_after(
+        &fixture.setup.run_subcommand(&["gaps", "list"], &[]),
+        "--gap ",
+    );
+    let audit = |fixture: &CdcFixture| fixture.setup.run_command("audit", &["--gap", &gap]);
+
+    mock.state().tables[1].partitions = 2;
+    audit(&fixture).assert_exit(1, &["the table is partitioned"]);
+    mock.state().tables[1].partitions = 1;
+
+    let backup = mock.back_up();
+    fixture.submit_invoice();
+    mock.run("DELETE FROM dbo.OutboxInvoices");
+    mock.run_capture();
+    audit(&fixture).assert_exit(1, &["rows have been deleted"]);
+    mock.restore(backup);
+
+    mock.write("CLM-1", "ClaimSubmitted");
+    mock.backdate_uncaptured_commits(600);
+    mock.run_capture();
+    audit(&fixture).assert_exit(1, &["the capture job is behind"]);
+
+    mock.run_idle_capture();
+    audit(&fixture).assert_exit(0, &[]);
+    mock.assert_no_unknown_statements();
+}

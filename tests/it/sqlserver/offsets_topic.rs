@@ -20,6 +20,17 @@ impl CdcFixture {
         format!("{}-offsets", self.topic)
     }
 
+    /// Stores the offset that Debezium has after delivering everything.
+    async fn store_offset_of_debezium(&self) {
+        let status = self.setup.run_command("status", &["--json"]);
+        let status: Value = serde_json::from_str(&status.stdout).unwrap();
+        let offset = json!({"event_serial_no": 0, "commit_lsn": status["captured_lsn"], "change_lsn": "NULL"});
+        let (offsets, key, value) = (self.offsets_topic(), offset_key(), offset.to_string());
+        topic::create(&self.kafka, &offsets, 1).await;
+        let record = BaseRecord::to(&offsets).key(&key).payload(value.as_str());
+        topic::write_record(&self.kafka, record);
+    }
+
     fn stored_offset(&self) -> Value {
         let mut records = topic::read_all(&self.kafka, &self.offsets_topic()).into_iter();
         let record = records
@@ -66,14 +77,7 @@ async fn position_is_kept_in_the_topic_until_a_table_is_created() {
 async fn first_start_continues_from_the_offset_of_debezium() {
     let mut fixture = CdcFixture::without_position_table();
     fixture.submit(0..1);
-    let status = fixture.setup.run_command("status", &["--json"]);
-    let status: Value = serde_json::from_str(&status.stdout).unwrap();
-    let offset =
-        json!({"event_serial_no": 0, "commit_lsn": status["captured_lsn"], "change_lsn": "NULL"});
-    let (offsets, key, value) = (fixture.offsets_topic(), offset_key(), offset.to_string());
-    topic::create(&fixture.kafka, &offsets, 1).await;
-    let record = BaseRecord::to(&offsets).key(&key).payload(value.as_str());
-    topic::write_record(&fixture.kafka, record);
+    fixture.store_offset_of_debezium().await;
     fixture.written.clear();
     // Debezium's key has the server's spelling of the database.
     fixture
@@ -91,4 +95,20 @@ async fn first_start_continues_from_the_offset_of_debezium() {
         fixture.stored_offset()["commit_lsn"],
         status["captured_lsn"]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gap_after_the_offset_of_debezium_can_be_skipped_once_it_is_in_the_table() {
+    let mut fixture = CdcFixture::without_position_table();
+    fixture.mock.state().cdc.positions = Some(Default::default());
+    fixture.store_offset_of_debezium().await;
+    fixture.submit(0..1);
+    fixture.mock.run_cleanup();
+
+    let adopt = fixture.setup.run_command("adopt", &[]);
+    assert_ne!(adopt.code, 0, "{adopt}");
+    let text = adopt.to_string();
+    let (_, statements) = text.split_once("and skip the gap: ").expect(&text);
+    fixture.mock.run(statements.lines().next().unwrap());
+    fixture.skip_gap("were either removed from the change tables");
 }
