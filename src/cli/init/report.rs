@@ -130,21 +130,14 @@ impl Report<'_> {
     }
 
     fn print_problems(&self, findings: &[Finding], steps: &[String]) -> Exit {
-        let problems = findings
-            .iter()
-            .filter(|finding| finding.severity > Severity::Ok);
-        for finding in problems.clone() {
+        let (problems, exit) = judge(findings);
+        for finding in problems {
             print_line(&check::format_finding(finding));
         }
-        let severity = problems.map(|finding| finding.severity).max();
-        let check = (severity == Some(Severity::Error))
+        let check = (exit == Exit::Preflight)
             .then(|| self.command("check", "     # once the errors above are fixed"));
         self.print_next_steps(check.iter().chain(steps));
-        match severity {
-            Some(Severity::Error) => Exit::Preflight,
-            Some(Severity::Wait) => Exit::Failed,
-            _ => Exit::Clean,
-        }
+        exit
     }
 
     /// Returns a command for the file. `rest` follows the file's name.
@@ -165,5 +158,31 @@ impl Report<'_> {
             print_line(&format_args!("    {step}"));
         }
         print_line(&format_args!("    {}", self.command("run", "")));
+    }
+}
+
+/// Returns the findings of the checks that have not passed, and the exit code for them.
+fn judge(findings: &[Finding]) -> (Vec<&Finding>, Exit) {
+    let problems = findings
+        .iter()
+        .filter(|finding| finding.severity > Severity::Ok);
+    let exit = match problems.clone().map(|finding| finding.severity).max() {
+        Some(Severity::Error) => Exit::Preflight,
+        Some(Severity::Wait) => Exit::Failed,
+        _ => Exit::Clean,
+    };
+    (problems.collect(), exit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::advice;
+
+    #[test]
+    fn unknown_result_is_shown_without_failing() {
+        let unknown = Finding::unknown("Cannot tell.", advice("look"));
+        let findings = [Finding::ok("Well."), unknown.clone()];
+        assert_eq!(judge(&findings), (vec![&unknown], Exit::Clean));
     }
 }
