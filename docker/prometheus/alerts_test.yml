@@ -76,6 +76,32 @@ tests:
       - expr: ALERTS{alertname="OutboxdSlotInactive",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+  - name: "OutboxdFirstStartUnfinished does not fire, nor does any other page: a table is awaited"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_slot_active{connector="claims"}'
+        values: '0x20'
+      - series: 'outboxd_slot_confirmed_lag_bytes{connector="claims"}'
+        values: '20000000x20'
+      - series: 'outboxd_last_progress_timestamp_seconds{connector="claims"}'
+        values: '0x20'
+      - series: 'outboxd_problem{connector="claims",cause="table_awaited",severity="warn",runbook="table-unusable"}'
+        values: '1x20'
+    promql_expr_test:
+      - expr: ALERTS{severity="page",connector="claims",alertstate="firing"}
+        eval_time: 9m
+        exp_samples: []
+  - name: "OutboxdFirstStartUnfinished fires"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_problem{connector="claims",cause="table_missing"}'
+        values: '0x10 1x10'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdFirstStartUnfinished",alertstate="firing"}
+        eval_time: 11m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdFirstStartUnfinished",alertstate="firing",severity="page",connector="claims",cause="table_missing"}'
+            value: 1
   - name: "OutboxdSlotInactive fires"
     interval: 1m
     input_series:

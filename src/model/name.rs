@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::short_digest;
+
 /// The maximum length of a PostgreSQL identifier, in bytes (`NAMEDATALEN` - 1).
 pub const MAX_IDENTIFIER_BYTES: usize = 63;
 /// The maximum length of a Kafka topic name, in bytes.
@@ -45,6 +47,17 @@ impl SlotName {
     /// Returns the name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// Returns the name of the slot that holds this one's position until the first start is
+    /// complete. The hash separates long names that begin alike, and avoids the names of other slots.
+    pub(crate) fn holding(&self) -> Self {
+        let hash = u32::from_be_bytes(short_digest(&self.0));
+        let suffix = format!("_holding_{hash:08x}");
+
+        let mut name = self.0.clone();
+        name.truncate(MAX_IDENTIFIER_BYTES - suffix.len());
+        Self(name + &suffix)
     }
 }
 
@@ -188,6 +201,17 @@ impl fmt::Display for TopicName {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Later releases and the decommissioning runbook must find the slot under the same name.
+    #[test]
+    fn holding_slot_has_a_stable_and_valid_name() {
+        let holding = |name: &str| SlotName::new(name).unwrap().holding();
+        assert_eq!(holding("claims").as_str(), "claims_holding_a61808fe");
+
+        let long = holding(&"a".repeat(63));
+        assert_eq!(SlotName::new(long.as_str()).as_ref(), Ok(&long));
+        assert_ne!(long, holding(&"a".repeat(62)));
+    }
 
     #[test]
     fn slot_names_follow_postgresql_rules() {

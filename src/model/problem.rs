@@ -72,7 +72,8 @@ causes! {
     /// The database no longer has the log from the connector's position, as when a slot is lost or
     /// missing.
     PositionLost: "position_lost", Page, Some("slot-lost");
-    /// Changes were removed from the database's change tables before outboxd read them.
+    /// SQL Server's change tables do not continue from the position: changes expired or were not
+    /// captured, or the table or the database was replaced.
     ChangesExpired: "changes_expired", Page, Some("change-tables");
     /// MySQL's binlog does not continue from the connector's position: it was purged or reset, or
     /// belongs to another server.
@@ -137,6 +138,11 @@ causes! {
     CaptureStopped: "capture_stopped", Page, Some("change-tables");
     /// Events may have bypassed the stream. Delivery continues.
     GapOpen: "gap_open", Page, Some("gap");
+    /// The connector has waited ten minutes for its first usable outbox. A name may be misspelt.
+    TableMissing: "table_missing", Page, Some("table-unusable");
+    /// The slot was created after the position of an unfinished first start, whose holding slot may
+    /// have the only copy of some events. Delivery continues.
+    HoldingSlotLeft: "holding_slot_left", Page, None;
     /// The slot retains over 5 GiB of WAL, is near the server's limit, or holds back vacuum by 500
     /// million transactions.
     LogRetention: "log_retention", Page, Some("disk-filling");
@@ -159,9 +165,11 @@ causes! {
     /// One of several outbox tables is unusable. Delivery continues until the stream contains a row
     /// of it.
     TableAtRisk: "table_at_risk", Warn, Some("table-unusable");
+    /// The connector has no usable outbox yet, and waits for the application to create one.
+    TableAwaited: "table_awaited", Warn, Some("table-unusable");
     /// Exactly-once delivery was requested, but events are delivered at least once.
     ExactlyOnceFallback: "exactly_once_fallback", Warn, Some("exactly-once");
-    /// The periodic check of the slot, the publication and the tables fails.
+    /// The periodic check of the log and the tables fails.
     CheckFailing: "check_failing", Warn, None;
     /// No bypass was observed, but a period was not audited in full.
     GapUnverified: "gap_unverified", Warn, Some("gap");
@@ -188,12 +196,6 @@ impl Cause {
 
     pub(crate) fn find(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|cause| cause.name() == name)
-    }
-
-    /// Returns the first cause with this runbook. The released `Finding` can name only a runbook.
-    pub(crate) fn for_runbook(page: &str) -> Option<Self> {
-        let mut causes = Self::ALL.iter().copied();
-        causes.find(|cause| cause.runbook() == Some(page))
     }
 }
 

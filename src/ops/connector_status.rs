@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::ConnectorInfo;
 use super::connect::EventFinder;
-use super::control::{Control, DesiredState};
+use super::control::{AssignedLimits, Control, DesiredState};
 use super::counters::ActivityCounters;
 use super::gap_watch::GapWatch;
 use super::health::{ConnectorHealthState, Health};
@@ -47,6 +47,7 @@ struct StatusInner {
     metrics: ConnectorMetrics,
     health: Health,
     control: Control,
+    limits: AssignedLimits,
     counters: ActivityCounters,
     recent_errors: Mutex<RecentErrors>,
     interruptions: Mutex<Interruptions>,
@@ -81,6 +82,7 @@ impl ConnectorStatus {
             metrics: registry.register_connector(&info, class.database),
             health: Health::new(info.max_unacknowledged, pause_cause, clock::now()),
             control: Control::default(),
+            limits: AssignedLimits::default(),
             counters: ActivityCounters::default(),
             info,
             class,
@@ -134,6 +136,17 @@ impl ConnectorStatus {
 
     pub(crate) fn request_pause(&self, is_paused: bool) {
         self.control().pause(is_paused);
+    }
+
+    /// Replaces the configured limits on events and bytes in flight, while the connector runs.
+    pub(crate) fn assign_limits(&self, events: usize, bytes: usize) {
+        self.shared.limits.set(events, bytes);
+        self.shared.metrics.set_limits(events, bytes);
+    }
+
+    /// Returns the limits on events and bytes in flight, if they replace the configured ones.
+    pub(crate) fn assigned_limits(&self) -> Option<(usize, usize)> {
+        self.shared.limits.get()
     }
 
     pub(crate) fn set_registration(&self, registration: Registration) {
@@ -296,8 +309,7 @@ impl ConnectorStatus {
         self.shared.health.transition(|_| Some(state));
     }
 
-    /// Reports all open gaps, and whether they are stored in the database. Readiness is not
-    /// affected.
+    /// Reports all open gaps, and whether they survive a restart. Readiness is not affected.
     pub(crate) fn set_gaps(&self, gaps: Vec<GapView>, is_stored: bool) {
         let (registry, mut watch) = (&self.shared.registry, self.gap_watch());
         registry.record_gaps(self.name(), &gaps, is_stored);
@@ -306,8 +318,8 @@ impl ConnectorStatus {
         (watch.gaps, watch.is_stored) = (gaps, Some(is_stored));
     }
 
-    /// Reports why the periodic check of the slot, the publication and the tables failed, or `None`
-    /// if it succeeded. Readiness is not affected.
+    /// Reports why the periodic check of the log and the tables failed, or `None` if it succeeded.
+    /// Readiness is not affected.
     pub(crate) fn set_check_failure(&self, reason: Option<&str>) {
         let (registry, mut watch) = (&self.shared.registry, self.gap_watch());
         registry.record_check(self.name(), reason.is_some());
@@ -428,6 +440,11 @@ impl ConnectorStatus {
         self.shared
             .metrics
             .record_slot(view, inactive_duration, clock::wall_time());
+    }
+
+    /// Records which slot holds the position until the configured one exists, if any does.
+    pub(crate) fn set_holding_slot(&self, name: Option<String>) {
+        self.slot_watch().holding_slot = name;
     }
 
     /// Records that a slot query failed or was incomplete. Observations from before the query

@@ -1,4 +1,6 @@
-//! Delivery of pause, resume and restart requests to a relay.
+//! Delivery of pause, resume and restart requests, and of new limits, to a relay.
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use tokio::sync::watch;
 
@@ -33,6 +35,27 @@ impl Control {
         let mut receiver = self.0.subscribe();
         // Cannot fail, because `self` owns the sender.
         let _ = receiver.wait_for(|state| *state != last_seen).await;
+    }
+}
+
+/// The number of events and of bytes that a worker allows in flight (rule R5). They are zero until
+/// it has assigned any. The relay reads them on the event path, so there is no lock.
+#[derive(Debug, Default)]
+pub(super) struct AssignedLimits {
+    events: AtomicUsize,
+    bytes: AtomicUsize,
+}
+
+impl AssignedLimits {
+    pub(super) fn set(&self, events: usize, bytes: usize) {
+        self.events.store(events, Relaxed);
+        self.bytes.store(bytes, Relaxed);
+    }
+
+    pub(super) fn get(&self) -> Option<(usize, usize)> {
+        let events = self.events.load(Relaxed);
+        let bytes = self.bytes.load(Relaxed);
+        (events > 0 && bytes > 0).then_some((events, bytes))
     }
 }
 

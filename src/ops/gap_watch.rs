@@ -9,7 +9,7 @@ pub(super) struct GapWatch {
     pub(super) gaps: Vec<GapView>,
     /// Whether gaps survive a restart. `None` until the connector has reported its gaps.
     pub(super) is_stored: Option<bool>,
-    /// The reason why the last check of the slot, the publication and the tables failed.
+    /// The reason why the last check of the log and the tables failed.
     pub(super) check_failure: Option<String>,
 }
 
@@ -23,7 +23,7 @@ impl GapWatch {
             && let Some(reason) = &self.check_failure
         {
             let detail = format!(
-                "The slot, the publication and the tables cannot be checked: {}. Missing events are not detected \
+                "The log and the tables cannot be checked: {}. Missing events are not detected \
                  until a check succeeds.",
                 reason.trim_end_matches('.')
             );

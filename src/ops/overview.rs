@@ -92,7 +92,7 @@ pub(super) struct Overview {
     slot_missing: bool,
     /// The open gaps in the stream. An unverified period is only a note.
     gaps: Vec<GapView>,
-    /// Whether gaps survive a restart; null until they have been read, and for other sources.
+    /// Whether gaps survive a restart; null until they have been read, and for polled tables.
     gaps_stored: Option<bool>,
     /// The polled tables. A polling connector has no slot.
     tables: Vec<TableOverview>,
@@ -238,6 +238,7 @@ impl ConnectorStatus {
         };
         self.update_interruptions(now);
         let oldest = self.health().oldest_age(now);
+        let holding_slot = self.slot_watch().holding_slot.clone();
         let watch = self.gap_watch().clone();
         let verdict = self.verdict(now);
         let (connector, headline) = (
@@ -257,7 +258,7 @@ impl ConnectorStatus {
             since: unix_seconds(self.current_state_since()),
             source: info.source.clone(),
             target: info.target.clone(),
-            slot_name: info.slot.clone(),
+            slot_name: holding_slot.unwrap_or_else(|| info.slot.clone()),
             slot,
             slot_missing,
             gaps: watch
@@ -296,7 +297,9 @@ impl ConnectorStatus {
                 .map(Duration::as_secs_f64),
             in_flight_events,
             in_flight_bytes,
-            in_flight_events_limit: info.max_events,
+            in_flight_events_limit: self
+                .assigned_limits()
+                .map_or(info.max_events, |(events, _)| events),
             oldest_unacknowledged_seconds: oldest.unwrap_or_default().as_secs_f64(),
             confirmed_lsn: self.counters().confirmed().map(|lsn| lsn.to_string()),
             last_error: self.recent_errors().all().pop(),

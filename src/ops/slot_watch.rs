@@ -11,6 +11,8 @@ pub(super) struct SlotWatch {
     /// Whether the latest query for the slot failed.
     is_stale: bool,
     has_existed: bool,
+    /// The name of the slot that is observed in place of the configured one, during a first start.
+    pub(super) holding_slot: Option<String>,
     /// The time at which this process first saw the slot inactive. PostgreSQL reports this only in
     /// version 17 and later.
     inactive_since: Option<Instant>,
@@ -27,6 +29,8 @@ pub(super) struct SlotObservation<'s> {
     pub(super) is_stale: bool,
     /// Whether any observation has found the slot.
     pub(super) has_existed: bool,
+    /// The slot's name, if it is not the configured one.
+    pub(super) holding_slot: Option<&'s str>,
 }
 
 impl SlotWatch {
@@ -71,6 +75,7 @@ impl SlotWatch {
             age: now.saturating_duration_since(*observed_at),
             is_stale: self.is_stale,
             has_existed: self.has_existed,
+            holding_slot: self.holding_slot.as_deref(),
         })
     }
 

@@ -102,6 +102,9 @@ impl ConnectorStatus {
             Cause::RowsDead => "dead rows",
             Cause::RowsRejected => "rows rejected",
             Cause::RowsStranded => "stranded rows",
+            Cause::TableAwaited => "waiting for its table",
+            Cause::TableMissing => "table missing",
+            Cause::HoldingSlotLeft => "events may be missing",
             Cause::TableAtRisk => "table at risk",
             Cause::ExactlyOnceFallback => "at least once",
             Cause::CheckFailing => "unchecked",
@@ -119,8 +122,8 @@ impl ConnectorStatus {
         let mut remarks = Vec::new();
         if self.gap_watch().is_stored == Some(false) {
             remarks.push(
-                "Gaps are not stored, because the role does not own the publication. They are lost at a restart, and \
-                 other replicas do not see them. outboxd check FILE prints the SQL that fixes this."
+                "Gaps are not stored, so they are lost at a restart, and other replicas do not see them. outboxd \
+                 check FILE prints the reason and the fix."
                     .to_owned(),
             );
         }
@@ -136,7 +139,8 @@ impl ConnectorStatus {
             let is_noted =
                 |it: &Problem| matches!(it.cause, Cause::LogRetention | Cause::LogGrowing);
             if *state == ConnectorHealthState::Paused && !verdict.others.iter().any(is_noted) {
-                remarks.extend(describe_retention(&self.info().slot, view));
+                let name = observation.holding_slot.unwrap_or(&self.info().slot);
+                remarks.extend(describe_retention(name, view));
             }
             if *state == ConnectorHealthState::Streaming && !view.standbys.is_empty() {
                 remarks.push(format!(

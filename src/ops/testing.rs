@@ -2,7 +2,7 @@
 
 use super::ConnectorStatus;
 use crate::clock;
-use crate::model::Problem;
+use crate::model::{Cause, Problem};
 
 impl ConnectorStatus {
     pub(crate) fn request_restart(&self) {
@@ -11,6 +11,12 @@ impl ConnectorStatus {
 
     pub(crate) fn readiness(&self) -> Result<(), Problem> {
         self.health().check_ready(clock::now())
+    }
+
+    pub(crate) fn has_problem(&self, cause: Cause) -> bool {
+        let verdict = self.verdict(clock::now());
+        let problems = verdict.problems();
+        problems.iter().any(|problem| problem.cause == cause)
     }
 
     /// Renders the metrics as they were last set.

@@ -21,6 +21,9 @@ pub(super) use slot::describe_retention;
 /// The time after which a start without a snapshot is no longer expected to complete by itself.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The time after which a table that has not been created is more likely to be misspelt.
+const TABLE_TIMEOUT: Duration = Duration::from_secs(600);
+
 /// The problems of a connector at one time.
 #[derive(Debug)]
 pub(super) struct Verdict {
@@ -35,6 +38,8 @@ pub(super) struct Verdict {
 pub(super) struct VerdictState {
     /// The details of the problems that last until their reporter withdraws them.
     standing: BTreeMap<Cause, Vec<String>>,
+    /// The start of the wait for a first outbox, and its description.
+    awaited_table: Option<(Instant, String)>,
     /// The expiry time of each token, by purpose.
     pub(super) token_expiries: BTreeMap<&'static str, SystemTime>,
     history: ProblemHistory,
@@ -83,10 +88,31 @@ impl Verdict {
     }
 }
 
+impl VerdictState {
+    fn awaited_table_problem(&self, now: Instant) -> Option<Problem> {
+        let (since, detail) = self.awaited_table.as_ref()?;
+        let age = now.saturating_duration_since(*since);
+        let cause = if age < TABLE_TIMEOUT {
+            Cause::TableAwaited
+        } else {
+            Cause::TableMissing
+        };
+        Some(Problem::new(cause, detail).backdate(age))
+    }
+}
+
 impl ConnectorStatus {
     /// Replaces the problems with this cause that do not affect readiness.
     pub(crate) fn set_standing_problems(&self, cause: Cause, details: Vec<String>) {
         self.verdict_state().standing.insert(cause, details);
+    }
+
+    /// Reports why the connector has no outbox yet, or `None` once it has one. The problem pages
+    /// after ten minutes, even if its detail has changed. Readiness is not affected.
+    pub(crate) fn set_awaited_table(&self, detail: Option<String>) {
+        let awaited = &mut self.verdict_state().awaited_table;
+        let since = awaited.take().map_or_else(clock::now, |(since, _)| since);
+        *awaited = detail.map(|detail| (since, detail));
     }
 
     pub(super) fn verdict(&self, now: Instant) -> Verdict {
@@ -95,6 +121,7 @@ impl ConnectorStatus {
         let mut stoppage = self.stoppage(now);
         let mut state = self.verdict_state();
         others.extend(risks::expiring_tokens(&state.token_expiries));
+        others.extend(state.awaited_table_problem(now));
         for (cause, details) in &state.standing {
             let details = details.iter().take(MAX_LISTED_NAMES);
             others.extend(details.map(|detail| Problem::new(*cause, detail)));
@@ -137,7 +164,8 @@ impl ConnectorStatus {
         if let Some(observation) = self.slot_watch().last(now)
             && (observation.has_existed || !may_be_new)
         {
-            problems.extend(slot::problem(&self.info().slot, observation.view, &state));
+            let name = observation.holding_slot.unwrap_or(&self.info().slot);
+            problems.extend(slot::problem(name, observation.view, &state));
         }
         problems.extend(self.capture_view().into_iter().flat_map(risks::of_capture));
         problems.extend(self.binlog_view().and_then(risks::of_binlog));

@@ -36,7 +36,10 @@ groups:
           action: "Run outboxd status FILE, or curl http://HOST:8080/health/ready, for the reason."
 
       - alert: OutboxdSlotInactive
-        expr: outboxd_slot_active == 0 unless outboxd_snapshot_running == 1
+        # Nothing reads the holding slot of a first start.
+        expr: >-
+          outboxd_slot_active == 0 unless outboxd_snapshot_running == 1
+          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:
@@ -135,8 +138,9 @@ groups:
           runbook_url: <<runbooks>>/gap.md
           summary: Events of connector {{ $labels.connector }} are missing, or may be missing.
           meaning: >-
-            The publication or the slot changed, and events written at that time did not reach the
-            broker, or their delivery cannot be proven. Later events are being delivered.
+            For a period, the log was lost, skipped or did not cover an outbox. Events written at
+            that time did not reach the broker, or their delivery cannot be proven. Later events are
+            being delivered.
           action: >-
             Stop any job that deletes outbox rows. Run outboxd gaps list FILE, then
             outboxd audit FILE --gap ID --send.
@@ -154,7 +158,7 @@ groups:
             observed, but the audit after a kill was partial or disabled; that expires after a day.
           action: >-
             Run outboxd gaps list FILE and the audit that it prints. If the state is checking, look
-            for an old transaction in pg_stat_activity and pg_prepared_xacts.
+            for an old transaction, on PostgreSQL in pg_stat_activity and pg_prepared_xacts.
 
       - alert: OutboxdCheckFailing
         expr: outboxd_check_failing == 1 and outboxd_streaming == 1
@@ -162,15 +166,27 @@ groups:
         labels: {severity: warn<<labels>>}
         annotations:
           runbook_url: <<runbooks>>/README.md
-          summary: Connector {{ $labels.connector }} cannot check its slot, publication and tables.
+          summary: Connector {{ $labels.connector }} cannot check its log and its tables.
           meaning: >-
             Events are being delivered, but a change that keeps events out of the stream is not
             detected until a check succeeds.
           action: Read the reason on the status page, then run outboxd check FILE.
 
+      - alert: OutboxdFirstStartUnfinished
+        expr: outboxd_problem{cause=~"holding_slot_left|table_missing"} > 0
+        labels: {severity: page<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/{{ $labels.runbook }}.md
+          summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
+          meaning: >-
+            With table_missing, the connector has had no outbox for ten minutes, perhaps because a
+            name is misspelt. With holding_slot_left, a second slot retains WAL, and may have the
+            only copy of some events.
+          action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
+
       - alert: OutboxdNeedsAttention
         # The warnings that have no alert of their own.
-        expr: outboxd_problem{cause=~"exactly_once_fallback|log_growing|rows_rejected|table_at_risk"} > 0
+        expr: outboxd_problem{cause=~"exactly_once_fallback|log_growing|rows_rejected|table_at_risk|table_awaited"} > 0
         for: 10m
         labels: {severity: warn<<labels>>}
         annotations:
@@ -180,7 +196,8 @@ groups:
             Delivery continues. With exactly_once_fallback, a crash can cause duplicates. With
             log_growing, the slot retains more WAL than max_wal_size, without a limit. With
             rows_rejected, polled rows are being retried and may block their keys. With
-            table_at_risk, the next row of one outbox table will stop delivery.
+            table_at_risk, the next row of one outbox table will stop delivery. With
+            table_awaited, the connector has no outbox yet.
           action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
 
       - alert: OutboxdLagHigh
@@ -204,6 +221,7 @@ groups:
           time() - outboxd_last_progress_timestamp_seconds > 120
           and outboxd_slot_confirmed_lag_bytes > 16 * 1024^2
           unless outboxd_standby == 1
+          unless ignoring (cause, severity, runbook) outboxd_problem{cause=~"table_awaited|table_missing"} > 0
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:

@@ -1,5 +1,6 @@
 //! Debezium-compatible metrics.
 
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use metrics::{Gauge, gauge};
@@ -26,22 +27,17 @@ pub(super) struct DebeziumMetrics {
     queue_remaining: Gauge,
     queue_bytes: Gauge,
     snapshot_running: Gauge,
-    queue_total: usize,
+    queue_total: Gauge,
+    queue_bytes_total: Gauge,
+    max_events: AtomicUsize,
 }
 
 impl DebeziumMetrics {
     /// Registers the metrics. `logical_name` is the value of `topic.prefix`.
-    pub(super) fn register(
-        database: DatabaseKind,
-        logical_name: &str,
-        max_events: usize,
-        max_bytes: usize,
-    ) -> Self {
+    pub(super) fn register(database: DatabaseKind, logical_name: &str) -> Self {
         let plugin = database.metrics_label();
         let context_gauge = |metric: &'static str, context: &'static str| gauge!(metric, "plugin" => plugin, "name" => logical_name.to_owned(), "context" => context);
         let streaming = |metric: &'static str| context_gauge(metric, "streaming");
-        streaming(DEBEZIUM_QUEUE_TOTAL).set(u64_to_f64(max_events as u64));
-        streaming(DEBEZIUM_QUEUE_BYTES_TOTAL).set(u64_to_f64(max_bytes as u64));
         Self {
             connected: streaming(DEBEZIUM_CONNECTED),
             source_lag: streaming(DEBEZIUM_BEHIND_SOURCE),
@@ -53,8 +49,16 @@ impl DebeziumMetrics {
             queue_remaining: streaming(DEBEZIUM_QUEUE_REMAINING),
             queue_bytes: streaming(DEBEZIUM_QUEUE_BYTES),
             snapshot_running: context_gauge(DEBEZIUM_SNAPSHOT_RUNNING, "snapshot"),
-            queue_total: max_events,
+            queue_total: streaming(DEBEZIUM_QUEUE_TOTAL),
+            queue_bytes_total: streaming(DEBEZIUM_QUEUE_BYTES_TOTAL),
+            max_events: AtomicUsize::new(0),
         }
+    }
+
+    pub(super) fn set_limits(&self, events: usize, bytes: usize) {
+        self.queue_total.set(u64_to_f64(events as u64));
+        self.queue_bytes_total.set(u64_to_f64(bytes as u64));
+        self.max_events.store(events, Relaxed);
     }
 
     pub(super) fn set(&self, sample: &DebeziumSample) {
@@ -70,7 +74,8 @@ impl DebeziumMetrics {
             .set(u64_to_f64(sample.last_transaction));
         self.erroneous_events
             .set(u64_to_f64(sample.erroneous_events));
-        let remaining = self.queue_total.saturating_sub(sample.in_flight_events);
+        let max_events = self.max_events.load(Relaxed);
+        let remaining = max_events.saturating_sub(sample.in_flight_events);
         self.queue_remaining.set(u64_to_f64(remaining as u64));
         self.queue_bytes
             .set(u64_to_f64(sample.in_flight_bytes as u64));

@@ -165,12 +165,8 @@ impl ConnectorMetrics {
             ErrorClass::Poison,
             ErrorClass::Fatal,
         ];
-        let handles = Handles::register(name);
-        let (events, bytes) = (info.max_events as u64, info.max_bytes as u64);
-        handles.in_flight_events_limit.set(u64_to_f64(events));
-        handles.in_flight_bytes_limit.set(u64_to_f64(bytes));
-        Self {
-            handles,
+        let metrics = Self {
+            handles: Handles::register(name),
             errors: classes.map(|class| {
                 let label = class.name();
                 let counter = counter!(ERRORS, "connector" => name.to_owned(), "class" => label);
@@ -187,14 +183,20 @@ impl ConnectorMetrics {
             problems: Vec::from_iter(Cause::ALL.iter().map(|cause| (*cause, register_problem(name, *cause)))),
 slot: SlotMetrics::register(name),
             client: Mutex::new(ClientMetrics::register(name)),
-            debezium: DebeziumMetrics::register(
-                database,
-                &info.topic_prefix,
-                info.max_events,
-                info.max_bytes,
-            ),
+            debezium: DebeziumMetrics::register(database, &info.topic_prefix),
             topics: Mutex::new(HashMap::new()),
-        }
+        };
+        metrics.set_limits(info.max_events, info.max_bytes);
+        metrics
+    }
+
+    pub(super) fn set_limits(&self, events: usize, bytes: usize) {
+        let handles = &self.handles;
+        handles
+            .in_flight_events_limit
+            .set(u64_to_f64(events as u64));
+        handles.in_flight_bytes_limit.set(u64_to_f64(bytes as u64));
+        self.debezium.set_limits(events, bytes);
     }
 
     pub(super) fn record_delivered(

@@ -191,16 +191,16 @@ metrics! {
         }
     }
 
-    /// The metrics of [gaps](../concepts/gaps.md) are exported only for PostgreSQL's WAL.
+    /// The metrics of [gaps](../concepts/gaps.md) are exported for every log, but not for polled tables.
     section "Gaps" {
         names {
             /// The label is `state`. `checking` means not audited yet, `unknown` that the audit
             /// cannot tell whether the events were delivered, and `unverified` is only a warning.
             OPEN_GAPS = gauge("outboxd_open_gaps", Unit::Count, "Open gaps in the stream, by state: checking, missing, unknown, unverified");
             MISSING_EVENTS = gauge("outboxd_missing_events", Unit::Count, "Events that are known to be missing in open gaps");
-            /// They are not stored if the role does not own the publication.
-            GAPS_STORED = gauge("outboxd_gaps_stored", Unit::Count, "1 if gaps are stored in the database, 0 if they are lost at a restart");
-            CHECK_FAILING = gauge("outboxd_check_failing", Unit::Count, "1 while the periodic check of the slot, the publication and the tables fails or times out");
+            /// On PostgreSQL, they are not stored if the role does not own the publication.
+            GAPS_STORED = gauge("outboxd_gaps_stored", Unit::Count, "1 if gaps are stored, 0 if they are lost at a restart");
+            CHECK_FAILING = gauge("outboxd_check_failing", Unit::Count, "1 while the periodic check of the log and the tables fails or times out");
         }
     }
 
