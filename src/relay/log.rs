@@ -12,6 +12,7 @@ mod events;
 pub(crate) mod findings;
 mod first_start;
 pub(super) mod gaps;
+mod holding_slot;
 mod monitor;
 mod peek;
 mod pipeline;
@@ -27,6 +28,7 @@ mod slot_guard;
 mod snapshot;
 mod standby_lag;
 mod stream_wait;
+mod table_wait;
 mod upstream;
 
 pub(crate) use adopt::{Adoption, Handover, Rollback};

@@ -200,6 +200,11 @@ impl Oracle {
         self.promises.has_no_duplicates = false;
     }
 
+    /// Records that later events with the same key may be delivered before this one.
+    pub(super) fn allow_passing(&mut self, number: EventNumber) {
+        self.events[number].may_be_passed = true;
+    }
+
     pub(super) fn set_listed(&mut self, table: usize, is_listed: bool) {
         if is_listed {
             self.unlisted_tables.remove(&table);

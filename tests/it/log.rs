@@ -13,6 +13,7 @@ mod gaps;
 pub(crate) mod golden;
 mod heartbeats;
 mod hidden_rows;
+pub(crate) mod holding_slot;
 mod idle_outbox;
 mod locks;
 mod memory;

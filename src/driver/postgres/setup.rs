@@ -236,7 +236,7 @@ async fn inspect_rows(
         }
     }
     Ok(RowFacts {
-        is_snapshot_due: slot::snapshot_has_rows(database, facts, config).await,
+        is_snapshot_due: slot::is_left_to_run(database, facts, config).await,
         deletable,
     })
 }

@@ -24,9 +24,10 @@ pub(super) async fn check_database(
         let database = Database::connect(source).await?;
         let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
         let owner = database.slot_owner(source).await?;
-        Ok((database, facts, owner))
+        let first_start = database.first_start_facts(source).await?;
+        Ok((database, facts, first_start, owner))
     };
-    let (database, facts, owner) = match inspection.await {
+    let (database, facts, first_start, owner) = match inspection.await {
         Ok(result) => result,
         Err(error) => return (vec![diagnose_login(&error, source)], Vec::new()),
     };
@@ -35,8 +36,9 @@ pub(super) async fn check_database(
         // The fixes of other findings would alter the other connector's publication.
         return (findings, Vec::new());
     }
-    findings.extend(log::findings::check_database(
+    findings.extend(log::findings::check_start(
         &facts,
+        &first_start,
         config,
         SlotUse::Unknown,
     ));

@@ -9,11 +9,11 @@ use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, SlotView, format_size, quantity};
 use crate::relay::findings::SlotUse;
 use crate::relay::log::check_standby_lag;
-use crate::relay::log::findings::check_slot;
+use crate::relay::log::findings::{AwaitedTable, check_holding_slot, check_slot};
 use crate::relay::{GapList, check_slot_owner, inspect_server};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
-    Database, Facts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
+    Database, Facts, FirstStartFacts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
 };
 
 pub(super) async fn summarize(
@@ -22,7 +22,8 @@ pub(super) async fn summarize(
 ) -> Result<Summary, CommandError> {
     let describe_error = |error| CommandError::failed(diagnose_login(&error, &config.source));
     let status = fetch_status(config, output).await.map_err(describe_error)?;
-    let is_healthy = status.problems.is_empty() && status.exists && status.gaps.is_empty();
+    let has_position = status.exists || status.causes.contains(&Cause::TableAwaited);
+    let is_healthy = status.problems.is_empty() && has_position && status.gaps.is_empty();
     let upgrade = UpgradeCheck {
         text: status.format_upgrade(),
         is_safe: status.ready_for_upgrade,
@@ -35,13 +36,15 @@ pub(super) async fn summarize(
     )
 }
 
+/// Returns the state of the configured slot or, until it exists, of the holding slot.
 pub(super) async fn inspect_slot(config: &PostgresSettings) -> Result<Option<SlotView>, Finding> {
     let source = &config.source;
     let slot = async {
-        Database::connect(source)
-            .await?
-            .slot_facts(&source.slot)
-            .await
+        let database = Database::connect(source).await?;
+        match database.slot_facts(&source.slot).await? {
+            None => database.slot_facts(&source.slot.holding()).await,
+            slot => Ok(slot),
+        }
     };
     let slot = slot.await.map_err(|error| diagnose_login(&error, source))?;
     Ok(slot.as_ref().map(SlotFacts::view))
@@ -64,6 +67,8 @@ async fn fetch_status(
     };
     let pending = pending.unwrap_or_else(|error| Pending::Unknown(error.to_string()));
     let mut status = SlotStatus::new(&facts, pending, config);
+    let first_start = database.first_start_facts(source).await?;
+    status.add_first_start(&facts, &first_start, config);
     let owner = database.slot_owner(source).await?;
     let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
     let problems = refusal.iter().chain(&standby_finding);
@@ -80,6 +85,8 @@ async fn fetch_status(
 struct SlotStatus {
     slot: String,
     exists: bool,
+    /// The slot that holds the position of an unfinished first start, if there is one.
+    holding_slot: Option<HoldingSlotStatus>,
     active: bool,
     active_pid: Option<i32>,
     application: Option<String>,
@@ -122,6 +129,14 @@ struct SlotStatus {
     causes: Vec<Cause>,
 }
 
+#[derive(Debug, Serialize)]
+struct HoldingSlotStatus {
+    slot: String,
+    retained_wal_bytes: Option<u64>,
+    /// What the first start is waiting for, if it has no outbox yet.
+    awaited_table: Option<String>,
+}
+
 impl SlotStatus {
     fn new(facts: &Facts, pending: Pending, config: &PostgresSettings) -> Self {
         let empty_slot = SlotFacts::default();
@@ -148,6 +163,7 @@ impl SlotStatus {
         Self {
             slot: config.source.slot.to_string(),
             exists,
+            holding_slot: None,
             active: slot.active,
             active_pid: holder.map(|holder| holder.pid),
             application: holder.and_then(|holder| holder.application.clone()),
@@ -184,6 +200,34 @@ impl SlotStatus {
         }
     }
 
+    /// Adds the holding slot. It is a problem unless it only waits for a table.
+    fn add_first_start(
+        &mut self,
+        facts: &Facts,
+        first_start: &FirstStartFacts,
+        config: &PostgresSettings,
+    ) {
+        let Some(holding_slot) = &first_start.holding_slot else {
+            return;
+        };
+        let awaited = AwaitedTable::find(facts, first_start, config);
+        let awaited = awaited.filter(|_| !holding_slot.is_lost());
+
+        let slot = facts.stream.slot.as_ref();
+        if awaited.is_some() {
+            self.causes.push(Cause::TableAwaited);
+        } else if let Some(finding) = check_holding_slot(Some(holding_slot), slot, config) {
+            self.causes.extend(finding.cause);
+            self.problems.push(finding.to_string());
+        }
+
+        self.holding_slot = Some(HoldingSlotStatus {
+            slot: config.source.slot.holding().to_string(),
+            retained_wal_bytes: holding_slot.retained_bytes(),
+            awaited_table: awaited.map(|awaited| awaited.describe()),
+        });
+    }
+
     fn to_text(&self) -> String {
         let bytes = |bytes: Option<u64>| bytes.map_or_else(|| "unknown".to_owned(), format_size);
         let mut lines = vec![format!("slot            {}", self.slot)];
@@ -217,6 +261,13 @@ impl SlotStatus {
         if !self.exists {
             lines.push("state           missing".to_owned());
         }
+        if let Some(holding) = &self.holding_slot {
+            let retained = bytes(holding.retained_wal_bytes);
+            lines.push(format!(
+                "holding slot    {}, retains {retained}",
+                holding.slot
+            ));
+        }
         lines.push(match (self.gaps.len(), self.gaps_stored) {
             (count, true) => format!("open gaps       {count}"),
             (_, false) => {
@@ -225,6 +276,11 @@ impl SlotStatus {
         });
         let gaps = self.gaps.iter().chain(&self.unverified);
         lines.extend(gaps.map(|gap| format!("\n{}", gap.description)));
+        let awaited = self
+            .holding_slot
+            .iter()
+            .flat_map(|slot| &slot.awaited_table);
+        lines.extend(awaited.map(|detail| format!("\n{detail}")));
         lines.extend(self.problems.iter().map(|problem| format!("\n{problem}")));
         lines.join("\n")
     }

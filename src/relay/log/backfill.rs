@@ -8,8 +8,9 @@ mod rows;
 
 use std::collections::HashSet;
 
+use crate::relay::ledger::{Backfill, BackfillState, Gap};
 use super::findings::NewOutboxes;
-use super::gaps::{Backfill, BackfillState, Gap, Gaps, Stored};
+use super::gaps::{Gaps, Stored};
 use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, RelationId, TableName, list_names};
 use crate::ops::ConnectorStatus;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 use super::findings::{SchemaGuard, WarningLog};
+use super::first_start::FirstStart;
 use super::gaps::Gaps;
 use super::monitor::ServerMonitor;
 use super::prepare::WAL_SENDER_TIMEOUT;
@@ -38,6 +39,7 @@ pub(in crate::relay) struct WalConnector<'c> {
     /// The warnings logged by the last preflight.
     warning_log: WarningLog,
     slot_guard: SlotGuard,
+    first_start: FirstStart<'c>,
     /// The guard that defers schema errors until earlier events are delivered.
     schema_guard: SchemaGuard,
     /// The detector for events that were written but never streamed.
@@ -88,6 +90,7 @@ impl<'c> WalConnector<'c> {
             monitor: ServerMonitor::start(config, status, schema_guard.clone(), gaps.clone()),
             warning_log: WarningLog::default(),
             slot_guard: SlotGuard::default(),
+            first_start: FirstStart::new(config, gaps.clone(), status),
             schema_guard,
             gaps,
             outboxes: KnownOutboxes::default(),
@@ -128,7 +131,9 @@ impl<'c> Relay<'c> for WalConnector<'c> {
 
     fn describe_pause(&self) -> &'static str {
         match self.gaps.retains_wal() {
-            Some(false) => "There is no usable replication slot, so the server retains no WAL",
+            Some(false) if !self.first_start.holding_slot.is_in_use() => {
+                "There is no usable replication slot, so the server retains no WAL"
+            }
             _ => "The server retains all WAL from the slot's position onwards",
         }
     }
@@ -140,7 +145,8 @@ impl<'c> Relay<'c> for WalConnector<'c> {
     }
 
     fn has_started(&self) -> bool {
-        self.has_streamed
+        // A migration can pass through states that are errors, such as a table without its grant.
+        self.has_streamed || self.first_start.has_waited()
     }
 
     fn has_progressed(&mut self) -> bool {

@@ -4,8 +4,10 @@
 //! reach the same result.
 
 mod alteration;
+mod awaited_table;
 mod copied_database;
 mod first_start;
+mod holding_slot;
 mod isolation;
 mod new_outboxes;
 mod other_tables;
@@ -20,6 +22,8 @@ mod slot_use;
 mod table;
 mod warning_log;
 
+pub(crate) use awaited_table::AwaitedTable;
+pub(crate) use holding_slot::check_holding_slot;
 pub(super) use isolation::{Isolated, exclusions};
 pub(super) use new_outboxes::NewOutboxes;
 pub(super) use other_tables::describe_ignored_tables;
@@ -35,39 +39,67 @@ use isolation::{Scope, ScopedFindings, isolate};
 use crate::config::PostgresSettings;
 use crate::model::Cause;
 use crate::model::finding::Finding;
-use crate::source::postgres::{Facts, ServerFacts, StreamFacts};
+use crate::source::postgres::{Facts, FirstStartFacts, ServerFacts, StreamFacts};
 
 /// Checks the server's settings and limits for a connector whose slot does not exist yet.
 pub(crate) fn check_server(server: &ServerFacts) -> Vec<Finding> {
     server::findings(server, None)
 }
 
-/// Runs all database checks.
+/// Like [`check_start`], for a caller that has not looked for a holding slot.
 pub(crate) fn check_database(
     facts: &Facts,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    let mut findings = check_server_and_role(facts, config);
-    findings.extend(check_stream(&facts.stream, config, slot_use));
-    findings
+    check_start(facts, &FirstStartFacts::default(), config, slot_use)
 }
 
-/// Like [`check_database`], but one outbox's error does not stop the others.
-pub(super) fn check_database_isolated(
+/// Runs all database checks.
+pub(crate) fn check_start(
     facts: &Facts,
+    first_start: &FirstStartFacts,
     config: &PostgresSettings,
     slot_use: SlotUse,
 ) -> Vec<Finding> {
-    let mut findings = check_server_and_role(facts, config);
-    findings.extend(check_stream_isolated(&facts.stream, config, slot_use).findings);
-    findings
+    let of_stream = check_stream(&facts.stream, config, slot_use);
+    complete(of_stream, facts, first_start, config)
 }
 
-fn check_server_and_role(facts: &Facts, config: &PostgresSettings) -> Vec<Finding> {
-    let mut findings = server::findings(&facts.server, facts.stream.slot.as_ref());
-    findings.extend(first_start::findings(facts, &config.source));
-    findings.extend(role::findings(facts, &config.source));
+/// Like [`check_start`], but one outbox's error does not stop the others.
+pub(super) fn check_start_isolated(
+    facts: &Facts,
+    first_start: &FirstStartFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Vec<Finding> {
+    let of_stream = check_stream_isolated(&facts.stream, config, slot_use).findings;
+    complete(of_stream, facts, first_start, config)
+}
+
+/// Combines the findings about the stream with those that only a start depends on.
+fn complete(
+    mut of_stream: Vec<Finding>,
+    facts: &Facts,
+    first_start: &FirstStartFacts,
+    config: &PostgresSettings,
+) -> Vec<Finding> {
+    let source = &config.source;
+    let slot = facts.stream.slot.as_ref();
+    let holding_slot = first_start.holding_slot.as_ref();
+
+    let awaited = AwaitedTable::find(facts, first_start, config);
+    if let Some(awaited) = &awaited {
+        awaited.tolerate(&mut of_stream);
+    }
+
+    let mut findings = server::findings(&facts.server, slot);
+    if holding_slot.is_none() {
+        findings.extend(first_start::findings(facts, source, awaited.is_some()));
+    }
+    findings.extend(role::findings(facts, source));
+    findings.extend(check_holding_slot(holding_slot, slot, config));
+    findings.extend(of_stream);
     findings
 }
 

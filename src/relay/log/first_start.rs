@@ -1,24 +1,42 @@
 //! Creates the publication and the slot on the first start.
+//!
+//! The publication comes first, because a slot cannot see a newer publication. If rows must be sent
+//! or a table is awaited, the [`HoldingSlot`] comes next, and the configured slot last.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::findings::AwaitedTable;
+use super::gaps::Gaps;
+use super::holding_slot::HoldingSlot;
+use super::table_wait::TableWait;
 use crate::config::PostgresSettings;
 use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 use crate::source::postgres::{
-    OutboxFacts, PublicationAutocreate, SlotSession, SlotSnapshot, SnapshotMode, SourceError,
-    SourceOptions, StreamFacts,
+    FirstStartFacts, OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SnapshotMode,
+    SourceError, SourceOptions, StreamFacts,
 };
 use crate::source::report_during;
 
 /// The maximum number of existing rows to count.
 pub(super) const COUNT_LIMIT: i64 = 1_000_000;
-/// The interval between attempts to make the temporary slot permanent.
+/// The interval between attempts to copy the holding slot.
 const SLOT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The first start of a connector, across attempts.
+///
+/// The methods that take a session need one that has claimed the slot.
+pub(super) struct FirstStart<'c> {
+    config: &'c PostgresSettings,
+    gaps: Gaps,
+    status: &'c ops::ConnectorStatus,
+    pub(super) holding_slot: HoldingSlot<'c>,
+    table_wait: TableWait<'c>,
+}
 
 /// Existing rows that must be sent before the slot is created.
 pub(crate) struct PendingSnapshot {
@@ -26,131 +44,280 @@ pub(crate) struct PendingSnapshot {
     pub(crate) count: String,
     /// A lower bound of the row count.
     pub(crate) total: u64,
+    /// The position that an earlier attempt has secured.
+    pub(crate) held: Option<Lsn>,
     /// The session that has claimed the slot, which prevents other instances from sending the rows.
     session: Box<dyn SlotSession>,
 }
 
-/// Creates the publication, and also the slot unless existing rows must be sent first.
-///
-/// The publication comes first because a slot cannot see a newer publication. `session` must have
-/// claimed the slot.
-///
-/// # Errors
-/// Fails if the server rejects a statement.
-pub(crate) async fn run_first_start(
-    config: &PostgresSettings,
-    session: Box<dyn SlotSession>,
-    stream: &StreamFacts,
-    status: &ops::ConnectorStatus,
-) -> Result<Option<PendingSnapshot>, Failure> {
-    let (source, identity) = (&config.source, config.identity());
-    let lock_waits = session.lock_waits(source).await?;
-    let setup = async {
-        let (existing_rows, total) = count_existing_rows(&*session, source, &stream.tables).await?;
-        prepare_publication(&*session, source, stream).await?;
-        session.record_slot_owner(source, &identity, true).await?;
-        if source.snapshot != SnapshotMode::NoData && !stream.tables.is_empty() {
-            // Take the snapshot even if there are no rows: slot creation waits for open
-            // transactions, and only the snapshot sees rows that are committed in the meantime.
-            return Ok(Some((
-                existing_rows.unwrap_or_else(|| "0 rows".to_owned()),
-                total,
-            )));
+impl<'c> FirstStart<'c> {
+    pub(super) fn new(
+        config: &'c PostgresSettings,
+        gaps: Gaps,
+        status: &'c ops::ConnectorStatus,
+    ) -> Self {
+        Self {
+            config,
+            holding_slot: HoldingSlot::new(config, gaps.clone()),
+            table_wait: TableWait::new(config, status),
+            gaps,
+            status,
         }
-        let lsn = session.create_slot(source).await?;
+    }
+
+    /// Returns whether this process has waited for a table.
+    pub(super) fn has_waited(&self) -> bool {
+        self.table_wait.has_begun()
+    }
+
+    /// Takes over the result of a preflight's inspection, before gap detection sees it.
+    pub(super) fn on_inspected(&mut self, stream: &StreamFacts, is_table_awaited: bool) {
+        self.holding_slot.recall(stream);
+        if is_table_awaited {
+            return;
+        }
+
+        self.status.set_awaited_table(None);
+        if self.has_waited() {
+            self.gaps.on_first_outbox();
+        }
+    }
+
+    /// Secures a position, and waits until the preflight has to run again.
+    ///
+    /// # Errors
+    /// Fails if the server rejects a statement.
+    pub(super) async fn wait_for_table(
+        &mut self,
+        session: &dyn SlotSession,
+        stream: &StreamFacts,
+        facts: &FirstStartFacts,
+        awaited: &AwaitedTable,
+    ) -> Result<(), Failure> {
+        let config = self.config;
+        let source = &config.source;
+        let report_blocker = blocker_reporter(source, self.status);
+        let lock_waits = session.lock_waits(source).await?;
+
+        let secure_position = async {
+            if let Some(held) = self.prepare(session, stream, facts, Some(awaited)).await? {
+                return Ok(held);
+            }
+
+            let note = self.gaps.observe_first_start(session).await?;
+            let name = &self.holding_slot.name;
+            let held = session.create_named_slot(name, false).await?;
+            tracing::info!("Created replication slot {name}, which holds position {held}.");
+
+            self.holding_slot.on_held(session, note, false).await?;
+            Ok::<_, SourceError>(held)
+        };
+        let held = report_during(lock_waits, report_blocker, secure_position).await?;
+
+        let wait = self.table_wait.wait(session, &mut self.holding_slot, held);
+        Ok(wait.await?)
+    }
+
+    /// Creates the publication, and also the slot unless existing rows must be sent first.
+    ///
+    /// # Errors
+    /// Fails if the server rejects a statement.
+    pub(super) async fn run(
+        &mut self,
+        session: Box<dyn SlotSession>,
+        stream: &StreamFacts,
+        facts: &FirstStartFacts,
+    ) -> Result<Option<PendingSnapshot>, Failure> {
+        let config = self.config;
+        let report_blocker = blocker_reporter(&config.source, self.status);
+        let lock_waits = session.lock_waits(&config.source).await?;
+
+        let set_up = self.set_up(session, stream, facts);
+        let outcome = report_during(lock_waits, report_blocker, set_up).await;
+        self.status.set_starting();
+        outcome
+    }
+
+    async fn set_up(
+        &mut self,
+        session: Box<dyn SlotSession>,
+        stream: &StreamFacts,
+        facts: &FirstStartFacts,
+    ) -> Result<Option<PendingSnapshot>, Failure> {
+        let config = self.config;
+        let source = &config.source;
+        let (count, total) = count_existing_rows(&*session, source, &stream.tables).await?;
+        let held = self.prepare(&*session, stream, facts, None).await?;
+
+        if let Some(held) = held
+            && self
+                .table_wait
+                .precedes_outboxes(&*session, stream, facts, held)
+                .await?
+        {
+            self.create_slot(&*session, Some(held), None).await?;
+            return Ok(None);
+        }
+
+        if source.snapshot == SnapshotMode::NoData || stream.tables.is_empty() {
+            self.create_slot(&*session, held, count.as_deref()).await?;
+            self.status
+                .record_unsent(UnsentReason::NotInSnapshot, total);
+            return Ok(None);
+        }
+
+        // Take the snapshot even if there are no rows: slot creation waits for open transactions, and
+        // only the snapshot sees rows that are committed in the meantime.
+        Ok(Some(PendingSnapshot {
+            count: count.unwrap_or_else(|| "0 rows".to_owned()),
+            total,
+            held,
+            session,
+        }))
+    }
+
+    /// Prepares the publication, and returns the position that is already held, if there is one.
+    async fn prepare(
+        &mut self,
+        session: &dyn SlotSession,
+        stream: &StreamFacts,
+        facts: &FirstStartFacts,
+        awaited: Option<&AwaitedTable>,
+    ) -> Result<Option<Lsn>, SourceError> {
+        let mut source = SourceOptions::clone(&self.config.source);
+        if awaited.is_some() {
+            source.autocreate = PublicationAutocreate::AllTables;
+        }
+
+        let found = facts.holding_slot.as_ref();
+        let holding_slot = &mut self.holding_slot;
+        let held = holding_slot
+            .resume(session, stream, found, awaited.is_none())
+            .await?;
+        prepare_publication(session, &source, stream).await?;
+        if held.is_none() {
+            let has_table = awaited.is_none_or(|awaited| !awaited.incomplete.is_empty());
+            holding_slot
+                .abandon(session, stream, found, has_table)
+                .await?;
+        }
+
+        let identity = self.config.identity();
+        session.record_slot_owner(&source, &identity, true).await?;
+        Ok(held)
+    }
+
+    /// Creates the slot without a snapshot, at the held position or else at the end of the WAL.
+    async fn create_slot(
+        &mut self,
+        session: &dyn SlotSession,
+        held: Option<Lsn>,
+        unsent_rows: Option<&str>,
+    ) -> Result<(), SourceError> {
+        let source = &self.config.source;
+        let position = match held {
+            Some(held) => {
+                let copy = self.holding_slot.copy(session).await;
+                copy.map_err(SourceError::retry_on_conflict)?;
+                self.holding_slot.release(session).await?;
+                held
+            }
+            None => {
+                let create = session.create_named_slot(&source.slot, source.failover);
+                create.await?
+            }
+        };
+
         session.remember_slot(source).await?;
-        status.record_unsent(UnsentReason::NotInSnapshot, total);
-        log_slot_created(source, lsn, existing_rows.as_deref());
-        Ok::<_, Failure>(None)
-    };
-    let count = report_during(lock_waits, blocker_reporter(source, status), setup).await;
-    status.set_starting();
+        log_slot_created(source, position, unsent_rows, held.is_some());
+        Ok(())
+    }
 
-    Ok(count?.map(|(count, total)| PendingSnapshot {
-        count,
-        total,
-        session,
-    }))
-}
-
-impl PendingSnapshot {
-    /// Starts the snapshot.
+    /// Returns the position at which the stream will begin, and a reader that sees at least the rows
+    /// from before it.
     ///
     /// # Errors
     /// Fails if the server rejects the snapshot, or if the slot could not be kept afterwards.
-    pub(crate) async fn begin(
-        self,
-        source: &SourceOptions,
-        status: &ops::ConnectorStatus,
-    ) -> Result<Box<dyn SlotSnapshot>, Failure> {
-        let report_blocker = blocker_reporter(source, status);
-        let snapshot = self.session.begin_snapshot(source, &report_blocker).await;
-        status.set_starting();
-        Ok(snapshot?)
-    }
-}
-
-/// Creates the permanent slot at the snapshot's position, and returns the session.
-///
-/// Called once all rows are acknowledged. Waits and retries if the slot cannot be created yet,
-/// because a restart would resend the rows.
-///
-/// # Errors
-/// Fails if the position is lost, for example on a disconnect, or if a stop is requested.
-pub(crate) async fn persist_slot(
-    mut snapshot: Box<dyn SlotSnapshot>,
-    source: &SourceOptions,
-    stop: &Stop,
-    status: &ops::ConnectorStatus,
-) -> Result<Box<dyn SlotSession>, Failure> {
-    let slot = &source.slot;
-    snapshot.end_reading().await?;
-
-    let mut last_message = String::new();
-    loop {
-        let Err(error) = snapshot.create_slot(slot).await else {
-            break;
-        };
-        let message = match error.sqlstate() {
-            Some("53400") => {
-                format!("All rows have been sent; waiting for a free replication slot: {error}")
-            }
-            Some("42710") => format!(
-                "Another client created replication slot {slot} during the snapshot, and that slot lacks the \
-                 events written in the meantime. Waiting for the slot to be dropped: \
-                 SELECT pg_drop_replication_slot('{slot}')"
-            ),
-            Some("42704" | "55000") => {
-                return Err(SourceError::Unusable(format!(
-                    "the server removed the WAL at the snapshot's position before all rows were sent, so \
-                     replication slot {slot} cannot start there ({error}); raise max_slot_wal_keep_size, or \
-                     set snapshot.mode=no_data and send the rows with `outboxd replay`"
-                ))
-                .into());
-            }
-            _ => return Err(error.into()),
-        };
-        status.report_waiting(Problem::new(Cause::StartBlocked, &message));
-        if message != last_message {
-            tracing::warn!(cause = %Cause::StartBlocked, "{message}");
-            last_message = message;
+    pub(super) async fn begin_snapshot(
+        &mut self,
+        pending: PendingSnapshot,
+    ) -> Result<(Lsn, Box<dyn SlotReader>), Failure> {
+        // The first snapshot is gone, so the rows that were written since are also in the stream.
+        let PendingSnapshot { held, session, .. } = pending;
+        if let Some(held) = held {
+            return Ok((held, session.begin_reading(None).await?));
         }
-        tokio::select! {
-            biased;
-            () = sleep(SLOT_RETRY_INTERVAL) => {}
-            () = stop.requested() => return Err(Failure::Overdue),
+
+        let config = self.config;
+        let source = &config.source;
+        let server = session.server().clone();
+        let note = self.gaps.observe_first_start(&*session).await?;
+
+        let report_blocker = blocker_reporter(source, self.status);
+        let snapshot = session.begin_snapshot(source, &report_blocker).await;
+        self.status.set_starting();
+        let snapshot = snapshot?;
+
+        // The snapshot's own transaction is read-only.
+        let writer = self.gaps.servers().connect(source, Some(&server)).await?;
+        self.holding_slot.on_held(&*writer, note, true).await?;
+        Ok(snapshot)
+    }
+
+    /// Creates the slot at the snapshot's position.
+    ///
+    /// Called once all rows are acknowledged. Waits and retries if the slot cannot be created yet,
+    /// because a restart would resend the rows.
+    ///
+    /// # Errors
+    /// Fails if the connection or the position is lost, or if a stop is requested.
+    pub(super) async fn end_snapshot(
+        &self,
+        session: &dyn SlotSession,
+        stop: &Stop,
+    ) -> Result<(), Failure> {
+        let slot = &self.config.source.slot;
+        let holding_slot = &self.holding_slot.name;
+
+        let mut last_message = String::new();
+        while let Err(error) = self.holding_slot.copy(session).await {
+            let message = match error.sqlstate() {
+                Some("53400") => {
+                    format!("All rows have been sent; waiting for a free replication slot: {error}")
+                }
+                Some("42710") => format!(
+                    "Another client created replication slot {slot} during the snapshot, and that slot lacks the \
+                     events written in the meantime. Waiting for the slot to be dropped: \
+                     SELECT pg_drop_replication_slot('{slot}')"
+                ),
+                Some("42704" | "55000") => {
+                    return Err(SourceError::Unusable(format!(
+                        "replication slot {holding_slot} was dropped, or the server removed the WAL at the snapshot's \
+                         position before all rows were sent, so replication slot {slot} cannot start there \
+                         ({error}); raise max_slot_wal_keep_size, or set snapshot.mode=no_data and send the rows \
+                         with `outboxd replay`"
+                    ))
+                    .into());
+                }
+                _ => return Err(error.into()),
+            };
+
+            self.status
+                .report_waiting(Problem::new(Cause::StartBlocked, &message));
+            if message != last_message {
+                tracing::warn!(cause = %Cause::StartBlocked, "{message}");
+                last_message = message;
+            }
+            tokio::select! {
+                biased;
+                () = sleep(SLOT_RETRY_INTERVAL) => {}
+                () = stop.requested() => return Err(Failure::Overdue),
+            }
         }
+
+        self.status.set_starting();
+        Ok(())
     }
-    if source.failover
-        && let Err(error) = snapshot.enable_failover(slot).await
-    {
-        // Only a warning, because the slot exists and the snapshot is complete.
-        tracing::warn!(
-            "Could not enable failover for replication slot {slot} (slot.failover=true), so it will not be synchronised to standbys: {error}"
-        );
-    }
-    status.set_starting();
-    Ok(snapshot.into_session())
 }
 
 /// Returns a callback that reports a session that blocks the first start.
@@ -234,13 +401,23 @@ async fn count_existing_rows(
 
 /// Logs a one-time warning that the server now retains WAL for the slot, and that earlier rows are
 /// not sent.
-fn log_slot_created(options: &SourceOptions, lsn: Lsn, existing_rows: Option<&str>) {
-    let unsent_rows = existing_rows.map_or_else(
-        || "No rows predate the slot".to_owned(),
-        |rows| {
+fn log_slot_created(
+    options: &SourceOptions,
+    lsn: Lsn,
+    existing_rows: Option<&str>,
+    was_held: bool,
+) {
+    let unsent_rows = match existing_rows {
+        None => "No rows predate the slot".to_owned(),
+        Some(rows) if was_held => {
+            format!(
+                "Of {rows}, those from before that position will not be sent (snapshot.mode=no_data)"
+            )
+        }
+        Some(rows) => {
             format!("{rows} existed before the slot and will not be sent (snapshot.mode=no_data)")
-        },
-    );
+        }
+    };
     tracing::warn!(
         slot = %options.slot,
         lsn = %lsn,

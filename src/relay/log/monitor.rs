@@ -355,8 +355,8 @@ impl MonitorTask {
         };
         let source = &self.config.source;
         let slot = database.slot_facts(&source.slot).await?;
-        self.status
-            .record_slot(slot.as_ref().map(SlotFacts::view).as_ref());
+        let holding_slot = database.slot_facts(&source.slot.holding()).await?;
+        self.report_slots(slot.as_ref(), holding_slot.as_ref());
         if stream == 0 {
             return self.gaps.check(database, Occasion::Check).await;
         }
@@ -389,6 +389,22 @@ impl MonitorTask {
             database.remember_external_slot(source, &facts).await?;
         }
         self.gaps.check(database, Occasion::Check).await
+    }
+
+    /// Reports the configured slot or, until it exists, the holding slot.
+    fn report_slots(&self, slot: Option<&SlotFacts>, holding_slot: Option<&SlotFacts>) {
+        let is_held = slot.is_none() && holding_slot.is_some();
+        let name = is_held.then(|| self.config.source.slot.holding().to_string());
+        self.status.set_holding_slot(name);
+
+        let view = slot.or(holding_slot).map(SlotFacts::view);
+        self.status.record_slot(view.as_ref());
+
+        let finding = findings::check_holding_slot(holding_slot, slot, &self.config);
+        let left_behind = finding.filter(|finding| finding.cause == Some(Cause::HoldingSlotLeft));
+        let details = left_behind.iter().map(Finding::to_string).collect();
+        self.status
+            .set_standing_problems(Cause::HoldingSlotLeft, details);
     }
 
     /// Checks for commits that wait on the stream, and for standbys that block it.

@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::findings;
-use super::findings::{SchemaGuard, SlotUse, WarningLog};
-use super::first_start::{PendingSnapshot, run_first_start};
+use super::findings::{AwaitedTable, SchemaGuard, SlotUse, WarningLog};
+use super::first_start::{FirstStart, PendingSnapshot};
 use super::gaps::{Gaps, Occasion};
 use super::slot_guard::{SlotGuard, record_owner};
 use crate::config::PostgresSettings;
@@ -17,7 +17,8 @@ use crate::ops;
 use crate::relay::delivery::standby_check;
 use crate::relay::error::Failure;
 use crate::source::postgres::{
-    OutboxFacts, PublicationFacts, Server, SlotHistory, SlotHolder, SlotSession, SourceError,
+    Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotHistory,
+    SlotHolder, SlotOwner, SlotSession, SourceError,
 };
 
 /// The `wal_sender_timeout` to set for the session if the server has it disabled.
@@ -53,98 +54,205 @@ pub(crate) struct PreparedStream {
     pub(crate) has_waited_for_slot: bool,
 }
 
-/// Checks the server, and creates the publication and slot if they are missing and may be created.
-///
-/// Waits while another instance reads the slot. `last_backend_pid` is the PID of the previous
-/// stream's server process.
-///
-/// # Errors
-/// Fails, without creating or altering anything, if a finding prevents streaming.
-pub(crate) async fn prepare(
-    config: &PostgresSettings,
-    (slot_use, last_backend_pid): (SlotUse, Option<i32>),
-    warning_log: &mut WarningLog,
-    slot_guard: &mut SlotGuard,
-    schema_guard: &SchemaGuard,
-    gaps: &Gaps,
-    status: &ops::ConnectorStatus,
-) -> Result<PreparedStream, Failure> {
-    let options = &config.source;
-    let database = gaps.servers().connect(options, None).await?;
-    let report_wait = |reason: &str| {
-        status.report_waiting(Problem::new(Cause::StartBlocked, reason));
-        tracing::warn!(cause = %Cause::StartBlocked, "{reason}");
-    };
-    let (mut has_waited_for_slot, mut is_takeover) = (false, false);
-    let (facts, all_findings, owner) = loop {
+/// The checks and the setup that precede a stream, with the connector's state that they use.
+pub(super) struct Preflight<'p, 'c> {
+    pub(super) config: &'p PostgresSettings,
+    pub(super) status: &'p ops::ConnectorStatus,
+    pub(super) gaps: &'p Gaps,
+    pub(super) schema_guard: &'p SchemaGuard,
+    pub(super) warning_log: &'p mut WarningLog,
+    pub(super) slot_guard: &'p mut SlotGuard,
+    pub(super) first_start: &'p mut FirstStart<'c>,
+    pub(super) slot_use: SlotUse,
+    /// The PID of the previous stream's server process.
+    pub(super) last_backend_pid: Option<i32>,
+}
+
+/// A state of the server in which no finding prevents streaming.
+struct Inspection {
+    facts: Facts,
+    first_start: FirstStartFacts,
+    owner: SlotOwner,
+    findings: Vec<Finding>,
+    awaited: Option<AwaitedTable>,
+}
+
+impl Preflight<'_, '_> {
+    /// Checks the server, and creates the publication and slot if they are missing and may be created.
+    ///
+    /// Waits while another instance reads the slot, or while the first outbox is awaited.
+    ///
+    /// # Errors
+    /// Fails, without creating or altering anything, if a finding prevents streaming.
+    pub(super) async fn run(mut self) -> Result<PreparedStream, Failure> {
+        let Self {
+            config,
+            status,
+            gaps,
+            ..
+        } = self;
+        let options = &config.source;
+        let database = gaps.servers().connect(options, None).await?;
+
+        let mut has_waited_for_slot = false;
+        let mut is_takeover = false;
+        let inspection = loop {
+            let inspection = self.inspect(&*database, has_waited_for_slot).await?;
+            let stream = &inspection.facts.stream;
+
+            if let Some(awaited) = &inspection.awaited {
+                self.first_start
+                    .wait_for_table(&*database, stream, &inspection.first_start, awaited)
+                    .await?;
+            } else if let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref())
+            {
+                stand_by(&*database, config, holder, self.last_backend_pid, status).await?;
+                has_waited_for_slot = true;
+                is_takeover = holder.is_relay();
+            } else {
+                break inspection;
+            }
+        };
+
+        let server = database.server().clone();
+        let stream = &inspection.facts.stream;
+        let mut pending_snapshot = None;
+        if let Some(slot) = &stream.slot {
+            self.take_over_slot(&*database, slot, &inspection).await?;
+            self.start_gap_detection(&*database, is_takeover).await?;
+        } else {
+            let first_start = self
+                .first_start
+                .run(database, stream, &inspection.first_start);
+            pending_snapshot = first_start.await?;
+            if pending_snapshot.is_none() {
+                gaps.on_slot_created();
+                let database = gaps.servers().connect(options, Some(&server)).await?;
+                self.start_gap_detection(&*database, is_takeover).await?;
+            }
+        }
+
+        let Inspection {
+            facts, findings, ..
+        } = inspection;
+        let confirmed = facts.stream.slot.and_then(|slot| slot.confirmed_flush_lsn);
+        let configured_timeout = facts.server.wal_sender_timeout();
+        Ok(PreparedStream {
+            server,
+            wal_sender_timeout: configured_timeout.unwrap_or(WAL_SENDER_TIMEOUT),
+            wal_sender_timeout_override: configured_timeout.is_none().then_some(WAL_SENDER_TIMEOUT),
+            confirmed,
+            start: confirmed.or(gaps.slot_position()).unwrap_or_default(),
+            tables: facts.stream.tables,
+            publication: facts.stream.publication,
+            pending_snapshot,
+            findings,
+            has_waited_for_slot,
+        })
+    }
+
+    /// Inspects and judges the server. If the slot does not exist, the session has then claimed it.
+    async fn inspect(
+        &mut self,
+        database: &dyn SlotSession,
+        has_waited_for_slot: bool,
+    ) -> Result<Inspection, Failure> {
+        let Self {
+            config,
+            status,
+            gaps,
+            slot_use,
+            ..
+        } = *self;
+        let options = &config.source;
+        let report_wait = |reason: &str| {
+            status.report_waiting(Problem::new(Cause::StartBlocked, reason));
+            tracing::warn!(cause = %Cause::StartBlocked, "{reason}");
+        };
+
         let mut facts = database.inspect(options, &report_wait).await?;
         if facts.stream.slot.is_none() {
             database.claim_slot(&options.slot).await?;
             // The previous holder of the claim may have created everything.
             facts = database.facts(options).await?;
         }
+        let first_start = database.first_start_facts(options).await?;
         let stream = &facts.stream;
+
         // This comes first, because the fixes of other findings would alter the owner's publication.
         let owner = database.slot_owner(options).await?;
-        let difference = slot_guard.admit(&owner, config, slot_use == SlotUse::InThisProcess)?;
-        let mut all_findings = findings::check_database_isolated(&facts, config, slot_use);
+        let has_streamed = slot_use == SlotUse::InThisProcess;
+        let difference = self.slot_guard.admit(&owner, config, has_streamed)?;
+        let mut all_findings =
+            findings::check_start_isolated(&facts, &first_start, config, slot_use);
         all_findings
             .extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
+
+        let awaited = AwaitedTable::find(&facts, &first_start, config);
         gaps.set_facts(stream, findings::exclusions(stream, config));
-        gaps.check(&*database, Occasion::Check).await?;
+        self.first_start.on_inspected(stream, awaited.is_some());
+        gaps.check(database, Occasion::Check).await?;
+
         // Without a stored position, only the slot's age can show that it was recreated.
         if gaps.slot_position().is_none()
             && let Ok(history @ SlotHistory::Younger) = database.slot_history(options, stream).await
         {
             all_findings.extend(findings::check_slot_history(history, stream, config));
         }
-        warning_log.log_warnings(&all_findings);
-        warning_log.log_notes(findings::describe_ignored_tables(stream));
-        if let Some(error) = schema_guard.evaluate(&all_findings, stream.slot.as_ref()) {
+
+        self.warning_log.log_warnings(&all_findings);
+        self.warning_log
+            .log_notes(findings::describe_ignored_tables(stream));
+        if let Some(error) = self
+            .schema_guard
+            .evaluate(&all_findings, stream.slot.as_ref())
+        {
             return Err(error.into());
         }
-        let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref()) else {
-            break (facts, all_findings, owner);
-        };
-        stand_by(&*database, config, holder, last_backend_pid, status).await?;
-        (has_waited_for_slot, is_takeover) = (true, holder.is_relay());
-    };
-    let stream = &facts.stream;
-    let server = database.server().clone();
-    let start = Occasion::Start { is_takeover };
-    let pending_snapshot = match &stream.slot {
-        None => {
-            let pending_snapshot = run_first_start(config, database, stream, status).await?;
-            if pending_snapshot.is_none() {
-                gaps.on_slot_created();
-                let database = gaps.servers().connect(options, Some(&server)).await?;
-                gaps.check(&*database, start).await?;
-            }
-            pending_snapshot
+        Ok(Inspection {
+            facts,
+            first_start,
+            owner,
+            findings: all_findings,
+            awaited,
+        })
+    }
+
+    /// Puts an existing slot on record, and finishes a first start that was interrupted at its end.
+    async fn take_over_slot(
+        &mut self,
+        database: &dyn SlotSession,
+        slot: &SlotFacts,
+        inspection: &Inspection,
+    ) -> Result<(), Failure> {
+        let config = self.config;
+        let stream = &inspection.facts.stream;
+
+        // Any other holding slot may have the only copy of some events, and is reported instead.
+        let holding_slot = inspection.first_start.holding_slot.as_ref();
+        if holding_slot.is_some_and(|holding_slot| holding_slot.is_covered_by(slot)) {
+            self.first_start.holding_slot.release(database).await?;
         }
-        Some(_) => {
-            database.remember_external_slot(options, stream).await?;
-            if stream.publication.as_ref().is_some_and(|it| it.may_alter) {
-                record_owner(&*database, &owner, config).await?;
-            }
-            gaps.check(&*database, start).await?;
-            None
+
+        database
+            .remember_external_slot(&config.source, stream)
+            .await?;
+        let publication = stream.publication.as_ref();
+        if publication.is_some_and(|publication| publication.may_alter) {
+            record_owner(database, &inspection.owner, config).await?;
         }
-    };
-    let confirmed = stream.slot.as_ref().and_then(|it| it.confirmed_flush_lsn);
-    let configured_timeout = facts.server.wal_sender_timeout();
-    Ok(PreparedStream {
-        server,
-        wal_sender_timeout: configured_timeout.unwrap_or(WAL_SENDER_TIMEOUT),
-        wal_sender_timeout_override: configured_timeout.is_none().then_some(WAL_SENDER_TIMEOUT),
-        confirmed,
-        start: confirmed.or(gaps.slot_position()).unwrap_or_default(),
-        tables: facts.stream.tables,
-        publication: facts.stream.publication,
-        pending_snapshot,
-        findings: all_findings,
-        has_waited_for_slot,
-    })
+        Ok(())
+    }
+
+    async fn start_gap_detection(
+        &mut self,
+        database: &dyn SlotSession,
+        is_takeover: bool,
+    ) -> Result<(), SourceError> {
+        let start = Occasion::Start { is_takeover };
+        self.gaps.check(database, start).await?;
+        self.first_start.holding_slot.forget(database).await
+    }
 }
 
 /// Waits until the slot is inactive. Earlier check results may be stale afterwards.

@@ -1,6 +1,6 @@
 //! The state of an `outboxd skip` request.
 
-use super::gaps::Skipped;
+use crate::relay::ledger::{Skipped};
 use crate::model::{Lsn, Xid};
 use crate::relay::error::SkipError;
 

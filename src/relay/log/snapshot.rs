@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::first_start::{PendingSnapshot, persist_slot};
+use super::first_start::{FirstStart, PendingSnapshot};
 use super::prepare::PreparedStream;
 use crate::clock;
 use crate::config::{DeliveryOptions, PoisonPolicy};
-use crate::model::{ErrorClass, Predicate, UnsentReason, quantity};
+use crate::model::{ErrorClass, Lsn, Predicate, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
@@ -14,7 +14,7 @@ use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::stop::Stop;
 use crate::source::postgres::{
-    OutboxFacts, RowSelection, SlotServer, SlotSnapshot, SourceOptions, StreamFacts,
+    OutboxFacts, RowSelection, SlotReader, SlotServer, SourceOptions, StreamFacts,
 };
 use crate::translate::EventTranslator;
 
@@ -22,8 +22,8 @@ use crate::translate::EventTranslator;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The initial snapshot, which sends existing rows as if they had just been inserted
-/// (`snapshot.mode=initial`). An interrupted snapshot restarts on the next attempt, because the
-/// slot is created only after every row is acknowledged.
+/// (`snapshot.mode=initial`). The slot is created only after every row is acknowledged, so the next
+/// attempt after an interruption sends the rows again. It keeps the position of the first.
 pub(crate) struct InitialSnapshot<'c> {
     pub(crate) servers: &'c dyn SlotServer,
     pub(crate) source: &'c SourceOptions,
@@ -43,25 +43,35 @@ impl InitialSnapshot<'_> {
     /// # Errors
     /// Returns the error that interrupted the snapshot, wrapped in [`Failure::Snapshot`] if it
     /// is permanent and rows were already sent.
-    pub(crate) async fn send(
+    pub(super) async fn send(
         mut self,
+        first_start: &mut FirstStart<'_>,
         rows: PendingSnapshot,
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
     ) -> Result<(), Failure> {
         let mut sent_rows = 0;
-        let outcome = self.send_and_create_slot(rows, delivery, translator, &mut sent_rows);
-        outcome.await.map_err(|error| match error.class() {
-            ErrorClass::Fatal if sent_rows > 0 => Failure::Snapshot {
-                rows: sent_rows,
-                why: Box::new(error),
-            },
-            _ => error,
+        let outcome = self
+            .send_and_create_slot(first_start, rows, delivery, translator, &mut sent_rows)
+            .await;
+
+        outcome.map_err(|error| {
+            if !error.class().is_transient() {
+                first_start.holding_slot.log_retention();
+            }
+            match error.class() {
+                ErrorClass::Fatal if sent_rows > 0 => Failure::Snapshot {
+                    rows: sent_rows,
+                    why: Box::new(error),
+                },
+                _ => error,
+            }
         })
     }
 
     async fn send_and_create_slot(
         &mut self,
+        first_start: &mut FirstStart<'_>,
         rows: PendingSnapshot,
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
@@ -72,29 +82,43 @@ impl InitialSnapshot<'_> {
             Some(_) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
             None => rows.count.clone(),
         };
-        let start_snapshot = Box::pin(rows.begin(source, status));
-        let snapshot = tokio::select! {
+        let is_resumed = rows.held.is_some();
+
+        let start_snapshot = Box::pin(first_start.begin_snapshot(rows));
+        let (lsn, reader) = tokio::select! {
             biased;
             result = status.alive_during(start_snapshot) => result?,
             () = self.stop.requested() => return Err(Failure::Overdue),
         };
-        let lsn = snapshot.position();
-        tracing::info!(
-            "Snapshot: sending {count}, as of {lsn}, before the slot is created. If interrupted, the snapshot will restart from the beginning."
-        );
+        if is_resumed {
+            tracing::info!(
+                "Snapshot: sending {count} before the slot is created at {lsn}, which was secured earlier. The rows that were written since will be sent twice."
+            );
+        } else {
+            tracing::info!(
+                "Snapshot: sending {count}, as of {lsn}, before the slot is created. If interrupted, the snapshot will restart from the beginning."
+            );
+        }
+
         status.set_snapshot_running(true);
         let outcome = self
-            .send_rows(&*snapshot, delivery, translator, sent_rows)
+            .send_rows(&*reader, lsn, delivery, translator, sent_rows)
             .await;
         status.set_snapshot_running(false);
         outcome?;
-        let persist = persist_slot(snapshot, source, self.stop, status);
-        let session = status.alive_during(persist).await?;
+
+        let session = reader.session();
+        status.alive_during(reader.end()).await?;
+        let create_slot = first_start.end_snapshot(session, self.stop);
+        status.alive_during(create_slot).await?;
+
         // From this point on, the rows are never resent.
         let sent_rows = std::mem::take(sent_rows);
         if self.filter.is_some() {
             status.record_unsent(UnsentReason::NotInSnapshot, total.saturating_sub(sent_rows));
         }
+        let release = first_start.holding_slot.release(session);
+        status.alive_during(release).await?;
         status.alive_during(session.remember_slot(source)).await?;
         tracing::warn!(
             slot = %source.slot,
@@ -130,14 +154,15 @@ impl InitialSnapshot<'_> {
 
     async fn send_rows(
         &mut self,
-        snapshot: &dyn SlotSnapshot,
+        reader: &dyn SlotReader,
+        position: Lsn,
         delivery: &mut Delivery,
         translator: &mut EventTranslator,
         sent_rows: &mut u64,
     ) -> Result<(), Failure> {
         let stream = self.status.alive_during(self.inspect_outboxes()).await?;
         let publication = stream.publication.as_ref();
-        let session = snapshot.reader().session();
+        let session = reader.session();
         let outboxes = session.outboxes_with_data(&stream.tables).await?;
 
         let filter = self.filter;
@@ -161,8 +186,7 @@ impl InitialSnapshot<'_> {
                 status: self.status,
             },
         };
-        let scan_sender =
-            ScanSender::new(sender, EventLocation::Snapshot, Some(snapshot.position()));
+        let scan_sender = ScanSender::new(sender, EventLocation::Snapshot, Some(position));
         let (mut last_logged_at, mut rows_read) = (clock::now(), 0);
         let mut on_progress = |progress: ScanProgress<'_>| {
             *sent_rows = progress.rows_acknowledged;
@@ -181,11 +205,7 @@ impl InitialSnapshot<'_> {
                 );
             }
         };
-        let rows = RowScan::new(
-            snapshot.reader(),
-            tables.iter().zip(&selections),
-            self.limits,
-        );
+        let rows = RowScan::new(reader, tables.iter().zip(&selections), self.limits);
         scan_sender.send_all(rows, &mut on_progress, None).await
     }
 }

@@ -1,12 +1,14 @@
 //! PostgreSQL with one slot and one publication.
 //!
 //! - `state` is the WAL and the slot, and `catalog` has the tables and the publication.
+//! - `holding_slot` has the position until that slot exists.
 //! - `sender` streams them over a pipe, in the `pgoutput` format.
 //! - `session` runs the other statements, with the `facts` that they report, and a `reader` for rows.
 //! - `losses` decides which events need not be delivered.
 
 mod catalog;
 mod facts;
+mod holding_slot;
 mod losses;
 mod pgoutput;
 mod reader;
@@ -89,6 +91,7 @@ impl Database for WalDatabase {
         let state = self.0.state.lock();
         let awaits_backfill = |(_, row): &(_, Row)| self.0.world.oracle().is_owed(row.number);
         state.has_slot
+            && state.held.is_none()
             && state.confirmed == state.wal_end
             && !state.bypassed.iter().any(awaits_backfill)
     }

@@ -1,11 +1,14 @@
 //! The WAL's first start, and outboxes that come later.
 
+use std::rc::Rc;
+
 use super::script::{deleted, in_second_table, oversized, seconds};
 use super::{check, event};
+use crate::model::Cause;
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::options::{Listing, Options, Sink, Source};
-use crate::simulation::scenario::NewEvent;
+use crate::simulation::scenario::{NewEvent, Scenario};
 
 const RUNNING: Options = Options {
     has_snapshot: true,
@@ -15,6 +18,15 @@ const FIRST_START: Options = Options {
     has_slot: false,
     ..RUNNING
 };
+const NO_TABLE: Options = Options {
+    tables: 0,
+    publishes_all_tables: true,
+    ..FIRST_START
+};
+
+fn has_problem(run: &Scenario, cause: Cause) -> bool {
+    run.instance().status.has_problem(cause)
+}
 
 #[test]
 fn events_during_the_snapshot_follow_its_rows_once_each() {
@@ -28,6 +40,167 @@ fn events_during_the_snapshot_follow_its_rows_once_each() {
         run.set_broker_down(false);
         run.finish().await;
         assert_eq!(run.stored("claims"), [0, 1, 2, 3]);
+    });
+}
+
+/// Starts a snapshot of event 0 that cannot finish, and commits a deleted and a lasting event.
+async fn write_during_snapshot(run: &Rc<Scenario>) {
+    run.commit(&[event("k")]).await;
+    run.set_broker_down(true);
+    run.start(0);
+    run.wait_for_in_flight(1).await;
+
+    run.commit_each(&[deleted("k"), event("k")]).await;
+}
+
+#[test]
+fn interrupted_snapshot_keeps_an_event_that_was_deleted_meanwhile() {
+    for sink in [Sink::Kafka, Sink::Queued] {
+        let options = Options {
+            sink,
+            ..FIRST_START
+        };
+        check(options, &[Fault::Crash], async |run| {
+            write_during_snapshot(&run).await;
+            run.crash().await;
+            run.set_broker_down(false);
+            run.finish().await;
+
+            // The current rows come first, and the stream then repeats the later one in its place.
+            assert!(run.stored("claims").ends_with(&[1, 2]));
+            assert_eq!(run.first_copies("claims"), [0, 2, 1]);
+        });
+    }
+}
+
+#[test]
+fn exactly_once_stream_after_a_resumed_snapshot_begins_at_the_first_position() {
+    let options = Options {
+        sink: Sink::ExactlyOnce,
+        ..FIRST_START
+    };
+    check(options, &[Fault::Crash], async |run| {
+        run.commit(&[event("a")]).await;
+        run.remove_topic("claims");
+        run.start(0);
+        seconds(5).await;
+
+        run.commit_each(&[deleted("b"), event("c")]).await;
+        run.crash().await;
+        run.create_topic("claims");
+        run.finish().await;
+
+        let mut stored = run.stored("claims");
+        stored.sort_unstable();
+        assert_eq!(stored, [0, 1, 2, 2]);
+    });
+}
+
+/// The oracle excuses the deleted events only if a stored gap covers them.
+#[test]
+fn holding_slot_that_is_lost_in_a_failover_becomes_a_gap() {
+    for has_crashed in [false, true] {
+        check(FIRST_START, &[Fault::Crash, Fault::Failover], async |run| {
+            write_during_snapshot(&run).await;
+            // The standby can lack the last three transactions.
+            run.commit_each(&vec![event("other"); 3]).await;
+
+            run.database.inject(Fault::Failover);
+            if has_crashed {
+                run.crash().await;
+            }
+            run.commit(&[deleted("k")]).await;
+            run.set_broker_down(false);
+            run.finish().await;
+            assert!(!run.stored("claims").contains(&1));
+        });
+    }
+}
+
+#[test]
+fn table_that_comes_later_has_each_event_delivered_once() {
+    for has_snapshot in [true, false] {
+        let options = Options {
+            has_snapshot,
+            ..NO_TABLE
+        };
+        check(options, &[], async |run| {
+            run.start(0);
+            run.wait_until_ready().await;
+            seconds(25).await;
+
+            run.commit_each(&[event("k"), deleted("k"), event("k")])
+                .await;
+            run.wait_for_pending([]).await;
+            assert!(!has_problem(&run, Cause::TableAwaited));
+
+            run.finish().await;
+            assert_eq!(run.stored("claims"), [0, 1, 2]);
+        });
+    }
+}
+
+#[test]
+fn table_that_is_created_while_the_connector_is_stopped_loses_no_event() {
+    check(NO_TABLE, &[], async |run| {
+        run.start(0);
+        run.wait_until_ready().await;
+        run.stop().await;
+
+        run.commit_each(&[event("a"), deleted("b")]).await;
+        run.start(0);
+        run.finish().await;
+        assert_eq!(run.stored("claims"), [0, 0, 1]);
+    });
+}
+
+#[test]
+fn misspelt_table_pages_after_ten_minutes_and_gets_its_snapshot_once_corrected() {
+    let options = Options {
+        tables: 1,
+        listing: Listing::Neither,
+        ..NO_TABLE
+    };
+    check(options, &[], async |run| {
+        run.start(0);
+        run.wait_until_ready().await;
+        run.commit(&[event("a")]).await;
+
+        seconds(590).await;
+        assert!(has_problem(&run, Cause::TableAwaited));
+        assert_eq!(run.metric("outboxd_slot_confirmed_lag_bytes", ""), Some(0));
+        seconds(20).await;
+        assert!(has_problem(&run, Cause::TableMissing) && run.is_ready());
+
+        run.stop().await;
+        run.list(Listing::First);
+        run.start(0);
+        run.finish().await;
+        assert_eq!(run.stored("claims"), [0]);
+    });
+}
+
+#[test]
+fn waiting_slot_stays_in_place_once_it_has_had_an_outbox() {
+    let options = Options {
+        tables: 1,
+        listing: Listing::First,
+        ..NO_TABLE
+    };
+    check(options, &[Fault::BrokerOutage], async |run| {
+        write_during_snapshot(&run).await;
+        run.stop().await;
+
+        run.list(Listing::Neither);
+        run.start(0);
+        seconds(60).await;
+        run.stop().await;
+
+        run.list(Listing::First);
+        run.set_broker_down(false);
+        run.start(0);
+        run.finish().await;
+        assert!(run.stored("claims").contains(&1));
     });
 }
 

@@ -61,6 +61,7 @@ pub(crate) use session::catalog_writes::CatalogWrites;
 pub use session::cleanup::{CleaningFacts, RouteStats, can_store_uuid};
 pub(crate) use session::cleanup::{RowVersion, VersionVisitor};
 pub(crate) use session::gap::{not_written_by, written_before};
+pub(crate) use session::holding_slot::FirstStartFacts;
 pub use session::horizon::Horizon;
 pub use session::inspect::{
     APPLICATION_NAME, Facts, OtherTable, Pending, PublicationFacts, PublishedTable, RoleFacts,
@@ -88,7 +89,7 @@ pub use session::slot_record::{
 };
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
-pub(crate) use slot_rows::{SlotReader, SlotSnapshot};
+pub(crate) use slot_rows::SlotReader;
 #[cfg(test)]
 pub(crate) use slot_server::WaitReporter;
 pub(crate) use slot_server::{NetworkServer, SlotServer, SlotSession};

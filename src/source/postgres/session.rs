@@ -7,6 +7,7 @@ pub(super) mod catalog;
 pub(super) mod catalog_writes;
 pub(super) mod cleanup;
 pub(super) mod gap;
+pub(super) mod holding_slot;
 pub(super) mod horizon;
 pub(super) mod identity;
 pub(super) mod inspect;

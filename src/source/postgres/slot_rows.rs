@@ -1,9 +1,8 @@
-//! The interfaces through which the WAL loop reads the rows that its stream does not contain.
+//! The interface through which the WAL loop reads the rows that its stream does not contain.
 
 use async_trait::async_trait;
 
 use super::{RowReader, SlotSession, SourceError};
-use crate::model::{Lsn, SlotName};
 use crate::source::table::{RowSelection, Table, TableReader};
 
 type Result<T> = std::result::Result<T, SourceError>;
@@ -16,6 +15,9 @@ pub(crate) trait SlotReader: TableReader {
 
     /// See [`RowReader::has_all_commit_times`].
     async fn has_all_commit_times(&self, table: &Table, selection: &RowSelection) -> Result<bool>;
+
+    /// Ends the transaction. The session can then run any statement.
+    async fn end(&self) -> Result<()>;
 }
 
 #[async_trait]
@@ -27,27 +29,8 @@ impl SlotReader for RowReader {
     async fn has_all_commit_times(&self, table: &Table, selection: &RowSelection) -> Result<bool> {
         RowReader::has_all_commit_times(self, table, selection).await
     }
-}
 
-/// The rows at one WAL position, and the means to create a slot there.
-///
-/// Each transaction must be either in the rows or in that slot's stream. Unless the slot has been
-/// created, dropping the snapshot leaves nothing on the server.
-#[async_trait]
-pub(crate) trait SlotSnapshot: Send + Sync {
-    fn position(&self) -> Lsn;
-
-    fn reader(&self) -> &dyn SlotReader;
-
-    /// Ends the read transaction. The position is still held.
-    async fn end_reading(&mut self) -> Result<()>;
-
-    /// See [`super::TemporarySlot::keep_as`].
-    async fn create_slot(&self, slot: &SlotName) -> Result<()>;
-
-    /// See [`super::TemporarySlot::enable_failover`].
-    async fn enable_failover(&mut self, slot: &SlotName) -> Result<()>;
-
-    /// Releases the position, and returns the session with which the snapshot began.
-    fn into_session(self: Box<Self>) -> Box<dyn SlotSession>;
+    async fn end(&self) -> Result<()> {
+        RowReader::end(self).await
+    }
 }

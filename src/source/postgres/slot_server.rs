@@ -11,14 +11,15 @@ use async_trait::async_trait;
 use futures_util::stream::{BoxStream, StreamExt};
 
 use super::{
-    Addition, CatalogWrites, Database, Facts, Horizon, Inbound, Observation, OrderFacts,
-    ReplicationStream, RestoredRows, RouteStats, RowReader, RowVersion, Server, SlotFacts,
-    SlotHistory, SlotOwner, SlotReader, SlotSnapshot, SnapshotSession, SourceError, SourceOptions,
+    Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, Observation,
+    OrderFacts, ReplicationStream, RestoredRows, RouteStats, RowReader, RowVersion, Server,
+    SlotFacts, SlotHistory, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions,
     Standbys, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, VersionVisitor,
     lock_wait,
 };
 use crate::model::{
-    Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TypeNames, Xid,
+    Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
+    TypeNames, Xid,
 };
 use crate::source::table::{CapturedTable, OutboxFacts, Table};
 
@@ -127,12 +128,14 @@ macro_rules! slot_session {
             /// Returns a stream that describes the sessions that block this one, whenever they change.
             async fn lock_waits(&self, options: &SourceOptions) -> Result<BoxStream<'static, String>>;
 
-            /// Takes a snapshot, and reports the sessions that it has to wait for.
+            /// Creates the holding slot, and returns its position and a reader for the rows. Each
+            /// transaction is either in these rows or in the slot's stream. Reports the sessions that
+            /// it has to wait for.
             async fn begin_snapshot(
                 self: Box<Self>,
                 options: &SourceOptions,
                 report_blocker: &WaitReporter<'_>,
-            ) -> Result<Box<dyn SlotSnapshot>>;
+            ) -> Result<(Lsn, Box<dyn SlotReader>)>;
 
             /// Starts to read the rows of an [`Addition`]'s snapshot, or else the current rows.
             async fn begin_reading(self: Box<Self>, snapshot: Option<&str>) -> Result<Box<dyn SlotReader>>;
@@ -169,14 +172,18 @@ macro_rules! slot_session {
                 self: Box<Self>,
                 options: &SourceOptions,
                 report_blocker: &WaitReporter<'_>,
-            ) -> Result<Box<dyn SlotSnapshot>> {
+            ) -> Result<(Lsn, Box<dyn SlotReader>)> {
                 let server = Database::server(&self).clone();
                 let exporter = SnapshotSession::open(options, &server).await?;
                 let backend = exporter.backend();
 
                 let begin = exporter.begin(*self);
                 let begin = lock_wait::with_blocker_reports(options, &server, backend, report_blocker, begin);
-                Ok(Box::new(begin.await?))
+                let snapshot = begin.await?;
+
+                let position = snapshot.consistent_point();
+                let rows = snapshot.hold_in(&options.slot.holding()).await?;
+                Ok((position, Box::new(rows)))
             }
 
             async fn begin_reading(self: Box<Self>, snapshot: Option<&str>) -> Result<Box<dyn SlotReader>> {
@@ -207,8 +214,17 @@ slot_session! {
         fn record_slot_owner(options: &SourceOptions, owner: &ConnectorIdentity, may_replace: bool) -> ();
         fn slot_history(options: &SourceOptions, stream: &StreamFacts) -> SlotHistory;
         fn stand_by(options: &SourceOptions) -> ();
-        fn create_slot(options: &SourceOptions) -> Lsn;
+        fn create_named_slot(slot: &SlotName, failover: bool) -> Lsn;
         fn drop_slot(slot: &SlotName) -> ();
+
+        // The holding slot
+        fn first_start_facts(options: &SourceOptions) -> FirstStartFacts;
+        fn copy_slot(from: &SlotName, to: &SlotName) -> ();
+        fn enable_failover(options: &SourceOptions) -> ();
+        fn advance_slot(slot: &SlotName, target: Lsn) -> ();
+        fn release_claim() -> ();
+        fn are_created_since(tables: &[RelationId], first: Xid) -> bool;
+        fn are_unused(names: &[TableName]) -> bool;
 
         // The monitor
         fn limit_statements(limit: Duration) -> ();

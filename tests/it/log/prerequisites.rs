@@ -35,7 +35,7 @@ fn lost_slot_message() -> &'static str {
 }
 
 /// Writes more WAL than `max_slot_wal_keep_size` (1 MB) allows a stalled slot to retain.
-async fn exceed_wal_keep_size(database: &TestDatabase) {
+pub(super) async fn exceed_wal_keep_size(database: &TestDatabase) {
     for _ in 0..3 {
         database
             .execute("SELECT pg_logical_emit_message(false, 'x', repeat('x', 1000000)); SELECT pg_switch_wal()")

@@ -48,7 +48,7 @@ async fn leftovers(database: &TestDatabase) -> Option<String> {
         .await
 }
 
-/// The snapshot is read using a temporary slot, which is then copied to the permanent slot.
+/// A holding slot has the snapshot's position, and is then copied to the configured slot.
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_waits_for_free_slots_without_resending_rows() {
     const ROWS: u32 = 30_000;

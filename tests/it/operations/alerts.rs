@@ -10,6 +10,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::gaps::{lose_event, wait_until_no_gap};
+use crate::log::holding_slot::holding_slot_of;
 use crate::sqlserver::cdc::CdcFixture;
 use crate::support::competing_reader::CompetingReader;
 use crate::support::cosmos::{MockCosmos, event_document};
@@ -191,6 +192,12 @@ async fn unresolved_gap_and_missing_event_fire_alerts() {
     wait_for_alerts(&prometheus, &["OutboxdGapUnresolved"]).await;
     open.batch_execute("COMMIT").await.expect("COMMIT succeeds");
     wait_for_alerts(&prometheus, &["OutboxdGapOpen"]).await;
+
+    let holding_slot = holding_slot_of(&database, &database.name).await;
+    let create = format!("SELECT pg_create_logical_replication_slot('{holding_slot}', 'pgoutput')");
+    database.execute(&create).await;
+    write_wal(&database).await;
+    wait_for_alerts(&prometheus, &["OutboxdFirstStartUnfinished"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,15 +15,24 @@ use crate::source::postgres::{
 
 const SLOT_SQL: &str = include_str!("../../../../sql/slot.sql");
 
-/// Returns whether an initial snapshot is due and may have rows to send.
-pub(super) async fn snapshot_has_rows(
+/// Returns whether only `run` may create the slot: it has begun a first start, or an initial snapshot
+/// is due and may have rows to send.
+pub(super) async fn is_left_to_run(
     database: &Database,
     facts: &Facts,
     config: &PostgresSettings,
 ) -> bool {
-    if facts.stream.slot.is_some() || config.source.snapshot == SnapshotMode::NoData {
+    if facts.stream.slot.is_some() {
         return false;
     }
+    let holding_slot = config.source.slot.holding();
+    if !matches!(database.slot_facts(&holding_slot).await, Ok(None)) {
+        return true;
+    }
+    if config.source.snapshot == SnapshotMode::NoData {
+        return false;
+    }
+
     for outbox in &facts.stream.tables {
         if !matches!(database.has_rows(&outbox.table).await, Ok(false)) {
             return true;
@@ -35,11 +44,11 @@ pub(super) async fn snapshot_has_rows(
 pub(super) fn plan_steps(
     facts: Option<&Facts>,
     tables: &[&TableName],
-    has_rows: bool,
+    is_left_to_run: bool,
     config: &PostgresSettings,
 ) -> Vec<SetupStep> {
     let (name, publication) = (&config.source.slot, &config.source.publication);
-    if has_rows {
+    if is_left_to_run {
         return vec![notice(format!(
             "Replication slot {name} will be created by `outboxd run`, which first sends the existing rows \
              (snapshot.mode). Rows deleted before then are not sent. If the role does not own publication \
@@ -72,10 +81,12 @@ pub(super) fn plan_steps(
 /// Returns a query that creates the slot if it does not exist.
 fn create_slot_sql(facts: Option<&Facts>, config: &PostgresSettings) -> String {
     let name = &config.source.slot;
-    // On first startup, `outboxd run` holds this lock and creates the slot itself.
+    // During a first start, `outboxd run` has this lock or a holding slot, and creates the slot itself.
     let lock_condition = format!(
-        "WHERE pg_try_advisory_xact_lock(hashtextextended({}, 0))\n  AND ",
-        escape_literal(&slot_mark(name))
+        "WHERE pg_try_advisory_xact_lock(hashtextextended({}, 0))\n  \
+         AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = {})\n  AND ",
+        escape_literal(&slot_mark(name)),
+        escape_literal(name.holding().as_str())
     );
     let sql = extract_statement(SLOT_SQL, "SELECT pg_create_logical_replication_slot")
         .replace("'claims_outbox_slot'", &escape_literal(name.as_str()))

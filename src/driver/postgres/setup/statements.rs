@@ -43,7 +43,7 @@ pub(super) struct SetupStep {
 /// Facts about the rows of the existing outbox tables.
 #[derive(Debug, Default)]
 pub(super) struct RowFacts {
-    /// Whether the initial snapshot is due and may have rows to send.
+    /// Whether `run` has begun a first start, or its snapshot is due and may have rows to send.
     pub(super) is_snapshot_due: bool,
     /// The tables from which the connector's role can already delete, if cleanup is configured.
     pub(super) deletable: Vec<TableName>,

@@ -12,7 +12,7 @@ use crate::relay::log::backfill::Backfiller;
 use crate::relay::log::findings::SlotUse;
 use crate::relay::log::first_start::PendingSnapshot;
 use crate::relay::log::pipeline::Pipeline;
-use crate::relay::log::prepare::{PreparedStream, prepare};
+use crate::relay::log::prepare::{Preflight, PreparedStream};
 use crate::relay::log::resumption;
 use crate::relay::log::snapshot::InitialSnapshot;
 use crate::relay::log::upstream::{FeedbackTimeouts, Upstream};
@@ -30,18 +30,20 @@ impl WalConnector<'_> {
             false => SlotUse::Unknown,
         };
         let mut prepared = loop {
-            let preflight = prepare(
-                self.config,
-                (slot_use, self.last_backend_pid),
-                &mut self.warning_log,
-                &mut self.slot_guard,
-                &self.schema_guard,
-                &self.gaps,
-                self.status,
-            );
+            let preflight = Preflight {
+                config: self.config,
+                status: self.status,
+                gaps: &self.gaps,
+                schema_guard: &self.schema_guard,
+                warning_log: &mut self.warning_log,
+                slot_guard: &mut self.slot_guard,
+                first_start: &mut self.first_start,
+                slot_use,
+                last_backend_pid: self.last_backend_pid,
+            };
             let mut prepared = tokio::select! {
                 biased;
-                prepared = self.status.alive_during(preflight) => prepared?,
+                prepared = self.status.alive_during(Box::pin(preflight.run())) => prepared?,
                 () = stop.requested() => return Ok(()),
             };
             match prepared.pending_snapshot.take() {
@@ -204,7 +206,9 @@ impl WalConnector<'_> {
             status: self.status,
             health: DeliveryHealth::new(self.status, Some(&self.schema_guard)),
         };
-        snapshot.send(rows, delivery, &mut translator).await?;
+        snapshot
+            .send(&mut self.first_start, rows, delivery, &mut translator)
+            .await?;
         self.gaps.on_slot_created();
         Ok(())
     }

@@ -6,6 +6,8 @@ use crate::relay::log::shutdown_summary::ShutdownSummary;
 impl WalConnector<'_> {
     /// Logs the final state, closes the producer, and records or drops the slot.
     pub(super) async fn shut_down(&mut self) {
+        self.first_start.holding_slot.shut_down().await;
+
         let Some(delivery) = self.producer.current() else {
             return self.save_slot_position().await;
         };

@@ -3,7 +3,7 @@
 use super::WalConnector;
 use crate::model::{Lsn, UnsentReason};
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::log::gaps::Skipped;
+use crate::relay::ledger::Skipped;
 
 impl WalConnector<'_> {
     /// Records the event that stopped the connector.

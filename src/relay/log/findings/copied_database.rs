@@ -4,7 +4,8 @@ use postgres_protocol::escape::escape_literal;
 
 use crate::model::finding::Finding;
 use crate::model::sql;
-use crate::relay::log::gaps::{Origin, Stored};
+use crate::relay::ledger::Origin;
+use crate::relay::log::gaps::Stored;
 use crate::source::postgres::{SourceOptions, StreamFacts, wrap_in_do_block};
 
 /// Reports a missing slot whose stored state describes other tables of the same names. Unlike a

@@ -1,31 +1,43 @@
-//! Checks that enough replication slots are free for the initial snapshot.
+//! Checks that enough replication slots are free for the first start.
 
 use crate::model::finding::Finding;
 use crate::model::sql;
 use crate::source::postgres::{Facts, SnapshotMode, SourceOptions};
 
-/// Checks for the extra slot that a first start needs. The snapshot uses a temporary slot, from
-/// which the permanent slot is created.
-pub(super) fn findings(facts: &Facts, source: &SourceOptions) -> Option<Finding> {
+/// Checks for the extra slot that a first start needs. During a snapshot or the wait for a table, a
+/// holding slot has the position, and the configured slot is then copied from it.
+pub(super) fn findings(
+    facts: &Facts,
+    source: &SourceOptions,
+    awaits_table: bool,
+) -> Option<Finding> {
     let (server, stream) = (&facts.server, &facts.stream);
     let limit = server.number("max_replication_slots").unwrap_or_default();
-    let needs_two_slots = stream.slot.is_none()
-        && source.snapshot != SnapshotMode::NoData
-        && !stream.tables.is_empty();
+    let has_snapshot = source.snapshot != SnapshotMode::NoData && !stream.tables.is_empty();
+    let needs_two_slots = stream.slot.is_none() && (has_snapshot || awaits_table);
     // The server check reports the case where no slot is free.
     if !needs_two_slots || limit - server.slots != 1 {
         return None;
     }
+
+    let (step, alternative) = if awaits_table {
+        ("the wait for the outbox table", "create the table first")
+    } else {
+        (
+            "the initial snapshot",
+            "set snapshot.mode=no_data, which needs one slot, and send the rows afterwards: outboxd replay",
+        )
+    };
     Some(Finding::wait(
         format!(
-            "Only 1 of {limit} replication slots is free (max_replication_slots={limit}), but the initial \
-             snapshot requires two while it runs."
+            "Only 1 of {limit} replication slots is free (max_replication_slots={limit}), but {step} \
+             requires two."
         ),
         sql(format!(
             "SELECT pg_drop_replication_slot('name of an unused slot');\n\
              -- or, with a server restart:\n\
              ALTER SYSTEM SET max_replication_slots = {};\n\
-             -- or set snapshot.mode=no_data, which needs one slot, and send the rows afterwards: outboxd replay",
+             -- or {alternative}",
             limit + 5
         )),
     ))
@@ -45,11 +57,14 @@ mod tests {
             facts.server.slots = slots;
             let mut source = samples::config().source;
             source.snapshot = snapshot;
-            findings(&facts, &source).map(|finding| finding.severity)
+            findings(&facts, &source, false).map(|finding| finding.severity)
         };
         assert_eq!(severity(9, SnapshotMode::Initial), Some(Severity::Wait));
         assert_eq!(severity(8, SnapshotMode::Initial), None);
         assert_eq!(severity(9, SnapshotMode::NoData), None);
-        assert_eq!(findings(&samples::facts(), &samples::config().source), None);
+        assert_eq!(
+            findings(&samples::facts(), &samples::config().source, false),
+            None
+        );
     }
 }

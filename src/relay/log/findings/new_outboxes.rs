@@ -6,7 +6,8 @@ use super::{published, table};
 use crate::config::PostgresSettings;
 use crate::model::RelationId;
 use crate::model::finding::Severity;
-use crate::relay::log::gaps::{Origin, Stored};
+use crate::relay::ledger::Origin;
+use crate::relay::log::gaps::Stored;
 use crate::source::postgres::{
     OutboxFacts, PublicationAutocreate, PublicationFacts, RowSecurity, StreamFacts,
 };

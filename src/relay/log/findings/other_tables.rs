@@ -142,7 +142,10 @@ fn topics(others: &[&OtherTable], config: &PostgresSettings) -> String {
 }
 
 /// Reports tables that the router cannot read. Debezium's task fails on their first row.
-fn unreadable_tables_finding(others: &[&OtherTable], config: &PostgresSettings) -> Finding {
+pub(super) fn unreadable_tables_finding(
+    others: &[&OtherTable],
+    config: &PostgresSettings,
+) -> Finding {
     let actual_columns = match others {
         [other] => format!(". Available columns: {}", other.columns.join(", ")),
         _ => String::new(),

@@ -103,7 +103,7 @@ pub(crate) fn existing_rows_warning(table: &TableName) -> Finding {
     )
 }
 
-fn check_compatibility(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
+pub(super) fn check_compatibility(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
     let error = |message: String| {
         Some(Finding::error(
             format!("Replication slot {name} {message}."),

@@ -73,7 +73,7 @@ fn check_structure(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Findi
     findings
 }
 
-fn no_outbox_finding(stream: &StreamFacts, config: &PostgresSettings) -> Finding {
+pub(super) fn no_outbox_finding(stream: &StreamFacts, config: &PostgresSettings) -> Finding {
     let source = &config.source;
     if !stream.others.is_empty() || !source.tables.has_include_list() {
         return Finding::error(
@@ -222,16 +222,7 @@ fn check_columns(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding
     let relation = outbox.relation();
     let router = config.router.with_detected_columns(&relation);
     let required = required_columns(&router);
-    let is_missing = |name: &str| {
-        !outbox
-            .columns
-            .iter()
-            .any(|column| column.column.name == name)
-    };
-    let missing_columns = required.iter().filter(|(name, _)| is_missing(name));
-    let missing_columns: Vec<Finding> = missing_columns
-        .map(|(name, option)| missing_column_finding(outbox, name, option))
-        .collect();
+    let missing_columns = check_missing_columns(outbox, config);
     let mut unpublished_columns = outbox.columns.iter().filter(|column| !column.published);
     if !missing_columns.is_empty()
         || unpublished_columns
@@ -264,6 +255,24 @@ fn check_columns(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding
             )
             .defer_to_stream()
         })
+        .collect()
+}
+
+/// Reports each configured column that the table lacks.
+pub(super) fn check_missing_columns(
+    outbox: &OutboxFacts,
+    config: &PostgresSettings,
+) -> Vec<Finding> {
+    let router = config.router.with_detected_columns(&outbox.relation());
+    let has_column = |name: &str| {
+        let mut columns = outbox.columns.iter();
+        columns.any(|column| column.column.name == name)
+    };
+
+    required_columns(&router)
+        .into_iter()
+        .filter(|(name, _)| !has_column(name))
+        .map(|(name, option)| missing_column_finding(outbox, name, option))
         .collect()
 }
 

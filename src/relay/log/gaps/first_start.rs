@@ -23,16 +23,6 @@ pub(in crate::relay) struct FirstStartNote {
     pub(in crate::relay::log) gap: Option<u64>,
 }
 
-impl FirstStartNote {
-    /// Moves the note's time back, for a slot that exists already and needs this transaction.
-    pub(in crate::relay::log) fn backdate(&mut self, oldest_needed: Option<Xid>) {
-        self.since = Mark {
-            xid: oldest_needed.map(|xid| xid.0),
-            ..Mark::default()
-        };
-    }
-}
-
 impl Gaps {
     /// Returns the note for a holding slot that is about to be created.
     pub(in crate::relay::log) async fn observe_first_start(
@@ -43,6 +33,36 @@ impl Gaps {
         Ok(FirstStartNote {
             since: mark_at(&now, None),
             fingerprint: now.publication.map(|publication| publication.fingerprint),
+            ..FirstStartNote::default()
+        })
+    }
+
+    /// Returns the note for a holding slot that exists without one, and needs this transaction.
+    pub(in crate::relay::log) async fn reconstruct_first_start(
+        &self,
+        database: &dyn SlotSession,
+        oldest_needed: Option<Xid>,
+        is_comment_lost: bool,
+    ) -> Result<FirstStartNote, SourceError> {
+        let now = database.observe(self.source(), &self.table_ids()).await?;
+        let fingerprint = now.publication.map(|publication| {
+            let changed_by = Xid(publication.changed_by);
+            let may_be_newer = oldest_needed.is_some_and(|xid| changed_by.follows(xid));
+            if is_comment_lost && may_be_newer {
+                // It was probably replaced. No publication has this fingerprint, so a gap opens.
+                Fingerprint::default()
+            } else {
+                publication.fingerprint
+            }
+        });
+
+        let since = Mark {
+            xid: oldest_needed.map(|xid| xid.0),
+            ..Mark::default()
+        };
+        Ok(FirstStartNote {
+            since,
+            fingerprint,
             ..FirstStartNote::default()
         })
     }

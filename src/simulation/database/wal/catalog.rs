@@ -28,6 +28,8 @@ pub(super) struct OpenAddition {
 pub(super) struct Catalog {
     /// Whether each table exists. The application creates a missing one just before it writes to it.
     pub(super) exists: [bool; TABLE_COUNT],
+    /// The transaction that has created each table, or 0 if it existed from the start.
+    pub(super) created_by: [u32; TABLE_COUNT],
     pub(super) publication: Option<Published>,
     pub(super) has_all_tables: bool,
     /// The publication's entry for each table, unless it has all tables.
@@ -77,8 +79,12 @@ impl Catalog {
 
     /// Lets the application write to a table. It would wait for an addition's lock until the server ends
     /// that session, which happens at once here.
-    pub(super) fn prepare_for_write(&mut self, table: usize) {
-        self.exists[table] = true;
+    pub(super) fn prepare_for_write(&mut self, table: usize, xid: u32) {
+        if !self.exists[table] {
+            self.exists[table] = true;
+            self.created_by[table] = xid;
+        }
+
         let blocker = self
             .addition
             .take_if(|addition| addition.tables.contains(&table));

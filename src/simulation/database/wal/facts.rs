@@ -97,6 +97,14 @@ impl State {
         })
     }
 
+    pub(super) fn holding_slot_facts(&self) -> Option<SlotFacts> {
+        Some(SlotFacts {
+            confirmed_flush_lsn: Some(Lsn::new(self.held?)),
+            server_lsn: Some(Lsn::new(self.wal_end)),
+            ..SERVER.stream.slot.clone().unwrap()
+        })
+    }
+
     fn publication_facts(&self) -> Option<PublicationFacts> {
         self.catalog.publication?;
         let tables = self

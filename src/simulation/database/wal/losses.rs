@@ -23,32 +23,38 @@ impl State {
     /// Records that a snapshot or a slot begins at the end of the WAL.
     pub(super) fn on_new_position(&mut self) {
         let events = self.unreadable_events(|row| self.world.oracle().is_listed(row.table));
-        match self
-            .next_position_loss
-            .replace(KnownLoss::InterruptedSnapshot)
-        {
-            None => self.world.excuse("predate the connector", &events),
-            Some(loss) => self.world.on_known_loss(loss, &events),
+        let loss = self.next_position_loss.replace(KnownLoss::NewSlotName);
+
+        match (self.lost_position.take(), loss) {
+            (Some(lost), _) => {
+                let missed = self.committed_rows().filter(|(transaction, row)| {
+                    transaction.commit >= lost && events.contains(&row.number)
+                });
+                let missed =
+                    Vec::from_iter(missed.map(|(transaction, row)| (transaction.xid, row.clone())));
+                self.bypassed.extend(missed);
+                self.excuse_events_in_gaps();
+            }
+            (None, None) => self.world.excuse("predate the connector", &events),
+            (None, Some(loss)) => self.world.on_known_loss(loss, &events),
         }
     }
 
     /// Records that a table has been added to the connector's list.
     pub(super) fn on_listed(&mut self, table: usize) {
-        let was_listed_before = std::mem::replace(&mut self.was_listed[table], true);
         let unreadable = self.unreadable_events(|row| row.table == table);
-        if !was_listed_before {
+        if !self.was_listed[table] {
             self.world.excuse("predate their outbox", &unreadable);
         }
 
         // Only a table that is not published yet gets a backfill.
-        let lost = if self.has_slot && self.catalog.published(table).is_some() {
-            let rows = self.committed_rows().filter(|(_, row)| row.table == table);
-            rows.map(|(_, row)| row.number).collect()
-        } else {
-            unreadable
-        };
-        self.world
-            .on_known_loss(KnownLoss::OutboxListedLater, &lost);
+        let is_published = self.has_slot && self.catalog.published(table).is_some();
+        let passed = self.committed_rows().filter(|(_, row)| {
+            row.table == table && (is_published || unreadable.contains(&row.number))
+        });
+        let passed =
+            Vec::from_iter(passed.map(|(transaction, row)| (transaction.xid, row.clone())));
+        self.bypassed.extend(passed);
     }
 
     fn gaps_json(&self) -> Option<&str> {
@@ -64,6 +70,11 @@ impl State {
 
     pub(super) fn set_comment(&mut self, comment: String) {
         self.catalog.comment = comment;
+        if self.stored_gaps()["checkpoint"].is_object() {
+            for (table, was_listed) in self.was_listed.iter_mut().enumerate() {
+                *was_listed |= self.world.oracle().is_listed(table);
+            }
+        }
         self.excuse_events_in_gaps();
     }
 

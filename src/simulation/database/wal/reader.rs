@@ -1,4 +1,4 @@
-//! Read transactions and snapshots on the simulated PostgreSQL.
+//! Read transactions on the simulated PostgreSQL.
 
 use std::ops::Range;
 
@@ -8,12 +8,11 @@ use parking_lot::Mutex;
 use super::Result;
 use super::facts::index_of;
 use super::session::CatalogSession;
-use crate::model::{Lsn, SlotName, Xid};
-use crate::simulation::milestone::Milestone;
+use crate::model::Xid;
 use crate::simulation::options::Sink;
 use crate::simulation::oracle::Row;
 use crate::source::DatabaseError;
-use crate::source::postgres::{SlotReader, SlotSession, SlotSnapshot, written_before};
+use crate::source::postgres::{SlotReader, SlotSession, written_before};
 use crate::source::table::{
     FetchSize, RowCondition, RowSelection, RowVisitor, StoredRow, Table, TableReader,
 };
@@ -123,49 +122,8 @@ impl SlotReader for Reader {
     async fn has_all_commit_times(&self, _: &Table, _: &RowSelection) -> Result<bool> {
         unimplemented!("the simulated server tracks no commit times")
     }
-}
 
-/// The rows at a position, which the server holds for as long as the session lasts.
-pub(super) struct Snapshot {
-    pub(super) reader: Reader,
-    pub(super) position: u64,
-}
-
-#[async_trait]
-impl SlotSnapshot for Snapshot {
-    fn position(&self) -> Lsn {
-        Lsn::new(self.position)
-    }
-
-    fn reader(&self) -> &dyn SlotReader {
-        &self.reader
-    }
-
-    async fn end_reading(&mut self) -> Result<()> {
-        self.reader.round_trip().await
-    }
-
-    async fn create_slot(&self, _: &SlotName) -> Result<()> {
-        let create = self.reader.session.query(|state| {
-            state.create_slot(self.position);
-            // From now on, nothing would send these rows.
-            let rows = self.reader.rows.iter().map(|(_, row)| row);
-            let published = rows.filter(|row| state.catalog.entries[row.table].is_some());
-            published.for_each(|row| state.world.on_confirmed(row.number));
-            if !self.reader.rows.is_empty() {
-                state
-                    .world
-                    .on_reached("database", Milestone::SnapshotWithRows);
-            }
-        });
-        create.await
-    }
-
-    async fn enable_failover(&mut self, _: &SlotName) -> Result<()> {
-        self.reader.round_trip().await
-    }
-
-    fn into_session(self: Box<Self>) -> Box<dyn SlotSession> {
-        Box::new(self.reader.session)
+    async fn end(&self) -> Result<()> {
+        self.round_trip().await
     }
 }

@@ -9,20 +9,21 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use tokio::time::sleep;
 
 use super::facts::{OUTBOXES, index_of};
-use super::reader::{Reader, Snapshot, to_stored};
+use super::reader::{Reader, to_stored};
 use super::state::State;
 use super::{Postgres, Result};
 use crate::model::{
-    Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TypeNames, Xid,
+    Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
+    TypeNames, Xid,
 };
 use crate::simulation::link::Link;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::world::World;
 use crate::source::postgres::{
-    Addition, CapturedTable, CatalogWrites, Facts, Horizon, Observation, OrderFacts, OutboxFacts,
-    RestoredRows, RouteStats, RowVersion, Server, SlotFacts, SlotHistory, SlotOwner, SlotReader,
-    SlotSession, SlotSnapshot, SourceError, SourceOptions, Standbys, StreamFacts, TableHistories,
-    VersionVisitor, WaitReporter,
+    Addition, CapturedTable, CatalogWrites, Facts, FirstStartFacts, Horizon, Observation,
+    OrderFacts, OutboxFacts, RestoredRows, RouteStats, RowVersion, Server, SlotFacts, SlotHistory,
+    SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys, StreamFacts,
+    TableHistories, VersionVisitor, WaitReporter,
 };
 use crate::source::table::Table;
 
@@ -146,8 +147,15 @@ impl SlotSession for CatalogSession {
         Ok(StreamFacts { slot, ..stream })
     }
 
-    async fn slot_facts(&self, _: &SlotName) -> Result<Option<SlotFacts>> {
-        self.query(|state| state.slot_facts()).await
+    async fn slot_facts(&self, slot: &SlotName) -> Result<Option<SlotFacts>> {
+        let look_up = self.query(|state| {
+            if state.is_holding_slot(slot) {
+                state.holding_slot_facts()
+            } else {
+                state.slot_facts()
+            }
+        });
+        look_up.await
     }
 
     async fn stand_by(&self, _: &SourceOptions) -> Result<()> {
@@ -172,10 +180,14 @@ impl SlotSession for CatalogSession {
         Err(SourceError::NotYet(reason.to_owned()))
     }
 
-    async fn create_slot(&self, _: &SourceOptions) -> Result<Lsn> {
+    async fn create_named_slot(&self, slot: &SlotName, _: bool) -> Result<Lsn> {
         let create = self.query(|state| {
-            state.on_new_position();
-            state.create_slot(state.wal_end);
+            if state.is_holding_slot(slot) {
+                state.create_holding_slot();
+            } else {
+                state.on_new_position();
+                state.create_slot(state.wal_end);
+            }
             Lsn::new(state.wal_end)
         });
         create.await
@@ -194,6 +206,40 @@ impl SlotSession for CatalogSession {
 
     async fn remember_slot(&self, _: &SourceOptions) -> Result<()> {
         self.alter_publication(State::remember_slot).await
+    }
+
+    // === The holding slot ===
+
+    async fn first_start_facts(&self, _: &SourceOptions) -> Result<FirstStartFacts> {
+        Ok(FirstStartFacts {
+            holding_slot: self.query(|state| state.holding_slot_facts()).await?,
+            published_schemas: Vec::new(),
+        })
+    }
+
+    async fn copy_slot(&self, _: &SlotName, _: &SlotName) -> Result<()> {
+        self.query(State::copy_holding_slot).await
+    }
+
+    async fn advance_slot(&self, _: &SlotName, target: Lsn) -> Result<()> {
+        self.query(|state| state.advance_holding_slot(target.offset()))
+            .await
+    }
+
+    async fn drop_slot(&self, slot: &SlotName) -> Result<()> {
+        self.query(|state| state.drop_holding_slot(slot)).await
+    }
+
+    async fn release_claim(&self) -> Result<()> {
+        self.query(|state| state.release_claim(&self.link)).await
+    }
+
+    async fn are_created_since(&self, tables: &[RelationId], first: Xid) -> Result<bool> {
+        let check = self.query(|state| {
+            let mut tables = tables.iter();
+            tables.all(|id| state.catalog.created_by[index_of(*id)] >= first.0)
+        });
+        check.await
     }
 
     // === Gaps ===
@@ -239,26 +285,21 @@ impl SlotSession for CatalogSession {
         self: Box<Self>,
         _: &SourceOptions,
         _: &WaitReporter<'_>,
-    ) -> Result<Box<dyn SlotSnapshot>> {
+    ) -> Result<(Lsn, Box<dyn SlotReader>)> {
         let begin = self.query(|state| {
-            if state.next_position_loss.is_some() {
-                state
-                    .world
-                    .on_reached("database", Milestone::RepeatedSnapshot);
-                state.world.oracle().allow_duplicates();
-            }
-            state.on_new_position();
+            state.create_holding_slot();
             (state.wal_end, state.existing_rows(u64::MAX))
         });
         let (position, rows) = begin.await?;
-        let reader = Reader::new(*self, rows);
-        Ok(Box::new(Snapshot { reader, position }))
+        Ok((Lsn::new(position), Box::new(Reader::new(*self, rows))))
     }
 
     /// The name of an exported snapshot is its position.
     async fn begin_reading(self: Box<Self>, snapshot: Option<&str>) -> Result<Box<dyn SlotReader>> {
         let begin = self.query(|state| {
-            if snapshot.is_none() {
+            if !state.has_slot {
+                state.on_resumed_snapshot();
+            } else if snapshot.is_none() {
                 state
                     .world
                     .on_reached("database", Milestone::ResumedBackfill);
@@ -462,7 +503,12 @@ impl SlotSession for CatalogSession {
         Ok(Vec::new())
     }
 
-    async fn drop_slot(&self, _: &SlotName) -> Result<()> {
-        unimplemented!("the simulated connector keeps its slot")
+    async fn enable_failover(&self, _: &SourceOptions) -> Result<()> {
+        Ok(())
+    }
+
+    /// No simulated table lacks a column.
+    async fn are_unused(&self, names: &[TableName]) -> Result<bool> {
+        Ok(names.is_empty())
     }
 }

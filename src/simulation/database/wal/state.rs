@@ -52,6 +52,10 @@ pub(super) struct State {
     /// The slot that the connector's file names, which may not exist yet.
     pub(super) slot_name: String,
     pub(super) has_slot: bool,
+    /// The position of the holding slot, if it exists.
+    pub(super) held: Option<u64>,
+    /// The position of a holding slot that was lost, until there is a new one.
+    pub(super) lost_position: Option<u64>,
     /// The session that has claimed the right to create the slot.
     claimant: Option<Arc<Link>>,
     pub(super) confirmed: u64,
@@ -85,6 +89,8 @@ impl State {
             recovery_end: None,
             slot_name: "claims".to_owned(),
             has_slot: options.has_slot,
+            held: None,
+            lost_position: None,
             claimant: None,
             confirmed: FIRST_LSN,
             earlier_positions: Vec::new(),
@@ -94,7 +100,7 @@ impl State {
             resets: 0,
             bypassed: Vec::new(),
             next_position_loss: options.has_slot.then_some(KnownLoss::NewSlotName),
-            was_listed: std::array::from_fn(|table| options.listing.includes(table)),
+            was_listed: [false; TABLE_COUNT],
         }
     }
 
@@ -117,7 +123,7 @@ impl State {
 
     pub(super) fn begin(&mut self, rows: &[Row]) -> u64 {
         for row in rows {
-            self.catalog.prepare_for_write(row.table);
+            self.catalog.prepare_for_write(row.table, self.next_xid);
         }
 
         // COPY writes all rows in one record.
@@ -247,6 +253,11 @@ impl State {
         Arc::ptr_eq(self.claimant.get_or_insert_with(|| Arc::clone(link)), link)
     }
 
+    pub(super) fn release_claim(&mut self, link: &Arc<Link>) {
+        self.claimant
+            .take_if(|claimant| Arc::ptr_eq(claimant, link));
+    }
+
     pub(super) fn create_slot(&mut self, position: u64) {
         assert!(!self.has_slot, "two sessions have created the slot");
         self.has_slot = true;
@@ -258,9 +269,9 @@ impl State {
 
     /// Forgets the slot, which nothing will read again, in favour of one that does not exist yet.
     pub(super) fn abandon_slot(&mut self, new_name: &SlotName) {
-        if std::mem::take(&mut self.has_slot) {
-            self.next_position_loss = Some(KnownLoss::NewSlotName);
-        }
+        self.has_slot = false;
+        self.held = None;
+        self.lost_position = None;
         self.slot_name = new_name.to_string();
         self.holder = None;
         self.earlier_positions.clear();
@@ -321,6 +332,7 @@ impl State {
         self.wal_end = end;
         self.earlier_positions.retain(|position| *position <= end);
         self.confirmed = self.confirmed.min(end);
+        self.lose_holding_slot();
         self.recover();
         let state = format_args!("slot at {:X}, WAL at {end:X}", self.confirmed);
         self.world.on_effect(state, Fault::Failover);

@@ -260,7 +260,7 @@ impl RowReader {
     ///
     /// # Errors
     /// Fails if the connection is lost.
-    pub(super) async fn end(&self) -> Result<(), SourceError> {
+    pub(crate) async fn end(&self) -> Result<(), SourceError> {
         *self.unread_rows.lock().await = None;
         self.session.commit(OPERATION).await
     }

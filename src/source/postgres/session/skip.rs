@@ -1,7 +1,5 @@
 //! Skips a transaction by advancing the replication slot.
 
-use postgres_protocol::escape::escape_literal;
-
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::{Database, SourceError};
 
@@ -13,10 +11,6 @@ impl Database {
     /// Fails if the server rejects the request, for example with a retryable error because another
     /// process is using the slot.
     pub async fn skip_transaction(&self, slot: &SlotName, commit: Lsn) -> Result<(), SourceError> {
-        let slot = escape_literal(slot.as_str());
-        let target = commit.next();
-        let sql =
-            format!("SELECT pg_catalog.pg_replication_slot_advance({slot}::name, '{target}')");
-        self.execute("skipping a transaction", &sql).await
+        self.advance_slot(slot, commit.next()).await
     }
 }

@@ -129,6 +129,8 @@ impl Database {
                 Err(error) if error.sqlstate() == Some("55006") && retries.next().is_some() => {
                     tokio::time::sleep(DROP_RETRY_DELAY).await;
                 }
+                // Another instance has just dropped it.
+                Err(error) if error.sqlstate() == Some("42704") => return Ok(()),
                 outcome => return outcome.map(|_| ()),
             }
         }

@@ -10,7 +10,9 @@ use super::publication::{
     execute_publication_change, ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
 };
 use crate::model::{ConnectorIdentity, SlotName};
-use crate::source::postgres::{APPLICATION_NAME, Database, SourceError, SourceOptions};
+use crate::source::postgres::{
+    APPLICATION_NAME, Database, PublicationFacts, SourceError, SourceOptions,
+};
 
 /// What the database shows about a slot's connector. It is empty if the slot does not exist.
 #[derive(Debug, Default)]
@@ -25,6 +27,14 @@ pub(crate) struct SlotOwner {
 
 fn record_prefix(slot: &SlotName) -> String {
     format!("outboxd connector of {slot}: ")
+}
+
+impl PublicationFacts {
+    /// Returns whether the comment has a connector on record for this slot.
+    pub(crate) fn records_owner(&self, slot: &SlotName) -> bool {
+        let comment = self.comment.as_deref().unwrap_or_default();
+        comment.contains(&record_prefix(slot))
+    }
 }
 
 /// Returns the statement that records a slot's connector in the comment of `publication`.

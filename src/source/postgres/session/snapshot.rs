@@ -1,6 +1,5 @@
 //! The initial snapshot and its temporary replication slot.
 
-use async_trait::async_trait;
 use postgres_protocol::escape::escape_literal;
 
 use crate::model::{Lsn, SlotName};
@@ -9,9 +8,7 @@ use crate::source::postgres::connect::login::{self, SessionKind};
 use crate::source::postgres::session::rows::RowReader;
 use crate::source::postgres::session::slot::DEAD_CLIENT_DETECTION;
 use crate::source::postgres::stream::session_settings;
-use crate::source::postgres::{
-    Database, Server, SlotReader, SlotSession, SlotSnapshot, SourceError, SourceOptions,
-};
+use crate::source::postgres::{Database, Server, SourceError, SourceOptions};
 
 /// A replication connection that can own a temporary slot, which is dropped when it closes.
 pub struct SnapshotSession {
@@ -108,6 +105,18 @@ impl SnapshotSession {
             consistent_point,
         })
     }
+
+    /// See [`TemporarySlot::enable_failover`].
+    pub(super) async fn enable_failover(&mut self, slot: &SlotName) -> Result<(), SourceError> {
+        let connection = &mut self.connection;
+        if connection.major_version() < 17 {
+            return Ok(());
+        }
+        let command = format!("ALTER_REPLICATION_SLOT {slot} (FAILOVER true)");
+        connection
+            .execute("enabling failover for the replication slot", &command)
+            .await
+    }
 }
 
 impl Snapshot {
@@ -129,32 +138,18 @@ impl Snapshot {
         self.rows.end().await?;
         Ok((self.slot, self.rows.into_session()))
     }
-}
 
-#[async_trait]
-impl SlotSnapshot for Snapshot {
-    fn position(&self) -> Lsn {
-        self.consistent_point
-    }
+    /// Moves the position to a lasting slot, and returns the reader for the rows. The temporary slot
+    /// is dropped, so that a first start never needs more than two slots.
+    pub(crate) async fn hold_in(mut self, slot: &SlotName) -> Result<RowReader, SourceError> {
+        self.slot.keep_as(slot, self.rows.session()).await?;
 
-    fn reader(&self) -> &dyn SlotReader {
-        &self.rows
-    }
-
-    async fn end_reading(&mut self) -> Result<(), SourceError> {
-        self.rows.end().await
-    }
-
-    async fn create_slot(&self, slot: &SlotName) -> Result<(), SourceError> {
-        self.slot.keep_as(slot, self.rows.session()).await
-    }
-
-    async fn enable_failover(&mut self, slot: &SlotName) -> Result<(), SourceError> {
-        self.slot.enable_failover(slot).await
-    }
-
-    fn into_session(self: Box<Self>) -> Box<dyn SlotSession> {
-        Box::new(self.rows.into_session())
+        let command = format!("DROP_REPLICATION_SLOT {}", self.slot.name);
+        let connection = &mut self.slot.session.connection;
+        connection
+            .execute("dropping the snapshot's temporary slot", &command)
+            .await?;
+        Ok(self.rows)
     }
 }
 
@@ -175,18 +170,11 @@ impl TemporarySlot {
     /// # Errors
     /// Fails if the server reports an error or the connection is lost.
     pub async fn enable_failover(&mut self, slot: &SlotName) -> Result<(), SourceError> {
-        let connection = &mut self.session.connection;
-        if connection.major_version() < 17 {
-            return Ok(());
-        }
-        let command = format!("ALTER_REPLICATION_SLOT {slot} (FAILOVER true)");
-        connection
-            .execute("enabling failover for the replication slot", &command)
-            .await
+        self.session.enable_failover(slot).await
     }
 }
 
-fn copy_slot_sql(from: &str, to: &str, temporary: bool) -> String {
+pub(super) fn copy_slot_sql(from: &str, to: &str, temporary: bool) -> String {
     format!(
         "SELECT pg_catalog.pg_copy_logical_replication_slot({}::name, {}::name, {temporary})",
         escape_literal(from),

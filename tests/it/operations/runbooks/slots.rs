@@ -1,6 +1,7 @@
 //! Tests of the runbooks for replication slots.
 
 use super::{READY, keys, setup, wait_for_delivery};
+use crate::log::holding_slot::holding_slot_of;
 use crate::operations::gaps::{wait_for_gap, wait_until_no_gap};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
@@ -232,6 +233,9 @@ async fn decommission_runbook_removes_slot_publication_and_role() {
     runbook.run_next("outboxd status");
     runbook.run_next("kill -TERM");
     assert_eq!(outboxd.wait_for_exit().await, 0);
+    let holding_slot = holding_slot_of(&database, &database.name).await;
+    let create = format!("SELECT pg_create_logical_replication_slot('{holding_slot}', 'pgoutput')");
+    database.execute(&create).await;
     runbook.run_next("DROP PUBLICATION");
     runbook.run_next("DROP ROLE");
     let roles = format!("SELECT count(*)::text FROM pg_roles WHERE rolname = '{role}'");

@@ -51,7 +51,7 @@ fn empty_database_gets_all_steps_in_order() {
             r#"GRANT USAGE ON SCHEMA "public" TO "debezium";"#,
             r#"GRANT SELECT ON "public"."outbox" TO "debezium";"#,
             r#"CREATE PUBLICATION "claims_outbox_pub" FOR TABLE "public"."outbox" WITH (publish = 'insert, update');"#,
-            r#"SELECT pg_create_logical_replication_slot('claims_outbox_slot', 'pgoutput') WHERE pg_try_advisory_xact_lock(hashtextextended('outboxd slot=claims_outbox_slot', 0)) AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'claims_outbox_slot');"#,
+            r#"SELECT pg_create_logical_replication_slot('claims_outbox_slot', 'pgoutput') WHERE pg_try_advisory_xact_lock(hashtextextended('outboxd slot=claims_outbox_slot', 0)) AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'claims_outbox_slot_holding_13ac46f7') AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'claims_outbox_slot');"#,
         ]
     );
 }

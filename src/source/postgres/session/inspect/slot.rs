@@ -154,6 +154,12 @@ impl SlotFacts {
         }
     }
 
+    /// Returns whether another slot has every transaction that this one has.
+    pub(crate) fn is_covered_by(&self, other: &Self) -> bool {
+        let positions = self.confirmed_flush_lsn.zip(other.confirmed_flush_lsn);
+        self.database == other.database && positions.is_some_and(|(own, other)| other <= own)
+    }
+
     /// Returns whether the server has invalidated the slot.
     pub fn is_lost(&self) -> bool {
         self.wal_status.as_deref() == Some("lost")

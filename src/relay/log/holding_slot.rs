@@ -1,0 +1,244 @@
+//! The slot that holds a connector's first position until the configured slot may exist.
+//!
+//! Every release takes the configured slot as proof that the snapshot is complete, so that slot must
+//! come last. Until then, the holding slot keeps the events that are inserted and deleted again, across
+//! any interruption. The configured slot is then copied from it, and it is dropped.
+//!
+//! Only a session that has claimed the configured slot creates, moves or replaces the holding slot.
+
+use super::gaps::{FirstStartNote, Gaps, Stored};
+use crate::config::PostgresSettings;
+use crate::model::{Lsn, SlotName};
+use crate::source::postgres::{SlotFacts, SlotSession, SourceError, StreamFacts};
+
+/// What a connector knows about its holding slot, across attempts.
+pub(super) struct HoldingSlot<'c> {
+    config: &'c PostgresSettings,
+    gaps: Gaps,
+    pub(super) name: SlotName,
+    /// Set while a first start is known to be unfinished. It is also kept in the publication's comment.
+    note: Option<FirstStartNote>,
+    /// Whether the role can write that comment.
+    can_store: bool,
+    /// Whether the configured slot exists. The note outlasts its creation by a moment.
+    has_successor: bool,
+}
+
+impl<'c> HoldingSlot<'c> {
+    pub(super) fn new(config: &'c PostgresSettings, gaps: Gaps) -> Self {
+        Self {
+            config,
+            gaps,
+            name: config.source.slot.holding(),
+            note: None,
+            can_store: false,
+            has_successor: false,
+        }
+    }
+
+    /// Returns whether the slot was last seen in use for an unfinished first start.
+    pub(super) fn is_in_use(&self) -> bool {
+        self.note.is_some() && !self.has_successor
+    }
+
+    /// Returns whether the connector has had an outbox since the held position.
+    pub(super) fn has_had_outbox(&self) -> bool {
+        self.note.as_ref().is_some_and(|note| note.has_outbox)
+    }
+
+    fn stored_note(&self, stream: &StreamFacts) -> Option<FirstStartNote> {
+        let stored = Stored::from_facts(stream, &self.config.source.slot);
+        stored.gaps.first_start
+    }
+
+    /// Takes over what other processes have noted.
+    pub(super) fn recall(&mut self, stream: &StreamFacts) {
+        // A publication that does not exist yet will belong to this role.
+        let publication = stream.publication.as_ref();
+        self.can_store = publication.is_none_or(|publication| publication.may_alter);
+        self.has_successor = stream.slot.is_some();
+
+        let Some(mut stored) = self.stored_note(stream) else {
+            self.note.take_if(|_| self.has_successor);
+            return;
+        };
+        if let Some(own) = &self.note {
+            stored.has_outbox |= own.has_outbox;
+            stored.gap = stored.gap.or(own.gap);
+        }
+        self.gaps.recall_first_start(&stored);
+        self.note = Some(stored);
+    }
+
+    /// Returns the position that an earlier attempt has secured, unless there is none or it is lost.
+    /// This must precede any change to the publication, which gap detection would otherwise miss.
+    pub(super) async fn resume(
+        &mut self,
+        database: &dyn SlotSession,
+        stream: &StreamFacts,
+        found: Option<&SlotFacts>,
+        has_outbox: bool,
+    ) -> Result<Option<Lsn>, SourceError> {
+        // A slot cannot read a publication that is created after its position.
+        let usable = found.filter(|slot| !slot.is_lost());
+        let Some((slot, publication)) = usable.zip(stream.publication.as_ref()) else {
+            return Ok(None);
+        };
+
+        let note = match self.note.clone() {
+            Some(note) => note,
+            None => {
+                // The connector was put on record before the holding slot was created.
+                let is_comment_lost =
+                    self.can_store && !publication.records_owner(&self.config.source.slot);
+                self.gaps
+                    .reconstruct_first_start(database, slot.catalog_xmin, is_comment_lost)
+                    .await?
+            }
+        };
+        self.on_held(database, note, has_outbox).await?;
+
+        // Earlier attempts may have sent rows that this process does not remember.
+        self.gaps.on_backfill(slot.server_lsn.unwrap_or_default());
+        Ok(slot.confirmed_flush_lsn)
+    }
+
+    /// Gives up a position that [`Self::resume`] could not use. If it can have had events, a gap is
+    /// stored first, for which the publication must exist by now.
+    pub(super) async fn abandon(
+        &mut self,
+        database: &dyn SlotSession,
+        stream: &StreamFacts,
+        found: Option<&SlotFacts>,
+        has_table: bool,
+    ) -> Result<(), SourceError> {
+        let source = &self.config.source;
+        let loss = match found {
+            Some(slot) if slot.is_lost() => "was invalidated".to_owned(),
+            Some(_) => format!("lost publication {}", source.publication),
+            // A new position is expected after every shutdown.
+            None if source.drop_on_stop => return Ok(()),
+            None if self.is_in_use() => "disappeared".to_owned(),
+            None => return Ok(()),
+        };
+
+        let may_have_events = has_table || self.has_had_outbox() || source.messages.is_some();
+        let has_gap = self.note.as_ref().is_some_and(|note| note.gap.is_some());
+        if may_have_events && !has_gap {
+            // After a failover, only a note that the new server has too is from its past.
+            let mut note = self.stored_note(stream).unwrap_or_default();
+            let cause = format!(
+                "replication slot {}, which held the position of the first start, {loss}",
+                self.name
+            );
+            let gap = self.gaps.open_first_start_gap(database, cause, &note);
+            note.gap = Some(gap.await?);
+            self.note = Some(note);
+        }
+
+        if self.note.as_ref().is_some_and(|note| note.gap.is_some()) {
+            self.store(database).await?;
+        }
+        database.drop_slot(&self.name).await
+    }
+
+    /// Records that the slot has a position, which is not older than the note.
+    pub(super) async fn on_held(
+        &mut self,
+        database: &dyn SlotSession,
+        mut note: FirstStartNote,
+        has_outbox: bool,
+    ) -> Result<(), SourceError> {
+        self.end_gap(database).await?;
+
+        note.gap = None;
+        note.has_outbox |= has_outbox;
+        self.gaps.recall_first_start(&note);
+        self.note = Some(note);
+        self.store(database).await
+    }
+
+    /// Extends the gap of a lost position, if there is one, to the new position.
+    async fn end_gap(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        match self.note.as_ref().and_then(|note| note.gap) {
+            Some(gap) => self.gaps.end_first_start_gap(database, gap).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn store(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        if !self.can_store {
+            return Ok(());
+        }
+        let note = self.note.as_ref();
+        self.gaps.store_first_start(database, note).await
+    }
+
+    /// Creates the configured slot at the held position, which declares the snapshot complete.
+    pub(super) async fn copy(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        let slot = &self.config.source.slot;
+        database.copy_slot(&self.name, slot).await
+    }
+
+    /// Completes a [copy](Self::copy), and drops the holding slot.
+    pub(super) async fn release(&mut self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        self.has_successor = true;
+
+        let source = &self.config.source;
+        if source.failover
+            && let Err(error) = database.enable_failover(source).await
+        {
+            // Only a warning, because the slot exists and the snapshot is complete.
+            tracing::warn!(
+                "Could not enable failover for replication slot {} (slot.failover=true), so it will not be synchronised to standbys: {error}",
+                source.slot
+            );
+        }
+        database.drop_slot(&self.name).await
+    }
+
+    /// Ends the first start, once gap detection has taken over the configured slot.
+    pub(super) async fn forget(&mut self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        if self.note.is_none() {
+            return Ok(());
+        }
+        self.end_gap(database).await?;
+        self.note = None;
+        self.store(database).await
+    }
+
+    /// Drops the slot of an unfinished first start if the file asks for that. Otherwise says that it
+    /// stays.
+    pub(super) async fn shut_down(&self) {
+        let source = &self.config.source;
+        if !self.is_in_use() || !source.drop_on_stop {
+            return self.log_retention();
+        }
+
+        let drop_slot = async {
+            let database = self.gaps.servers().connect(source, None).await?;
+            database.drop_slot(&self.name).await
+        };
+        match drop_slot.await {
+            Ok(()) => tracing::warn!(
+                "Dropped replication slot {} because slot.drop.on.stop=true.",
+                self.name
+            ),
+            Err(error) => {
+                tracing::error!("Could not drop replication slot {}: {error}.", self.name);
+                self.log_retention();
+            }
+        }
+    }
+
+    /// Warns that the slot of an unfinished first start outlives this process.
+    pub(super) fn log_retention(&self) {
+        let name = &self.name;
+        if self.is_in_use() {
+            tracing::warn!(
+                "The first start is unfinished. Replication slot {name} holds its position, and retains WAL until \
+                 outboxd runs again. If it never will, drop the slot: SELECT pg_drop_replication_slot('{name}')"
+            );
+        }
+    }
+}
