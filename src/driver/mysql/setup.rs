@@ -7,8 +7,9 @@ use crate::model::{Fix, TableKind, TableName};
 use crate::relay::check_polled_tables;
 use crate::source::mysql::binlog::position_table;
 use crate::source::mysql::catalog;
-use crate::source::mysql::connection::{Connection, quote, quote_table};
+use crate::source::mysql::connection::{Connection, literal, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::stored_tables::ROW_COUNTERS;
 use crate::source::poll::Keep;
 
 const EVENT_COLUMNS: [(&str, &str); 6] = [
@@ -158,6 +159,9 @@ impl<'c> Script<'c> {
             output.line(&format_args!("{};", statement.trim_end_matches(';')));
             grant(position_table::PRIVILEGES, table);
         }
+        if polling.is_none() {
+            write_counters_grant(&account, output);
+        }
     }
 
     /// Returns whether missing tables are created. A mapping describes a table that exists.
@@ -186,6 +190,19 @@ impl<'c> Script<'c> {
             definitions.join(",\n    ")
         )
     }
+}
+
+/// Writes the optional grant. Plain SQL has no other way to skip a statement that would fail.
+fn write_counters_grant(account: &str, output: &dyn Output) {
+    let grant = literal(&format!("GRANT SELECT ON {ROW_COUNTERS} TO {account}"));
+    output.line(&format_args!(
+        "\n-- Optional: shows an audit that no row was deleted. Skipped if you cannot grant it.\n\
+         SET @outboxd_grant = IF(EXISTS (SELECT 1 FROM information_schema.user_privileges\n    \
+         WHERE REPLACE(grantee, '''', '') = CURRENT_USER() AND privilege_type = 'SELECT' AND is_grantable = 'YES'),\n    \
+         {grant}, 'DO 0');\n\
+         PREPARE outboxd_grant FROM @outboxd_grant;\n\
+         EXECUTE outboxd_grant;"
+    ));
 }
 
 /// Writes the columns and indexes that the existing polled tables lack, each with its reason.

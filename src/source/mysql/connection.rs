@@ -138,6 +138,26 @@ impl Connection {
         self.run(sql, &mut |_| ControlFlow::Break(())).await
     }
 
+    /// Returns the session's account as `GRANT` names it.
+    pub(crate) async fn current_account(&self) -> Result<String, MySqlError> {
+        let rows = self.query("SELECT CURRENT_USER()").await?;
+        let account = rows.first().and_then(|row| row.text(0)).unwrap_or_default();
+        let (user, host) = account.rsplit_once('@').unwrap_or((account, "%"));
+        Ok(format!("{}@{}", literal(user), literal(host)))
+    }
+
+    /// Returns the time at which the server was started, in Unix seconds. It can be a second late.
+    pub(crate) async fn server_start(&self) -> Result<u32, MySqlError> {
+        let sql = "SHOW GLOBAL STATUS LIKE 'Uptime'; SELECT UNIX_TIMESTAMP()";
+        let start = match self.query(sql).await?.as_slice() {
+            [uptime, now] => now.parse::<u32>(0).zip(uptime.parse(1)),
+            _ => None,
+        };
+
+        let start = start.map(|(now, uptime)| now.saturating_sub(uptime));
+        start.ok_or_else(|| MySqlError::Protocol("the uptime is not a number".to_owned()))
+    }
+
     /// Checks that the session is alive, and restarts its `wait_timeout`.
     pub(crate) async fn ping(&self) -> Result<(), MySqlError> {
         self.execute("DO 0").await.map(drop)

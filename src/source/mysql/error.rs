@@ -66,6 +66,8 @@ pub(crate) enum DumpRefusal {
     GtidsOff,
     /// The offset is not the start of an event, or the file is damaged.
     Unreadable,
+    /// The server cannot open a file in its index, usually because it was deleted by hand.
+    Unopenable,
     /// Another reader has connected with the same server id.
     Evicted,
     /// The server writes no binlog.
@@ -187,7 +189,9 @@ impl MySqlError {
             Self::Server { code, .. } => {
                 UNAVAILABLE_ERRORS.contains(code) || TRANSIENT_ERRORS.contains(code)
             }
-            Self::Dump { refusal, .. } => *refusal == DumpRefusal::Other,
+            Self::Dump { refusal, .. } => {
+                matches!(refusal, DumpRefusal::Unopenable | DumpRefusal::Other)
+            }
             Self::Tls { .. } | Self::Plugin(_) | Self::Unusable(_) => false,
         };
         match is_transient {
@@ -220,6 +224,11 @@ impl MySqlError {
             Self::Dump { refusal, .. } => Some(*refusal),
             _ => None,
         }
+    }
+
+    /// See [`DumpRefusal::is_damage`].
+    pub(crate) fn is_damage(&self) -> bool {
+        self.refusal().is_some_and(DumpRefusal::is_damage)
     }
 
     pub(crate) fn kind(&self) -> DatabaseErrorKind {
@@ -259,9 +268,19 @@ impl DumpRefusal {
             ("truncated in the middle", DumpRefusal::Unreadable),
             ("exceeded max_allowed_packet", DumpRefusal::Unreadable),
             ("crc check", DumpRefusal::Unreadable),
+            ("Could not open log file", DumpRefusal::Unopenable),
+            (
+                "Error reading header of binary log",
+                DumpRefusal::Unopenable,
+            ),
         ];
         let found = PHRASES.iter().find(|it| message.contains(it.0));
         found.map_or(Self::Other, |it| it.1)
+    }
+
+    /// Returns whether a file is damaged or deleted. The files after it may still be readable.
+    pub(crate) const fn is_damage(self) -> bool {
+        matches!(self, Self::Unreadable | Self::Unopenable)
     }
 
     const fn hint(self) -> &'static str {
@@ -269,6 +288,10 @@ impl DumpRefusal {
             Self::Evicted => {
                 "; stop the other reader if it is Debezium or a copy of this connector, and \
                  otherwise give each one its own database.server.id"
+            }
+            Self::Unreadable | Self::Unopenable => {
+                "; if the server is still writing to that file, run FLUSH BINARY LOGS, after which \
+                 outboxd prints the command that skips it"
             }
             Self::LogOff => "; start the server with log_bin, or poll the table",
             _ => "",

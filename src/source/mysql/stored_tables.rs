@@ -2,6 +2,7 @@
 
 mod row_reader;
 mod scan;
+mod statistics;
 
 use async_trait::async_trait;
 
@@ -9,12 +10,13 @@ use super::connection::Connection;
 use super::error::MySqlError;
 use super::options::MySqlOptions;
 use super::queue::{Bound, Layout, list_outboxes};
-use crate::model::{MappingOptions, Zone};
-use crate::source::changes::{Result, RowOrder, StoredTables};
+use crate::model::{MappingOptions, TableName, Zone};
+use crate::source::changes::{Deletions, Result, RowOrder, StoredTables};
 use crate::source::poll::{ColumnProperties, Keep, QueueColumns, QueueOptions, TableMapping};
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 
 pub(crate) use row_reader::RowReader;
+pub(crate) use statistics::ROW_COUNTERS;
 
 /// A connection to the tables behind a binlog.
 pub(crate) struct SourceTables {
@@ -62,6 +64,14 @@ impl StoredTables for SourceTables {
     async fn list(&self) -> Result<Vec<OutboxFacts>> {
         let outboxes = list_outboxes(&self.connection, &self.options).await?;
         Ok(outboxes.into_iter().map(|(_, facts)| facts).collect())
+    }
+
+    async fn size(&self, table: &TableName) -> Result<u64> {
+        Ok(statistics::read_size(&self.connection, table).await?)
+    }
+
+    async fn deletions(&self, table: &TableName) -> Result<Deletions> {
+        Ok(statistics::read_deletions(&self.connection, table).await?)
     }
 
     async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<RowOrder>> {

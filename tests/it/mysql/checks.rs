@@ -2,6 +2,7 @@
 
 use serde_json::Value;
 
+use super::gaps::{find_gap, list_gaps, send_missing};
 use super::resume::{deliver, insert, wait_for_cause};
 use crate::support::mysql::{Outbox, Server, insert_sql};
 use crate::support::outboxd::CommandOutput;
@@ -109,6 +110,19 @@ async fn server_that_does_not_log_the_outbox_is_refused() {
     restart(&mut outbox, &[&option]).await;
     fix(&outbox, 0, &["has a database filter"]).await;
     assert_eq!(check(&outbox).suggested_sql(), "");
+
+    // The binlog has no trace of an event that was written under the wrong filter.
+    deliver(&outbox, &[1]).await;
+    restart(&mut outbox, &[]).await;
+    insert(&outbox, [2]).await;
+    assert_eq!(outbox.setup.run_until_exit().0, 3);
+    restart(&mut outbox, &[&option]).await;
+    deliver(&outbox, &[3]).await;
+    let gaps = list_gaps(&outbox);
+    gaps.assert_exit(1, &["binlog-do-db"]);
+    send_missing(&outbox, &find_gap(&gaps.stdout));
+    assert_eq!(outbox.delivered_ids(), [1, 3, 2]);
+
     restart(&mut outbox, &["--skip-log-bin"]).await;
     check(&outbox).assert_exit(3, &["log_bin=OFF", "outboxd.source.mode=poll"]);
 }

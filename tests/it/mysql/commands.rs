@@ -58,6 +58,7 @@ async fn binlog_commands_work_with_the_privileges_from_setup() {
     let mut outboxd = outbox.start().await;
     insert(&outbox, 1).await;
     outbox.wait_for_id(1).await;
+    run("check", &[]).assert_exit(0, &["Existing topics: "]);
     assert_eq!(status(&outbox)["active"], true);
     let page = eventually("the page shows the binlog", async || {
         let overview: Value = serde_json::from_str(&outboxd.get("/overview").await.1).ok()?;

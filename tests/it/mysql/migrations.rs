@@ -255,26 +255,6 @@ async fn backlog_from_before_a_used_column_was_added_is_sent_without_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn outbox_that_is_renamed_away_is_reported_and_can_be_audited() {
-    let mut outbox = create_outbox(&Server::shared()).await;
-    let mut outboxd = outbox.start().await;
-    let sql = "RENAME TABLE outbox TO events; \
-        INSERT INTO events VALUES (1, 'order', 'key 1', 'payload 1', NULL)";
-    outbox
-        .execute(&format!("{PT_OSC_OF_EQUAL_TABLE}; {sql}"))
-        .await;
-    outbox.wait_until_stored().await;
-    assert_eq!(outboxd.stop().await, 0);
-    assert_eq!(outboxd.log().matches("renames outbox").count(), 1);
-
-    let table = format!("{}.events", outbox.name);
-    outbox.setup.set("table.include.list", &table);
-    let audit = outbox.setup.run_command("audit", &["--all", "--send"]);
-    audit.assert_exit(0, &[]);
-    assert_delivered(&outbox, 1);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn outbox_is_recognised_by_its_columns_without_a_list_of_tables() {
     let mut outbox = create_outbox(&Server::shared()).await;
     outbox.setup.connector.remove("table.include.list");

@@ -3,6 +3,7 @@
 use rdkafka::producer::BaseRecord;
 use serde_json::{Value, json};
 
+use super::gaps::skip_as_printed;
 use crate::support::mysql::{OUTBOX_DDL, Outbox, READER, Server, insert_sql};
 use crate::support::outboxd::Outboxd;
 use crate::support::proxy::{Fault, Framing, Proxy};
@@ -55,14 +56,8 @@ pub(super) fn accept_gap_at_start(outbox: &Outbox, kind: &str) {
 
 /// Runs the `skip` that a message suggests.
 fn skip_gap(outbox: &Outbox, problem: &str, kind: &str) {
-    assert!(
-        problem.contains(kind) && problem.contains("outboxd audit"),
-        "{problem}"
-    );
-    let (_, rest) = problem.split_once("--position ").expect(problem);
-    let place = rest.split(' ').next().unwrap();
-    let arguments = ["--transaction", "--position", place, "--reason", "test"];
-    (outbox.setup.run_command("skip", &arguments)).assert_exit(0, &[]);
+    assert!(problem.contains(kind), "{problem}");
+    skip_as_printed(outbox, problem);
 }
 
 /// Stores an offset as Debezium does.
@@ -291,21 +286,23 @@ async fn reset_during_a_stall_is_a_gap() {
     wait_for_cause(&outboxd, "binlog_gap").await;
 }
 
-/// The server drops a reader that has not read for `net_write_timeout`, and a firewall can hide that.
+/// Up to MySQL 8.0.30, a stream that nobody reads can block the application's commits (rule R11).
 #[tokio::test(flavor = "multi_thread")]
-async fn stream_that_is_dropped_unnoticed_during_a_stall_is_reopened() {
-    let (kafka, mut outbox) = with_stalling_broker(&Server::shared()).await;
-    let proxy = use_proxy(&mut outbox).await;
+async fn stream_is_closed_during_a_stall_and_then_reopened() {
+    let (kafka, outbox) = with_stalling_broker(&Server::dedicated().start()).await;
     let outboxd = outbox.start().await;
     kafka.suspend();
     insert_transaction(&outbox, 50, 10).await;
     outboxd.wait_for_in_flight(20.0).await;
-    // The stream is opened last.
-    proxy.links().last().unwrap().set_fault(Fault::HalfOpen);
     insert(&outbox, [51]).await;
-    outboxd.wait_for_ready_status(503).await;
+
+    let streams = "SELECT 1 FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%'";
+    eventually("the server has no stream", async || {
+        outbox.query(streams).await.is_empty().then_some(())
+    })
+    .await;
+
     kafka.resume();
     assert_eq!(outbox.wait_for_id(51).await, Vec::from_iter(1..=51));
-    assert!(outboxd.metric("outboxd_reconnects_total").await >= Some(1.0));
     outboxd.wait_for_ready_status(200).await;
 }

@@ -1,5 +1,6 @@
 //! `outboxd skip`, for events and for the places at which the binlog cannot be read.
 
+use super::gaps::{find_gap, send_missing};
 use crate::support::mysql::{Outbox, Server, insert_sql};
 use crate::support::outboxd::CommandOutput;
 
@@ -23,7 +24,7 @@ const DDL: &str = "CREATE TABLE outbox (id bigint AUTO_INCREMENT PRIMARY KEY, ag
 
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_commands_pass_a_statement_and_a_poison_event_while_the_connector_runs() {
-    let outbox = Outbox::with_table(&Server::shared(), DDL).await;
+    let outbox = Outbox::with_table(&Server::dedicated().start(), DDL).await;
     let mut outboxd = outbox.start().await;
     let [first, hidden, poison, last] = [1, 2, 3, 4].map(|id| insert_sql(id, "k", "{}"));
     let poison = poison.replace("'order'", "'no topic!'");
@@ -50,8 +51,7 @@ async fn printed_commands_pass_a_statement_and_a_poison_event_while_the_connecto
     let again = run_printed(&outbox, &peek.stderr, "skip", "--transaction");
     assert_eq!(again.code, 1, "{again}");
 
-    let audit = run_printed(&outbox, &skip.stdout, "audit", "--since");
-    audit.assert_exit(0, &["1 event sent"]);
+    send_missing(&outbox, &find_gap(&skip.stdout)).assert_exit(0, &["1 event sent"]);
     let event = outbox
         .setup
         .run_command("skip", &["--id", "3", "--reason", "test"]);
@@ -84,35 +84,4 @@ async fn missing_event_of_a_table_without_order_is_sent_by_an_audit() {
         (outboxd.stop().await, outbox.delivered_ids()),
         (0, vec![2, 1])
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn purge_is_passed_by_the_printed_commands_or_by_a_snapshot() {
-    let server = Server::dedicated().start();
-    let mut outbox = Outbox::with_table(&server, DDL).await;
-    assert_eq!(outbox.start().await.stop().await, 0);
-    outbox.execute(&insert_sql(1, "k", "{}")).await;
-    outbox.purge_binlogs().await;
-    outbox.execute(&insert_sql(2, "k", "{}")).await;
-    let (code, log) = outbox.setup.run_until_exit();
-    assert_eq!(code, 3, "{log}");
-    let peek = outbox.setup.run_command("peek", &[]);
-    let skip = run_printed(&outbox, &peek.stderr, "skip", "--transaction");
-    skip.assert_exit(0, &[]);
-    let flag = match skip.stdout.contains("--since") {
-        true => "--since",
-        false => "--all",
-    };
-    run_printed(&outbox, &skip.stdout, "audit", flag).assert_exit(0, &["1 event sent"]);
-    let mut outboxd = outbox.start().await;
-    assert_eq!(outbox.wait_for_id(2).await, [1, 2]);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-
-    outbox.execute(&insert_sql(3, "k", "{}")).await;
-    outbox.purge_binlogs().await;
-    outbox.setup.set("snapshot.mode", "when_needed");
-    let mut outboxd = outbox.start().await;
-    assert_eq!(outbox.wait_for_id(3).await, [1, 2, 1, 2, 3]);
-    assert_eq!(outboxd.unsent_events("accepted_gap").await, 1.0);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }

@@ -3,6 +3,7 @@
 use rdkafka::producer::BaseRecord;
 use serde_json::{Value, json};
 
+use super::gaps::{close_gap, list_gaps, open_gap};
 use crate::support::mysql::{OUTBOX_DDL, Outbox, READER, Server};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{eventually, topic};
@@ -27,8 +28,8 @@ fn offset_key(outbox: &Outbox) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn position_survives_restarts_and_moves_between_the_topic_and_a_table() {
-    let mut outbox = Outbox::new().await;
+async fn position_and_gaps_survive_restarts_and_move_between_the_topic_and_a_table() {
+    let mut outbox = Outbox::on(&Server::dedicated().start()).await;
     outbox.setup.set("name", "orders");
     let check = outbox.setup.run_command("check", &[]);
     check.assert_exit(0, &["will be created to store the position"]);
@@ -38,7 +39,12 @@ async fn position_survives_restarts_and_moves_between_the_topic_and_a_table() {
     let check = outbox.setup.run_command("check", &[]);
     check.assert_exit(0, &["stores the position."]);
     let records = topic::read_all(&outbox.kafka, &outbox.offsets_topic);
-    assert_eq!(records[0].key_text(), offset_key(&outbox));
+    assert!(
+        records
+            .iter()
+            .any(|record| record.key_text() == offset_key(&outbox))
+    );
+    let topic_gap = open_gap(&outbox, 100).await;
     let offset = outbox.stored_offset().unwrap();
     let mut fields = offset.as_object().unwrap().values();
     assert!(
@@ -46,7 +52,6 @@ async fn position_survives_restarts_and_moves_between_the_topic_and_a_table() {
         "{offset}"
     );
 
-    // A user of its own keeps the table from the other tests' connectors.
     let (name, table) = (outbox.name.clone(), format!("{}.position", outbox.name));
     let user = &name[name.len().saturating_sub(30)..];
     let grants = format!(
@@ -67,6 +72,9 @@ async fn position_survives_restarts_and_moves_between_the_topic_and_a_table() {
     ids.push(deliver_one(&outbox).await);
     ids.push(deliver_one(&outbox).await);
     assert_eq!(outbox.stored_offset(), Some(offset));
+    close_gap(&outbox, &topic_gap);
+    list_gaps(&outbox).assert_exit(0, &[]);
+    let table_gap = open_gap(&outbox, 200).await;
 
     outbox.setup.set("outboxd.position.table", "");
     let other_topic = format!("{name}-second-offsets");
@@ -80,6 +88,8 @@ async fn position_survives_restarts_and_moves_between_the_topic_and_a_table() {
     (outbox.setup).set("offsets.storage.topic", &format!("{name}-third-offsets"));
     ids.push(deliver_one(&outbox).await);
     assert_eq!(outbox.delivered_ids(), ids);
+    close_gap(&outbox, &table_gap);
+    list_gaps(&outbox).assert_exit(0, &[]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -102,7 +112,7 @@ async fn offset_is_found_in_any_partition_and_written_to_the_one_that_connect_us
     let id = deliver_one(&outbox).await;
     assert_eq!(outbox.delivered_ids(), [id]);
     let mut records = topic::read_all(&kafka, &offsets);
-    records.retain(|it| it.value.as_deref() != Some(value.as_bytes()));
+    records.retain(|it| it.key_text() == key && it.value.as_deref() != Some(value.as_bytes()));
     assert!(!records.is_empty() && records.iter().all(|it| it.partition == partition));
 }
 
@@ -175,7 +185,8 @@ async fn position_table_is_quiet_when_idle_and_keeps_a_correction() {
     outbox.execute(&check.suggested_sql()).await;
 
     let mut outboxd = outbox.start().await;
-    let select = "SELECT outboxd_offset FROM position";
+    let own_row = format!("WHERE topic_prefix = '{}'", outbox.name);
+    let select = &format!("SELECT outboxd_offset FROM position {own_row}");
     let first = outbox.query_text(select).await.unwrap();
     let wait_for_copies = async |payload: &str, count| {
         let has_arrived =
@@ -186,7 +197,7 @@ async fn position_table_is_quiet_when_idle_and_keeps_a_correction() {
     let has_advanced = async || outbox.query_text(select).await.filter(|it| *it != first);
     eventually("the position is stored", has_advanced).await;
     let rewind = format!(
-        "UPDATE position SET outboxd_offset = '{}'",
+        "UPDATE position SET outboxd_offset = '{}' {own_row}",
         first.replace('\\', r"\\")
     );
     outbox.execute(&rewind).await;

@@ -4,7 +4,7 @@ mod large;
 pub(super) mod stops;
 
 use crate::support::eventually;
-use crate::support::mysql::{Outbox, insert_sql};
+use crate::support::mysql::{Outbox, Server, insert_sql};
 
 fn insert(id: u64) -> String {
     insert_sql(id, "k", "{}")
@@ -86,7 +86,8 @@ async fn only_committed_rows_are_sent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_statements_neither_stop_delivery_nor_are_logged() {
-    let outbox = Outbox::new().await;
+    // Every connector on a server suspects a write in statement format.
+    let outbox = Outbox::on(&Server::dedicated().start()).await;
     let outboxd = outbox.start().await;
     let (name, first, last) = (&outbox.name, insert(1), insert(2));
     let user = &name[name.len().saturating_sub(30)..];

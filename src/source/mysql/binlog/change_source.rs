@@ -11,7 +11,7 @@ use crate::model::ErrorClass;
 use crate::model::finding::Finding;
 use crate::source::SourceOrigin;
 use crate::source::changes::{
-    ChangeSession, ChangeSource, Result, SnapshotRows, SourcePosition, StoredTables,
+    ChangeSession, ChangeSource, EarlierRows, Result, SnapshotRows, SourcePosition, StoredTables,
 };
 use crate::source::mysql::error::diagnose;
 use crate::source::mysql::stored_tables::SourceTables;
@@ -32,6 +32,10 @@ impl ChangeSource for BinlogSource {
 
     fn describe_retention(&self) -> &'static str {
         "Events remain in the binlog only until the server purges it"
+    }
+
+    fn earlier_rows(&self) -> EarlierRows {
+        self.start.earlier_rows()
     }
 
     async fn connect(&self) -> Result<Box<dyn ChangeSession>> {

@@ -83,6 +83,8 @@ pub(crate) enum Body<'a> {
     Heartbeat,
     /// The server reports that changes may be missing from the log.
     Incident,
+    /// The end of a file that the server closed when it was shut down.
+    Shutdown,
     /// An event that neither changes a table nor ends a transaction.
     Harmless,
     /// An event of a type that outboxd does not know.
@@ -176,9 +178,10 @@ impl<'a> Body<'a> {
             38 => Self::XaPrepare {
                 is_one_phase: fields.u8()? != 0,
             },
-            // A shutdown; the variables and files of a statement that follows; a statement's text
-            // as a comment on its rows; and Group Replication's bookkeeping.
-            3 | 5 | 13 | 14 | 9 | 11 | 17 | 28 | 29 | 36 | 37 => Self::Harmless,
+            3 => Self::Shutdown,
+            // The variables and files of a statement that follows; a statement's text as a comment
+            // on its rows; and Group Replication's bookkeeping.
+            5 | 13 | 14 | 9 | 11 | 17 | 28 | 29 | 36 | 37 => Self::Harmless,
             _ if header.flags & IGNORABLE != 0 => Self::Harmless,
             kind => Self::Unknown(kind),
         })

@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use super::server::{ACCESS_DENIED, LogEnd, Variables, is_replica, try_replication_privilege};
 use super::source::BinlogSource;
 use crate::model::finding::Finding;
-use crate::model::{TableName, UnmatchedEntry, advice, sql};
+use crate::model::{Cause, TableName, UnmatchedEntry, advice, sql};
 use crate::source::changes::ChangeContext;
-use crate::source::mysql::connection::{Connection, Server, literal, quote_table};
+use crate::source::mysql::connection::{Connection, Server, quote_table};
 use crate::source::mysql::error::MySqlError;
 
 const USE_POLLING: &str = "poll the table instead, with outboxd.source.mode=poll";
@@ -19,6 +19,20 @@ pub(super) struct Logging {
     pub(super) end: LogEnd,
     /// Whether the server applies another's changes without logging them.
     is_silent_replica: bool,
+}
+
+/// A setting with which inserts do not reach the binlog, and leave no trace in it.
+pub(super) struct Bypass {
+    /// A clause that says what happens.
+    pub(super) cause: String,
+    remedy: String,
+}
+
+impl Bypass {
+    pub(super) fn to_finding(&self) -> Finding {
+        let what = format!("Events do not reach the binlog: {}.", self.cause);
+        Finding::error(what, advice(&self.remedy))
+    }
 }
 
 impl Logging {
@@ -33,7 +47,7 @@ impl Logging {
     }
 
     /// Returns the errors. They can arise at any time, so `run` repeats this.
-    pub(super) fn check(&self, tables: &[TableName], context: &dyn ChangeContext) -> Vec<Finding> {
+    pub(super) fn check(&self, tables: &[TableName]) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (name, required, effect) in [
             ("binlog_format", "ROW", "can be logged without their rows"),
@@ -54,26 +68,29 @@ impl Logging {
                 ));
             }
         }
-        if self.is_silent_replica {
-            findings.push(not_logged(
-                "The server is a replica with log_replica_updates=OFF, so its binlog lacks the \
-                 changes that it replicates.",
-                "connect to the primary, or restart the replica with log_replica_updates=ON",
-                context,
-            ));
-        }
-        let mut databases = Vec::from_iter(tables.iter().map(|table| &*table.schema));
-        databases.dedup();
-        for database in databases {
-            if let Some(option) = self.excluding_option(database) {
-                findings.push(not_logged(
-                    &format!("The server's {option} keeps database {database} out of the binlog."),
-                    &format!("change {option} in the server's configuration, and restart it"),
-                    context,
-                ));
-            }
-        }
+
+        findings.extend(self.find_bypass(tables).as_ref().map(Bypass::to_finding));
         findings
+    }
+
+    pub(super) fn find_bypass(&self, tables: &[TableName]) -> Option<Bypass> {
+        if self.is_silent_replica {
+            return Some(Bypass {
+                cause: "the server is a replica with log_replica_updates=OFF".to_owned(),
+                remedy:
+                    "connect to the primary, or restart the replica with log_replica_updates=ON"
+                        .to_owned(),
+            });
+        }
+
+        tables.iter().find_map(|table| {
+            let database = &table.schema;
+            let option = self.excluding_option(database)?;
+            Some(Bypass {
+                cause: format!("the server's {option} keeps database {database} from being logged"),
+                remedy: format!("change {option} in the server's configuration, and restart it"),
+            })
+        })
     }
 
     fn excluding_option(&self, database: &str) -> Option<&'static str> {
@@ -118,24 +135,26 @@ impl Logging {
     }
 }
 
+/// Returns the bypass of a supported server that writes no binlog at all.
+pub(super) async fn check_log_bin(connection: &Connection) -> Result<Option<Bypass>, MySqlError> {
+    let is_off = check_product(connection.server()).is_none()
+        && Variables::read(connection).await?.get("log_bin") != Some("ON");
+
+    Ok(is_off.then(|| Bypass {
+        cause: "the server has log_bin=OFF".to_owned(),
+        remedy: format!(
+            "restart it without skip-log-bin (on RDS, enable automated backups; on Aurora, set \
+             binlog_format), or {USE_POLLING}"
+        ),
+    }))
+}
+
 /// Returns the reason why this account cannot read this server's binlog at all, if there is one.
-pub(super) async fn check_access(
-    connection: &Connection,
-    context: &mut dyn ChangeContext,
-) -> Result<Option<Finding>, MySqlError> {
+pub(super) async fn check_access(connection: &Connection) -> Result<Option<Finding>, MySqlError> {
     if let Some(refusal) = check_product(connection.server()) {
         return Ok(Some(refusal));
     }
-    if Variables::read(connection).await?.get("log_bin") != Some("ON") {
-        return Ok(Some(not_logged(
-            "The server writes no binlog (log_bin=OFF).",
-            &format!(
-                "restart it without skip-log-bin (on RDS, enable automated backups; on Aurora, set \
-                 binlog_format), or {USE_POLLING}"
-            ),
-            context,
-        )));
-    }
+
     let (client, replica) = (
         LogEnd::read(connection).await.map(drop),
         try_replication_privilege(connection).await,
@@ -153,7 +172,7 @@ pub(super) async fn check_access(
     if missing.is_empty() {
         return Ok(None);
     }
-    let account = current_account(connection).await?;
+    let account = connection.current_account().await?;
     Ok(Some(Finding::error(
         format!(
             "The account {account} cannot read the binlog without {}.",
@@ -210,7 +229,7 @@ pub(super) async fn check_table(
     let statement = format!("SELECT * FROM {name} LIMIT 0");
     match connection.execute(&statement).await {
         Err(error) if error.code().is_some_and(|code| DENIED.contains(&code)) => {
-            let account = current_account(connection).await?;
+            let account = connection.current_account().await?;
             Ok(Some(Finding::error(
                 format!("The account {account} cannot read all columns of {table}."),
                 sql(format!("GRANT SELECT ON {name} TO {account};")),
@@ -273,6 +292,7 @@ pub(super) fn no_outbox(source: &BinlogSource) -> Finding {
              the account has SELECT on it",
         ),
     )
+    .with_cause(Cause::TableAwaited)
 }
 
 pub(super) fn no_position_to_recover() -> Finding {
@@ -312,24 +332,10 @@ pub(super) async fn check_unproven_rows(
             advice(format!(
                 "if the connector has run before, check its name, topic.prefix and \
                  offset.storage.topic; to look for undelivered rows, run `{}`",
-                context.recovery_command(None)
+                context.recovery_command()
             )),
         )
     }))
-}
-
-fn not_logged(what: &str, remedy: &str, context: &dyn ChangeContext) -> Finding {
-    let command = context.recovery_command(None);
-    let fix = format!("{remedy}; then, for the events that were not logged, run `{command}`");
-    Finding::error(what, advice(fix))
-}
-
-/// Returns the account as `GRANT` names it.
-async fn current_account(connection: &Connection) -> Result<String, MySqlError> {
-    let rows = connection.query("SELECT CURRENT_USER()").await?;
-    let account = rows.first().and_then(|row| row.text(0)).unwrap_or_default();
-    let (user, host) = account.rsplit_once('@').unwrap_or((account, "%"));
-    Ok(format!("{}@{}", literal(user), literal(host)))
 }
 
 #[cfg(test)]

@@ -43,7 +43,7 @@ pub(super) struct LagMeter {
 /// The commit time of the first transaction after a position, when the log had this end.
 struct Lookup {
     position: BinlogPosition,
-    end: (u64, u64),
+    end: LogEnd,
     committed: Option<u32>,
 }
 
@@ -61,7 +61,8 @@ impl Headroom {
         if let Some(position) = position {
             let mut meter = LagMeter::default();
             lag_seconds = meter.lag(source, &connection, position, 0).await?;
-            let index = state.files.iter().position(|it| it.0 == position.file);
+            let index =
+                (state.files.iter()).position(|(file, size)| *file == position.file && *size > 0);
             let index = index.filter(|_| is_on(position, &state.server));
             older_files = index.map(|index| index as u64);
             lag_bytes = index.map(|index| {
@@ -108,21 +109,19 @@ impl LagMeter {
         position: &BinlogPosition,
         recent: u32,
     ) -> Result<Option<u64>> {
-        let end = LogEnd::read(connection).await?.place();
+        let end = LogEnd::read(connection).await?;
         let sql = "SELECT @@GLOBAL.server_uuid, UNIX_TIMESTAMP()";
         let row = connection.query(sql).await?.pop().unwrap_or_default();
         let (Some(server), Some(now)) = (row.text(0), row.parse::<u32>(1)) else {
             return Ok(None);
         };
         let age = |time: u32| u64::from(now.saturating_sub(time));
-        let (bound, place) = (
-            position.time.map(age),
-            (position.file.number(), position.offset),
-        );
-        if !is_on(position, server) || place > end {
+        let bound = position.time.map(age);
+        let order = end.compare(&position.file, position.offset);
+        if !is_on(position, server) || order.is_lt() {
             return Ok(bound);
         }
-        if place == end {
+        if order.is_eq() {
             return Ok(Some(0));
         }
         if bound.is_some_and(|bound| bound <= recent.into()) {

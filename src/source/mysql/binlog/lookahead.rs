@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::columns::{Lineage, Outboxes};
 use super::event::{Body, Event};
 use super::position::{BinlogFile, BinlogPosition, TransactionMark};
+use super::server::LogEnd;
 use super::statement::Statement;
 use super::stream::{DumpRequest, DumpStart, EventStream};
 use super::transaction::{Ending, Outcome, Transaction, is_boundary, to_statement};
@@ -27,8 +28,8 @@ const XA_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::fro
 pub(super) struct Lookahead {
     stream: Option<EventStream>,
     place: Place,
-    /// A file's number and an offset that the log is known to reach.
-    known_end: (u64, u64),
+    /// A place that the log is known to reach.
+    known_end: Option<LogEnd>,
 }
 
 /// The place at which a [`Lookahead`] goes on.
@@ -47,6 +48,8 @@ pub(super) enum Progress<T> {
     Unfinished,
     /// Everything that was in the log when the connection was opened has been read.
     EndOfLog,
+    /// A file is damaged or deleted, so what follows is unknown.
+    Damaged,
 }
 
 impl Lookahead {
@@ -59,18 +62,31 @@ impl Lookahead {
                 file: position.file().name().to_owned(),
                 offset: first.start,
             },
-            known_end: (0, 0),
+            known_end: None,
         }
     }
 
     /// Requires that the log is read at least this far. After `KILL QUERY`, the server ends a stream
     /// exactly as it does at the end of the log.
-    pub(super) const fn require(&mut self, end: (u64, u64)) {
-        self.known_end = end;
+    pub(super) fn require(&mut self, end: LogEnd) {
+        self.known_end = Some(end);
     }
 
     /// Passes events to `visit` until it returns something.
     pub(super) async fn read<T>(
+        &mut self,
+        options: &MySqlOptions,
+        deadline: Instant,
+        visit: impl FnMut(&Event<'_>) -> Option<T> + Send,
+    ) -> Result<Progress<T>, MySqlError> {
+        match self.read_events(options, deadline, visit).await {
+            // Before the first transaction is recognised, this may be another server's log.
+            Err(error) if error.is_damage() && self.place.first.is_none() => Ok(Progress::Damaged),
+            outcome => outcome,
+        }
+    }
+
+    async fn read_events<T>(
         &mut self,
         options: &MySqlOptions,
         deadline: Instant,
@@ -100,7 +116,7 @@ impl Lookahead {
             if stream.is_at_end() {
                 self.stream = None;
                 self.place.verify(None)?;
-                if self.place.precedes(self.known_end) {
+                if (self.known_end.as_ref()).is_some_and(|end| self.place.precedes(end)) {
                     return Ok(Progress::Unfinished);
                 }
                 return Ok(Progress::EndOfLog);
@@ -130,9 +146,8 @@ impl Place {
         Ok(is_logged)
     }
 
-    fn precedes(&self, end: (u64, u64)) -> bool {
-        let number = BinlogFile::parse(&self.file).map_or(0, |file| file.number());
-        (number, self.offset) < end
+    fn precedes(&self, end: &LogEnd) -> bool {
+        BinlogFile::parse(&self.file).is_none_or(|file| end.compare(&file, self.offset).is_gt())
     }
 
     /// Fails if the log starts with another event than the expected one, or with none.
@@ -223,6 +238,7 @@ impl OutcomeSearch {
         match self.lookahead.read(options, deadline, visit).await? {
             Progress::Found(outcome) => return Ok(Some(outcome)),
             Progress::Unfinished => return Ok(None),
+            Progress::Damaged => return Ok(Some(Outcome::Unfinished)),
             Progress::EndOfLog => {}
         }
         let now = Instant::now();
@@ -304,7 +320,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn stream_that_ends_early_has_not_reached_the_end_of_the_log() {
-        for (files, bytes, is_complete) in [(0, 0, true), (0, 1, false), (1, 0, false)] {
+        let ends = [
+            ("binlog.000001", 0, true),
+            ("binlog.000001", 1, false),
+            ("binlog.000002", 0, false),
+            ("renamed.000001", 0, false),
+        ];
+        for (file, bytes, is_complete) in ends {
             let (stream, end) = stream_of_one_event().await;
             let mut lookahead = Lookahead {
                 stream: Some(stream),
@@ -312,7 +334,13 @@ mod tests {
                     first: None,
                     ..place()
                 },
-                known_end: (1 + files, end + bytes),
+                known_end: Some(LogEnd {
+                    file: BinlogFile::parse(file).unwrap(),
+                    offset: end + bytes,
+                    gtids: Default::default(),
+                    included: Vec::new(),
+                    ignored: Vec::new(),
+                }),
             };
 
             let (options, deadline) = (MySqlOptions::example(), Instant::now() + XA_PATIENCE);

@@ -1,9 +1,9 @@
 //! Positions in the binlog.
 //!
 //! File names and offsets mean something on one server only, and only until its binlog is reset. A
-//! position therefore has an epoch, which grows whenever the connector moves to another log, and
-//! which comes first in the order. GTIDs never decide the order, so they can be switched on or off.
-//! They find the position on another server.
+//! position therefore has an epoch, which grows whenever the connector moves to another log or
+//! base name, and which comes first in the order. GTIDs never decide the order, so they can be
+//! switched on or off. They find the position on another server.
 //!
 //! - `file` defines the names of binlog files.
 //! - `offset` is the stored form.
@@ -19,6 +19,7 @@ use std::sync::Arc;
 pub(crate) use file::BinlogFile;
 
 use super::columns::KnownTables;
+use crate::model::Timestamp;
 use crate::source::changes::LogOrder;
 use crate::source::mysql::gtid::{Gtid, GtidSet};
 
@@ -38,7 +39,7 @@ pub(crate) struct TransactionMark {
 /// A place between two transactions of the binlog, with what is needed to verify it and to read on.
 #[derive(Debug, Clone)]
 pub(crate) struct BinlogPosition {
-    /// The number of times that the connector has moved to another log.
+    /// The number of times that the connector has moved to another log or base name.
     pub(super) epoch: u32,
     /// The `server_uuid` of the log's server. Debezium does not record it.
     pub(super) server: Option<Arc<str>>,
@@ -99,7 +100,9 @@ impl BinlogPosition {
         let Some(file) = BinlogFile::parse(name) else {
             return false;
         };
-        if file.number() <= self.file.number() {
+        if !file.has_same_base(&self.file) {
+            self.epoch = self.epoch.saturating_add(1);
+        } else if file.number() <= self.file.number() {
             return file == self.file;
         }
         (self.file, self.offset) = (file, FIRST_EVENT);
@@ -170,12 +173,22 @@ impl LogOrder for BinlogPosition {
         })
     }
 
+    /// Debezium's time can be that of a snapshot on a replica, which had older events still to apply.
+    fn time(&self) -> Option<Timestamp> {
+        let time = self.time.filter(|_| self.server.is_some());
+        time.map(to_timestamp)
+    }
+
     fn supersedes(&self, stored: &Self) -> bool {
         let identity = |it: &Self| (it.epoch, it.file.number(), it.file_created);
         identity(self) != identity(stored)
             || self.has_complete_gtids != stored.has_complete_gtids
             || self.tables != stored.tables
     }
+}
+
+pub(super) fn to_timestamp(unix_seconds: u32) -> Timestamp {
+    Timestamp::from_unix_micros(i64::from(unix_seconds) * 1_000_000)
 }
 
 /// The form `binlog.000003:1547`.

@@ -2,6 +2,7 @@
 //!
 //! A row has the same key and offset as the record in Kafka Connect's offsets topic. Only the session
 //! that holds the connector's lock writes it, and only while the row is as that session has left it.
+//! Each [`SideRecord`] is a further row of the same connector.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +15,10 @@ use super::position::BinlogPosition;
 use super::source::BinlogSource;
 use crate::model::finding::Finding;
 use crate::model::{TableName, advice, sql};
-use crate::source::changes::{IDLE_STORE_INTERVAL, PositionStore, Result, SourcePosition};
-use crate::source::mysql::connection::{Connection, literal, quote, quote_table};
+use crate::source::changes::{
+    IDLE_STORE_INTERVAL, PositionStore, Result, SideRecord, SourcePosition,
+};
+use crate::source::mysql::connection::{Connection, literal, quote_table};
 use crate::source::mysql::error::MySqlError;
 
 /// The privileges that the connector needs on the table.
@@ -40,16 +43,46 @@ pub(crate) fn create_statement(table: &TableName) -> String {
     )
 }
 
-/// One connector's row.
+/// One connector's rows.
 pub(super) struct PositionTable {
     connection: Arc<Connection>,
     name: TableName,
-    /// The literals of the row's key.
-    key: String,
+    keys: RowKeys,
     /// The text that this session has last read or written.
     known: Option<String>,
     /// Whether the last load has reported the table.
     is_unusable: bool,
+}
+
+/// The primary keys of one connector's rows.
+struct RowKeys {
+    connector: String,
+    topic_prefix: String,
+}
+
+impl RowKeys {
+    fn new(source: &BinlogSource) -> Self {
+        Self {
+            connector: source.connector.clone(),
+            topic_prefix: source.topic_prefix.clone(),
+        }
+    }
+
+    /// Returns the literals of the position's key.
+    fn position(&self) -> String {
+        self.with_prefix(&self.topic_prefix)
+    }
+
+    /// Returns the literals of a record's key. With a digest, it fits the column for any prefix, and
+    /// is no other connector's key.
+    fn record(&self, record: SideRecord) -> String {
+        let digest = hex::encode(sha256(self.topic_prefix.as_bytes()));
+        self.with_prefix(&format!("outboxd {} {digest}", record.name()))
+    }
+
+    fn with_prefix(&self, prefix: &str) -> String {
+        format!("{}, {}", literal(&self.connector), literal(prefix))
+    }
 }
 
 impl PositionTable {
@@ -57,7 +90,7 @@ impl PositionTable {
         Self {
             connection,
             name,
-            key: key(source),
+            keys: RowKeys::new(source),
             known: None,
             is_unusable: false,
         }
@@ -69,11 +102,8 @@ impl PositionTable {
         let problem = format!("Position table {name} cannot be used: {error}.");
         Ok(match error.code() {
             Some(code) if ACCESS_ERRORS.contains(&code) => {
-                let rows = self.connection.query("SELECT CURRENT_USER()").await?;
-                let account = rows.first().and_then(|it| it.text(0)?.rsplit_once('@'));
-                let (user, host) = account.unwrap_or_default();
-                let (table, user, host) = (quote_table(name), quote(user), quote(host));
-                let grant = format!("GRANT {PRIVILEGES} ON {table} TO {user}@{host};");
+                let account = self.connection.current_account().await?;
+                let grant = format!("GRANT {PRIVILEGES} ON {} TO {account};", quote_table(name));
                 Finding::error(problem, sql(format!("{}\n{grant}", create_statement(name))))
             }
             Some(code) if READ_ONLY_ERRORS.contains(&code) => Finding::wait(
@@ -101,7 +131,7 @@ impl PositionTable {
 #[async_trait]
 impl PositionStore for PositionTable {
     async fn load(&mut self, findings: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
-        let row = select(&self.connection, &self.name, &self.key).await;
+        let row = select(&self.connection, &self.name, &self.keys.position()).await;
         self.is_unusable = row.is_err();
         self.known = match row {
             Ok(row) => row.map(|(_, text)| text),
@@ -150,7 +180,7 @@ impl PositionStore for PositionTable {
         let sql = format!(
             "INSERT INTO {} (connector, topic_prefix, {OFFSET}, stored_at) VALUES ({}, {}, UTC_TIMESTAMP(6))",
             quote_table(&self.name),
-            self.key,
+            self.keys.position(),
             literal(&text)
         );
         match self.connection.execute(&sql).await {
@@ -169,13 +199,30 @@ impl PositionStore for PositionTable {
              AND SHA2({OFFSET}, 256) = '{}'",
             quote_table(&self.name),
             literal(&text),
-            self.key,
+            self.keys.position(),
             hex::encode(sha256(known.as_bytes()))
         );
         if self.connection.execute(&sql).await? == 0 {
             return Err(self.conflict().into());
         }
         self.known = Some(text);
+        Ok(())
+    }
+
+    async fn read_record(&self, record: SideRecord) -> Result<Option<String>> {
+        let row = select(&self.connection, &self.name, &self.keys.record(record)).await?;
+        Ok(row.map(|(_, text)| text))
+    }
+
+    async fn write_record(&self, record: SideRecord, text: &str) -> Result<()> {
+        let text = literal(text);
+        let sql = format!(
+            "INSERT INTO {} (connector, topic_prefix, {OFFSET}, stored_at) VALUES ({}, {text}, UTC_TIMESTAMP(6)) \
+             ON DUPLICATE KEY UPDATE {OFFSET} = {text}, stored_at = UTC_TIMESTAMP(6)",
+            quote_table(&self.name),
+            self.keys.record(record)
+        );
+        self.connection.execute(&sql).await?;
         Ok(())
     }
 }
@@ -185,6 +232,31 @@ pub(super) async fn find_offset(
     connection: &Connection,
     source: &BinlogSource,
 ) -> Result<Option<Value>> {
+    let latest = find_latest(connection, &RowKeys::new(source)).await?;
+    let offset = latest.map(|(table, text)| parse(&text, &table));
+    Ok(offset.transpose()?)
+}
+
+/// Returns a record from the table in which [`find_offset`] finds the offset.
+pub(super) async fn find_record(
+    connection: &Connection,
+    source: &BinlogSource,
+    record: SideRecord,
+) -> Result<Option<String>> {
+    let keys = RowKeys::new(source);
+    let Some((table, _)) = find_latest(connection, &keys).await? else {
+        return Ok(None);
+    };
+
+    let row = select(connection, &table, &keys.record(record)).await?;
+    Ok(row.map(|(_, text)| text))
+}
+
+/// Returns the visible table in which the position was stored last, and the text of its offset.
+async fn find_latest(
+    connection: &Connection,
+    keys: &RowKeys,
+) -> Result<Option<(TableName, String)>> {
     let sql = format!(
         "SELECT table_schema, table_name FROM information_schema.columns WHERE column_name = '{OFFSET}'"
     );
@@ -192,23 +264,17 @@ pub(super) async fn find_offset(
     for row in connection.query(&sql).await? {
         let [schema, name] = [0, 1].map(|index| row.text(index).unwrap_or_default().to_owned());
         let table = TableName { schema, name };
-        let row = match select(connection, &table, &key(source)).await {
+        let row = match select(connection, &table, &keys.position()).await {
             // The table has just been dropped, or has the column by coincidence.
             Err(error) if matches!(error.code(), Some(1049 | 1146 | UNKNOWN_COLUMN)) => None,
             result => result?,
         };
         latest = latest.max(row.map(|row| (row, table)));
     }
-    let offset = latest.map(|((_, text), table)| parse(&text, &table));
-    Ok(offset.transpose()?)
+    Ok(latest.map(|((_, text), table)| (table, text)))
 }
 
-fn key(source: &BinlogSource) -> String {
-    let (connector, prefix) = (literal(&source.connector), literal(&source.topic_prefix));
-    format!("{connector}, {prefix}")
-}
-
-/// Returns the time at which a row was stored, and its offset.
+/// Returns the time at which a row was stored, and its text.
 async fn select(
     connection: &Connection,
     table: &TableName,

@@ -3,7 +3,7 @@
 //! - `assembler` is the state machine. It is a function of the events, and asks for what they lack.
 //! - `maps` remembers what each table ID stands for.
 //! - `naming` answers its questions about columns, from the catalog and the log ahead.
-//! - `reports` words the stops and the warnings.
+//! - `reports` words the stops, the suspicions and the warnings.
 
 mod assembler;
 mod maps;
@@ -20,10 +20,11 @@ use tokio::time::{Instant, timeout};
 use super::columns::Outboxes;
 use super::lookahead::OutcomeSearch;
 use super::position::BinlogPosition;
+use super::resume::Located;
 use super::source::BinlogSource;
 use super::stream::EventStream;
 use crate::source::DatabaseError;
-use crate::source::changes::{Batch, ChangeContext, Result};
+use crate::source::changes::{Batch, ChangeContext, EarlierRows, Result};
 use crate::source::mysql::connection::Connection;
 use assembler::{Assembler, Need};
 use naming::Naming;
@@ -51,24 +52,55 @@ pub(crate) struct BinlogReader {
 
 impl BinlogReader {
     /// Takes over a stream. `connection` is to the same server, and serves for the catalog.
-    pub(crate) async fn open(
+    pub(super) async fn open(
         source: &BinlogSource,
         connection: Arc<Connection>,
-        after: &BinlogPosition,
+        start: &Located,
         stream: EventStream,
         max_bytes: usize,
     ) -> Result<Self> {
         let (outboxes, _) = Outboxes::read(&connection, &source.options).await?;
         let (table, names) = (source.position_table.as_ref(), source.column_names.clone());
+        let mut assembler =
+            Assembler::new(start.position.clone(), outboxes, table, names, max_bytes);
+        if start.suspicion.is_none() {
+            assembler.suspect_repeats();
+        }
+        if source.start.earlier_rows() != EarlierRows::LeftOut {
+            assembler.suspect_unknown_outboxes();
+        }
+
         Ok(Self {
             stream,
-            assembler: Assembler::new(after.clone(), outboxes, table, names, max_bytes),
+            assembler,
             naming: Naming::new(source.options.clone(), connection),
             search: None,
             is_ready: false,
             is_awaited: false,
             error: None,
         })
+    }
+
+    pub(crate) const fn limit_batches(&mut self, max_bytes: usize) {
+        // A higher limit would withdraw the question that a running search is answering.
+        if self.search.is_none() {
+            self.assembler.limit_batches(max_bytes);
+        }
+    }
+
+    /// Returns the end of the last complete transaction, in the file that is being read.
+    pub(crate) const fn position(&self) -> &BinlogPosition {
+        self.assembler.position()
+    }
+
+    /// Returns the obstacle for the part of the log between [`Self::position`] and `next`, which
+    /// the server has failed to send. The reader must then be replaced.
+    pub(crate) fn report_damage(&mut self, next: &BinlogPosition) -> Batch {
+        self.assembler.on_damage(next);
+        Batch {
+            has_more: true,
+            ..self.assembler.take_batch()
+        }
     }
 
     /// Waits until [`Self::read`] may have something to do. Cancel-safe.

@@ -20,19 +20,18 @@ mod tests;
 use std::sync::Arc;
 
 use dump::Dump;
-use gap::GAP_RUNBOOK;
 pub(super) use interface::{LogServer, LogStream};
 use route::{Gap, Route};
 pub(super) use start::{Start, decode_offset};
 
 use super::event::Body;
-use super::position::{BinlogFile, BinlogPosition, FIRST_EVENT};
+use super::position::{BinlogFile, BinlogPosition, FIRST_EVENT, to_timestamp};
 use super::server::{LogEnd, LogState};
 use super::source::BinlogStart;
 use super::stream::DumpStart;
 use crate::model::finding::Finding;
 use crate::model::{Cause, advice};
-use crate::source::changes::{ChangeContext, Continuity};
+use crate::source::changes::{ChangeContext, Continuity, Suspicion};
 use crate::source::mysql::error::{DumpRefusal, MySqlError};
 use crate::source::mysql::gtid::GtidSet;
 
@@ -49,6 +48,8 @@ pub(super) struct Log<'s, S> {
 pub(super) struct Located {
     pub(super) position: BinlogPosition,
     pub(super) remarks: Vec<Remark>,
+    /// The reason why events may be missing although the log seems to continue.
+    pub(super) suspicion: Option<Suspicion>,
 }
 
 /// A doubt that does not stop delivery.
@@ -67,7 +68,11 @@ pub(super) enum Remark {
 impl<'s, S: LogServer> Log<'s, S> {
     pub(super) async fn read(server: &'s S) -> Result<Self, MySqlError> {
         let state = server.read_state().await?;
-        Ok(Self { server, state })
+        let mut log = Self { server, state };
+        if log.state.has_deleted_files {
+            log.state.purged = log.oldest_position().await?.gtids;
+        }
+        Ok(log)
     }
 
     /// Returns the position of a connector that has none.
@@ -114,8 +119,44 @@ impl<'s, S: LogServer> Log<'s, S> {
         Ok(self.locate(position).await?.is_err())
     }
 
+    /// Returns the start of the first readable file after a position's own, if there is one.
+    pub(super) async fn start_after(
+        &self,
+        position: &BinlogPosition,
+    ) -> Result<Option<BinlogPosition>, MySqlError> {
+        let files = self.state.files.iter().map(|(file, _)| file);
+        for file in files.skip_while(|file| **file != position.file).skip(1) {
+            if let Some(mut start) = self.readable_start_of(file).await? {
+                start.epoch = position.epoch.saturating_add(1);
+                start.gtids = start.gtids.union(&position.gtids);
+                start.time = position.time;
+                // If the unreadable part has a migration, the catalog contradicts these lists.
+                start.tables = Arc::clone(&position.tables);
+                return Ok(Some(start));
+            }
+        }
+        Ok(None)
+    }
+
     async fn oldest_position(&self) -> Result<BinlogPosition, MySqlError> {
-        self.start_of(self.state.oldest()?).await
+        let oldest = self.state.oldest()?;
+        match self.start_of(oldest).await {
+            Err(error) if error.is_damage() => {
+                let damaged = BinlogPosition::new(oldest.clone(), FIRST_EVENT);
+                self.start_after(&damaged).await?.ok_or(error)
+            }
+            start => start,
+        }
+    }
+
+    /// Returns a position's time if no unread event can be older. A restore can bring such events
+    /// back, and leaves no other trace than a restart once the position's file is gone.
+    fn certain_time(&self, position: &BinlogPosition) -> Option<u32> {
+        let is_same_server = position.server.as_ref() == Some(&self.state.server);
+        // The start can seem a second late.
+        let earliest = self.state.started.saturating_sub(1);
+        let is_same_run = position.file_created >= Some(earliest);
+        position.time.filter(|_| is_same_server && is_same_run)
     }
 
     /// Verifies a position. On another server, or in another file, the result has a later epoch.
@@ -146,8 +187,12 @@ impl<'s, S: LogServer> Log<'s, S> {
         if position.server.is_none() && is_by_file {
             remarks.extend(position.interrupted.is_none().then_some(Remark::Unverified));
         }
+        let suspicion = suspect(position, is_by_file, &remarks);
+
         found.gtids = found.gtids.union(&state.purged);
         found.interrupted = None;
+        // Debezium's time can be later than unread events.
+        found.time = found.time.filter(|_| position.server.is_some());
         if found.server.as_ref() != Some(&state.server) {
             found.epoch = position.epoch.saturating_add(1);
             found.server = Some(Arc::clone(&state.server));
@@ -155,6 +200,7 @@ impl<'s, S: LogServer> Log<'s, S> {
         Ok(Ok(Located {
             position: found,
             remarks,
+            suspicion,
         }))
     }
 
@@ -171,6 +217,7 @@ impl<'s, S: LogServer> Log<'s, S> {
             None => Located {
                 position: self.oldest_position().await?,
                 remarks: Vec::new(),
+                suspicion: None,
             },
         };
 
@@ -193,6 +240,17 @@ impl<'s, S: LogServer> Log<'s, S> {
         self.read_header(at(file, FIRST_EVENT)).await
     }
 
+    /// Like [`Self::start_of`], but returns `None` if the file is deleted or its header is damaged.
+    async fn readable_start_of(
+        &self,
+        file: &BinlogFile,
+    ) -> Result<Option<BinlogPosition>, MySqlError> {
+        match self.start_of(file).await {
+            Err(error) if error.is_damage() => Ok(None),
+            start => start.map(Some),
+        }
+    }
+
     /// Returns the last start of a file that satisfies a condition, or else the oldest. The files
     /// that satisfy it must precede all others.
     async fn find_last_start(
@@ -200,14 +258,15 @@ impl<'s, S: LogServer> Log<'s, S> {
         condition: impl Fn(&BinlogPosition) -> bool,
     ) -> Result<BinlogPosition, MySqlError> {
         let mut start = self.oldest_position().await?;
-        let mut later = self.state.files.get(1..).unwrap_or_default();
+        let later = self.state.files.iter().skip(1);
+        let existing = Vec::from_iter(later.filter(|(_, size)| *size > 0));
+
+        let mut later = existing.as_slice();
         while let Some((before, [(file, _), after @ ..])) = later.split_at_checked(later.len() / 2)
         {
-            let candidate = self.start_of(file).await?;
-            if condition(&candidate) {
-                (start, later) = (candidate, after);
-            } else {
-                later = before;
+            match self.readable_start_of(file).await?.filter(&condition) {
+                Some(candidate) => (start, later) = (candidate, after),
+                None => later = before,
             }
         }
         Ok(start)
@@ -271,7 +330,14 @@ impl<'s, S: LogServer> Log<'s, S> {
     async fn translate(&self, position: &BinlogPosition) -> Result<BinlogPosition, MySqlError> {
         let read = position.gtids.union(&self.state.purged);
         let common = read.difference(&read.difference(&self.state.executed));
-        let mut found = self.read_header(DumpStart::Gtids(common.clone())).await?;
+        let mut found = match self.read_header(DumpStart::Gtids(common.clone())).await {
+            // The server gives up its search at a file that it cannot read.
+            Err(error) if error.is_damage() => {
+                let precedes_unread = |start: &BinlogPosition| start.gtids.is_subset(&common);
+                self.find_last_start(precedes_unread).await?
+            }
+            found => found?,
+        };
         if !found.gtids.is_subset(&read) {
             let problem = format!("unread transactions precede {}", found.file);
             return Err(MySqlError::Protocol(problem));
@@ -287,10 +353,35 @@ impl<'s, S: LogServer> Log<'s, S> {
         if common == read {
             found.tables = Arc::clone(&position.tables);
         }
-        (found.gtids, found.time) = (common, position.time);
+        found.gtids = common;
+        found.time = self.certain_time(position);
         found.is_snapshot_due = position.is_snapshot_due;
         Ok(found)
     }
+}
+
+/// Returns the suspicion that remains unless the position's file was compared. GTIDs show
+/// neither a transaction without one, nor a number that was used twice.
+fn suspect(position: &BinlogPosition, is_by_file: bool, remarks: &[Remark]) -> Option<Suspicion> {
+    let has_unlogged = (remarks.iter()).any(|remark| matches!(remark, Remark::Unlogged(_)));
+    let cause = if has_unlogged {
+        "the server has applied transactions without logging them"
+    } else if !is_by_file {
+        "only GTIDs showed where the binlog continues"
+    } else if remarks.contains(&Remark::Unverified) {
+        "Debezium's offset could not be verified"
+    } else {
+        return None;
+    };
+
+    // The time is not certain after a restore. But an audit of all rows at every failover would
+    // exceed its limits, and so find less. A loaded dump has rows of any age.
+    let since = position.time.filter(|_| !has_unlogged);
+    Some(Suspicion {
+        cause: cause.to_owned(),
+        since: since.map(to_timestamp),
+        table: None,
+    })
 }
 
 /// Fails if the binlog was reset under a stream that has reached this position. A stream does not
@@ -301,7 +392,7 @@ pub(super) async fn ensure_not_reset(
     end: &LogEnd,
     was_stalled: bool,
 ) -> Result<(), MySqlError> {
-    if end.place() < (position.file.number(), position.offset) {
+    if end.compare(&position.file, position.offset).is_lt() {
         return Err(interruption(position));
     }
 
@@ -317,8 +408,19 @@ pub(super) fn ensure_applied(
     position: &BinlogPosition,
     state: &LogState,
 ) -> Result<(), MySqlError> {
-    match route::select(position, state) {
-        Ok(_) => Ok(()),
+    // The snapshot of a new outbox needs the same rows as one that is due.
+    let due = BinlogPosition {
+        is_snapshot_due: true,
+        ..position.clone()
+    };
+
+    match route::select(&due, state) {
+        // A purge removes no rows. It is reported when the binlog is read.
+        Ok(_) | Err(Gap::Purged) => Ok(()),
+        Err(Gap::Behind) if !position.is_snapshot_due => Err(MySqlError::NotYet(format!(
+            "the rows of a new outbox cannot be sent, because the server lacks transactions from \
+             before {position}; if it will never receive them, start outboxd once without that table"
+        ))),
         Err(_) => Err(interruption(position)),
     }
 }
@@ -338,7 +440,7 @@ pub(super) fn to_findings(
 
 impl Remark {
     fn to_finding(&self, server: &str, context: &dyn ChangeContext) -> Finding {
-        let audit = context.recovery_command(None);
+        let audit = context.recovery_command();
         let compare = format!("to compare the tables with the destination, run `{audit}`");
         let finding = match self {
             Self::Lacks(gtids) => Finding::warning(

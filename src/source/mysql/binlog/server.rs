@@ -1,5 +1,6 @@
 //! Queries for a server's binlog settings and the extent of its binlog.
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -23,7 +24,7 @@ pub(super) const ACCESS_DENIED: u16 = 1227;
 pub(super) struct Variables(pub(super) HashMap<String, String>);
 
 /// The end of the binlog, and the filters of its databases.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq)]
 pub(super) struct LogEnd {
     pub(super) file: BinlogFile,
     pub(super) offset: u64,
@@ -39,8 +40,11 @@ pub(super) struct LogEnd {
 #[derive(Debug, Clone)]
 pub(super) struct LogState {
     pub(super) server: Arc<str>,
-    /// The files and their sizes, oldest first.
+    /// The files and their sizes, oldest first. One that was deleted by hand has the size 0, unless
+    /// no older one exists, in which case it is left out.
     pub(super) files: Vec<(BinlogFile, u64)>,
+    /// Whether files were left out. The server may not count their transactions as purged.
+    pub(super) has_deleted_files: bool,
     /// Whether every new transaction gets a GTID.
     pub(super) has_gtids: bool,
     pub(super) executed: GtidSet,
@@ -48,6 +52,8 @@ pub(super) struct LogState {
     pub(super) purged: GtidSet,
     /// The server's clock, in Unix seconds.
     pub(super) now: u32,
+    /// The time at which the server was started.
+    pub(super) started: u32,
 }
 
 impl Variables {
@@ -94,9 +100,13 @@ impl LogEnd {
         rows.first().and_then(parse).ok_or_else(|| invalid(sql))
     }
 
-    /// Returns the file's number and the offset, which order the places of one log.
-    pub(super) const fn place(&self) -> (u64, u64) {
-        (self.file.number(), self.offset)
+    /// Compares this end with a place that was read from the log earlier. A file with another base
+    /// name is an older one.
+    pub(super) fn compare(&self, file: &BinlogFile, offset: u64) -> Ordering {
+        if !self.file.has_same_base(file) {
+            return Ordering::Greater;
+        }
+        (self.file.number(), self.offset).cmp(&(file.number(), offset))
     }
 }
 
@@ -108,17 +118,23 @@ impl LogState {
         let file = |row: &TextRow| Some((BinlogFile::parse(row.text(0)?)?, row.parse(1)?));
         let rows = connection.query(FILES_SQL).await?;
         let files: Option<Vec<_>> = rows.iter().map(file).collect();
-        let files = files.ok_or_else(|| invalid(FILES_SQL))?;
+        let mut files = files.ok_or_else(|| invalid(FILES_SQL))?;
+        let deleted = files.iter().take_while(|(_, size)| *size == 0).count();
+        files.drain(..deleted);
+
+        let started = connection.server_start().await?;
         // In this order, a concurrent purge can only make `purged` too large.
         let rows = connection.query(STATE_SQL).await?;
         let parse = |row: &TextRow| {
             Some(Self {
                 server: row.text(0)?.into(),
                 files,
+                has_deleted_files: deleted > 0,
                 has_gtids: row.text(1)? == "ON",
                 purged: row.parse(2)?,
                 executed: row.parse(3)?,
                 now: row.parse(4)?,
+                started,
             })
         };
         let state = rows.first().and_then(parse);

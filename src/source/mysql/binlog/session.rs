@@ -24,7 +24,7 @@ use crate::model::finding::{Finding, Severity};
 use crate::model::{CaptureView, ErrorClass, MatchError, RelationId, TableName};
 use crate::source::DatabaseError;
 use crate::source::changes::{
-    Batch, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result,
+    Batch, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result, SideRecord,
     SourcePosition,
 };
 use crate::source::mysql::catalog;
@@ -38,8 +38,8 @@ pub(super) struct BinlogSession {
     source: BinlogSource,
     connection: Arc<Connection>,
     table: Option<PositionTable>,
-    /// The outboxes that the inspection found.
-    outboxes: Vec<TableName>,
+    /// The outboxes that the inspection found, or a later check after those were gone.
+    outboxes: Mutex<Vec<TableName>>,
     /// The refusals of listed outboxes that the account cannot see. A snapshot would omit them.
     invisible: Vec<Finding>,
     /// Whether the inspection found that the binlog can be read.
@@ -48,7 +48,8 @@ pub(super) struct BinlogSession {
     claim: Option<Claim>,
     /// The holder of the claim that was last compared with this connector.
     holder: Option<Holder>,
-    reading: Option<Reading>,
+    /// The mutex lets a caller that shares the session close the stream.
+    reading: Mutex<Option<Reading>>,
     meter: LagMeter,
 }
 
@@ -60,15 +61,19 @@ impl BinlogSession {
             table: source.position_table.clone().map(table),
             source,
             connection,
-            outboxes: Vec::new(),
+            outboxes: Mutex::default(),
             invisible: Vec::new(),
             has_access: false,
             warnings: Mutex::default(),
             claim: None,
             holder: None,
-            reading: None,
+            reading: Mutex::default(),
             meter: LagMeter::default(),
         })
+    }
+
+    fn outboxes(&self) -> Vec<TableName> {
+        self.outboxes.lock().clone()
     }
 
     async fn log(&self) -> Result<Log<'_, Self>> {
@@ -99,13 +104,20 @@ impl ChangeSession for BinlogSession {
     async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection> {
         let (connection, options) = (&*self.connection, &self.source.options);
         let mut inspection = Inspection::default();
-        if let Some(refusal) = findings::check_access(connection, context).await? {
+        let log_off = findings::check_log_bin(connection).await?;
+        let refusal = match &log_off {
+            Some(bypass) => Some(bypass.to_finding()),
+            None => findings::check_access(connection).await?,
+        };
+        if let Some(refusal) = refusal {
             inspection.is_disabled = true;
+            inspection.bypass = log_off.map(|bypass| bypass.cause);
             inspection.findings.push(refusal);
             return Ok(inspection);
         }
         self.has_access = true;
-        self.outboxes.clear();
+
+        let mut outboxes = Vec::new();
         for (definition, id) in catalog::outboxes(connection, options)
             .await?
             .iter()
@@ -120,17 +132,18 @@ impl ChangeSession for BinlogSession {
             }
             let table = definition.to_table(RelationId(id), options);
             if context.register(&table)?.is_some() {
-                self.outboxes.push(definition.name.clone());
+                outboxes.push(definition.name.clone());
                 inspection.tables.push(table);
             }
         }
+
         let logging = Logging::read(connection).await?;
         let mut warnings = logging.warnings(&self.source);
         let visible = catalog::tables(connection).await?;
         let unusable = |error: MatchError| MySqlError::Unusable(error.to_string());
         let listed = options.tables.named_outboxes().map_err(unusable)?;
         self.invisible = findings::check_invisible_tables(connection, &listed, &visible).await?;
-        if !self.outboxes.is_empty() {
+        if !outboxes.is_empty() {
             let unmatched = options.tables.unmatched(&Vec::from_iter(&visible));
             let unmatched = unmatched.map_err(unusable)?;
             warnings.extend(unmatched.iter().map(findings::unmatched_entry));
@@ -138,9 +151,12 @@ impl ChangeSession for BinlogSession {
             warnings.push(findings::no_outbox(&self.source));
         }
         let retention = Retention::read(connection, &logging.variables).await?;
-        warnings.extend(Some(retention.to_finding()).filter(|it| it.severity > Severity::Ok));
+        warnings.extend(Some(retention.to_finding()).filter(|it| it.severity > Severity::Unknown));
         *self.warnings.get_mut() = warnings;
-        (inspection.findings).extend(logging.check(&self.outboxes, context));
+
+        inspection.findings.extend(logging.check(&outboxes));
+        inspection.bypass = logging.find_bypass(&outboxes).map(|bypass| bypass.cause);
+        *self.outboxes.get_mut() = outboxes;
         Ok(inspection)
     }
 
@@ -166,6 +182,10 @@ impl ChangeSession for BinlogSession {
         position_table::find_offset(&self.connection, &self.source).await
     }
 
+    async fn former_record(&self, record: SideRecord) -> Result<Option<String>> {
+        position_table::find_record(&self.connection, &self.source, record).await
+    }
+
     async fn check_position(
         &self,
         stored: Option<&SourcePosition>,
@@ -179,8 +199,8 @@ impl ChangeSession for BinlogSession {
                 Start::IncompleteSnapshot => self.invisible.clone().into(),
                 Start::Refused => vec![findings::no_position_to_recover()].into(),
                 Start::WithoutRows => {
-                    let rows =
-                        findings::check_unproven_rows(&self.connection, &self.outboxes, context);
+                    let outboxes = self.outboxes();
+                    let rows = findings::check_unproven_rows(&self.connection, &outboxes, context);
                     let finding = rows.await?;
                     self.warnings.lock().extend(finding);
                     Continuity::default()
@@ -207,14 +227,14 @@ impl ChangeSession for BinlogSession {
         let variables = Variables::read(&self.connection).await?;
         let mut findings = findings::check_environment(self.connection.server(), &variables);
         let retention = Retention::read(&self.connection, &variables).await?;
-        findings.extend(Some(retention.to_finding()).filter(|it| it.severity == Severity::Ok));
+        findings.extend(Some(retention.to_finding()).filter(|it| it.severity <= Severity::Unknown));
         Ok(findings)
     }
 
     fn describe(&self) -> String {
         let server = self.connection.server();
         let log = format!("the binlog of {server} at {}", server.address);
-        let names = Vec::from_iter(self.outboxes.iter().map(TableName::to_string));
+        let names = Vec::from_iter(self.outboxes().iter().map(TableName::to_string));
         match names.is_empty() {
             true => log,
             false => format!("{} in {log}", names.join(", ")),
@@ -244,7 +264,7 @@ impl ChangeSession for BinlogSession {
     }
 
     async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()> {
-        self.reading = None;
+        self.stop_reading();
         let Some(claim) = &self.claim else {
             let message = "the binlog cannot be followed without the connector's lock";
             return Err(DatabaseError::new(ErrorClass::Fatal, message));
@@ -264,20 +284,21 @@ impl ChangeSession for BinlogSession {
                 self.connection.server().address
             );
         }
-        self.reading = Some(reading);
+        *self.reading.get_mut() = Some(reading);
         Ok(())
     }
 
     async fn scan(&mut self, after: Option<&SourcePosition>) -> Result<()> {
-        self.reading = None;
+        self.stop_reading();
         let after = after.map(SourcePosition::get).transpose()?;
         let reading = Box::pin(self.start_reading(after, None, FetchSize::MAX_BYTES)).await?;
-        self.reading = Some(reading);
+        *self.reading.get_mut() = Some(reading);
         Ok(())
     }
 
     async fn readable(&mut self) {
-        let Some(reading) = self.reading.as_mut().filter(|it| it.opening.is_none()) else {
+        let reading = self.reading.get_mut().as_mut();
+        let Some(reading) = reading.filter(|reading| reading.opening.is_none()) else {
             return;
         };
         let (Some(claim), Some(next_check)) = (&self.claim, reading.next_check) else {
@@ -285,15 +306,16 @@ impl ChangeSession for BinlogSession {
         };
         tokio::select! {
             biased;
-            _ = reading.reader.get_mut().readable() => {}
+            _ = reading.reader.readable() => {}
             _ = claim.lost() => {}
             () = sleep_until(next_check) => {}
         }
     }
 
     async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
-        let Some(mut reading) = self.reading.take() else {
-            return Ok(Batch::default());
+        let Some(mut reading) = self.reading.get_mut().take() else {
+            let message = "the binlog stream was closed while it could not be read";
+            return Err(MySqlError::NotYet(message.to_owned()).into());
         };
         let lost = async {
             match &self.claim {
@@ -316,8 +338,23 @@ impl ChangeSession for BinlogSession {
         };
         // The process may have been frozen meanwhile.
         self.claim.iter().try_for_each(Claim::ensure_held)?;
-        self.reading = Some(reading);
+        *self.reading.get_mut() = Some(reading);
         Ok(batch)
+    }
+
+    fn limit_batches(&mut self, max_bytes: usize) {
+        if let Some(reading) = self.reading.get_mut() {
+            reading.limit_batches(max_bytes);
+        }
+    }
+
+    /// Up to MySQL 8.0.30, a heartbeat that waits for a full socket blocks every commit.
+    fn stop_reading(&self) {
+        *self.reading.lock() = None;
+    }
+
+    fn has_outbox(&self) -> bool {
+        !self.outboxes.lock().is_empty()
     }
 
     async fn measure(&mut self, stored: Option<&SourcePosition>) -> Result<Option<CaptureView>> {

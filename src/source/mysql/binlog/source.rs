@@ -2,6 +2,7 @@
 
 use super::columns::ColumnNames;
 use crate::model::{ConnectorIdentity, TableName};
+use crate::source::changes::EarlierRows;
 use crate::source::mysql::options::MySqlOptions;
 
 /// The settings of a connector that reads the binlog.
@@ -43,5 +44,13 @@ pub(crate) enum BinlogStart {
 impl BinlogStart {
     pub(super) const fn takes_snapshot(self) -> bool {
         matches!(self, Self::Snapshot | Self::SnapshotWhenNeeded)
+    }
+
+    pub(super) const fn earlier_rows(self) -> EarlierRows {
+        match self {
+            Self::Snapshot | Self::SnapshotWhenNeeded => EarlierRows::Sent,
+            Self::Oldest => EarlierRows::Audited,
+            Self::End | Self::Refused => EarlierRows::LeftOut,
+        }
     }
 }

@@ -91,7 +91,7 @@ pub(super) async fn prepare_for_delivery(connection: &Connection) -> Result<()> 
         match finding.severity {
             Severity::Error => return Err(MySqlError::Unusable(finding.to_string())),
             Severity::Wait => return Err(MySqlError::NotYet(finding.to_string())),
-            Severity::Warning | Severity::Ok => tracing::warn!("{finding}."),
+            Severity::Warning | Severity::Unknown | Severity::Ok => tracing::warn!("{finding}."),
         }
     }
     let sql = format!(

@@ -3,6 +3,7 @@
 use std::os::unix::fs::FileExt;
 
 use super::insert;
+use crate::mysql::gaps::skip_as_printed;
 use crate::support::mysql::{OUTBOX_DDL, Outbox, Server};
 
 /// The offset of the type in an event, and of the flags.
@@ -22,13 +23,7 @@ pub(in crate::mysql) fn skip_stop(outbox: &Outbox, delivered: &[u64]) {
     let log = run_until_stop(outbox);
     assert_eq!(outbox.delivered_ids(), delivered, "{log}");
     assert!(!log.contains("confidential"), "{log}");
-    let (_, rest) = log.split_once("--position ").expect(&log);
-    let place = rest.split(' ').next().unwrap();
-    let arguments = ["--transaction", "--position", place, "--reason", "test"];
-    outbox
-        .setup
-        .run_command("skip", &arguments)
-        .assert_exit(0, &[]);
+    skip_as_printed(outbox, &log);
 }
 
 /// Stores a first position, and makes the connector exit at a stop.
@@ -39,7 +34,8 @@ pub(in crate::mysql) async fn prepare(outbox: &mut Outbox) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_the_binlog_lacks_stop_delivery_until_skipped() {
-    let mut outbox = Outbox::new().await;
+    // Every connector on a server suspects a write in statement format.
+    let mut outbox = Outbox::on(&Server::dedicated().start()).await;
     prepare(&mut outbox).await;
     let values = "(aggregatetype, aggregateid, id) VALUES ('order', 'confidential', 100)";
     let steps = [
@@ -63,7 +59,8 @@ async fn rows_that_the_binlog_lacks_stop_delivery_until_skipped() {
         session.execute(&format!("{isolation}; {sql}")).await;
     }
     outbox.execute(&insert(5)).await;
-    for count in 1..=4 {
+    // The first skip passes both statements, and none of the other stops.
+    for count in [1, 3, 4] {
         skip_stop(&outbox, &Vec::from_iter(1..=count));
     }
     let _outboxd = outbox.start().await;

@@ -26,7 +26,9 @@ async fn purged_event_is_resent_from_its_row() {
     let database = TestDatabase::empty(Services::shared()).await;
     let mut runbook = RunbookRunner::open("binlog-gap", &database, &outbox.setup);
     runbook.set_variable("POSITION", position);
-    runbook.run_next("outboxd skip");
+    let skip = runbook.run_next("outboxd skip");
+    let (_, rest) = skip.split_once("--gap ").expect(&skip);
+    runbook.set_variable("GAP", rest.split(' ').next().unwrap());
     let _outboxd = outbox.start().await;
     runbook.run_next("outboxd audit");
     runbook.run_next("outboxd status");

@@ -109,6 +109,12 @@ impl Outboxes {
         })
     }
 
+    /// Returns whether a rename turns a table whose rows were ignored into an outbox. The rows of a
+    /// migration tool's work table are copies.
+    pub(crate) fn is_arrival(&self, from: &TableName, to: &TableName) -> bool {
+        self.contains(to) && !self.is_candidate(from) && self.selection.work_table(from).is_none()
+    }
+
     pub(crate) fn is_outbox(&self, name: &TableName, columns: &[KnownColumn]) -> bool {
         self.is_captured(name, |wanted| columns.iter().any(|it| it.is_named(wanted)))
     }

@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// A name such as `binlog.000003`. The number orders the files, also once it has seven digits.
+/// A name such as `binlog.000003`. The number orders the files that have the same base name, also
+/// once it has seven digits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct BinlogFile {
     name: Arc<str>,
@@ -26,6 +27,16 @@ impl BinlogFile {
 
     pub(crate) const fn number(&self) -> u64 {
         self.number
+    }
+
+    /// Returns whether the names differ only in their numbers. A server that is restarted with
+    /// another `log-bin` keeps its files, but numbers the new ones from 1.
+    pub(crate) fn has_same_base(&self, other: &Self) -> bool {
+        self.base() == other.base()
+    }
+
+    fn base(&self) -> &str {
+        self.name.rsplit_once('.').map_or("", |(base, _)| base)
     }
 }
 

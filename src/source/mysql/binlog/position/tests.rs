@@ -51,9 +51,11 @@ fn order_holds_across_files_gtid_modes_and_servers() {
         positions.push(position.clone());
     }
     assert!(position.rotate("binlog.1000000"));
+    positions.push(position.clone());
+    assert!(position.rotate("renamed.000001"));
     positions.push(position);
     positions.push(BinlogPosition {
-        epoch: 1,
+        epoch: 2,
         server: Some("other".into()),
         ..at("binlog.000001", 4)
     });
@@ -71,7 +73,7 @@ fn offsets_of_different_servers_are_not_compared() {
 fn rotation_never_moves_back() {
     let mut position = at("binlog.000003", 500);
     assert!(position.rotate("binlog.000003"));
-    for name in ["binlog.000002", "other.000003", "binlog", "binlog.+4"] {
+    for name in ["binlog.000002", "binlog", "binlog.+4"] {
         assert!(!position.rotate(name), "{name}");
     }
     assert_eq!(position.to_string(), "binlog.000003:500");

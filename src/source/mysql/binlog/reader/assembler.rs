@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use super::maps::{Handling, MappedTable, TableMaps};
-use super::reports::{Blockage, Suspicion, Warnings};
-use crate::model::{RelationId, TableName};
-use crate::source::changes::{Batch, Change, SourcePosition};
+use super::reports::{Blockage, Warning, Warnings, describe_damage};
+use crate::model::{RelationId, TableName, Timestamp};
+use crate::source::changes::{Batch, Change, LogOrder, SourcePosition, Suspicion};
 use crate::source::mysql::binlog::columns::{ColumnNames, KnownColumn, Outboxes};
 use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
 use crate::source::mysql::binlog::position::{BinlogPosition, TransactionMark};
@@ -45,8 +45,10 @@ pub(super) struct Question<'a> {
 pub(super) enum Answer {
     /// The handling, and the definition to store if it is certain.
     Handle(Handling, Option<TableDefinition>),
-    /// It cannot be established whether the table is an outbox.
-    Unidentified,
+    /// The account cannot see the table, like most of the application's.
+    Invisible,
+    /// The table was later dropped or renamed, and nothing shows whether it was an outbox.
+    Vanished,
 }
 
 pub(super) struct Assembler {
@@ -68,6 +70,14 @@ pub(super) struct Assembler {
     position_table: Option<TableName>,
     column_names: ColumnNames,
     warnings: Warnings,
+    /// Whether the current file's last event has been read.
+    is_file_closed: bool,
+    /// Whether the batch has a suspicion for the writes in statement format.
+    has_suspected_statements: bool,
+    /// See [`Self::suspect_unknown_outboxes`].
+    suspects_unknown_outboxes: bool,
+    /// See [`Self::suspect_repeats`].
+    suspects_repeats: bool,
 }
 
 /// The open transaction.
@@ -109,7 +119,28 @@ impl Assembler {
             outboxes,
             column_names,
             warnings: Warnings::default(),
+            is_file_closed: false,
+            has_suspected_statements: false,
+            suspects_unknown_outboxes: false,
+            suspects_repeats: false,
         }
+    }
+
+    /// Reports a suspicion for each outbox that is neither known at the position nor created after
+    /// it. The account may not have seen it when the other outboxes' earlier rows were sent.
+    pub(super) fn suspect_unknown_outboxes(&mut self) {
+        // Debezium's position knows no tables.
+        self.suspects_unknown_outboxes = !self.position.tables.is_empty();
+    }
+
+    /// Reports a suspicion at the first transaction that is passed over because of its GTID. Since
+    /// the position was stored, a restored server can have given that GTID to a new transaction.
+    pub(super) const fn suspect_repeats(&mut self) {
+        self.suspects_repeats = true;
+    }
+
+    pub(super) const fn limit_batches(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes;
     }
 
     pub(super) const fn position(&self) -> &BinlogPosition {
@@ -138,6 +169,7 @@ impl Assembler {
     pub(super) fn take_batch(&mut self) -> Batch {
         self.return_position();
         self.batch_bytes = 0;
+        self.has_suspected_statements = false;
         std::mem::take(&mut self.batch)
     }
 
@@ -149,15 +181,8 @@ impl Assembler {
         match &event.body {
             Body::Heartbeat => {}
             Body::Harmless if self.open.is_none() => {}
-            Body::Rotate { file, .. } => {
-                // Until the next file's header is read, nothing would show a reset of that file.
-                self.return_position();
-                if !self.position.rotate(file) {
-                    let current = self.position.file();
-                    let message = format!("binlog file {file} cannot follow {current}");
-                    return Err(MySqlError::Protocol(message));
-                }
-            }
+            Body::Shutdown => self.is_file_closed = true,
+            Body::Rotate { file, .. } => self.on_rotate(file, event.start != event.end)?,
             Body::FormatDescription => self.position.on_format_description(event.timestamp),
             Body::PreviousGtids(gtids) => {
                 self.position.on_previous_gtids(gtids, event.end);
@@ -166,6 +191,37 @@ impl Assembler {
             _ => self.on_transaction_event(event),
         }
         Ok(())
+    }
+
+    /// Moves to a file. A rotation that is not logged only announces the file that follows.
+    fn on_rotate(&mut self, file: &str, is_logged: bool) -> Result<(), MySqlError> {
+        // Until the next file's header is read, nothing would show a reset of that file.
+        self.return_position();
+
+        let current = self.position.file().clone();
+        let is_closed = std::mem::take(&mut self.is_file_closed) || is_logged;
+        if !is_closed && file != current.name() {
+            // The server passes over a lost end without an error, if it ends between two events.
+            let cause = format!("{current} ends abruptly, as after a crash");
+            self.suspect(cause, self.position.time(), None);
+        }
+
+        if !self.position.rotate(file) {
+            let message = format!("binlog file {file} cannot follow {current}");
+            return Err(MySqlError::Protocol(message));
+        }
+        Ok(())
+    }
+
+    /// Returns an obstacle for the log from the last complete transaction up to `next`, unless the
+    /// open transaction has one, whose gap then covers that too.
+    pub(super) fn on_damage(&mut self, next: &BinlogPosition) {
+        if self.open.take().is_none_or(|open| !open.is_blocked) {
+            let obstacle = describe_damage(&self.position, next);
+            self.batch
+                .changes
+                .push(Change::Obstacle(Box::new(obstacle)));
+        }
     }
 
     fn on_transaction_event(&mut self, event: &Event<'_>) {
@@ -185,7 +241,7 @@ impl Assembler {
         let statement = to_statement(&event.body);
         let ending = open.transaction.advance(event, statement.as_ref());
         match (&event.body, statement) {
-            _ if open.is_repeated => {}
+            _ if open.is_repeated => self.on_repeated_event(),
             (_, Some(statement)) => self.on_statement(statement),
             (
                 &Body::TableMap {
@@ -212,6 +268,13 @@ impl Assembler {
         }
     }
 
+    fn on_repeated_event(&mut self) {
+        if std::mem::take(&mut self.suspects_repeats) {
+            let cause = "only GTIDs showed that transactions had been read";
+            self.suspect(cause.to_owned(), self.commit_time(), None);
+        }
+    }
+
     fn on_statement(&mut self, statement: Statement) {
         match statement {
             Statement::Insert(None) => self.block(&Blockage::StatementInsert(None)),
@@ -222,7 +285,7 @@ impl Assembler {
                 let changes = Vec::from_iter(changes);
                 if let Some((from, to)) = self.outboxes.find_departure(&changes) {
                     let (from, to) = (from.clone(), to.clone());
-                    self.warn(&Suspicion::RenamedAway { from, to });
+                    self.warn(&Warning::RenamedAway { from, to });
                 }
                 changes.iter().for_each(|it| self.on_table_change(it));
                 if let Some(table) = filled {
@@ -248,7 +311,12 @@ impl Assembler {
                 open.changes_position_table = true;
             }
         } else if !table.as_ref().is_some_and(Outboxes::is_system_table) {
-            self.warn(&Suspicion::StatementWrite(table));
+            // All writes in a batch are committed before the audit for the first one begins.
+            if !std::mem::replace(&mut self.has_suspected_statements, true) {
+                let cause = "a write was logged in statement format, which hides a trigger's rows";
+                self.suspect(cause.to_owned(), self.commit_time(), None);
+            }
+            self.warn(&Warning::StatementWrite(table));
         }
     }
 
@@ -257,6 +325,13 @@ impl Assembler {
         Arc::make_mut(&mut self.position.tables).apply(change, &self.outboxes);
         let names = self.position.tables.outbox_names(&self.outboxes);
         self.outboxes.recognise(names);
+
+        if let TableChange::Rename { from, to } = change
+            && self.outboxes.is_arrival(from, to)
+        {
+            let cause = format!("{from}, whose rows were not read, was renamed to {to}");
+            self.suspect(cause, None, Some(to.clone()));
+        }
     }
 
     fn on_table_map(&mut self, id: u64, database: &str, table: &str, columns: &[u8]) {
@@ -361,17 +436,30 @@ impl Assembler {
         let Some(table) = self.maps.get_mut(table_id) else {
             return;
         };
+        let name = table.name.clone();
         let Answer::Handle(handling, definition) = answer else {
             table.handling = Handling::Ignore;
-            let suspicion = Suspicion::UnknownTable(table.name.clone());
-            return self.warn(&suspicion);
+            if matches!(answer, Answer::Vanished) {
+                let cause = format!("{name} was dropped or renamed before its rows were read");
+                self.suspect(cause, self.commit_time(), None);
+            }
+            return self.warn(&Warning::UnknownTable(name));
         };
+
         table.handling = handling;
         if let Some(definition) = definition {
+            let is_unknown = self.position.tables.columns(&table.key).is_none();
             Arc::make_mut(&mut self.position.tables).define(&table.key, &definition);
             self.outboxes.recognise([table.key.clone()]);
+
+            if is_unknown && self.suspects_unknown_outboxes {
+                let cause = format!("{name} may have rows from before the connector could see it");
+                self.suspect(cause, None, Some(name));
+            }
         }
-        if let Handling::Block(blockage) = &table.handling {
+
+        let handling = self.maps.get(table_id).map(|table| &table.handling);
+        if let Some(Handling::Block(blockage)) = handling {
             let blockage = Blockage::clone(blockage);
             return self.block(&blockage);
         }
@@ -464,15 +552,30 @@ impl Assembler {
             .push(Change::Obstacle(Box::new(obstacle)));
     }
 
-    fn warn(&mut self, suspicion: &Suspicion) {
+    fn commit_time(&self) -> Option<Timestamp> {
+        self.open.as_ref().map(|open| open.transaction.committed)
+    }
+
+    fn suspect(&mut self, cause: String, since: Option<Timestamp>, table: Option<TableName>) {
+        let suspicion = Suspicion {
+            cause,
+            since,
+            table,
+        };
+        self.batch
+            .changes
+            .push(Change::Suspicion(Box::new(suspicion)));
+    }
+
+    fn warn(&mut self, warning: &Warning) {
         let Some(Open { transaction, .. }) = &self.open else {
             return;
         };
-        if self.warnings.is_due(suspicion, transaction.committed) {
+        if self.warnings.is_due(warning, transaction.committed) {
             let place = self.position.transaction_at(transaction.mark.start);
             self.batch
                 .findings
-                .push(suspicion.to_finding(&place.to_string()));
+                .push(warning.to_finding(&place.to_string()));
         }
     }
 }

@@ -105,7 +105,7 @@ impl Naming {
         deadline: Instant,
     ) -> Result<Option<Answer>> {
         let (outboxes, Some(question)) = (assembler.outboxes(), assembler.question()) else {
-            return Ok(Some(Answer::Unidentified));
+            return Ok(Some(Answer::Invisible));
         };
         let (name, key) = (&question.table.name, &question.table.key);
         let mut current = None;
@@ -125,7 +125,7 @@ impl Naming {
             Ok(map) => self.apply_setting(map, &question),
             Err(error) => return Ok(Some(block(Blockage::from_row_error(name, error)))),
         };
-        let evidence = question.to_evidence(&map);
+        let mut evidence = question.to_evidence(&map);
         let scan = match &mut self.scan {
             Some(scan) => scan,
             None => {
@@ -137,7 +137,7 @@ impl Naming {
                     return answer.map(Some);
                 }
                 let mut lookahead = Lookahead::new(assembler.position(), question.transaction);
-                lookahead.require(LogEnd::read(&self.connection).await?.place());
+                lookahead.require(LogEnd::read(&self.connection).await?);
                 self.scan.insert(Box::new(Scan {
                     lookahead,
                     finder: MigrationFinder::new(Lineage::new(key.clone())),
@@ -147,7 +147,7 @@ impl Naming {
             }
         };
         let visit = |event: &Event<'_>| scan.finder.visit(event, outboxes);
-        match scan.lookahead.read(&self.options, deadline, visit).await? {
+        let later = match scan.lookahead.read(&self.options, deadline, visit).await? {
             Progress::Unfinished => return Ok(None),
             Progress::EndOfLog if std::mem::take(&mut scan.finder.has_found_change) => {
                 scan.definitions.clear();
@@ -156,12 +156,21 @@ impl Naming {
                     scan.definitions.push(definition);
                 }
                 let end = LogEnd::read(&self.connection).await?;
-                scan.lookahead.require(end.place());
+                scan.lookahead.require(end);
                 return Ok(None);
             }
-            Progress::EndOfLog | Progress::Found(()) => {}
-        }
-        let later = scan.finder.lineage.trace_back(&scan.definitions);
+            Progress::EndOfLog | Progress::Found(()) => {
+                scan.finder.lineage.trace_back(&scan.definitions)
+            }
+            // An unreadable part can have any migration, also one that was skipped before this row.
+            // The stored list therefore counts only if the table still has those columns.
+            Progress::Damaged => {
+                let current = scan.current.as_ref();
+                evidence.earlier = (evidence.earlier)
+                    .filter(|earlier| current.is_some_and(|table| has_names(table, earlier)));
+                None
+            }
+        };
         let later = later.as_deref();
         let resolution = Evidence { later, ..evidence }.resolve();
         match &resolution {
@@ -170,7 +179,10 @@ impl Naming {
                 self.scanned.insert(key.clone(), scanned);
             }
             Err(_) if !outboxes.contains(key) && scan.current.is_none() => {
-                return Ok(Some(Answer::Unidentified));
+                if scan.finder.lineage.names().contains(key) {
+                    return Ok(Some(Answer::Invisible));
+                }
+                return Ok(Some(Answer::Vanished));
             }
             Err(_) => {}
         }
@@ -251,6 +263,11 @@ impl Registrar {
             Err(error) => block(Blockage::from_row_error(name, error)),
         })
     }
+}
+
+fn has_names(table: &TableDefinition, columns: &[KnownColumn]) -> bool {
+    let names = table.columns.iter().map(|column| column.name.as_str());
+    names.eq(columns.iter().map(KnownColumn::name))
 }
 
 fn block(blockage: Blockage) -> Answer {

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use crate::model::finding::Finding;
 use crate::model::{Cause, TableName, Timestamp, advice};
-use crate::source::changes::Obstacle;
+use crate::source::changes::{LogOrder, Obstacle};
 use crate::source::mysql::binlog::columns::{ColumnNames, Doubt};
+use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::rows::RowError;
 use crate::source::mysql::binlog::transaction::Transaction;
 
-const RUNBOOK: &str = "binlog-stops";
 /// The time in the log after which a warning about the same table is repeated.
 const WARNING_INTERVAL_MICROS: i64 = 3_600_000_000;
 /// The number of tables that can have a warning within that time.
@@ -155,14 +155,48 @@ impl Blockage {
             ),
         };
         // An incident is logged some time after the changes that it stands for.
-        let period = (transaction.committed, transaction.committed);
+        let since = (*self != Self::Incident).then_some(transaction.committed);
         Obstacle {
             place,
+            kind: self.kind(),
             problem,
             remedy,
-            period: (*self != Self::Incident).then_some(period),
-            runbook: Some(RUNBOOK),
+            since,
+            cause: Cause::BinlogStopped,
         }
+    }
+
+    /// One skip passes all pending stops of a kind. Each variant has its own, so that the skip of
+    /// lost rows never passes a stop that a setting or an upgrade would solve.
+    const fn kind(&self) -> &'static str {
+        match self {
+            Self::StatementInsert(_) => "inserts were logged in statement format",
+            Self::Incident => "the server changed tables without logging the changes",
+            Self::UnknownEvent(_) => "the binlog has events of an unknown type",
+            Self::Unfinished => "a transaction has no end in the binlog",
+            Self::UncertainSavepoint => "a transaction rolls back to an unknown savepoint",
+            Self::UnmappedRows => "the binlog has rows of an unnamed table",
+            Self::UnknownColumns { .. } => "the columns of logged rows are unknown",
+            Self::MissingColumn(..) => "rows were logged without a column that events need",
+            Self::Unreadable(..) => "logged rows cannot be decoded",
+            Self::Unsuitable { .. } => "logged rows do not suit the connector's options",
+        }
+    }
+}
+
+/// Describes the stop at a part of the binlog that the server cannot send.
+pub(super) fn describe_damage(place: &BinlogPosition, next: &BinlogPosition) -> Obstacle {
+    let file = place.file();
+    Obstacle {
+        place: place.to_string(),
+        kind: "binlog files are damaged or were deleted",
+        problem: format!(
+            "The server cannot read its binlog after {place}, because {file} is damaged or was \
+             deleted. Events may be missing, and delivery can resume at {next}."
+        ),
+        remedy: Some(format!("if a copy of {file} exists, put it back")),
+        since: place.time(),
+        cause: Cause::BinlogGap,
     }
 }
 
@@ -184,7 +218,7 @@ fn describe_doubt(doubt: &Doubt) -> String {
 }
 
 /// A way in which events may have bypassed the connector, and which is too common to stop at.
-pub(super) enum Suspicion {
+pub(super) enum Warning {
     /// A write in statement format, to this table if it is known.
     StatementWrite(Option<TableName>),
     /// Rows of a table that is not listed, and whose columns are unknown.
@@ -198,11 +232,11 @@ pub(super) enum Suspicion {
 pub(super) struct Warnings(HashMap<Option<TableName>, Timestamp>);
 
 impl Warnings {
-    /// Returns whether a suspicion at this time in the log is to be reported.
-    pub(super) fn is_due(&mut self, suspicion: &Suspicion, time: Timestamp) -> bool {
-        let table = match suspicion {
-            Suspicion::StatementWrite(table) => table.clone(),
-            Suspicion::UnknownTable(table) | Suspicion::RenamedAway { to: table, .. } => {
+    /// Returns whether a warning at this time in the log is to be reported.
+    pub(super) fn is_due(&mut self, warning: &Warning, time: Timestamp) -> bool {
+        let table = match warning {
+            Warning::StatementWrite(table) => table.clone(),
+            Warning::UnknownTable(table) | Warning::RenamedAway { to: table, .. } => {
                 Some(table.clone())
             }
         };
@@ -212,7 +246,7 @@ impl Warnings {
     }
 }
 
-impl Suspicion {
+impl Warning {
     pub(super) fn to_finding(&self, place: &str) -> Finding {
         let finding = match self {
             Self::StatementWrite(table) => Finding::warning(
@@ -223,8 +257,8 @@ impl Suspicion {
                     table.as_ref().map_or("a table".into(), ToString::to_string)
                 ),
                 advice(
-                    "set binlog_format=ROW in that session, or look for missing events with \
-                     `outboxd audit FILE`",
+                    "set binlog_format=ROW in that session; `outboxd gaps list FILE` shows whether \
+                     events are missing",
                 ),
             ),
             Self::UnknownTable(table) => Finding::warning(
@@ -240,8 +274,7 @@ impl Suspicion {
                      does not read. Events that are written to {to} are not sent"
                 ),
                 advice(
-                    "if it is still the outbox, add it to table.include.list, restart outboxd, and \
-                     run `outboxd audit FILE --all --send`",
+                    "if it is still the outbox, add it to table.include.list, and restart outboxd",
                 ),
             ),
         };

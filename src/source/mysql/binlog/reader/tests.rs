@@ -10,7 +10,7 @@ use crate::source::mysql::binlog::columns::{ColumnNames, KnownTables, Outboxes};
 use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
 use crate::source::mysql::binlog::lookahead::OutcomeFinder;
 use crate::source::mysql::binlog::position::{BinlogFile, BinlogPosition};
-use crate::source::mysql::binlog::resume::LogStream;
+use crate::source::mysql::binlog::resume::{Located, LogStream};
 use crate::source::mysql::binlog::table_map::TableMap;
 use crate::source::mysql::gtid::{Gtid, GtidSet, Origin};
 use crate::source::mysql::options::MySqlOptions;
@@ -33,19 +33,23 @@ impl ChangeContext for Connector {
         Ok(Some(vec![true; table.relation.columns.len()]))
     }
 
-    fn recovery_command(&self, _: Option<(&str, &str)>) -> String {
+    fn recovery_command(&self) -> String {
         String::new()
     }
 }
 
 /// Returns the changes in a stream whose events arrive in groups of this size.
 pub(in crate::source::mysql::binlog) async fn read_stream(
-    after: BinlogPosition,
+    start: &Located,
     mut stream: impl LogStream,
     group: usize,
 ) -> Vec<Change> {
     let outboxes = Outboxes::new(OPTIONS.tables.clone(), false);
+    let after = start.position.clone();
     let mut assembler = Assembler::new(after, outboxes, None, ColumnNames::default(), 1 << 20);
+    if start.suspicion.is_none() {
+        assembler.suspect_repeats();
+    }
     let map = TableMap::parse(&encode_map("id")).unwrap();
 
     let mut changes = Vec::new();
@@ -85,12 +89,14 @@ struct Run {
 }
 
 fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&Event<'_>)) {
+    // The server only announces the file after one that it has not closed.
+    let length = if entry.starts_with('^') { 0 } else { 10 };
     let mut emit = |body| {
         visit(&Event {
             timestamp: 1,
             server_id: 1,
             start,
-            end: start + 10,
+            end: start + length,
             checksum: 7,
             body,
         });
@@ -122,7 +128,8 @@ fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&Event<'_>)) {
         ("?", _) => emit(Body::Unknown(99)),
         ("*", _) => emit(rows(99, RowsKind::Insert)),
         ("~", _) => emit(Body::Heartbeat),
-        ("/", file) => emit(Body::Rotate { file, offset: 4 }),
+        (".", _) => emit(Body::Shutdown),
+        ("/" | "^", file) => emit(Body::Rotate { file, offset: 4 }),
         (">", file) => {
             emit(Body::Rotate { file, offset: 4 });
             emit(Body::FormatDescription);
@@ -165,7 +172,7 @@ impl Run {
         let mut tables = KnownTables::default();
         tables.define(&table("outbox"), &define("id"));
         position.tables = tables.into();
-        let outboxes = Outboxes::new(OPTIONS.tables.clone(), ignores_case);
+        let outboxes = Outboxes::new(OPTIONS.tables.clone().on_mysql(), ignores_case);
         let (own, names) = (table("position"), ColumnNames::parse(column_names).unwrap());
         Self {
             assembler: Assembler::new(position, outboxes, Some(&own), names, max_bytes),
@@ -217,6 +224,10 @@ impl Run {
                 Change::Obstacle(obstacle) => {
                     format!("stop:{}", obstacle.place).replace("b.1:", "")
                 }
+                Change::Suspicion(suspicion) => match &suspicion.table {
+                    Some(table) => format!("suspect:{}", table.name),
+                    None => "suspect".to_owned(),
+                },
                 Change::End(position) => format!("end:{position}").replace("b.1:", ""),
             }));
     }
@@ -362,12 +373,39 @@ fn transaction_without_a_certain_outcome_is_an_obstacle() {
 }
 
 #[test]
-fn other_statement_writes_warn_once_for_each_table() {
-    let log = "G|BEGIN|REPLACE INTO sums SELECT * FROM outbox|UPDATE sums SET a=1|+a|\
+fn other_statement_writes_are_suspected_in_each_batch_and_warn_once_for_each_table() {
+    let log = "G|BEGIN|REPLACE INTO sums SELECT * FROM outbox|UPDATE sums SET a=1|\
         INSERT INTO mysql.rds_heartbeat2 VALUES (1)|DELETE FROM outbox|X";
-    let output = read(log);
-    assert_eq!(output.matches("warning").count(), 2);
-    assert_eq!(output.replace("warning ", ""), "begin:10 a end:90");
+    let mut run = Run::new(1 << 20, "", false);
+    assert_eq!(run.read(log), "warning warning suspect end:80");
+    assert_eq!(run.read(log), "suspect end:80");
+    assert_eq!(read("G|BEGIN|DELETE FROM mysql.rds_heartbeat2|X"), "end:50");
+}
+
+#[test]
+fn table_that_becomes_an_outbox_is_suspected_unless_it_is_a_copy() {
+    let rename = |from| read(&format!("G|RENAME TABLE outbox TO old, {from} TO outbox"));
+    assert_eq!(rename("events"), "suspect:outbox end:30");
+    assert_eq!(rename("_outbox_gho"), "end:30");
+}
+
+#[test]
+fn outbox_whose_creation_was_not_read_is_suspected() {
+    for (creation, is_suspected) in [
+        ("DROP USER u", true),
+        ("CREATE TABLE outbox (id int)", false),
+    ] {
+        let mut run = Run::new(1 << 20, "b.1:50:7 app.outbox (id)", false);
+        run.assembler.suspect_unknown_outboxes();
+        let output = run.read(&format!("G|DROP TABLE outbox|G|{creation}|G|BEGIN|+a|X"));
+        assert_eq!(output.contains("suspect:outbox"), is_suspected, "{output}");
+    }
+}
+
+#[test]
+fn file_that_was_not_closed_is_suspected() {
+    assert_eq!(read("^b.1|G|DROP USER u|^b.2"), "end:40 suspect");
+    assert_eq!(read("^b.1|G|DROP USER u|.|^b.2|/b.3|^b.3"), "end:40");
 }
 
 #[test]

@@ -3,13 +3,11 @@
 use super::Log;
 use super::interface::LogServer;
 use super::route::Gap;
-use crate::model::Timestamp;
+use crate::model::Cause;
 use crate::source::changes::{LogGap, Obstacle, SourcePosition};
-use crate::source::mysql::binlog::position::BinlogPosition;
+use crate::source::mysql::binlog::position::{BinlogPosition, to_timestamp};
 use crate::source::mysql::binlog::source::BinlogStart;
 use crate::source::mysql::error::MySqlError;
-
-pub(super) const GAP_RUNBOOK: &str = "binlog-gap";
 
 /// The allowance for the difference between two servers' clocks, in seconds.
 const CLOCK_MARGIN: u32 = 3600;
@@ -24,31 +22,36 @@ impl<S: LogServer> Log<'_, S> {
         let mut resume = match gap {
             Gap::Purged => self.oldest_position().await?,
             Gap::Unavailable(_) | Gap::Behind => self.translate(stored).await?,
-            Gap::Rewritten | Gap::OtherServer => self.start_before(stored.time).await?,
+            Gap::Rewritten | Gap::OtherServer => match self.start_after_lost_end(stored).await? {
+                Some(start) => start,
+                None => self.start_before(stored).await?,
+            },
         };
+        // Another log can have events of any age.
+        let is_other_log = matches!(gap, Gap::Rewritten | Gap::OtherServer);
+        let since = self.certain_time(stored).filter(|_| !is_other_log);
+
         let is_accepted = mode == BinlogStart::SnapshotWhenNeeded
             || *gap == Gap::Behind
             // Debezium, too, would start its unfinished snapshot again at a new position.
             || stored.is_snapshot_due && stored.server.is_none();
         resume.epoch = stored.epoch.saturating_add(1);
-        resume.time = stored.time;
+        resume.time = since;
         resume.is_snapshot_due = is_accepted || stored.is_snapshot_due;
         // The missing part can have changed the tables.
         resume.tables = Default::default();
-        // A file's header cannot end the period: it has the time at which a statement began.
-        let until = self.state.now;
-        let timestamp = |seconds| Timestamp::from_unix_micros(i64::from(seconds) * 1_000_000);
-        let period = |since: u32| (timestamp(since.min(until)), timestamp(until));
+
         let (cause, remedy) = self.explain(stored, gap);
         Ok(LogGap {
             obstacle: Obstacle {
                 place: stored.to_string(),
+                kind: gap.kind(),
                 problem: format!(
                     "{cause} Events may be missing, and delivery can resume at {resume}."
                 ),
                 remedy: Some(remedy.to_owned()),
-                period: stored.time.map(period),
-                runbook: Some(GAP_RUNBOOK),
+                since: since.map(to_timestamp),
+                cause: Cause::BinlogGap,
             },
             resume: SourcePosition::new(resume),
             is_accepted,
@@ -64,15 +67,15 @@ impl<S: LogServer> Log<'_, S> {
             Gap::Purged => (
                 format!(
                     "This connector has read the binlog up to {stored}, but the server at {server} has \
-                     purged that file."
+                     purged that file, or it was deleted."
                 ),
                 "keep the binlog for longer than any outage of outboxd or the broker",
             ),
             Gap::Rewritten => (
                 format!(
                     "This connector has read the binlog up to {stored}, but the binlog at {server} does \
-                     not contain what was read. It was reset or lost its end in a crash, or the server \
-                     was restored or replaced."
+                     not contain what was read. It was reset or lost its end in a crash, that file was \
+                     deleted, or the server was restored or replaced."
                 ),
                 POINT_BACK,
             ),
@@ -105,11 +108,46 @@ impl<S: LogServer> Log<'_, S> {
         }
     }
 
-    /// Returns the start of the newest file that was created well before this time, or else of the
-    /// oldest one. Whatever earlier files have was committed before the position was reached.
-    async fn start_before(&self, time: Option<u32>) -> Result<BinlogPosition, MySqlError> {
+    /// Returns the start of the next file, if the position's own is deleted, or is still the same
+    /// file but now ends earlier. Everything that remains of it has then been read.
+    async fn start_after_lost_end(
+        &self,
+        stored: &BinlogPosition,
+    ) -> Result<Option<BinlogPosition>, MySqlError> {
+        let is_short = |(file, size): &(_, u64)| *file == stored.file && *size < stored.offset;
+        let is_same_server = stored.server.as_ref() == Some(&self.state.server);
+        if !is_same_server || !self.state.files.iter().any(is_short) {
+            return Ok(None);
+        }
+
+        let start = self.readable_start_of(&stored.file).await?;
+        if start.is_some_and(|start| start.file_created != stored.file_created) {
+            return Ok(None);
+        }
+
+        // The server may give the GTIDs of the lost transactions to new ones.
+        let lost = BinlogPosition::new(stored.file.clone(), stored.offset);
+        self.start_after(&lost).await
+    }
+
+    /// Returns the start of the newest file that was created well before the position was reached,
+    /// or else of the oldest one. Debezium's time can be later than unread events.
+    async fn start_before(&self, stored: &BinlogPosition) -> Result<BinlogPosition, MySqlError> {
+        let time = stored.time.filter(|_| stored.server.is_some());
         let limit = time.map(|time| time.saturating_sub(CLOCK_MARGIN));
         self.find_last_start(|start| start.file_created < limit)
             .await
+    }
+}
+
+impl Gap {
+    const fn kind(&self) -> &'static str {
+        match self {
+            Self::Purged => "unread binlog files were removed",
+            Self::Rewritten => "the binlog was reset, cut short or restored",
+            Self::OtherServer => "the server was replaced by one without common GTIDs",
+            Self::Unavailable(_) => "unread transactions are not in the server's binlog",
+            Self::Behind => "the snapshot moved to a server that is behind",
+        }
     }
 }

@@ -1,6 +1,6 @@
 //! Decides how a position can be found on a server, without I/O.
 
-use crate::source::mysql::binlog::position::BinlogPosition;
+use crate::source::mysql::binlog::position::{BinlogFile, BinlogPosition};
 use crate::source::mysql::binlog::server::LogState;
 use crate::source::mysql::gtid::GtidSet;
 
@@ -45,9 +45,13 @@ pub(super) fn select(position: &BinlogPosition, state: &LogState) -> Result<Rout
 
 fn by_file(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
     let mut files = state.files.iter();
+    let may_follow = |file: &BinlogFile| {
+        !file.has_same_base(&position.file) || file.number() > position.file.number()
+    };
+
     match files.clone().find(|(file, _)| *file == position.file) {
         Some((_, size)) if position.offset <= *size => Ok(Route::File),
-        None if files.all(|(file, _)| file.number() > position.file.number()) => Err(Gap::Purged),
+        None if files.all(|(file, _)| may_follow(file)) => Err(Gap::Purged),
         _ => Err(Gap::Rewritten),
     }
 }

@@ -3,7 +3,7 @@
 //! `PROPTEST_CASES` scales the number of histories. A failure prints a shortened one.
 
 mod connector;
-mod known_losses;
+mod covered_losses;
 mod oracle;
 mod scripts;
 mod server;
@@ -69,7 +69,7 @@ fn important_states() -> Vec<(Result<Route, Gap>, bool)> {
 }
 
 #[test]
-fn every_event_is_read_or_covered_by_a_gap_or_a_snapshot() {
+fn every_event_is_read_or_covered_by_a_gap_a_suspicion_or_a_snapshot() {
     use BinlogStart::{End, Oldest, Snapshot, SnapshotWhenNeeded};
     let modes = select(vec![Snapshot, SnapshotWhenNeeded, End, Oldest]);
     let histories = (
@@ -91,11 +91,9 @@ fn every_event_is_read_or_covered_by_a_gap_or_a_snapshot() {
         let mut world = World::new(mode, has_gtids);
         let steps = steps.into_iter().chain([Step::Run(ALL)]);
         for outcome in steps.filter_map(|step| world.take(step)) {
-            let resumption = outcome.resumption;
-            for loss in &outcome.losses {
-                prop_assert!(known_losses::is_known(loss, &resumption), "{:?}", loss);
-            }
+            prop_assert!(outcome.losses.is_empty(), "{:?}", outcome.losses);
 
+            let resumption = outcome.resumption;
             let route = match resumption.route {
                 Err(Gap::Unavailable(_)) => Err(Gap::Unavailable(GtidSet::default())),
                 route => route,

@@ -3,20 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::BinlogSession;
 use crate::model::{TableName, scale_interval};
 use crate::source::DatabaseError;
 use crate::source::changes::{Batch, Change, ChangeContext, ChangeSession, Result, SourcePosition};
+use crate::source::mysql::binlog::columns::Outboxes;
 use crate::source::mysql::binlog::findings::Logging;
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::reader::BinlogReader;
 use crate::source::mysql::binlog::resume::{
-    Located, LogServer, Remark, ensure_not_reset, interruption, to_findings,
+    Located, LogServer, ensure_not_reset, interruption, to_findings,
 };
 use crate::source::mysql::binlog::source::BinlogSource;
+use crate::source::mysql::catalog;
 use crate::source::mysql::error::{DumpRefusal, MySqlError};
 use crate::source::table::{FetchSize, Table};
 
@@ -27,14 +28,22 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An open stream of changes.
 pub(super) struct Reading {
-    /// The mutex only makes the session `Sync`.
-    pub(super) reader: Mutex<BinlogReader>,
+    pub(super) reader: BinlogReader,
     /// The position up to which everything has been returned.
     pub(super) position: SourcePosition,
     /// What the verification found, until the first batch has reported it.
-    pub(super) opening: Option<Vec<Remark>>,
+    pub(super) opening: Option<Located>,
     /// `None` for a scan.
     pub(super) next_check: Option<Instant>,
+    server_id: Option<u32>,
+    max_bytes: usize,
+}
+
+impl Reading {
+    pub(super) const fn limit_batches(&mut self, max_bytes: usize) {
+        self.max_bytes = max_bytes;
+        self.reader.limit_batches(max_bytes);
+    }
 }
 
 impl BinlogSession {
@@ -46,15 +55,17 @@ impl BinlogSession {
         max_bytes: usize,
     ) -> Result<Reading> {
         let log = self.log().await?;
-        let (Located { position, remarks }, stream) = log.open(after, server_id).await?;
+        let (located, stream) = log.open(after, server_id).await?;
 
         let connection = Arc::clone(&self.connection);
-        let reader = BinlogReader::open(&self.source, connection, &position, stream, max_bytes);
+        let reader = BinlogReader::open(&self.source, connection, &located, stream, max_bytes);
         Ok(Reading {
-            reader: Mutex::new(reader.await?),
-            position: SourcePosition::new(position),
-            opening: Some(remarks),
+            reader: reader.await?,
+            position: SourcePosition::new(located.position.clone()),
+            opening: Some(located),
             next_check: server_id.map(|_| Instant::now() + scale_interval(CHECK_INTERVAL)),
+            server_id,
+            max_bytes,
         })
     }
 
@@ -64,22 +75,26 @@ impl BinlogSession {
         reading: &mut Reading,
         context: &mut dyn ChangeContext,
     ) -> Result<Batch> {
-        if let Some(remarks) = reading.opening.take() {
+        if let Some(located) = reading.opening.take() {
+            let suspicion = located.suspicion.map(Box::new).map(Change::Suspicion);
+            // After a failover, this is the position on the new server.
+            let end = Change::End(reading.position.clone());
             return Ok(Batch {
-                // After a failover, this is the position on the new server.
-                changes: vec![Change::End(reading.position.clone())],
+                changes: suspicion.into_iter().chain([end]).collect(),
                 has_more: true,
-                findings: to_findings(&remarks, self.address(), context),
+                findings: to_findings(&located.remarks, self.address(), context),
             });
         }
+
         if let Some(due) = reading.next_check.filter(|due| *due <= Instant::now()) {
             let logging = Logging::read(&self.connection).await?;
             let position: &BinlogPosition = reading.position.get()?;
             let was_stalled = due.elapsed() > scale_interval(CHECK_INTERVAL);
             Box::pin(ensure_not_reset(self, position, &logging.end, was_stalled)).await?;
+            Box::pin(self.refresh_outboxes()).await?;
 
             reading.next_check = Some(Instant::now() + scale_interval(CHECK_INTERVAL));
-            let findings = logging.check(&self.outboxes, context);
+            let findings = logging.check(&self.outboxes());
             if !findings.is_empty() {
                 return Ok(Batch {
                     findings,
@@ -87,12 +102,50 @@ impl BinlogSession {
                 });
             }
         }
-        let batch = reading.reader.get_mut().read(context).await?;
+
+        let batch = match reading.reader.read(context).await {
+            Err(error) if find_refusal(&error).is_some_and(DumpRefusal::is_damage) => {
+                return Box::pin(self.pass_damage(reading)).await?.ok_or(error);
+            }
+            batch => batch?,
+        };
         let mut changes = batch.changes.iter().rev();
         if let Some(Change::End(end)) = changes.find(|it| matches!(it, Change::End(_))) {
             reading.position = end.clone();
         }
         Ok(batch)
+    }
+
+    /// Searches the whole catalog again, but only if the first outbox is gone or there was none.
+    async fn refresh_outboxes(&self) -> Result<()> {
+        if let Some(first) = self.outboxes().first()
+            && catalog::describe(&self.connection, first).await?.is_some()
+        {
+            return Ok(());
+        }
+
+        let (_, definitions) = Outboxes::read(&self.connection, &self.source.options).await?;
+        let mut names = Vec::from_iter(definitions.into_iter().map(|table| table.name));
+        names.retain(|name| Some(name) != self.source.position_table.as_ref());
+        *self.outboxes.lock() = names;
+        Ok(())
+    }
+
+    /// Returns the obstacle for a file that the server cannot read on, and reopens the stream at
+    /// the next file that it can read. Returns `None` if there is none, or a gap is the cause.
+    async fn pass_damage(&self, reading: &mut Reading) -> Result<Option<Batch>> {
+        let log = self.log().await?;
+        if log.has_gap(reading.position.get()?).await? {
+            return Ok(None);
+        }
+        let Some(next) = log.start_after(reading.reader.position()).await? else {
+            return Ok(None);
+        };
+
+        let batch = reading.reader.report_damage(&next);
+        let start = self.start_reading(Some(&next), reading.server_id, reading.max_bytes);
+        *reading = start.await?;
+        Ok(Some(batch))
     }
 
     /// Replaces an error of the stream by its cause, if that is a lost claim or a gap.
@@ -122,10 +175,11 @@ impl BinlogSession {
     /// Counts the events after a position. Returns `None` if that takes too long.
     pub(super) async fn count_after(&self, after: &BinlogPosition) -> Result<Option<u64>> {
         let start = self.start_reading(Some(after), None, FetchSize::MAX_BYTES);
-        let mut reader = Box::pin(start).await?.reader.into_inner();
+        let mut reader = Box::pin(start).await?.reader;
+        let outboxes = self.outboxes();
         let (mut count, deadline) = (0, Instant::now() + COUNT_TIMEOUT);
         while Instant::now() < deadline {
-            let batch = match reader.read(&mut RowCounter(&self.outboxes)).await {
+            let batch = match reader.read(&mut RowCounter(&outboxes)).await {
                 Err(error) if find_refusal(&error).is_some() => return Ok(None),
                 batch => batch?,
             };
@@ -150,7 +204,7 @@ impl ChangeContext for RowCounter<'_> {
         Ok(is_outbox.then(|| vec![false; table.relation.columns.len()]))
     }
 
-    fn recovery_command(&self, _: Option<(&str, &str)>) -> String {
+    fn recovery_command(&self) -> String {
         String::new()
     }
 }

@@ -1,7 +1,7 @@
 //! Runs the real resumption and the real reader on a model, in the order of the change loop.
 
 use super::server::Server;
-use crate::source::changes::{Change, LogGap, LogOrder};
+use crate::source::changes::{Change, LogGap, LogOrder, Suspicion};
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::reader::tests::{Connector, read_stream};
 use crate::source::mysql::binlog::resume::route::{self, Gap, Route};
@@ -21,6 +21,8 @@ pub(super) struct Resumption {
 pub(super) struct Delivery {
     pub(super) events: Vec<u32>,
     pub(super) end: BinlogPosition,
+    /// What is stored before that position.
+    pub(super) suspicion: Option<Suspicion>,
 }
 
 pub(super) async fn check(
@@ -65,15 +67,17 @@ pub(super) async fn check(
 pub(super) async fn follow(server: &Server, after: &BinlogPosition, group: usize) -> Vec<Delivery> {
     let log = Log::read(server).await.unwrap();
     let (located, stream) = log.open(Some(after), Some(1)).await.unwrap();
-    let mut previous = located.position;
+    let mut previous = located.position.clone();
     assert!(previous.covers(after));
 
     let mut deliveries = vec![Delivery {
         events: Vec::new(),
         end: previous.clone(),
+        suspicion: located.suspicion.clone(),
     }];
     let mut events = Vec::new();
-    for change in read_stream(previous.clone(), stream, group).await {
+    let mut suspicion = None;
+    for change in read_stream(&located, stream, group).await {
         // A skip names a transaction by its `Begin`, and ends at the first `End` to cover it.
         let (position, is_end) = match change {
             Change::Begin { position, .. } => (position, false),
@@ -83,6 +87,10 @@ pub(super) async fn follow(server: &Server, after: &BinlogPosition, group: usize
                 continue;
             }
             Change::Obstacle(obstacle) => panic!("{obstacle:?}"),
+            Change::Suspicion(found) => {
+                suspicion = Some(*found);
+                continue;
+            }
         };
         let position: &BinlogPosition = position.get().unwrap();
         assert!(position.covers(&previous) && !previous.covers(position));
@@ -93,6 +101,7 @@ pub(super) async fn follow(server: &Server, after: &BinlogPosition, group: usize
             deliveries.push(Delivery {
                 events,
                 end: position.clone(),
+                suspicion: suspicion.take(),
             });
         }
     }

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use super::server::{Commit, Server, Write};
 use crate::model::Timestamp;
-use crate::source::changes::LogGap;
+use crate::source::changes::{LogGap, Suspicion};
 
-/// The time that the printed repair adds at each end of a gap's period, in seconds.
-const REPAIR_MARGIN: i64 = 3600;
+/// The time that an audit adds before a period, in seconds. Only a suspicion may rely on it.
+const AUDIT_MARGIN: u32 = 14 * 3600;
 
 #[derive(Default)]
 pub(super) struct Oracle {
@@ -37,7 +37,7 @@ impl Oracle {
         self.passed.extend(events);
     }
 
-    /// Checks what the snapshot and the binlog supply, and returns the silently lost events.
+    /// Checks what the snapshot and the binlog supply, and returns the events that they miss.
     pub(super) fn judge(
         &mut self,
         server: &Server,
@@ -62,22 +62,22 @@ impl Oracle {
         missing.retain(|commit| commit.write != Write::Other && !self.settled.contains(&commit.id));
         missing.retain(|commit| !snapshot.contains(&commit.id) && !read.contains(&commit.id));
         self.settle(missing.iter().map(|commit| commit.id));
-
-        // A gap does not excuse an event that can still be read.
-        missing.retain(|commit| {
-            logged.contains(&commit.id) || !gap.is_some_and(|gap| covers(gap, commit))
-        });
         missing
     }
 }
 
-/// Returns whether a gap accounts for an event. Without an operator, only deleted ones count.
-fn covers(gap: &LogGap, commit: &Commit) -> bool {
-    let seconds = |time: Timestamp| time.unix_micros() / 1_000_000;
-    let is_in_period = gap.obstacle.period.is_none_or(|(since, until)| {
-        let period = seconds(since) - REPAIR_MARGIN..=seconds(until) + REPAIR_MARGIN;
-        period.contains(&commit.time.into())
-    });
+/// Returns whether the audit for a gap or a suspicion looks for an event. A gap that the settings
+/// accept counts only for deleted rows, because a snapshot must send the others.
+pub(super) fn is_covered(
+    commit: &Commit,
+    gap: Option<&LogGap>,
+    suspicion: Option<&Suspicion>,
+) -> bool {
+    let covers = |since: Option<Timestamp>, margin: u32| {
+        since.is_none_or(|since| since.unix_micros() / 1_000_000 <= (commit.time + margin).into())
+    };
 
-    is_in_period && (!gap.is_accepted || commit.write == Write::DeletedEvent)
+    let gap = gap.filter(|gap| !gap.is_accepted || commit.write == Write::DeletedEvent);
+    gap.is_some_and(|gap| covers(gap.obstacle.since, 0))
+        || suspicion.is_some_and(|suspicion| covers(suspicion.since, AUDIT_MARGIN))
 }

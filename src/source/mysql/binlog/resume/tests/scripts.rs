@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::server::{Write, gtids_of};
 use super::world::Step::{Debezium, FailOver, Purge, Reset, Rotate, Run, SwitchGtids, Wait};
 use super::world::{ALL, Outcome, Replica, Role, Step, Stop, World};
+use crate::source::changes::LogOrder;
 use crate::source::mysql::binlog::position::FIRST_EVENT;
 use crate::source::mysql::binlog::resume::route::{Gap, Route};
 use crate::source::mysql::binlog::resume::{
@@ -124,19 +125,14 @@ fn change_of_gtid_mode_is_no_gap() {
 
 #[test]
 fn gap_repeats_only_the_files_near_the_position() {
-    let steps = [
-        EVENT,
-        Rotate,
-        EVENT,
-        Wait,
-        Rotate,
-        RUN,
-        EVENT,
-        RUN,
-        Step::Crash,
-        EVENT,
-    ];
-    assert_resumes(play(End, NO_GTIDS, &steps), Err(Gap::Rewritten), &[2, 4]);
+    let before = [EVENT, Rotate, EVENT, Wait, Rotate, RUN, EVENT, RUN];
+    let steps = [&before[..], &[Step::Crash, EVENT]].concat();
+    assert_resumes(play(End, NO_GTIDS, &steps), Err(Gap::Rewritten), &[4]);
+
+    // The file is not the one that was read.
+    let mut world = play(End, NO_GTIDS, &steps);
+    world.server.files[2].created += 1;
+    assert_resumes(world, Err(Gap::Rewritten), &[2, 4]);
 }
 
 #[test]
@@ -274,8 +270,12 @@ fn snapshot_is_not_read_from_a_server_that_lacks_earlier_rows() {
         let world = play(Snapshot, has_gtids, &steps);
         let state = block_on(world.server.read_state()).unwrap();
 
-        let check = ensure_applied(&world.position(), &state);
-        assert_eq!(check.is_ok(), is_accepted, "{steps:?}");
+        // The snapshot of a new outbox is taken where none is due.
+        let due = world.position();
+        for position in [due.after_snapshot().unwrap(), due] {
+            let check = ensure_applied(&position, &state);
+            assert_eq!(check.is_ok(), is_accepted, "{steps:?}");
+        }
     }
 }
 

@@ -43,6 +43,7 @@ pub(super) struct File {
 pub(super) struct Server {
     pub(super) id: u32,
     pub(super) now: u32,
+    pub(super) started: u32,
     pub(super) has_gtids: bool,
     /// The transactions that the tables reflect, whether or not the binlog has them.
     pub(super) history: Vec<Commit>,
@@ -63,6 +64,7 @@ enum Content {
     TableMap(Vec<u8>),
     Row(Vec<u8>),
     Xid,
+    Shutdown,
     Refusal(DumpRefusal),
 }
 
@@ -166,6 +168,8 @@ impl File {
             sent.push(announce(Content::Refusal(DumpRefusal::Unreadable)));
         }
         sent.extend(entries);
+        // Every file seems complete, so that no loss is excused by a crash that the reader has seen.
+        sent.push(announce(Content::Shutdown));
         sent
     }
 }
@@ -250,6 +254,11 @@ impl Server {
         if self.files.last_mut().unwrap().commits.pop().is_some() {
             self.history.pop();
         }
+        self.restart();
+    }
+
+    pub(super) fn restart(&mut self) {
+        self.started = self.now;
         self.rotate();
     }
 
@@ -300,10 +309,12 @@ impl LogServer for Server {
                     .iter()
                     .map(|file| (file.name.clone(), file.size())),
             ),
+            has_deleted_files: false,
             has_gtids: self.has_gtids,
             executed: gtids_of(&self.history),
             purged: self.purged(),
             now: self.now,
+            started: self.started,
         })
     }
 
@@ -395,6 +406,7 @@ impl LogStream for Stream {
                 rest,
             }),
             Content::Xid => Body::Xid,
+            Content::Shutdown => Body::Shutdown,
             Content::Refusal(refusal) => return Err(refuse(*refusal)),
         };
         Ok(Some(Event {

@@ -6,12 +6,12 @@ use futures_executor::block_on;
 use serde_json::{Value, json};
 
 use super::connector::{self, Resumption};
-use super::oracle::Oracle;
+use super::oracle::{Oracle, is_covered};
 use super::server::{Commit, Server, Write, gtids_of};
 use crate::source::changes::LogOrder;
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::resume::route::Route;
-use crate::source::mysql::binlog::resume::{Log, decode_offset};
+use crate::source::mysql::binlog::resume::{Log, Remark, decode_offset};
 use crate::source::mysql::binlog::source::BinlogStart;
 
 pub(super) const ALL: usize = usize::MAX;
@@ -75,18 +75,10 @@ pub(super) struct Outcome {
     pub(super) resumption: Resumption,
     /// The events that the binlog supplies.
     pub(super) events: Vec<u32>,
-    pub(super) losses: Vec<Loss>,
-}
-
-/// An event that is neither delivered nor covered by a gap.
-#[derive(Debug)]
-pub(super) struct Loss {
-    pub(super) commit: Commit,
-    /// Whether its GTID belonged to another transaction in the binlog that the position is from. If a
-    /// reset has removed its GTID, any such reuse counts.
-    pub(super) has_reused_gtid: bool,
-    /// Whether a server had lost it, until a backup was restored.
-    pub(super) is_restored: bool,
+    /// The events that neither the binlog nor a snapshot supplies.
+    pub(super) missed: Vec<u32>,
+    /// Those that no gap or suspicion covers, or that should have been read.
+    pub(super) losses: Vec<Commit>,
 }
 
 pub(super) struct World {
@@ -100,6 +92,7 @@ pub(super) struct World {
     has_had_incident: bool,
     /// The transactions of the binlog that the position is from.
     seen: Vec<Commit>,
+    /// The transactions that a server had lost, until a backup was restored.
     restored: BTreeSet<u32>,
 }
 
@@ -109,6 +102,7 @@ impl World {
         let mut server = Server {
             id: 1,
             now: SET_UP,
+            started: SET_UP,
             has_gtids,
             ..Server::default()
         };
@@ -160,7 +154,7 @@ impl World {
                     now: server.now,
                     ..self.backup.clone()
                 };
-                server.rotate();
+                server.restart();
             }
             Step::Crash => server.crash(),
             Step::SwitchGtids => {
@@ -220,6 +214,7 @@ impl World {
         }
 
         server.now = former.now;
+        server.started = former.now;
         server.has_gtids = former.has_gtids;
         server.id = if role == Role::RebuiltPrimary {
             1
@@ -232,9 +227,6 @@ impl World {
     }
 
     fn run_debezium(&mut self, stop: Stop) {
-        // Debezium's time is that of its last event, or of its snapshot. Nothing later is older.
-        self.server.catch_up();
-
         let file = self.server.newest();
         let mut delivered = self.server.history.clone();
         let mut offset =
@@ -331,11 +323,16 @@ impl World {
                 .iter()
                 .flat_map(|delivery| delivery.events.clone()),
         );
-        let lost = self.oracle.judge(&self.server, gap, &snapshot, &events);
-        let losses = lost
-            .into_iter()
-            .map(|commit| self.to_loss(commit))
-            .collect();
+        let missed = self.oracle.judge(&self.server, gap, &snapshot, &events);
+        let suspicion = (deliveries.iter()).find_map(|delivery| delivery.suspicion.as_ref());
+        let mut losses = missed.clone();
+        losses.retain(|commit| {
+            // A restore can bring back events from before a suspicion's period. The manual
+            // therefore asks for an audit of all rows after one.
+            let is_left_to_operator = suspicion.is_some() && self.restored.contains(&commit.id);
+            !(is_left_to_operator || is_covered(commit, gap, suspicion))
+                || self.is_recognisable(commit, &resumption)
+        });
 
         if gap.is_some() {
             self.store(start, false);
@@ -354,23 +351,27 @@ impl World {
         Outcome {
             resumption,
             events,
+            missed: missed.iter().map(|commit| commit.id).collect(),
             losses,
         }
     }
 
-    fn to_loss(&self, commit: Commit) -> Loss {
+    /// Returns whether an event is in the binlog, and can be told from those that were read. An
+    /// audit is then no excuse, because it cannot find a deleted row.
+    fn is_recognisable(&self, commit: &Commit, resumption: &Resumption) -> bool {
         let is_reused = |commit: &Commit| {
             let has_same_gtid = |other: &Commit| other.gtid == commit.gtid && other.id != commit.id;
             commit.gtid.is_some() && self.seen.iter().any(has_same_gtid)
         };
+        // If a reset has removed the event's GTID, any reuse can have hidden it.
+        let seems_read = match commit.gtid {
+            Some(_) => is_reused(commit),
+            None => self.server.history.iter().any(is_reused),
+        };
+        let precedes_position = resumption.remarks.contains(&Remark::Unverified)
+            || resumption.gap.is_some() && self.restored.contains(&commit.id);
 
-        Loss {
-            commit,
-            is_restored: self.restored.contains(&commit.id),
-            has_reused_gtid: match commit.gtid {
-                Some(_) => is_reused(&commit),
-                None => self.server.history.iter().any(is_reused),
-            },
-        }
+        let is_logged = (self.server.logged().iter()).any(|logged| logged.id == commit.id);
+        is_logged && !seems_read && !precedes_position
     }
 }
