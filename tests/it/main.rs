@@ -20,6 +20,7 @@ mod config;
 mod cosmos;
 mod exactly_once;
 mod fixtures;
+mod guarantee;
 mod guides;
 mod log;
 mod mysql;

@@ -62,15 +62,6 @@ async fn inserts_unpublished_during_pause_are_reported_missing() {
     assert_reported_and_replayed(&database, &mut outboxd).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn publication_change_during_downtime_reports_missing_events() {
-    let (database, setup, mut outboxd) = Setup::start_with_one_event().await;
-    assert_eq!(outboxd.stop().await, 0);
-    alter_publication_temporarily(&database, WITHOUT_TABLE).await;
-    let mut outboxd = setup.start().await;
-    assert_reported_and_replayed(&database, &mut outboxd).await;
-}
-
 /// The suggested command skips only the events that can no longer be decoded from the slot.
 #[tokio::test(flavor = "multi_thread")]
 async fn recreated_publication_skips_only_undecodable_events() {

@@ -66,39 +66,6 @@ async fn schema_changes_within_transaction_are_applied_per_row() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// The column is renamed and renamed back, and the configuration is updated each time.
-#[tokio::test(flavor = "multi_thread")]
-async fn renamed_payload_column_blocks_delivery_until_reconfigured() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let mut setup = Setup::new(&database);
-    let mut outboxd = setup.start().await;
-    database.execute(&insert_sql("1")).await;
-    for (number, from, to) in [(2, "payload", "body"), (3, "body", "payload")] {
-        database
-            .execute(&format!(
-                "ALTER TABLE outbox RENAME {from} TO {to}; {}",
-                insert_sql_with_column(&number.to_string(), to)
-            ))
-            .await;
-        outboxd.wait_for_state(State::Failed).await;
-        let log = outboxd.log();
-        assert!(
-            log.contains(&format!(
-                "'{from}' (specified by transforms.outbox.table.field.event.payload) does not exist"
-            )),
-            "{log}"
-        );
-        // Delivery stops exactly at the rename.
-        assert_eq!(keys(&database).len(), number - 1);
-        assert_eq!(outboxd.stop().await, 0);
-        setup.set(PAYLOAD_OPTION, to);
-        outboxd = setup.start().await;
-        database.wait_until_confirmed().await;
-    }
-    assert_eq!(keys(&database), ["1", "2", "3"]);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
 /// Rows pending in the slot have the old schema, while the catalog has the new one.
 #[tokio::test(flavor = "multi_thread")]
 async fn schema_change_during_downtime_loses_no_rows() {

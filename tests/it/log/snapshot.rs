@@ -11,7 +11,7 @@ use crate::commands::skip::ADD_UNSENDABLE_COLUMN;
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Setup, State};
 use crate::support::services::{DedicatedKafka, Services};
-use crate::support::{eventually, size_from_env, topic};
+use crate::support::{size_from_env, topic};
 
 /// Returns the number of existing rows. By default, they fill the queue more than twice.
 fn row_count() -> u64 {
@@ -104,46 +104,6 @@ async fn existing_and_concurrent_rows_are_delivered_exactly_once() {
     // A restart resumes from the slot without a snapshot.
     let mut outboxd = setup.start().await;
     assert!(!outboxd.log().contains("Snapshot:"), "{}", outboxd.log());
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn interrupted_snapshot_restarts_without_losing_rows() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let row_count = row_count();
-    database.execute(&insert_sql(1, row_count)).await;
-    // At most 500 rows a second are acknowledged, so that the snapshot cannot end first.
-    let mut slow_setup = setup(&database);
-    slow_setup.set("max.queue.size", "100");
-    slow_setup.set("producer.override.linger.ms", "200");
-    let mut outboxd = slow_setup.spawn();
-    eventually("some rows are sent", async || {
-        outboxd.http_address()?;
-        let sent = outboxd.metric("outboxd_snapshot_rows_total").await?;
-        (sent > 500.0).then_some(())
-    })
-    .await;
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    assert!(!outboxd.log().contains("Streaming "), "{}", outboxd.log());
-    assert_eq!(database.slot_column("slot_name").await, None);
-
-    database
-        .execute(&insert_sql(row_count + 1, row_count + 10))
-        .await;
-    let mut outboxd = setup(&database).start().await;
-    database
-        .execute(&insert_sql(row_count + 11, row_count + 20))
-        .await;
-    database.wait_until_confirmed().await;
-    let delivered = counts(&database);
-    let missing = (1..=row_count + 20)
-        .filter(|n| !delivered.contains_key(n))
-        .count();
-    assert_eq!((missing, delivered.len() as u64), (0, row_count + 20));
-    // The interrupted attempt leaves no slot behind.
-    let slots =
-        "SELECT count(*)::text FROM pg_replication_slots WHERE database = current_database()";
-    assert_eq!(database.query_text(slots).await.as_deref(), Some("1"));
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 

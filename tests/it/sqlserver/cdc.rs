@@ -92,21 +92,6 @@ impl CdcFixture {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_written_while_stopped_arrive_once_and_in_order() {
-    let mut fixture = CdcFixture::with_changes();
-    fixture.submit(1..4);
-    let mut outboxd = fixture.setup.spawn();
-    assert_eq!(fixture.wait_for_ids(), fixture.written);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    fixture.submit(4..6);
-    let mut outboxd = fixture.setup.spawn();
-    assert_eq!(fixture.wait_for_ids(), fixture.written);
-    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
-    assert_eq!(topic::count(&fixture.kafka, &fixture.topic), 5);
-    fixture.mock.assert_no_unknown_statements();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn copied_file_with_the_same_name_is_reported() {
     let mut invoices = Table::outbox_messages();
     invoices.name = "Invoices".to_owned();

@@ -1,0 +1,146 @@
+//! The guarantee suite: each committed event is delivered, or is visibly waiting, or is covered by a
+//! stored gap or by a user's explicit decision.
+//!
+//! A scenario is written once, in a user's terms, with the steps of a [`deployment::Deployment`]. A
+//! [`source::Source`] performs the steps that differ between databases, and the [`oracle`] judges the
+//! result. The table below makes a test of each scenario and source, such as
+//! `guarantee::outbox_is_renamed::binlog`.
+
+pub mod deployment;
+mod first_start;
+mod log;
+mod one_row;
+mod oracle;
+mod outboxes;
+pub mod relay;
+pub mod source;
+
+use source::PositionStore::{Table, Topic};
+use source::{Binlog, ChangeTables, Publication, Wal};
+
+/// Declares a module for each scenario. A row must name every source, with either the expression
+/// that creates it or the reason why it cannot have the case.
+macro_rules! cells {
+    ($($group:ident::$scenario:ident {
+        wal: $wal:ident $wal_detail:expr,
+        binlog: $binlog:ident $binlog_detail:expr,
+        change_tables: $change_tables:ident $change_tables_detail:expr,
+    })*) => {$(
+        mod $scenario {
+            use super::*;
+
+            cells!(@cell wal, $group::$scenario, $wal $wal_detail);
+            cells!(@cell binlog, $group::$scenario, $binlog $binlog_detail);
+            cells!(@cell change_tables, $group::$scenario, $change_tables $change_tables_detail);
+        }
+    )*};
+    (@cell $name:ident, $scenario:path, runs $source:expr) => {
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $name() {
+            $scenario(Box::new($source.await)).await;
+        }
+    };
+    (@cell $name:ident, $scenario:path, cannot $reason:expr) => {};
+}
+
+cells! {
+    first_start::table_comes_later {
+        wal: runs Wal::new(Publication::CreatedByConnector),
+        binlog: runs Binlog::for_later_tables(Topic),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    first_start::table_comes_later_without_snapshot {
+        wal: runs Wal::new(Publication::ForAllTables),
+        binlog: runs Binlog::for_later_tables(Topic),
+        change_tables: cannot "A connector does not start without its capture instance, so the first \
+                               listing follows the table, and `no_data` leaves out the earlier rows.",
+    }
+    first_start::wrong_name_is_corrected {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    first_start::missing_privilege_is_granted {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    first_start::snapshot_is_interrupted {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: cannot "The connector takes no snapshot. It starts from the oldest change.",
+    }
+
+    outboxes::outbox_is_added_to_the_log {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: cannot "The binlog contains every table from its creation.",
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    outboxes::logged_outbox_is_added {
+        wal: runs Wal::new(Publication::ForAllTables),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    outboxes::outbox_is_renamed {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    outboxes::outbox_is_recreated {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    outboxes::outbox_is_left_out_and_listed_again {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    outboxes::column_is_renamed {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: cannot "SQL Server refuses to rename a column while it is captured.",
+    }
+    outboxes::column_gets_a_default {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Table),
+    }
+
+    log::broker_is_away {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    log::purged_events_are_repaired {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::dedicated(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    log::purged_events_have_no_rows {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::dedicated(Table),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    log::stretch_is_unreadable {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::dedicated(Table),
+        change_tables: cannot "Changes are rows of an ordinary table. They are readable, or gone.",
+    }
+    log::inserts_bypass_the_log {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::dedicated(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    log::database_is_restored {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::dedicated(Topic),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+
+    one_row::rejected_event_is_found_and_skipped {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+}

@@ -1,0 +1,374 @@
+//! The steps of a scenario: what an application, an administrator and an operator do.
+
+use super::oracle::{Event, Oracle, Process, Promise};
+use super::relay::{Gap, Relay, Verdict};
+use super::source::{Loss, Source};
+use crate::support::missing_events::{replay_commands, run_as_printed};
+use crate::support::services::Services;
+use crate::support::topic::{self, TopicReader};
+
+/// The table that a deployment lists at first.
+pub const OUTBOX: &str = "outbox";
+/// The aggregate type of ordinary events, whose topic exists.
+const ORDER: &str = "order";
+/// The size of the largest batch that a topic accepts.
+const MAX_MESSAGE_BYTES: usize = 20_000;
+
+const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+
+/// Whether the application deletes an event's row in the transaction that inserts it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Rows {
+    Kept,
+    Deleted,
+}
+
+/// A database, a broker, and a connector between them. The events of one table have the same key.
+pub struct Deployment {
+    // Fields are dropped in this order, so the process ends before its database does.
+    pub relay: Relay,
+    oracle: Oracle,
+    pub source: Box<dyn Source>,
+    kafka: String,
+    payload_column: &'static str,
+    /// The gaps that the last repair has left open.
+    unproven_gaps: Vec<Gap>,
+}
+
+impl Deployment {
+    /// Writes a file that lists [`OUTBOX`], but creates no table.
+    pub async fn new(source: Box<dyn Source>) -> Self {
+        Self::with_broker(source, &Services::without_postgres().kafka).await
+    }
+
+    pub async fn with_broker(source: Box<dyn Source>, kafka: &str) -> Self {
+        let mut setup = source.connector();
+        setup.set_kafka_address(kafka);
+
+        let route = format!("{}.${{routedByValue}}", source.name());
+        for (key, value) in [
+            ("topic.prefix", source.name()),
+            ("table.include.list", &source.qualify(OUTBOX)),
+            ("transforms", "outbox"),
+            (
+                "transforms.outbox.type",
+                "io.debezium.transforms.outbox.EventRouter",
+            ),
+            ("transforms.outbox.route.topic.replacement", &route),
+            ("key.converter", STRING_CONVERTER),
+            ("value.converter", STRING_CONVERTER),
+        ] {
+            setup.set(key, value);
+        }
+
+        let mut deployment = Self {
+            relay: Relay::new(setup),
+            oracle: Oracle::default(),
+            source,
+            kafka: kafka.to_owned(),
+            payload_column: "payload",
+            unproven_gaps: Vec::new(),
+        };
+        deployment.create_topic(ORDER).await;
+        deployment
+    }
+
+    /// Returns a running deployment that has delivered one event from [`OUTBOX`].
+    pub async fn delivering(source: Box<dyn Source>) -> Self {
+        let mut deployment = Self::new(source).await;
+        deployment.begin_delivery().await;
+        deployment
+    }
+
+    /// Creates [`OUTBOX`], starts the connector, and waits until it has delivered one event.
+    pub async fn begin_delivery(&mut self) {
+        self.create_outbox(OUTBOX).await;
+        self.start().await;
+        self.write(OUTBOX, 1, Rows::Kept).await;
+        self.wait_for_last_event().await;
+    }
+
+    // The administrator
+
+    pub async fn create_topic(&mut self, aggregate_type: &str) {
+        let name = format!("{}.{aggregate_type}", self.source.name());
+        let limit = MAX_MESSAGE_BYTES.to_string();
+        topic::create_with_max_message_bytes(&self.kafka, &name, &limit).await;
+        self.oracle
+            .watch_topic(TopicReader::open(&self.kafka, &name));
+    }
+
+    /// Creates a table, and lets the connector read it and its changes.
+    pub async fn create_outbox(&self, table: &str) {
+        self.source.create_table(table).await;
+        self.enable(table).await;
+    }
+
+    pub async fn enable(&self, table: &str) {
+        self.source.enable(table, &self.relay.setup).await;
+    }
+
+    pub async fn drop_table(&mut self, table: &str) {
+        self.source.execute(&format!("DROP TABLE {table}")).await;
+
+        for event in &mut self.oracle.events {
+            event.has_row &= event.table != table;
+        }
+    }
+
+    /// Renames the payload's column, for the application too.
+    pub async fn rename_payload_column(&mut self, table: &str, new_name: &'static str) {
+        let old_name = std::mem::replace(&mut self.payload_column, new_name);
+        let sql = format!("ALTER TABLE {table} RENAME COLUMN {old_name} TO {new_name}");
+        self.source.execute(&sql).await;
+    }
+
+    /// Restores the backup, which undoes these events.
+    pub async fn restore(&mut self, table: &str, undone: &[usize]) {
+        self.source.restore(table).await;
+        self.give_up(undone);
+    }
+
+    // The application
+
+    /// Commits each event in its own transaction, and returns their IDs.
+    pub async fn write(&mut self, table: &str, count: usize, rows: Rows) -> Vec<usize> {
+        let first = self.next_id();
+        for sql in self.prepare_events(table, count, rows) {
+            self.source.execute(&sql).await;
+        }
+        Vec::from_iter(first..self.next_id())
+    }
+
+    /// Commits events that the log will not yield.
+    pub async fn write_and_lose(&mut self, table: &str, count: usize, rows: Rows, loss: Loss) {
+        let transactions = self.prepare_events(table, count, rows);
+        self.source
+            .commit_and_lose(loss, table, &transactions)
+            .await;
+    }
+
+    /// Commits an event that is too large for its topic, and returns its ID.
+    pub async fn write_oversized(&mut self, table: &str) -> usize {
+        let mut event = self.next_event(table, Rows::Kept);
+        event.payload = "x".repeat(2 * MAX_MESSAGE_BYTES);
+        let id = event.id;
+
+        let sql = self.prepare(event, ORDER);
+        self.source.execute(&sql).await;
+        id
+    }
+
+    /// Commits an event of another aggregate type, which has a topic and a key of its own.
+    pub async fn write_with_type(&mut self, table: &str, aggregate_type: &str) {
+        let mut event = self.next_event(table, Rows::Kept);
+        event.key = aggregate_type.to_owned();
+
+        let sql = self.prepare(event, aggregate_type);
+        self.source.execute(&sql).await;
+    }
+
+    fn next_id(&self) -> usize {
+        self.oracle.events.len() + 1
+    }
+
+    fn next_event(&self, table: &str, rows: Rows) -> Event {
+        let id = self.next_id();
+        Event {
+            id,
+            key: table.to_owned(),
+            payload: format!("event {id}"),
+            table: table.to_owned(),
+            has_row: rows == Rows::Kept,
+            promise: Promise::InOrder,
+        }
+    }
+
+    fn prepare_events(&mut self, table: &str, count: usize, rows: Rows) -> Vec<String> {
+        let prepare_next = |_| self.prepare(self.next_event(table, rows), ORDER);
+        (0..count).map(prepare_next).collect()
+    }
+
+    /// Tells the oracle of an event, and returns the statements of its transaction.
+    fn prepare(&mut self, event: Event, aggregate_type: &str) -> String {
+        let Event {
+            id,
+            key,
+            payload,
+            table,
+            ..
+        } = &event;
+        let mut sql = format!(
+            "INSERT INTO {table} (id, aggregatetype, aggregateid, {}) \
+             VALUES ({id}, '{aggregate_type}', '{key}', '{payload}')",
+            self.payload_column
+        );
+        if !event.has_row {
+            sql += &format!("; DELETE FROM {table} WHERE id = {id}");
+        }
+
+        self.oracle.events.push(event);
+        sql
+    }
+
+    // The operator
+
+    /// Changes an option in the file, which takes effect at the next start.
+    pub fn set(&mut self, key: &str, value: &str) {
+        self.relay.setup.set(key, value);
+    }
+
+    pub fn list(&mut self, tables: &[&str]) {
+        let names = Vec::from_iter(tables.iter().map(|table| self.source.qualify(table)));
+        self.set("table.include.list", &names.join(","));
+    }
+
+    /// Starts the connector, and waits until it is ready.
+    pub async fn start(&mut self) {
+        self.relay.spawn();
+        let is_ready = |verdict: &Verdict| verdict.is_ready.then_some(());
+        self.relay.wait_until("outboxd is ready", is_ready).await;
+    }
+
+    /// Starts a connector that cannot deliver yet. It must report one of these causes, or refuse.
+    pub async fn try_to_start(&mut self, causes: &[&str]) -> Process {
+        self.relay.spawn();
+        self.assert_waiting(causes).await
+    }
+
+    /// Starts the connector after an incident. If it stops before the last event, runs the one
+    /// command that it prints, and starts it again.
+    pub async fn start_with_printed_fix(&mut self) {
+        self.relay.spawn();
+
+        let find_stop = |verdict: &Verdict| {
+            let failure = verdict.failure();
+            (failure.is_some() || self.oracle.has_last_event()).then_some(failure)
+        };
+        let description = "outboxd delivers the last event, or stops";
+        let result = self.relay.try_wait_until(description, find_stop).await;
+
+        if let Some(message) = result.unwrap_or_else(|refusal| Some(refusal.log)) {
+            self.stop().await;
+            self.run_printed_fix(&message).await;
+            self.start().await;
+        }
+    }
+
+    pub async fn stop(&mut self) {
+        self.relay.stop().await;
+        self.source.wait_until_released().await;
+    }
+
+    pub async fn restart(&mut self) {
+        self.stop().await;
+        self.start().await;
+    }
+
+    /// Runs the `skip` command or the SQL that a message gives. If it has neither, `check` has the SQL.
+    async fn run_printed_fix(&self, message: &str) {
+        if let Some(arguments) = find_between(message, "`outboxd skip ", "`") {
+            run_as_printed(&format!("skip {arguments}")).assert_exit(0, &[]);
+        } else if let Some(call) = find_between(message, "run: SELECT ", ". ") {
+            self.source.execute(&format!("SELECT {call}")).await;
+        } else {
+            let check = self.relay.setup.run_command("check", &[]);
+            check.assert_exit(3, &[]);
+            self.source.execute(&check.suggested_sql()).await;
+        }
+    }
+
+    /// Waits until the connector has singled out a rejected event, and runs the printed command.
+    pub async fn skip_as_printed(&mut self, id: usize) {
+        let description = "outboxd stops at the event";
+        let message = self.relay.wait_until(description, Verdict::failure).await;
+
+        self.run_printed_fix(&message).await;
+        self.give_up(&[id]);
+    }
+
+    /// Runs the command that each open gap prints. That must send exactly the missing events whose
+    /// rows exist, and must not close all gaps while an event is still missing.
+    pub async fn repair_gaps(&mut self) {
+        let mut gaps = self.oracle.assert_delivered_or_in_gap(&self.relay).await;
+
+        let stays_open = |gap: &Gap| {
+            let command = replay_commands(&gap.description).next();
+            let output = run_as_printed(command.expect(&gap.description));
+            println!("the repair of gap {} ended with {output}", gap.id);
+
+            assert!(matches!(output.code, 0 | 1), "{output}");
+            output.code == 1
+        };
+        self.oracle.assert_repairs(|| gaps.retain(stays_open));
+
+        let missing = self.oracle.read_missing();
+        assert!(
+            missing.is_empty() || !gaps.is_empty(),
+            "no gap covers {missing:?}"
+        );
+
+        let has_all_rows = self.oracle.events.iter().all(|event| event.has_row);
+        if has_all_rows && self.source.can_prove_repairs() {
+            assert!(gaps.is_empty(), "a complete repair has left {gaps:?}");
+        }
+        self.unproven_gaps = gaps;
+    }
+
+    /// Closes the gaps that [`Self::repair_gaps`] could not, and thereby gives up their events.
+    pub fn close_remaining_gaps(&mut self) {
+        for gap in std::mem::take(&mut self.unproven_gaps) {
+            let arguments = [
+                "--gap",
+                &gap.id.to_string(),
+                "--reason",
+                "the loss is accepted",
+            ];
+            let output = self
+                .relay
+                .setup
+                .run_subcommand(&["gaps", "close"], &arguments);
+            output.assert_exit(0, &[]);
+        }
+
+        let missing = self.oracle.read_missing();
+        self.give_up(&missing);
+    }
+
+    fn give_up(&mut self, ids: &[usize]) {
+        for id in ids {
+            self.oracle.events[id - 1].promise = Promise::Nothing;
+        }
+    }
+
+    // The expectations, which the methods of the same names in `Oracle` describe
+
+    pub fn allow_duplicates(&mut self) {
+        self.oracle.allows_duplicates = true;
+    }
+
+    pub async fn wait_for_last_event(&mut self) {
+        self.oracle.wait_for_last_event(&self.relay).await;
+    }
+
+    pub async fn assert_delivered(&mut self) {
+        self.oracle.assert_delivered(&self.relay).await;
+    }
+
+    pub async fn assert_waiting(&mut self, causes: &[&str]) -> Process {
+        self.oracle.assert_waiting(&self.relay, causes).await
+    }
+
+    pub async fn assert_not_falsely_green(&mut self) {
+        self.oracle.assert_not_falsely_green(&self.relay).await;
+    }
+
+    pub async fn assert_gap_is_open(&mut self) -> Vec<Gap> {
+        self.oracle.assert_gap_is_open(&self.relay).await
+    }
+}
+
+fn find_between<'t>(text: &'t str, start: &str, end: &str) -> Option<&'t str> {
+    let (_, rest) = text.split_once(start)?;
+    Some(rest.split_once(end)?.0)
+}

@@ -1,0 +1,149 @@
+//! MySQL's binlog, on a real server.
+
+use async_trait::async_trait;
+
+use super::{Loss, PositionStore, Source, print_setup_script};
+use crate::support::mysql::{Database, Server};
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+
+const PASSWORD: &str = "relay-password";
+
+/// A database whose name is also that of the connector's account.
+pub struct Binlog {
+    database: Database,
+    store: PositionStore,
+}
+
+impl Binlog {
+    /// Uses a server that only this suite shares. Other tests log statements instead of rows, which
+    /// makes every connector on their server audit its outboxes.
+    pub async fn shared(store: PositionStore) -> Self {
+        Self::on(&Server::shared_in("mysql-guarantee", &[]), store).await
+    }
+
+    /// Like [`Self::shared`], with an account that may read the tables that are created later.
+    pub async fn for_later_tables(store: PositionStore) -> Self {
+        let binlog = Self::shared(store).await;
+        let name = binlog.name();
+        binlog
+            .execute(&format!("GRANT SELECT ON {name}.* TO {name}"))
+            .await;
+        binlog
+    }
+
+    /// Starts a server for a scenario that damages the binlog.
+    pub async fn dedicated(store: PositionStore) -> Self {
+        Self::on(&Server::dedicated().start(), store).await
+    }
+
+    async fn on(server: &Server, store: PositionStore) -> Self {
+        let database = Database::create(server).await;
+        let name = &database.name;
+        let account = format!(
+            "CREATE USER {name} IDENTIFIED BY '{PASSWORD}';
+             GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {name}"
+        );
+        database.execute(&account).await;
+        Self { database, store }
+    }
+
+    async fn execute_unlogged(&self, sql: &str) {
+        let sql = format!("SET sql_log_bin = 0; {sql}; SET sql_log_bin = 1");
+        self.database.execute(&sql).await;
+    }
+
+    async fn execute_as_statements(&self, transactions: &[String]) {
+        self.database.execute("SET binlog_format = STATEMENT").await;
+        for sql in transactions {
+            self.execute(sql).await;
+        }
+        self.database.execute("SET binlog_format = ROW").await;
+    }
+}
+
+#[async_trait(?Send)]
+impl Source for Binlog {
+    fn name(&self) -> &str {
+        &self.database.name
+    }
+
+    fn connector(&self) -> Setup {
+        let mut setup = self.database.minimal_setup(Services::without_postgres());
+        setup.set("database.user", self.name());
+        setup.set("database.password", PASSWORD);
+        setup.set("database.include.list", self.name());
+        setup.set("include.schema.changes", "false");
+
+        if self.store == PositionStore::Table {
+            setup.set("outboxd.position.table", &self.qualify("outboxd_position"));
+        }
+        setup
+    }
+
+    fn qualify(&self, table: &str) -> String {
+        format!("{}.{table}", self.name())
+    }
+
+    async fn execute(&self, sql: &str) {
+        let sql = format!("BEGIN; {}; COMMIT", sql.trim_end().trim_end_matches(';'));
+        self.database.execute(&sql).await;
+    }
+
+    /// The creation time is local to a zone that the server does not know, far behind UTC. A repair
+    /// that takes it for UTC would find no row.
+    async fn create_table(&self, table: &str) {
+        let sql = format!(
+            "CREATE TABLE {table} (id bigint AUTO_INCREMENT PRIMARY KEY, aggregatetype varchar(64), \
+             aggregateid varchar(64), payload text, \
+             created_at datetime(6) NOT NULL DEFAULT (UTC_TIMESTAMP(6) - INTERVAL 11 HOUR))"
+        );
+        self.execute(&sql).await;
+    }
+
+    async fn enable(&self, table: &str, setup: &Setup) {
+        let script = print_setup_script(setup, &self.qualify(table));
+        self.database.execute(&script).await;
+    }
+
+    async fn revoke_privilege(&self, table: &str) {
+        let sql = format!("REVOKE SELECT ON {table} FROM {}", self.name());
+        self.execute(&sql).await;
+    }
+
+    async fn commit_and_lose(&self, loss: Loss, _table: &str, transactions: &[String]) {
+        match loss {
+            Loss::Purged => {
+                for sql in transactions {
+                    self.execute(sql).await;
+                }
+                self.database.purge_binlogs().await;
+            }
+            Loss::Unreadable => self.execute_as_statements(transactions).await,
+            // The binlog has only the statement that fires the trigger.
+            Loss::Bypassed => {
+                let trigger = format!(
+                    "CREATE TABLE orders (id int PRIMARY KEY);
+                     CREATE TRIGGER write_events AFTER INSERT ON orders FOR EACH ROW BEGIN {}; END",
+                    transactions.join("; ")
+                );
+                self.execute_unlogged(&trigger).await;
+
+                let order = "INSERT INTO orders VALUES (1)".to_owned();
+                self.execute_as_statements(&[order]).await;
+            }
+        }
+    }
+
+    async fn back_up(&mut self, table: &str) {
+        let sql = format!("CREATE TABLE backup LIKE {table}; INSERT INTO backup TABLE {table}");
+        self.execute_unlogged(&sql).await;
+    }
+
+    /// A restored server starts a new binlog, which uses the names of the former files again.
+    async fn restore(&mut self, table: &str) {
+        let sql = format!("DROP TABLE {table}; RENAME TABLE backup TO {table}");
+        self.execute_unlogged(&sql).await;
+        self.database.reset_binlog().await;
+    }
+}

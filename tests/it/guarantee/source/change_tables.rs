@@ -1,0 +1,149 @@
+//! SQL Server's change tables, on the mock in `tests/sqlserver`.
+
+use async_trait::async_trait;
+use serde_json::Map;
+
+use super::{Loss, PositionStore, Source, print_setup_script};
+use crate::sqlserver_mock::backup::Backup;
+use crate::sqlserver_mock::pattern::normalize_sql;
+use crate::sqlserver_mock::{MockSqlServer, PASSWORD};
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+
+/// The connector's user, which has only what `outboxd setup` grants.
+const USER: &str = "relay";
+
+/// A database in which the capture job runs after every commit.
+pub struct ChangeTables {
+    name: String,
+    pub mock: MockSqlServer,
+    store: PositionStore,
+    backup: Option<Backup>,
+}
+
+impl ChangeTables {
+    pub async fn new(store: PositionStore) -> Self {
+        let name = format!("t_{}", uuid::Uuid::new_v4().simple());
+        let server = MockSqlServer::start(Vec::new());
+        server.run(&format!("CREATE DATABASE {name}"));
+
+        let mock = server.database(&name).expect("the new database");
+        mock.run(&format!(
+            "CREATE LOGIN [{USER}] WITH PASSWORD = N'{PASSWORD}'; CREATE USER [{USER}] FOR LOGIN [{USER}]"
+        ));
+
+        Self {
+            name,
+            mock,
+            store,
+            backup: None,
+        }
+    }
+}
+
+#[async_trait(?Send)]
+impl Source for ChangeTables {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn connector(&self) -> Setup {
+        let mut setup = Setup::from_connector(Map::new(), Services::without_postgres());
+        for (key, value) in [
+            (
+                "connector.class",
+                "io.debezium.connector.sqlserver.SqlServerConnector",
+            ),
+            ("database.hostname", "localhost"),
+            ("database.port", &self.mock.port.to_string()),
+            ("database.names", &self.name),
+            ("database.user", USER),
+            ("database.password", PASSWORD),
+            ("driver.trustServerCertificate", "true"),
+            ("offset.storage.topic", &format!("{}-offsets", self.name)),
+            ("outboxd.http.port", "0"),
+        ] {
+            setup.set(key, value);
+        }
+        setup
+    }
+
+    fn qualify(&self, table: &str) -> String {
+        format!("dbo.{table}")
+    }
+
+    async fn execute(&self, sql: &str) {
+        self.mock.run(sql);
+    }
+
+    async fn create_table(&self, table: &str) {
+        self.mock.run(&format!(
+            "CREATE TABLE dbo.{table} (id bigint NOT NULL PRIMARY KEY, aggregatetype nvarchar(64) NULL, \
+             aggregateid nvarchar(64) NULL, payload nvarchar(max) NULL, \
+             created_at datetime2 NOT NULL DEFAULT SYSUTCDATETIME())"
+        ));
+    }
+
+    async fn enable(&self, table: &str, setup: &Setup) {
+        let script = normalize_sql(&print_setup_script(setup, &self.qualify(table)));
+
+        // The position is in the offsets topic unless outboxd's own tables exist.
+        let is_wanted = |statement: &&str| {
+            self.store == PositionStore::Table || !statement.contains("outboxd_")
+        };
+        let statements = script.split_inclusive(';').filter(is_wanted);
+        self.mock.run(&String::from_iter(statements));
+    }
+
+    async fn revoke_privilege(&self, table: &str) {
+        let sql = format!("REVOKE SELECT ON cdc.dbo_{table}_CT FROM {USER}");
+        self.mock.run(&sql);
+    }
+
+    async fn rename_table(&self, table: &str, new_name: &str) {
+        let sql = format!("EXEC sp_rename 'dbo.{table}', '{new_name}'");
+        self.mock.run(&sql);
+    }
+
+    async fn set_default(&self, table: &str, column: &str, value: &str) {
+        let sql = format!("ALTER TABLE dbo.{table} ADD DEFAULT '{value}' FOR {column}");
+        self.mock.run(&sql);
+    }
+
+    async fn commit_and_lose(&self, loss: Loss, _table: &str, transactions: &[String]) {
+        let commit = || {
+            for sql in transactions {
+                self.mock.run(sql);
+            }
+        };
+
+        match loss {
+            Loss::Purged => {
+                commit();
+                self.mock.run_cleanup();
+            }
+            Loss::Unreadable => unreachable!("a change table has no unreadable rows"),
+            Loss::Bypassed => {
+                self.mock.drop_instance();
+                commit();
+                self.mock.add_instance(0, "");
+            }
+        }
+    }
+
+    async fn back_up(&mut self, _table: &str) {
+        self.backup = Some(self.mock.back_up());
+    }
+
+    async fn restore(&mut self, _table: &str) {
+        self.mock.restore(self.backup.take().expect("a backup"));
+    }
+}
+
+impl Drop for ChangeTables {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            self.mock.assert_no_unknown_statements();
+        }
+    }
+}

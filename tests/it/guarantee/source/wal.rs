@@ -1,0 +1,188 @@
+//! PostgreSQL's WAL, on a real server.
+
+use async_trait::async_trait;
+
+use super::{Loss, Source};
+use crate::support::database::{TestDatabase, execute};
+use crate::support::eventually;
+use crate::support::outboxd::Setup;
+use crate::support::services::{Services, postgres_version, skip_test};
+
+const PASSWORD: &str = "relay-password";
+
+/// The publication that exists before the first start.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Publication {
+    /// The administrator adds each outbox to it.
+    OfOutboxes,
+    ForAllTables,
+    /// None. The file says `all_tables`, for which PostgreSQL requires a superuser.
+    CreatedByConnector,
+}
+
+/// A database whose name is also that of the connector's role, publication and slot.
+pub struct Wal {
+    database: TestDatabase,
+    publication: Publication,
+}
+
+impl Wal {
+    pub async fn new(publication: Publication) -> Self {
+        let database = TestDatabase::empty(Services::shared()).await;
+        let wal = Self {
+            database,
+            publication,
+        };
+
+        let name = wal.name();
+        let role = format!("CREATE ROLE {name} LOGIN REPLICATION PASSWORD '{PASSWORD}'");
+        wal.execute(&role).await;
+
+        match publication {
+            Publication::OfOutboxes => wal.create_publication("").await,
+            Publication::ForAllTables => wal.create_publication("FOR ALL TABLES").await,
+            Publication::CreatedByConnector => {
+                wal.execute(&format!("ALTER ROLE {name} SUPERUSER")).await;
+            }
+        }
+        wal
+    }
+
+    async fn create_publication(&self, tables: &str) {
+        let name = self.name();
+        let sql = format!(
+            "CREATE PUBLICATION {name} {tables} WITH (publish = 'insert');
+             ALTER PUBLICATION {name} OWNER TO {name}"
+        );
+        self.execute(&sql).await;
+    }
+
+    async fn alter_publication(&self, change: &str) {
+        let sql = format!("ALTER PUBLICATION {} {change}", self.name());
+        self.execute(&sql).await;
+    }
+
+    async fn drop_slot(&self) {
+        let sql = format!("SELECT pg_drop_replication_slot('{}')", self.name());
+        self.execute(&sql).await;
+    }
+}
+
+#[async_trait(?Send)]
+impl Source for Wal {
+    fn name(&self) -> &str {
+        &self.database.name
+    }
+
+    fn connector(&self) -> Setup {
+        let mut setup = Setup::minimal(&self.database);
+        setup.set("database.user", self.name());
+        setup.set("database.password", PASSWORD);
+
+        let mode = match self.publication {
+            Publication::CreatedByConnector => "all_tables",
+            Publication::OfOutboxes | Publication::ForAllTables => "disabled",
+        };
+        setup.set("publication.autocreate.mode", mode);
+        setup
+    }
+
+    fn qualify(&self, table: &str) -> String {
+        format!("public.{table}")
+    }
+
+    fn can_prove_repairs(&self) -> bool {
+        true
+    }
+
+    async fn wait_until_released(&self) {
+        eventually("the slot is inactive or missing", async || {
+            let is_active = self.database.slot_column("active").await;
+            (is_active.as_deref() != Some("true")).then_some(())
+        })
+        .await;
+    }
+
+    /// Uses a new session, because its end reports the statistics from which audits learn of deleted
+    /// rows. An idle session can delay them for longer than the tests' shortened timers wait.
+    async fn execute(&self, sql: &str) {
+        execute(&self.database.open_session().await, sql).await;
+    }
+
+    async fn create_table(&self, table: &str) {
+        let sql = format!(
+            "CREATE TABLE {table} (id bigint PRIMARY KEY, aggregatetype text, aggregateid text, \
+             payload text, created_at timestamptz NOT NULL DEFAULT now())"
+        );
+        self.execute(&sql).await;
+    }
+
+    async fn enable(&self, table: &str, _setup: &Setup) {
+        let grant = format!("GRANT SELECT ON {table} TO {}", self.name());
+        self.execute(&grant).await;
+
+        let listed =
+            format!("SELECT max(pubname) FROM pg_publication_tables WHERE tablename = '{table}'");
+        let is_published = self.database.query_text(&listed).await.is_some();
+        if self.publication == Publication::OfOutboxes && !is_published {
+            self.alter_publication(&format!("ADD TABLE {table}")).await;
+        }
+    }
+
+    async fn revoke_privilege(&self, table: &str) {
+        let sql = format!("REVOKE SELECT ON {table} FROM {}", self.name());
+        self.execute(&sql).await;
+    }
+
+    async fn commit_and_lose(&self, loss: Loss, table: &str, transactions: &[String]) {
+        match loss {
+            // The server keeps its WAL only for a slot.
+            Loss::Purged => self.drop_slot().await,
+            Loss::Unreadable if postgres_version() < 15 => skip_test("requires PostgreSQL 15"),
+            // The server applies the filter that was in force when a row was written, and fails.
+            Loss::Unreadable => {
+                let change = format!("SET TABLE {table} WHERE (1 / (id - id) = 0)");
+                self.alter_publication(&change).await;
+            }
+            Loss::Bypassed => self.alter_publication(&format!("DROP TABLE {table}")).await,
+        }
+
+        let transactions = transactions
+            .iter()
+            .map(|sql| format!("BEGIN; {sql}; COMMIT;"));
+        self.execute(&String::from_iter(transactions)).await;
+
+        if !matches!(loss, Loss::Purged) {
+            self.alter_publication(&format!("SET TABLE {table}")).await;
+        }
+    }
+
+    /// Copies what `pg_dump` does: the rows, and the publication's comment.
+    async fn back_up(&mut self, table: &str) {
+        let sql = format!(
+            "CREATE SCHEMA backup;
+             CREATE TABLE backup.rows AS TABLE {table};
+             CREATE TABLE backup.comment AS SELECT obj_description(oid, 'pg_publication') AS text FROM pg_publication"
+        );
+        self.execute(&sql).await;
+    }
+
+    async fn restore(&mut self, table: &str) {
+        let name = self.name();
+        self.drop_slot().await;
+        let remove = format!("DROP PUBLICATION {name}; DROP TABLE {table}");
+        self.execute(&remove).await;
+
+        self.create_table(table).await;
+        let load =
+            format!("INSERT INTO {table} TABLE backup.rows; GRANT SELECT ON {table} TO {name}");
+        self.execute(&load).await;
+
+        self.create_publication(&format!("FOR TABLE {table}")).await;
+        let comment = format!(
+            "SELECT format('COMMENT ON PUBLICATION {name} IS %L', text) FROM backup.comment"
+        );
+        let comment = self.database.query_text(&comment).await.unwrap();
+        self.execute(&comment).await;
+    }
+}
