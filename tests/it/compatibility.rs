@@ -6,3 +6,4 @@ mod ops;
 mod polling;
 mod postgres;
 mod stored_formats;
+mod stored_positions;
