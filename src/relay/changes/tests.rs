@@ -23,7 +23,8 @@ use crate::relay::error::{Failure, RunFailure};
 use crate::relay::event::PeekedRecord;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::source::changes::{ChangeSource, SourcePosition};
-use crate::source::memory::changes::{LogState, MemoryLog, Offset, position};
+use crate::source::memory::changes::{LogState, MemoryLog, Offset, position, side_record};
+use crate::source::memory::table;
 
 const SETTINGS: &str = "
 connector.class=io.debezium.connector.postgresql.PostgresConnector

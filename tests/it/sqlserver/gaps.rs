@@ -101,6 +101,8 @@ async fn table_of_a_pattern_that_is_captured_again_stops_delivery_until_a_skip()
     fixture.submit(1..2);
     fixture.submit_invoice();
     fixture.wait_until_stored().await;
+    outboxd.wait_for_cause("gap_open").await;
+
     fixture.mock.add_instance(0, "");
     outboxd.wait_for_cause("changes_expired").await;
 

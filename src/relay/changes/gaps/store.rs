@@ -10,7 +10,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::record::{Closures, Record};
-use crate::config::Settings;
+use crate::config::{OffsetStore, Settings};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::changes::planner::Planner;
 use crate::relay::changes::topic::{
@@ -63,8 +63,8 @@ impl<'c> LedgerStore<'c> {
         }
     }
 
-    /// Reads the records. If the connector's store has no ledger, it continues from the other one,
-    /// unless that is a topic and the position is in the table already.
+    /// Reads the records. If the connector's store has no ledger, it continues from a former one,
+    /// unless the position is in a table already.
     pub(in crate::relay::changes) async fn load(
         &self,
         session: &mut dyn ChangeSession,
@@ -75,17 +75,7 @@ impl<'c> LedgerStore<'c> {
             return Ok(loaded);
         }
 
-        let former = if session.position_store().is_some() {
-            let former = read_former(self.start_topic_load(), self.is_delivering).await?;
-            former.unwrap_or_default()
-        } else if let Some(moved) = self.search_topic().await? {
-            Loaded::parse(Some(&moved), None)
-        } else {
-            let record = session.former_record(SideRecord::Ledger).await?;
-            let closures = session.former_record(SideRecord::Closures).await?;
-            Loaded::parse(record.as_deref(), closures.as_deref())
-        };
-
+        let former = Box::pin(self.load_former(session)).await?;
         let mut record = former.record;
         if let Some(record) = &mut record {
             record.apply(&former.closures);
@@ -97,13 +87,38 @@ impl<'c> LedgerStore<'c> {
         })
     }
 
+    /// Looks for the records wherever the position can have come from.
+    async fn load_former(&self, session: &mut dyn ChangeSession) -> Result<Loaded, Failure> {
+        let former = if session.position_store().is_some() {
+            self.load_former_topic(self.topic_name()).await?
+        } else if let Some(moved) = self.search_topic().await? {
+            Loaded::parse(Some(&moved), None)
+        } else {
+            let record = session.former_record(SideRecord::Ledger).await?;
+            let closures = session.former_record(SideRecord::Closures).await?;
+            Loaded::parse(record.as_deref(), closures.as_deref())
+        };
+
+        match &self.settings.worker_offsets {
+            OffsetStore::Topic(name) if former.record.is_none() && name != self.topic_name() => {
+                self.load_former_topic(name).await
+            }
+            _ => Ok(former),
+        }
+    }
+
+    async fn load_former_topic(&self, name: &str) -> Result<Loaded, Failure> {
+        let former = read_former(self.start_topic_load(name), self.is_delivering).await?;
+        Ok(former.unwrap_or_default())
+    }
+
     /// Reads the records from the source's table, or returns the request to the topic.
     pub(in crate::relay::changes) async fn start_load(
         &self,
         session: &mut dyn ChangeSession,
     ) -> Result<TopicRequest<Loaded>, Failure> {
         let Some(store) = session.position_store() else {
-            return Ok(self.start_topic_load());
+            return Ok(self.start_topic_load(self.topic_name()));
         };
         let record = store.read_record(SideRecord::Ledger).await?;
         let closures = store.read_record(SideRecord::Closures).await?;
@@ -111,17 +126,17 @@ impl<'c> LedgerStore<'c> {
         Ok(Box::pin(ready(Ok(loaded))))
     }
 
-    fn start_topic_load(&self) -> TopicRequest<Loaded> {
-        let record = self.read_topic(SideRecord::Ledger);
-        let closures = self.read_topic(SideRecord::Closures);
+    fn start_topic_load(&self, name: &str) -> TopicRequest<Loaded> {
+        let record = self.read_topic(name, SideRecord::Ledger);
+        let closures = self.read_topic(name, SideRecord::Closures);
         Box::pin(async move {
             let (record, closures) = tokio::try_join!(biased; record, closures)?;
             Ok(Loaded::parse(record.as_deref(), closures.as_deref()))
         })
     }
 
-    fn read_topic(&self, record: SideRecord) -> TopicRequest<Option<String>> {
-        let topic = open_topic(self.settings, self.topic_name(), &self.key(record));
+    fn read_topic(&self, name: &str, record: SideRecord) -> TopicRequest<Option<String>> {
+        let topic = open_topic(self.settings, name, &self.key(record));
         Box::pin(async move {
             let Some(topic) = topic else {
                 return Ok(None);

@@ -1,9 +1,8 @@
 //! Tests of outboxes that the position does not cover.
 
-use super::{POISON, TestConnector, TestRun, event, wait_for};
+use super::{POISON, TestConnector, TestRun, event, table, wait_for};
 use crate::model::{TableFilter, TableSelection};
 use crate::relay::ledger::{BackfillState, GapKind};
-use crate::source::memory::table;
 
 const FIRST: usize = 0;
 const SECOND: usize = 1;

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::{Offset, TestConnector, TestRun, event, wait_for};
+use super::{Offset, TestConnector, TestRun, event, side_record, wait_for};
 use crate::config::OffsetStore;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::changes::check_changes;
@@ -21,7 +21,6 @@ use crate::sink::{
     SinkProducer, StoredValue,
 };
 use crate::source::changes::SideRecord;
-use crate::source::memory::changes::side_record;
 
 #[derive(Debug, Default)]
 struct TopicState {

@@ -114,7 +114,11 @@ impl ChangeTableSession {
             ..self.log.point_at(newest).await?
         };
         let window = ChangeWindow::new(&self.tables, after.lsn, until.clone(), follower.max_bytes);
-        let suspicions = self.suspect_new_tables(after).into_iter().map(Box::new);
+        let suspicions = [
+            self.suspect_lost_tables(after),
+            self.suspect_new_tables(after),
+        ];
+        let suspicions = suspicions.into_iter().flatten().map(Box::new);
         let preface = Batch {
             changes: suspicions.map(Change::Suspicion).collect(),
             findings: self.tables_no_longer_read(after),

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use super::resume_point::ReadTable;
 use super::{CaptureInstance, ChangeTableSession, ResumePoint, findings};
-use crate::model::TableKind;
 use crate::model::finding::Finding;
+use crate::model::{TableKind, TableName};
 use crate::source::changes::Suspicion;
 
 /// The number of tables that are remembered after they have stopped being captured.
@@ -18,12 +18,7 @@ impl ChangeTableSession {
     /// Returns the tables of a position that follows `point`: the current outboxes, and those that the
     /// settings would select if they were still captured.
     pub(super) fn tables_after(&self, point: &ResumePoint) -> Arc<[ReadTable]> {
-        let selection = &self.source.options.tables;
-        let is_selected = |read: &&ReadTable| {
-            let kind = read.name.as_ref().map(|name| selection.kind_by_name(name));
-            kind.is_some_and(|kind| !matches!(kind, Ok(TableKind::Foreign)))
-        };
-        let absent = self.missing_tables(point).filter(is_selected);
+        let absent = self.absent_tables(point);
         let absent = absent.take(MAX_ABSENT).map(|read| ReadTable {
             is_absent: true,
             ..read.clone()
@@ -39,6 +34,20 @@ impl ChangeTableSession {
         let names = missing.filter_map(|read| read.name.as_ref());
         let warn = |name| findings::table_no_longer_read(&self.source.connector, name);
         names.map(warn).collect()
+    }
+
+    /// Asks for an audit of each outbox that has stopped being captured after `point`. Its unread changes
+    /// have gone with its change table.
+    pub(super) fn suspect_lost_tables(&self, point: &ResumePoint) -> Vec<Suspicion> {
+        let lost = self.absent_tables(point).filter(|read| !read.is_absent);
+        let suspect = |table: TableName| Suspicion {
+            cause: format!("{table} was dropped or stopped being captured"),
+            since: point.since,
+            table: Some(table),
+        };
+        lost.filter_map(|read| read.name.clone())
+            .map(suspect)
+            .collect()
     }
 
     /// Asks for an audit of each outbox that a pattern has found after `point`, if its earlier rows
@@ -64,6 +73,15 @@ impl ChangeTableSession {
             table: instance.table.clone(),
         };
         self.tables.oldest().filter(is_new).map(suspect).collect()
+    }
+
+    /// Returns the missing tables that the settings still select.
+    fn absent_tables<'p>(&self, point: &'p ResumePoint) -> impl Iterator<Item = &'p ReadTable> {
+        let selection = &self.source.options.tables;
+        self.missing_tables(point).filter(|read| {
+            let kind = read.name.as_ref().map(|name| selection.kind_by_name(name));
+            kind.is_some_and(|kind| !matches!(kind, Ok(TableKind::Foreign)))
+        })
     }
 
     /// Returns the tables of `point` whose ID and name no current outbox has.
