@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{
     ContextHeaders, DeliveryOptions, Heartbeat, Http, Log, OffsetStore, OnFatal, PoisonPolicy,
 };
-use crate::model::{GapAuditOptions, AvroConverter, AvroConverters, SubmittedConfig};
+use crate::model::{AvroConverter, AvroConverters, GapAuditOptions, SubmittedConfig};
 use crate::sink::{SinkDriver, TransactionOptions};
 use crate::spelling::Spelling;
 use crate::{convert, router};

@@ -7,9 +7,7 @@ use std::ops::{Deref, DerefMut};
 use std::time::{Duration, SystemTime};
 
 use super::{ChangeTables, Settings};
-use crate::model::{
-    DatabaseKind, MappingOptions, Predicate, SourceKind, TableName,
-};
+use crate::model::{DatabaseKind, MappingOptions, Predicate, SourceKind, TableName};
 use crate::source::cosmos::CosmosSource;
 use crate::source::mysql::binlog::columns::ColumnNames;
 use crate::source::mysql::binlog::source::BinlogStart;

@@ -14,7 +14,8 @@ use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    Failure, Guarantee, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps,
+    Failure, Guarantee, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    StoredGaps,
 };
 
 /// The operations of one source. A provided method stands for a feature that the source lacks.

@@ -20,7 +20,8 @@ use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    self, Failure, Guarantee, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps,
+    self, Failure, Guarantee, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    StoredGaps,
 };
 
 pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);

@@ -159,7 +159,11 @@ impl AuditArgs {
     }
 
     /// Fails unless every open gap is proven, because a gap can contain events that have no row.
-    async fn check_open_gaps(&self, config: &Connector, stored: StoredGaps<'_>) -> anyhow::Result<Exit> {
+    async fn check_open_gaps(
+        &self,
+        config: &Connector,
+        stored: StoredGaps<'_>,
+    ) -> anyhow::Result<Exit> {
         let gaps = stored.list().await?;
         let mut exit = Exit::Clean;
         for gap in &gaps.open {

@@ -2,9 +2,7 @@
 
 use std::time::Duration;
 
-use super::{
-    ConfigReader, cleanup, cosmos, documents, mapping, mysql, polling, source, sqlserver,
-};
+use super::{ConfigReader, cleanup, cosmos, documents, mapping, mysql, polling, source, sqlserver};
 use crate::config::{
     BinlogSettings, ChangeTables, Connector, CosmosSettings, MySqlSettings, Polling,
     PostgresSettings, Settings, SqlServerSettings,

@@ -8,7 +8,6 @@ mod rows;
 
 use std::collections::HashSet;
 
-use crate::relay::ledger::{Backfill, BackfillState, Gap};
 use super::findings::NewOutboxes;
 use super::gaps::{Gaps, Stored};
 use crate::config::PostgresSettings;
@@ -16,6 +15,7 @@ use crate::model::{ErrorChain, RelationId, TableName, list_names};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::DeliveryHealth;
 use crate::relay::error::Failure;
+use crate::relay::ledger::{Backfill, BackfillState, Gap};
 use crate::relay::stop::Stop;
 use crate::source::postgres::{
     OutboxFacts, Server, SlotReader, SlotSession, SourceError, StreamFacts,

@@ -1,8 +1,8 @@
 //! The state of an `outboxd skip` request.
 
-use crate::relay::ledger::{Skipped};
 use crate::model::{Lsn, Xid};
 use crate::relay::error::SkipError;
+use crate::relay::ledger::Skipped;
 
 /// A request to permanently skip an event or transaction, using the values from its error message.
 #[derive(Debug, Clone, PartialEq, Eq)]

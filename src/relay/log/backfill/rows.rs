@@ -1,14 +1,14 @@
 //! Sends the rows of newly published outboxes, with a producer of their own.
 
-use crate::relay::ledger::{Gap};
 use super::Backfiller;
 use crate::model::{UnsentReason, Xid, quantity, shell_word};
 use crate::relay::delivery::{BrokerWait, DeliveryHealth, Producer};
 use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::event::{EventSender, translation};
+use crate::relay::ledger::Gap;
 use crate::relay::log::first_start::COUNT_LIMIT;
-use crate::relay::log::gaps::{Stored};
+use crate::relay::log::gaps::Stored;
 use crate::relay::log::row_order::RowOrder;
 use crate::relay::recovery_command;
 use crate::source::postgres::{
