@@ -97,7 +97,7 @@ impl SourceDriver for ChangeDriver<'_> {
     }
 
     async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure> {
-        relay::run::run_changes(self.0, context, mode).await
+        Box::pin(relay::run::run_changes(self.0, context, mode)).await
     }
 
     async fn check(&self, _: &dyn Output) -> (Vec<Finding>, Vec<String>) {

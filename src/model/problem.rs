@@ -75,8 +75,8 @@ causes! {
     /// SQL Server's change tables do not continue from the position: changes expired or were not
     /// captured, or the table or the database was replaced.
     ChangesExpired: "changes_expired", Page, Some("change-tables");
-    /// MySQL's binlog does not continue from the connector's position: it was purged or reset, or
-    /// belongs to another server.
+    /// MySQL's binlog does not continue from the connector's position: it was purged, damaged or
+    /// reset, or belongs to another server.
     BinlogGap: "binlog_gap", Page, Some("binlog-gap");
     /// MySQL's binlog has a transaction whose events cannot be read.
     BinlogStopped: "binlog_stopped", Page, Some("binlog-stops");

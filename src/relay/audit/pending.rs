@@ -8,10 +8,11 @@ use tokio::time::sleep;
 use super::ledger::Ledger;
 use super::proof::Digest;
 use super::rows::id_column;
+use super::verdict::Assumptions;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::convert;
-use crate::model::{ErrorChain, Lsn};
+use crate::model::{ErrorChain, Lsn, scale_interval};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::changes::PositionSnapshot;
 use crate::relay::error::Failure;
@@ -25,6 +26,8 @@ use crate::source::table::StoredRow;
 
 /// The time that an active slot is given to catch up, which makes a copy unnecessary.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
+/// The time that a capture job is given to reach the rows that have been read. It runs every 5 to 20 s.
+const CAPTURE_TIME: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The connector's position, taken after the rows are read and before the topics are.
@@ -99,12 +102,21 @@ impl<'c> Bookmark<'c> {
         self,
         rows: &mut Replay,
         ledger: &mut Ledger,
+        assumptions: &Assumptions,
     ) -> Result<(), Failure> {
         match self {
             _ if ledger.absent_count() == 0 => Ok(()),
             Self::Passed | Self::Unknown => Ok(()),
             Self::Slot(config, slot, end) => Box::pin(read_slot(config, *slot, end, ledger)).await,
-            Self::Changes(snapshot) => Box::pin(read_changes(*snapshot, rows, ledger)).await,
+            Self::Changes(snapshot) => {
+                Box::pin(read_changes(
+                    *snapshot,
+                    rows,
+                    ledger,
+                    assumptions.waits_for_capture,
+                ))
+                .await
+            }
         }
     }
 }
@@ -140,7 +152,12 @@ async fn read_changes(
     snapshot: PositionSnapshot<'_>,
     rows: &mut Replay,
     ledger: &mut Ledger,
+    waits_for_capture: bool,
 ) -> Result<(), Failure> {
+    if waits_for_capture && snapshot.is_captured_late().await? {
+        sleep(scale_interval(CAPTURE_TIME)).await;
+    }
+
     let mut captured = Vec::new();
     let on_event = |id: &[u8], is_pending| {
         let id = IdHash::new(id);
@@ -149,7 +166,8 @@ async fn read_changes(
             ledger.add_pending(id, None);
         }
     };
-    let Some(captured_from) = snapshot.for_each_event(on_event).await? else {
+    let boundary = snapshot.for_each_event(on_event).await?;
+    let Some(captured_from) = boundary.filter(|_| !waits_for_capture) else {
         return Ok(());
     };
     let captured_from = captured_from.duration_since(SystemTime::UNIX_EPOCH);

@@ -120,7 +120,9 @@ impl Search {
             Err(error) if assumptions.tolerates_unreadable && !error.class().is_transient() => {
                 self.reader = None;
                 self.read_failure = Some(ErrorChain(&error).to_string());
-                bookmark.mark_pending(rows, &mut ledger).await?;
+                bookmark
+                    .mark_pending(rows, &mut ledger, assumptions)
+                    .await?;
                 return Ok(ledger);
             }
             result => result?,
@@ -132,7 +134,9 @@ impl Search {
             last: None,
         };
         ledger = self.read(config, ledger, window(since, None)).await?;
-        bookmark.mark_pending(rows, &mut ledger).await?;
+        bookmark
+            .mark_pending(rows, &mut ledger, assumptions)
+            .await?;
         if self.is_exhausted() {
             // The absence of a record then means nothing.
             (self.reader, self.omission) = (None, Some(Omission::TopicBytes));

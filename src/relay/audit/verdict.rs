@@ -96,6 +96,8 @@ pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) unsent_checksum: Option<u64>,
     /// Whether to continue without the topics if they cannot be read, other than temporarily.
     pub(in crate::relay) tolerates_unreadable: bool,
+    /// Whether to wait for a log that receives changes late, instead of judging rows by their time.
+    pub(in crate::relay) waits_for_capture: bool,
     /// The limits, if any. The caller has applied them to the selection of rows.
     pub(in crate::relay) limits: Option<Limits>,
     /// Whether to omit a search that could prove rows, but could not show any to be missing.

@@ -89,14 +89,15 @@ impl ChangeLedger {
         self.0.state.lock().is_reading
     }
 
-    /// Applies an audit's change, and waits until the read loop has stored it.
+    /// Applies an audit's change, and gives the read loop some time to store it. Otherwise that happens
+    /// before the position next moves.
     pub(in crate::relay) async fn update<T>(
         &self,
         change: impl FnOnce(&mut GapLedger) -> T,
     ) -> Result<T, Failure> {
-        let unstored = || Failure::NotYet("the gaps cannot be stored at present".to_owned());
         if !self.is_reading() {
-            return Err(unstored());
+            let message = "the gaps cannot be stored at present";
+            return Err(Failure::NotYet(message.to_owned()));
         }
 
         let result = self.change(|record| change(&mut record.gaps));
@@ -104,7 +105,7 @@ impl ChangeLedger {
         let mut changes = self.0.changes.subscribe();
         let wait = changes.wait_for(|()| is_stored() || !self.is_reading());
         let _ = timeout(STORE_TIMEOUT, wait).await;
-        is_stored().then_some(result).ok_or_else(unstored)
+        Ok(result)
     }
 
     /// Changes the record in memory, and reports the gaps that this opens.

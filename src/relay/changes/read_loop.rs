@@ -143,10 +143,12 @@ impl ChangeReadLoop<'_, '_> {
         self.recorder.collect(self.progress)
     }
 
-    /// Makes the verdict say so while the connector has no outbox.
+    /// Makes the verdict say so while the connector has no outbox, and lets the position move once it has.
     fn report_outbox(&mut self) {
         let has_outbox = self.session.has_outbox();
         if self.has_outbox.replace(has_outbox) != Some(has_outbox) {
+            self.ledger
+                .change(|record| record.holds_position &= !has_outbox);
             let detail = "No outbox table is visible. One that is created is read from its first row; if it \
                           exists, correct table.include.list or the privileges, which `outboxd check` verifies.";
             self.status

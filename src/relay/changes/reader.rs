@@ -113,9 +113,9 @@ impl<'c> Relay<'c> for ChangeReader<'c> {
             start = end;
         }
         let progress = self.progress.get_or_insert_with(|| Progress::new(start));
+        let delivery = self.producer.open(&config.delivery, status).await?;
         let follow = session.follow(progress.read(), config.delivery.max_read_bytes());
         status.alive_during(follow).await?;
-        let delivery = self.producer.open(&config.delivery, status).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }

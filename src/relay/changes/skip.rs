@@ -124,6 +124,14 @@ impl ChangeSkip {
             return false;
         };
 
+        if self
+            .gap
+            .as_ref()
+            .is_some_and(|gap| ledger.gaps().all().any(|open| open.id == gap.id))
+        {
+            return true;
+        }
+
         let gap = ledger.change(|record| record.on_obstacle(stretch));
         if self.gap.replace(gap).is_none() {
             record_skip(status, stretch, &self.reason);

@@ -41,6 +41,11 @@ impl<'c> PositionSnapshot<'c> {
         }))
     }
 
+    /// Returns whether the log receives changes some time after their commit.
+    pub(in crate::relay) async fn is_captured_late(&self) -> Result<bool, Failure> {
+        Ok(self.session.capture_boundary().await?.is_some())
+    }
+
     /// Invokes the callback with the ID of each pending event, and `true`.
     ///
     /// If the log has a [capture boundary](ChangeSession::capture_boundary), this returns it, and

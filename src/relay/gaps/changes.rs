@@ -22,7 +22,7 @@ use crate::relay::error::Failure;
 use crate::relay::ledger::{AuditResult, BackfillState, Gap, Skipped, replace_gap, routing_hash};
 use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
 use crate::source::changes::{ChangeSource, Deletions, StoredTables};
-use crate::source::table::RowCondition;
+use crate::source::table::{RowCondition, RowSelection};
 
 /// The interval at which the ledger is checked for open gaps.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -84,8 +84,17 @@ async fn audit_rows(
     };
     rows.tables.retain(|_| omitted_rows.is_none());
 
+    let mut with_rows = Vec::new();
+    for SelectedRows { table, .. } in rows.tables.iter().filter(|_| gap.is_precaution()) {
+        if rows.reader.count(table, &RowSelection::default()).await? > 0 {
+            with_rows.push(table.name().clone());
+        }
+    }
+
     let assumptions = Assumptions {
         tolerates_unreadable: true,
+        // A row that was never captured must not pass for a pending one.
+        waits_for_capture: true,
         limits,
         seeks_only_losses: limits.is_some() && gap.is_tentative,
         ..Assumptions::default()
@@ -100,7 +109,13 @@ async fn audit_rows(
     }
     let is_seen = |(deletions, _): &(Deletions, _)| *deletions == Deletions::Seen;
     result.is_doubt_unfounded = are_rows_sent && !deletions.iter().any(is_seen);
-    result.doubt = find_doubt(gap, &deletions, result.audit.row_count > 0);
+    result.doubt = find_doubt(gap, &deletions, &with_rows);
+
+    // The outbox with the missing events may no longer be listed.
+    if !gap.is_tentative && gap.is_rerouted(routing(config)) {
+        let reason = "the table lists or the routing have changed since the gap opened";
+        result.doubt.get_or_insert_with(|| reason.to_owned());
+    }
     Ok(result)
 }
 
@@ -145,15 +160,15 @@ async fn find_excess(
     Ok((count > limits.rows as u64).then_some(Omission::Memory))
 }
 
-/// Returns a reason if the gap may contain events that have no row. `has_rows` says whether the audit
-/// has found any row of its period.
-fn find_doubt(gap: &Gap, tables: &[(Deletions, TableName)], has_rows: bool) -> Option<String> {
+/// Returns a reason if the gap may contain events that have no row. If no bypass was observed, the
+/// tables `with_rows` are assumed to keep their recent ones.
+fn find_doubt(
+    gap: &Gap,
+    tables: &[(Deletions, TableName)],
+    with_rows: &[TableName],
+) -> Option<String> {
     if tables.len() < gap.tables.len().max(1) {
         return Some("its outbox table no longer exists under that name".to_owned());
-    }
-    // No bypass was observed, and the rows that could show one do not.
-    if gap.is_precaution() && has_rows {
-        return None;
     }
     // The server forgets deletions when it restarts.
     if let Some(result) = gap
@@ -165,6 +180,7 @@ fn find_doubt(gap: &Gap, tables: &[(Deletions, TableName)], has_rows: bool) -> O
     }
 
     tables.iter().find_map(|(deletions, table)| match deletions {
+        _ if gap.is_precaution() && with_rows.contains(table) => None,
         // A table that has kept its rows lately is assumed to have kept those before it was listed.
         Deletions::NoneSince(_) if gap.has_only_new_tables || gap.is_precaution() => None,
         Deletions::NoneSince(time) if gap.since.time >= Some(time.unix_micros() / 1000) => None,
@@ -267,7 +283,9 @@ impl AuditedLog for ChangeLogGaps {
 
     async fn add_unverified(&self, gap: &Gap, result: &AuditResult) -> Result<Gap, Failure> {
         let extend = self.ledger.update(|gaps| {
-            let period = gap.to_unverified(gaps.unverified.take(), result);
+            let mut period = gap.to_unverified(gaps.unverified.take(), result);
+            // A command that closes the earlier period must not close this one.
+            period.id = gap.id;
             gaps.unverified.insert(period).clone()
         });
         extend.await
@@ -313,9 +331,10 @@ mod tests {
             (&precaution, Deletions::Seen, true, true),
             (&precaution, unknown, false, false),
         ] {
-            let doubt = find_doubt(gap, &[(deletions.clone(), table.clone())], has_rows);
+            let with_rows = Vec::from_iter(has_rows.then(|| table.clone()));
+            let doubt = find_doubt(gap, &[(deletions.clone(), table.clone())], &with_rows);
             assert_eq!(doubt.is_none(), is_proven, "{gap:?} {deletions:?}");
         }
-        assert!(find_doubt(&purge, &[], true).is_some());
+        assert!(find_doubt(&purge, &[], &[]).is_some());
     }
 }

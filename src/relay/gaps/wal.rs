@@ -128,7 +128,13 @@ impl AuditedLog for WalGaps {
     }
 
     async fn audit(&self, gap: &Gap) -> Result<GapAudit, Failure> {
-        GapAudit::of_wal(&self.config, gap, Some(&self.gaps), &mut drop).await
+        Box::pin(GapAudit::of_wal(
+            &self.config,
+            gap,
+            Some(&self.gaps),
+            &mut drop,
+        ))
+        .await
     }
 
     async fn replace(&self, old: &Gap, new: Option<&Gap>) -> Result<bool, Failure> {

@@ -20,7 +20,7 @@ pub(in crate::relay::changes) struct Record {
     outboxes: KnownTables,
     /// Whether the connector has never had an outbox, and has therefore kept its first position. If a
     /// table's name is misspelt, the log then still has its events when the name is corrected.
-    pub(super) holds_position: bool,
+    pub(in crate::relay::changes) holds_position: bool,
 }
 
 /// The content of [`SideRecord::Closures`](crate::source::changes::SideRecord::Closures).
@@ -47,6 +47,7 @@ impl Record {
     pub(super) fn parse(text: &str) -> Self {
         serde_json::from_str(text).unwrap_or_else(|_| Self {
             gaps: GapLedger::damaged("the gaps beside the stored position were damaged"),
+            last_id: 1,
             ..Self::default()
         })
     }

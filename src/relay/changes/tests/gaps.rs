@@ -69,7 +69,10 @@ async fn running_connector_drops_a_closed_gap_and_restores_an_erased_one() {
         let log = &connector.log.state;
         wait_for(log, |log| log.records[&SideRecord::Ledger] != late_write).await;
     };
-    connector.run(TestRun::new(), script).await.unwrap();
+    connector
+        .run(TestRun::new(), Box::pin(script))
+        .await
+        .unwrap();
 
     connector.change(|log| drop(log.records.remove(&SideRecord::Closures)));
     let ledger = connector.gaps().await;
