@@ -34,6 +34,7 @@ mod upstream;
 pub(crate) use adopt::{Adoption, Handover, Rollback};
 pub(super) use connector::WalConnector;
 pub(crate) use coverage::streamed_tables;
+pub(crate) use holding_slot::has_unfinished_start;
 pub use peek::PeekedEvent;
 pub(crate) use peek::peek;
 pub(super) use peek::peek_copy;

@@ -6,10 +6,23 @@
 //!
 //! Only a session that has claimed the configured slot creates, moves or replaces the holding slot.
 
+use std::time::Duration;
+
+use tokio::time::sleep;
+
 use super::gaps::{FirstStartNote, Gaps, Stored};
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::{SlotFacts, SlotSession, SourceError, StreamFacts};
+
+/// The attempts to claim the slot at a shutdown: 5 seconds in total.
+const CLAIM_RETRIES: u32 = 50;
+const CLAIM_RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Returns whether the publication's comment says that a first start is unfinished.
+pub(crate) fn has_unfinished_start(stream: &StreamFacts, slot: &SlotName) -> bool {
+    Stored::from_facts(stream, slot).gaps.first_start.is_some()
+}
 
 /// What a connector knows about its holding slot, across attempts.
 pub(super) struct HoldingSlot<'c> {
@@ -66,7 +79,9 @@ impl<'c> HoldingSlot<'c> {
             stored.has_outbox |= own.has_outbox;
             stored.gap = stored.gap.or(own.gap);
         }
-        self.gaps.recall_first_start(&stored);
+        if self.note.as_ref() != Some(&stored) {
+            self.gaps.recall_first_start(&stored);
+        }
         self.note = Some(stored);
     }
 
@@ -85,7 +100,7 @@ impl<'c> HoldingSlot<'c> {
             return Ok(None);
         };
 
-        let note = match self.note.clone() {
+        let mut note = match self.note.clone() {
             Some(note) => note,
             None => {
                 // The connector was put on record before the holding slot was created.
@@ -96,6 +111,9 @@ impl<'c> HoldingSlot<'c> {
                     .await?
             }
         };
+        if has_outbox {
+            self.gaps.check_corrected_names(database, &mut note).await?;
+        }
         self.on_held(database, note, has_outbox).await?;
 
         // Earlier attempts may have sent rows that this process does not remember.
@@ -138,6 +156,13 @@ impl<'c> HoldingSlot<'c> {
 
         if self.note.as_ref().is_some_and(|note| note.gap.is_some()) {
             self.store(database).await?;
+            if self.can_store && self.gaps.has_unstored() {
+                let message = format!(
+                    "the comment of publication {} is locked",
+                    source.publication
+                );
+                return Err(SourceError::NotYet(message));
+            }
         }
         database.drop_slot(&self.name).await
     }
@@ -156,6 +181,31 @@ impl<'c> HoldingSlot<'c> {
         self.gaps.recall_first_start(&note);
         self.note = Some(note);
         self.store(database).await
+    }
+
+    /// Returns the note for [`Self::advance`], which a check that finds no outbox must follow.
+    pub(super) async fn observe_wait(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<FirstStartNote, SourceError> {
+        self.gaps.observe_wait(database).await
+    }
+
+    /// Moves the slot of a connector that has no outbox, and first records what that passes.
+    pub(super) async fn advance(
+        &mut self,
+        database: &dyn SlotSession,
+        note: FirstStartNote,
+        target: Lsn,
+    ) -> Result<(), SourceError> {
+        if self
+            .note
+            .as_ref()
+            .is_none_or(|own| own.is_outdated_by(&note))
+        {
+            self.on_held(database, note, false).await?;
+        }
+        database.advance_slot(&self.name, target).await
     }
 
     /// Extends the gap of a lost position, if there is one, to the new position.
@@ -217,6 +267,12 @@ impl<'c> HoldingSlot<'c> {
 
         let drop_slot = async {
             let database = self.gaps.servers().connect(source, None).await?;
+            // Another replica may be sending its snapshot. This one's last session ends within moments.
+            let mut retries = 0..CLAIM_RETRIES;
+            while let Err(error) = database.claim_slot(&source.slot).await {
+                retries.next().ok_or(error)?;
+                sleep(CLAIM_RETRY_DELAY).await;
+            }
             database.drop_slot(&self.name).await
         };
         match drop_slot.await {

@@ -126,6 +126,11 @@ impl<'c> TableWait<'c> {
         holding_slot.recall(&facts.stream);
 
         let awaited = AwaitedTable::find(&facts, &first_start, self.config);
+        if awaited.is_none() {
+            // The next preflight can fail early, if another replica has the claim.
+            self.status.set_awaited_table(None);
+        }
+
         let held = first_start
             .holding_slot
             .filter(|slot| !slot.is_lost() && facts.stream.publication.is_some())
@@ -148,6 +153,7 @@ impl<'c> TableWait<'c> {
             outcome => outcome?,
         }
 
+        let note = holding_slot.observe_wait(database).await?;
         if let Some(waiting) = self.check(database, holding_slot).await?
             && waiting.held < target.position
             && !holding_slot.has_had_outbox()
@@ -155,11 +161,12 @@ impl<'c> TableWait<'c> {
             && source.messages.is_none()
             && database.are_unused(&waiting.awaited.incomplete).await?
         {
-            let name = &holding_slot.name;
-            database.advance_slot(name, target.position).await?;
+            holding_slot
+                .advance(database, note, target.position)
+                .await?;
 
             // The server stops earlier if it has not flushed that much WAL.
-            let slot = database.slot_facts(name).await?;
+            let slot = database.slot_facts(&holding_slot.name).await?;
             let position = slot.and_then(|slot| slot.confirmed_flush_lsn);
             let position = position.unwrap_or_default();
             self.held = Some(Boundary { position, ..target });

@@ -147,7 +147,7 @@ fn table_that_is_created_while_the_connector_is_stopped_loses_no_event() {
         run.wait_until_ready().await;
         run.stop().await;
 
-        run.commit_each(&[event("a"), deleted("b")]).await;
+        run.commit_each(&[event("k"), deleted("k")]).await;
         run.start(0);
         run.finish().await;
         assert_eq!(run.stored("claims"), [0, 0, 1]);

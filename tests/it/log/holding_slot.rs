@@ -148,6 +148,33 @@ async fn missing_table_is_awaited_only_if_the_publication_will_have_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn deleted_event_that_a_misspelt_name_has_let_the_slot_pass_opens_a_gap() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    setup.set("snapshot.mode", "initial");
+    setup.set("publication.autocreate.mode", "all_tables");
+    setup.set("table.include.list", "public.outbx");
+    let mut outboxd = setup.spawn();
+    outboxd.wait_for_cause("table_awaited").await;
+
+    // An audit learns of deletions from the statistics, which a session reports when it ends.
+    let statements = insert_sql("outbox", "kept") + &insert_and_delete_sql("outbox", "deleted");
+    execute(&database.open_session().await, &statements).await;
+    eventually("the deletion is counted", async || {
+        let counted = "SELECT max(1)::text FROM pg_stat_user_tables WHERE n_tup_del = 1";
+        database.query_text(counted).await
+    })
+    .await;
+    wait_for_advance(&database, &database.name).await;
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+
+    setup.set("table.include.list", "public.outbox");
+    let outboxd = setup.start().await;
+    assert_eq!(keys_until(&database, "kept").await, ["kept"]);
+    outboxd.wait_for_cause("gap_open").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn registered_connectors_wait_for_a_table_and_for_a_column() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let worker = WorkerSetup::new(&database).start().await;
@@ -270,6 +297,10 @@ async fn lost_holding_slot_or_publication_opens_a_gap() {
             }
             Loss::Publication => database.execute(&format!("DROP PUBLICATION {name}")).await,
             Loss::Wal => exceed_wal_keep_size(&database).await,
+        }
+        if matches!(loss, Loss::Slot) {
+            setup.run_command("setup", &["--apply"]).assert_exit(0, &[]);
+            assert_eq!(slots(&database).await, None);
         }
         database.execute(&insert_sql("outbox", "kept")).await;
 

@@ -9,6 +9,7 @@ use postgres_protocol::escape::escape_literal;
 use super::statements::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
+use crate::relay::log::has_unfinished_start;
 use crate::source::postgres::{
     Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
 };
@@ -24,6 +25,10 @@ pub(super) async fn is_left_to_run(
 ) -> bool {
     if facts.stream.slot.is_some() {
         return false;
+    }
+    // If the holding slot is lost, `run` has to store a gap.
+    if has_unfinished_start(&facts.stream, &config.source.slot) {
+        return true;
     }
     let holding_slot = config.source.slot.holding();
     if !matches!(database.slot_facts(&holding_slot).await, Ok(None)) {

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::mark::mark_at;
 use super::{Gaps, Stored};
-use crate::model::Xid;
-use crate::relay::ledger::{Gap, Mark};
+use crate::model::{Xid, list_names};
+use crate::relay::ledger::{Backfill, BackfillState, Gap, Mark};
 use crate::source::postgres::{Fingerprint, SlotSession, SourceError, ignore_deferrable_error};
 
 /// The state of the database just before the holding slot was created.
@@ -21,6 +21,17 @@ pub(in crate::relay) struct FirstStartNote {
     pub(in crate::relay::log) has_outbox: bool,
     /// The gap for a lost position, until a new position ends it.
     pub(in crate::relay::log) gap: Option<u64>,
+    /// The [selection](crate::relay::ledger::selection_hash) that matched no outbox while the slot
+    /// followed the WAL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    advanced_with: Option<u32>,
+}
+
+impl FirstStartNote {
+    /// Returns whether a later note says more than that time has passed.
+    pub(in crate::relay::log) fn is_outdated_by(&self, later: &Self) -> bool {
+        self.fingerprint != later.fingerprint || self.advanced_with != later.advanced_with
+    }
 }
 
 impl Gaps {
@@ -35,6 +46,60 @@ impl Gaps {
             fingerprint: now.publication.map(|publication| publication.fingerprint),
             ..FirstStartNote::default()
         })
+    }
+
+    /// Returns the note for a holding slot that is about to follow the WAL.
+    pub(in crate::relay::log) async fn observe_wait(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<FirstStartNote, SourceError> {
+        let note = self.observe_first_start(database).await?;
+        Ok(FirstStartNote {
+            advanced_with: Some(self.tracker().settings.selection),
+            ..note
+        })
+    }
+
+    /// Opens a gap if the slot has followed the WAL while the settings missed the outboxes, as with a
+    /// misspelt name. The snapshot sends their rows, so the audit asks only whether any were deleted.
+    pub(in crate::relay::log) async fn check_corrected_names(
+        &self,
+        database: &dyn SlotSession,
+        note: &mut FirstStartNote,
+    ) -> Result<(), SourceError> {
+        let now = database.observe(self.source(), &[]).await?;
+        let mut tracker = self.tracker_for_change();
+        let earlier = note.advanced_with.take();
+        let is_corrected = earlier.is_some_and(|earlier| earlier != tracker.settings.selection);
+        if !is_corrected || !tracker.settings.wants_earlier_rows {
+            return Ok(());
+        }
+
+        let tables = Vec::from_iter(tracker.tables.iter().map(|(_, name)| name.to_string()));
+        let gap = Gap {
+            id: tracker.ledger.allocate_id(now.time),
+            cause: format!(
+                "{} may have had events before it was listed",
+                list_names(&tables)
+            ),
+            tables,
+            system: now.reads.system,
+            until_xid: now.next_xid.0,
+            is_tentative: true,
+            has_only_new_tables: true,
+            backfill: Some(Backfill {
+                xid: now.next_xid.0,
+                state: BackfillState::Sent,
+            }),
+            ..Gap::default()
+        };
+        tracker.ledger.put(gap);
+        Ok(())
+    }
+
+    /// Returns whether a gap is known only to this process.
+    pub(in crate::relay::log) fn has_unstored(&self) -> bool {
+        !self.tracker().ledger.unstored.is_empty()
     }
 
     /// Returns the note for a holding slot that exists without one, and needs this transaction.

@@ -3,6 +3,7 @@
 use postgres_protocol::escape::escape_literal;
 
 use super::gap::oids;
+use super::slot::AbortOnDrop;
 use super::snapshot::{SnapshotSession, copy_slot_sql};
 use crate::model::{Lsn, RelationId, SlotName, TableName, Xid};
 use crate::source::postgres::{Database, SlotFacts, SourceError, SourceOptions};
@@ -81,7 +82,12 @@ impl Database {
         let slot = escape_literal(slot.as_str());
         let sql =
             format!("SELECT pg_catalog.pg_replication_slot_advance({slot}::name, '{target}')");
-        self.execute("advancing the replication slot", &sql).await
+
+        // The statement keeps the slot active, so it must end with a stop.
+        let mut guard = AbortOnDrop(Some(self.session.abort_handle()));
+        let result = self.execute("advancing the replication slot", &sql).await;
+        guard.0 = None;
+        result
     }
 
     /// Ends this session's [claim](Self::claim_slot), however often it was made.

@@ -139,7 +139,7 @@ impl Database {
 
 /// A guard that aborts the session if a statement is cancelled. Otherwise the connection task would
 /// wait for the response and the server would keep running the statement.
-struct AbortOnDrop(Option<AbortHandle>);
+pub(super) struct AbortOnDrop(pub(super) Option<AbortHandle>);
 
 impl Drop for AbortOnDrop {
     fn drop(&mut self) {
