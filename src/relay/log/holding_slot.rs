@@ -13,7 +13,9 @@ use tokio::time::sleep;
 use super::gaps::{FirstStartNote, Gaps, Stored};
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, SlotName};
-use crate::source::postgres::{SlotFacts, SlotSession, SourceError, StreamFacts};
+use crate::source::postgres::{
+    SlotFacts, SlotSession, SourceError, StreamFacts, ignore_deferrable_error,
+};
 
 /// The attempts to claim the slot at a shutdown: 5 seconds in total.
 const CLAIM_RETRIES: u32 = 50;
@@ -154,14 +156,12 @@ impl<'c> HoldingSlot<'c> {
             self.note = Some(note);
         }
 
-        if self.note.as_ref().is_some_and(|note| note.gap.is_some()) {
-            self.store(database).await?;
-            if self.can_store && self.gaps.has_unstored() {
-                let message = format!(
-                    "the comment of publication {} is locked",
-                    source.publication
-                );
-                return Err(SourceError::NotYet(message));
+        let note = self.note.as_ref();
+        if self.can_store && note.is_some_and(|note| note.gap.is_some()) {
+            match self.gaps.store_first_start(database, note).await {
+                // The slot is the only other evidence of the loss, so it stays while the comment is locked.
+                Err(error) if error.class().is_transient() => return Err(error),
+                result => ignore_deferrable_error(result)?,
             }
         }
         database.drop_slot(&self.name).await
@@ -221,7 +221,7 @@ impl<'c> HoldingSlot<'c> {
             return Ok(());
         }
         let note = self.note.as_ref();
-        self.gaps.store_first_start(database, note).await
+        ignore_deferrable_error(self.gaps.store_first_start(database, note).await)
     }
 
     /// Creates the configured slot at the held position, which declares the snapshot complete.

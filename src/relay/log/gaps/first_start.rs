@@ -9,7 +9,7 @@ use super::mark::mark_at;
 use super::{Gaps, Stored};
 use crate::model::{Xid, list_names};
 use crate::relay::ledger::{Backfill, BackfillState, Gap, Mark};
-use crate::source::postgres::{Fingerprint, SlotSession, SourceError, ignore_deferrable_error};
+use crate::source::postgres::{Fingerprint, SlotSession, SourceError};
 
 /// The state of the database just before the holding slot was created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,11 +97,6 @@ impl Gaps {
         Ok(())
     }
 
-    /// Returns whether a gap is known only to this process.
-    pub(in crate::relay::log) fn has_unstored(&self) -> bool {
-        !self.tracker().ledger.unstored.is_empty()
-    }
-
     /// Returns the note for a holding slot that exists without one, and needs this transaction.
     pub(in crate::relay::log) async fn reconstruct_first_start(
         &self,
@@ -143,8 +138,7 @@ impl Gaps {
         self.tracker_for_change().forget_tables();
     }
 
-    /// Replaces or removes the note, and stores the gaps that are not stored yet. Does nothing if the
-    /// comment is locked.
+    /// Replaces or removes the note, and stores the gaps that are not stored yet.
     pub(in crate::relay::log) async fn store_first_start(
         &self,
         database: &dyn SlotSession,
@@ -156,12 +150,10 @@ impl Gaps {
             gaps.iter().for_each(|gap| stored.gaps.put(gap));
         };
 
-        let result = Stored::update(database, self.source(), change).await;
-        let result = result.map(|written| {
-            self.tracker_for_change().ledger.on_saved(written, &gaps);
-            self.publish();
-        });
-        ignore_deferrable_error(result)
+        let written = Stored::update(database, self.source(), change).await?;
+        self.tracker_for_change().ledger.on_saved(written, &gaps);
+        self.publish();
+        Ok(())
     }
 
     /// Opens a gap for a position that was lost after the time of this note, and returns its id.
