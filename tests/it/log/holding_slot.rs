@@ -66,9 +66,9 @@ async fn keys_until(database: &TestDatabase, last: &str) -> Vec<String> {
 
 /// Ends a snapshot at a row that cannot be sent, removes that row, and writes a deleted event.
 async fn interrupt_snapshot(database: &TestDatabase) -> Setup {
-    database
-        .execute("INSERT INTO outbox VALUES (gen_random_uuid(), 'not a topic', 'k', 'T', '{}')")
-        .await;
+    let session = database.open_session().await;
+    let rejected = "INSERT INTO outbox VALUES (gen_random_uuid(), 'not a topic', 'k', 'T', '{}')";
+    execute(&session, rejected).await;
     let mut setup = Setup::new(database);
     setup.set("snapshot.mode", "initial");
 
@@ -77,8 +77,8 @@ async fn interrupt_snapshot(database: &TestDatabase) -> Setup {
     assert_eq!(code, 3, "{output}");
     assert!(output.contains(&holding_slot), "{output}");
 
-    // An audit learns of deletions from the statistics, which a session reports when it ends.
-    let session = database.open_session().await;
+    // An audit compares the rows with the statistics, which a session reports when it ends. In tests,
+    // it does not wait long enough for those of an idle session.
     execute(&session, "DELETE FROM outbox").await;
     execute(&session, &insert_and_delete_sql("outbox", "deleted")).await;
     drop(session);
