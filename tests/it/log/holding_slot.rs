@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 
 use super::prerequisites::exceed_wal_keep_size;
 use crate::support::database::{OUTBOX_DDL, TestDatabase, execute};
+use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::worker::{WorkerSetup, example_connector};
@@ -171,7 +172,7 @@ async fn deleted_event_that_a_misspelt_name_has_let_the_slot_pass_opens_a_gap() 
     setup.set("table.include.list", "public.outbox");
     let outboxd = setup.start().await;
     assert_eq!(keys_until(&database, "kept").await, ["kept"]);
-    outboxd.wait_for_cause("gap_open").await;
+    wait_for_open_gap(&outboxd, "unknown").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -307,6 +308,7 @@ async fn lost_holding_slot_or_publication_opens_a_gap() {
         let outboxd = setup.start().await;
         assert_eq!(keys_until(&database, "kept").await, ["kept"]);
         outboxd.wait_for_problem("gap_open", &holding_slot).await;
+        wait_for_open_gap(&outboxd, "unknown").await;
         assert_eq!(slots(&database).await.as_ref(), Some(name));
     }
 }
