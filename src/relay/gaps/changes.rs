@@ -22,7 +22,7 @@ use crate::relay::error::Failure;
 use crate::relay::ledger::{AuditResult, BackfillState, Gap, Skipped, replace_gap, routing_hash};
 use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
 use crate::source::changes::{ChangeSource, Deletions, StoredTables};
-use crate::source::table::{RowCondition, RowSelection};
+use crate::source::table::RowCondition;
 
 /// The interval at which the ledger is checked for open gaps.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -71,7 +71,9 @@ async fn audit_rows(
 
     // The broker has acknowledged every row that still existed.
     let are_rows_sent = gap.has_backfill(BackfillState::Sent);
-    rows.tables.retain(|_| !are_rows_sent);
+    if are_rows_sent {
+        rows.tables.clear();
+    }
     for table in &mut rows.tables {
         let condition = written_since(table, gap.since.time);
         table.selection.conditions.extend(condition);
@@ -82,13 +84,8 @@ async fn audit_rows(
         Some(limits) => find_excess(&*catalog, &rows, limits).await?,
         None => None,
     };
-    rows.tables.retain(|_| omitted_rows.is_none());
-
-    let mut with_rows = Vec::new();
-    for SelectedRows { table, .. } in rows.tables.iter().filter(|_| gap.is_precaution()) {
-        if rows.reader.count(table, &RowSelection::default()).await? > 0 {
-            with_rows.push(table.name().clone());
-        }
+    if omitted_rows.is_some() {
+        rows.tables.clear();
     }
 
     let assumptions = Assumptions {
@@ -109,7 +106,7 @@ async fn audit_rows(
     }
     let is_seen = |(deletions, _): &(Deletions, _)| *deletions == Deletions::Seen;
     result.is_doubt_unfounded = are_rows_sent && !deletions.iter().any(is_seen);
-    result.doubt = find_doubt(gap, &deletions, &with_rows);
+    result.doubt = find_doubt(gap, &deletions);
 
     // The outbox with the missing events may no longer be listed.
     if !gap.is_tentative && gap.is_rerouted(routing(config)) {
@@ -160,13 +157,8 @@ async fn find_excess(
     Ok((count > limits.rows as u64).then_some(Omission::Memory))
 }
 
-/// Returns a reason if the gap may contain events that have no row. If no bypass was observed, the
-/// tables `with_rows` are assumed to keep their recent ones.
-fn find_doubt(
-    gap: &Gap,
-    tables: &[(Deletions, TableName)],
-    with_rows: &[TableName],
-) -> Option<String> {
+/// Returns a reason if the gap may contain events that have no row.
+fn find_doubt(gap: &Gap, tables: &[(Deletions, TableName)]) -> Option<String> {
     if tables.len() < gap.tables.len().max(1) {
         return Some("its outbox table no longer exists under that name".to_owned());
     }
@@ -179,10 +171,13 @@ fn find_doubt(
         return Some(result.summary.clone());
     }
 
+    // A new outbox owes only the rows that it has, like those of a first start. A suspicion about one
+    // names the table, and has no start.
+    let is_new_outbox = gap.has_only_new_tables
+        || gap.is_precaution() && !gap.tables.is_empty() && gap.since.time.is_none();
+
     tables.iter().find_map(|(deletions, table)| match deletions {
-        _ if gap.is_precaution() && with_rows.contains(table) => None,
-        // A table that has kept its rows lately is assumed to have kept those before it was listed.
-        Deletions::NoneSince(_) if gap.has_only_new_tables || gap.is_precaution() => None,
+        Deletions::NoneSince(_) if is_new_outbox => None,
         Deletions::NoneSince(time) if gap.since.time >= Some(time.unix_micros() / 1000) => None,
         Deletions::NoneSince(_) => Some(format!(
             "the server's record of deletions from {table} does not reach back to the start of the gap"
@@ -299,7 +294,7 @@ mod tests {
     use crate::relay::ledger::Mark;
 
     #[test]
-    fn only_a_record_of_deletions_that_covers_an_observed_gap_proves_it() {
+    fn only_a_record_of_deletions_that_covers_a_gap_proves_it() {
         let at = |seconds: i64| Timestamp::from_unix_micros(seconds * 1_000_000);
         let table = TableName {
             schema: "shop".to_owned(),
@@ -320,21 +315,22 @@ mod tests {
         };
         let unknown = Deletions::Unknown(String::new());
 
-        for (gap, deletions, has_rows, is_proven) in [
-            (&purge, Deletions::NoneSince(at(100)), false, true),
-            (&purge, Deletions::NoneSince(at(101)), true, false),
-            (&purge, Deletions::Seen, true, false),
-            (&purge, unknown.clone(), true, false),
-            (&restore, Deletions::NoneSince(at(0)), true, false),
-            (&new_outbox, Deletions::NoneSince(at(101)), false, true),
-            (&new_outbox, Deletions::Seen, true, false),
-            (&precaution, Deletions::Seen, true, true),
-            (&precaution, unknown, false, false),
+        for (gap, deletions, is_proven) in [
+            (&purge, Deletions::NoneSince(at(100)), true),
+            (&purge, Deletions::NoneSince(at(101)), false),
+            (&purge, Deletions::Seen, false),
+            (&purge, unknown.clone(), false),
+            (&restore, Deletions::NoneSince(at(0)), false),
+            (&new_outbox, Deletions::NoneSince(at(101)), true),
+            (&new_outbox, Deletions::Seen, false),
+            (&precaution, Deletions::NoneSince(at(100)), true),
+            (&precaution, Deletions::NoneSince(at(101)), false),
+            (&precaution, Deletions::Seen, false),
+            (&precaution, unknown, false),
         ] {
-            let with_rows = Vec::from_iter(has_rows.then(|| table.clone()));
-            let doubt = find_doubt(gap, &[(deletions.clone(), table.clone())], &with_rows);
+            let doubt = find_doubt(gap, &[(deletions.clone(), table.clone())]);
             assert_eq!(doubt.is_none(), is_proven, "{gap:?} {deletions:?}");
         }
-        assert!(find_doubt(&purge, &[], &[]).is_some());
+        assert!(find_doubt(&purge, &[]).is_some());
     }
 }
