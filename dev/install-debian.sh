@@ -137,14 +137,15 @@ unpack_packages() {
   shift
   update_package_lists
   mapfile -t libraries < <(apt-get "${APT_OPTIONS[@]}" --simulate install --no-install-recommends "$@" |
-    awk '$1 == "Inst" && $2 ~ /^lib/ && $2 !~ /^(libc6|libc-|libjs-|libperl)|-perl$/ { print $2 }')
+    awk '$1 == "Inst" && $2 ~ /^lib/ && $2 !~ /^(libc6|libc-(bin|dev|l10n)|libjs-|libperl)|-perl$/ { print $2 }')
   (cd "$folder" && apt-get "${APT_OPTIONS[@]}" -qq download "$@" "${libraries[@]}") || die "apt could not download $*"
   for archive in "$folder"/*.deb; do
     dpkg-deb -x "$archive" "$folder"
     rm "$archive"
   done
   mkdir "$folder/libraries"
-  find "$folder" -regex '.*/lib/[^/]*-linux-gnu/lib[^/]*\.so[^/]*' -exec mv -t "$folder/libraries" {} +
+  # libpulse looks for its private library at an absolute path.
+  find "$folder" -regex '.*/lib/[^/]*-linux-gnu/\(pulseaudio/\)?lib[^/]*\.so[^/]*' -exec mv -t "$folder/libraries" {} +
 }
 
 # write_launcher NAME WORD...: creates TOOLS/NAME, which runs this command with env.
