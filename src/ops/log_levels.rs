@@ -17,10 +17,12 @@ struct Filter {
     apply: Box<dyn Fn(EnvFilter) -> Result<(), reload::Error> + Send>,
 }
 
-/// Parses directives. The AMQP client stays silent: it logs each returned message, and the sink
-/// reports its errors.
+/// Parses directives. Two clients stay silent, because they log users' data: that of AMQP each
+/// returned message, and that of SQL Server each error with its values. outboxd reports their errors.
 pub(super) fn parse_filter(directives: &str) -> Result<EnvFilter, ParseError> {
-    Ok(EnvFilter::try_new(directives)?.add_directive("lapin=off".parse()?))
+    Ok(EnvFilter::try_new(directives)?
+        .add_directive("lapin=off".parse()?)
+        .add_directive("tiberius::tds::stream=off".parse()?))
 }
 
 /// Registers the initial directives and the reload handle.
