@@ -40,6 +40,7 @@ mod encoding;
 mod exchange;
 mod failure;
 pub(crate) mod frameworks;
+mod ignored;
 mod lease;
 mod leftovers;
 mod mark;
@@ -202,6 +203,7 @@ impl Table<'_> {
         let failure = state.failure(&pending);
         let mut settings = vec![pending];
         settings.extend(state.due(&clocks));
+        settings.push(state.ignored());
         match disposal {
             Disposal::Mark => {
                 settings.extend(state.mark_settings(&clocks));

@@ -16,8 +16,8 @@ const SUSPICIOUS_ATTEMPTS: i64 = 3;
 const USUAL_LIMITS: [i64; 3] = [3, 5, 10];
 
 /// A part of a predicate, with the reason for it.
-struct Condition {
-    sql: String,
+pub(super) struct Condition {
+    pub(super) sql: String,
     evidence: String,
 }
 
@@ -94,7 +94,7 @@ impl State<'_> {
     }
 
     /// Returns the conditions that leave out rows which the application has given up.
-    fn exclusions(&self) -> Vec<Condition> {
+    pub(super) fn exclusions(&self) -> Vec<Condition> {
         let table = self.table;
         let delivered = self.delivered_rows();
         let is_final_failure = |mark: &Mark<'_>| {

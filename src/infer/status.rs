@@ -188,6 +188,16 @@ impl<'t> Status<'t> {
         self.condition(self.with(Meaning::Delivered))
     }
 
+    /// Returns the condition for the values that are final, and for the sampled ones without a known
+    /// meaning, about which the user is asked or told.
+    pub(super) fn left_out_sql(&self) -> Option<String> {
+        self.condition(self.values.iter().filter(|value| match value.meaning {
+            Meaning::Failed | Meaning::Exhausted | Meaning::Withdrawn => true,
+            Meaning::Unknown => value.text.is_some() && !value.rows.is_empty(),
+            _ => false,
+        }))
+    }
+
     /// Returns the condition for rows whose value does not occur in the sample.
     pub(super) fn unsampled_sql(&self) -> Option<String> {
         let sampled = self.values.iter().filter(|value| !value.rows.is_empty());

@@ -45,3 +45,16 @@ fn claimed_row_can_be_given_up() {
         status NEW|SENDING|SENT, locked_at tz?, error text? / / status IN ('NEW', 'SENDING') AND error LIKE 'outboxd gave up:%'
     ");
 }
+
+#[test]
+fn only_states_that_are_left_out_on_purpose_are_ignored() {
+    assert_options(
+        &["pending", "ignored"],
+        "
+        status text / SENT; NEW; CANCELLED / status = 'NEW' / status = 'CANCELLED'
+        status NEW|SENT|FAILED / / status = 'NEW' / status = 'FAILED'
+        status text / SENT; NEW / status = 'NEW' / 1 = 0
+        sent bool / / sent = false / 1 = 0
+    ",
+    );
+}

@@ -56,7 +56,7 @@ fn each_choice_has_the_columns_of_one_worker() {
     let settings = Table::new(&survey, Dialect::SqlServer).poll_settings(Disposal::Mark);
     assert_eq!(settings[0].choices, ["[Sent] = 0", "[KafkaSent] = 0"]);
     assert_eq!(
-        settings[1].choices,
+        settings[2].choices,
         [
             "[Sent] = 1, [SentAt] = SYSDATETIMEOFFSET()",
             "[KafkaSent] = 1, [KafkaSentAt] = SYSDATETIMEOFFSET()"

@@ -1,0 +1,28 @@
+//! Records the rows that the pending condition leaves out on purpose.
+//!
+//! With that line in the file, a row in any other state is known to be waiting.
+
+use super::setting::Setting;
+use super::state::State;
+use crate::model::MappingOptions;
+
+impl State<'_> {
+    pub(super) fn ignored(&self) -> Setting {
+        let by_status = self
+            .status
+            .as_ref()
+            .and_then(|status| status.left_out_sql());
+        let excluded = self.exclusions().into_iter();
+        let excluded = excluded.map(|condition| format!("NOT ({})", condition.sql));
+        let conditions = Vec::from_iter(by_status.into_iter().chain(excluded));
+
+        let sql = if conditions.is_empty() {
+            "1 = 0".to_owned()
+        } else {
+            conditions.join(" OR ")
+        };
+        Setting::new(MappingOptions::IGNORED, sql).explain(
+            "The rows that are left out on purpose. Any other row that is neither pending, delivered nor dead makes `outboxd status` fail.",
+        )
+    }
+}
