@@ -19,7 +19,7 @@ use crate::source::poll::{
     Sharing, StrandedPage, TableMapping, interface,
 };
 use crate::source::table::{RowCondition, Table, TableReader};
-use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
+use crate::source::{DatabaseError, HeartbeatTarget, RowFailure, SourceOrigin};
 
 type Result<T> = std::result::Result<T, DatabaseError>;
 
@@ -291,6 +291,18 @@ pub trait PollSession: Send + Sync {
 /// One of the core's sessions, as a caller sees it.
 struct Session(Box<dyn interface::PollSession>);
 
+/// Repeats a write for up to a minute while one of its rows is locked. The released methods wait.
+async fn wait_for_locks<T, F: Future<Output = Result<T>>>(write: impl Fn() -> F) -> Result<T> {
+    for _ in 0..1200 {
+        match write().await {
+            Err(error) if error.row_failure() == Some(&RowFailure::Locked) => {}
+            result => return result,
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
+    write().await
+}
+
 /// Implements [`PollSession`] for [`Session`], given the methods that need no conversion.
 macro_rules! forward_session {
     (
@@ -316,6 +328,24 @@ macro_rules! forward_session {
                     tables: inspection.tables,
                     findings: convert(inspection.findings),
                 })
+            }
+
+            async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
+                wait_for_locks(|| self.0.mark_delivered(table, rows)).await
+            }
+
+            async fn record_rejection(
+                &self,
+                table: &TableMapping,
+                row: &RowHandle,
+                rejection: Rejection<'_>,
+            ) -> Result<Option<i32>> {
+                wait_for_locks(|| self.0.record_rejection(table, row, rejection)).await
+            }
+
+            async fn newest_marked_row(&self, table: &TableMapping) -> Result<Option<i64>> {
+                let mut rows = self.0.newest_rows(table).await?.into_iter();
+                Ok(rows.find(|row| row.looks_delivered).and_then(|row| row.position.parse().ok()))
             }
 
             async fn check_server(&self) -> Result<Vec<Finding>> {
@@ -352,12 +382,7 @@ forward_session! {
         async fn read(
             table: &TableMapping, share: &Share, cursor: &mut Cursor, request: ReadRequest<'_>
         ) -> Result<Batch>;
-        async fn mark_delivered(table: &TableMapping, rows: &[RowHandle]) -> Result<u64>;
-        async fn record_rejection(
-            table: &TableMapping, row: &RowHandle, rejection: Rejection<'_>
-        ) -> Result<Option<i32>>;
         async fn dead_keys(table: &TableMapping, limit: usize) -> Result<Vec<String>>;
-        async fn newest_marked_row(table: &TableMapping) -> Result<Option<i64>>;
         async fn purge(
             table: &TableMapping, after: Option<&RowId>, purge: Purge
         ) -> Result<PurgedPage>;

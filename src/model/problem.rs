@@ -124,6 +124,8 @@ causes! {
     InstanceFrozen: "instance_frozen", Page, Some("instance-frozen");
     /// The mapping does not say whether a polled row is pending.
     RowStateUnclear: "row_state_unclear", Page, Some("polling-behind");
+    /// The database cannot mark or evaluate a polled row, which holds back its key or its table.
+    RowFailed: "row_failed", Page, Some("dead-rows");
     /// The connector's file or one of its settings is invalid.
     InvalidConfiguration: "invalid_configuration", Page, None;
     /// The database does not meet a requirement. The reason gives the fix.
@@ -162,6 +164,8 @@ causes! {
     RowsRejected: "rows_rejected", Warn, Some("dead-rows");
     /// Polled rows are neither pending, delivered nor dead.
     RowsStranded: "rows_stranded", Warn, Some("dead-rows");
+    /// A new row of a polled table may look delivered, so no marked row is deleted.
+    DefaultMark: "default_mark", Warn, Some("polling-behind");
     /// One of several outbox tables is unusable. Delivery continues until the stream contains a row
     /// of it.
     TableAtRisk: "table_at_risk", Warn, Some("table-unusable");

@@ -102,6 +102,7 @@ impl ConnectorStatus {
             Cause::RowsDead => "dead rows",
             Cause::RowsRejected => "rows rejected",
             Cause::RowsStranded => "stranded rows",
+            Cause::DefaultMark => "default mark",
             Cause::TableAwaited => "waiting for its table",
             Cause::TableMissing => "table missing",
             Cause::HoldingSlotLeft => "events may be missing",

@@ -30,24 +30,38 @@ pub(crate) enum SelectorSyntaxError {
 /// An event whose value cannot be read, or does not suit a selector or its filters. The message
 /// never includes the value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub struct SelectorError {
-    selector: Box<Selector>,
-    cause: ValueProblem,
+pub struct SelectorError(Box<Unreadable>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Unreadable {
+    Selected(Selector, ValueProblem),
+    /// The database cannot compute the value, as this clause explains.
+    Computed(String),
 }
 
 impl SelectorError {
     /// Creates the error for a column whose value the source could not convert to text.
     pub(crate) fn inconvertible(column: &str, reason: &'static str) -> Self {
-        Self {
-            selector: Box::new(Selector::column("", column)),
-            cause: ValueProblem::Inconvertible(reason),
-        }
+        Selector::column("", column).error(ValueProblem::Inconvertible(reason))
+    }
+
+    /// Creates the error for an expression that fails in the database.
+    pub(crate) fn uncomputable(reason: String) -> Self {
+        Self(Box::new(Unreadable::Computed(reason)))
+    }
+
+    /// Returns whether a selector of this option has failed.
+    pub(crate) fn is_from(&self, option: &str) -> bool {
+        matches!(&*self.0, Unreadable::Selected(selector, _) if selector.option == option)
     }
 }
 
 impl fmt::Display for SelectorError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { selector, cause } = self;
+        let (selector, cause) = match &*self.0 {
+            Unreadable::Selected(selector, cause) => (selector, cause),
+            Unreadable::Computed(reason) => return f.write_str(reason),
+        };
         if !matches!(cause, ValueProblem::Inconvertible(_)) {
             write!(
                 f,
@@ -167,8 +181,7 @@ impl Selector {
     }
 
     pub(crate) fn error(&self, cause: impl Into<ValueProblem>) -> SelectorError {
-        let (selector, cause) = (Box::new(self.clone()), cause.into());
-        SelectorError { selector, cause }
+        SelectorError(Box::new(Unreadable::Selected(self.clone(), cause.into())))
     }
 }
 

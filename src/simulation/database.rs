@@ -8,10 +8,12 @@ mod table;
 mod wal;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::FutureExt;
 
+pub(super) use self::table::RowFault;
 use super::broker::OffsetRecord;
 use super::fault::Fault;
 use super::link::Network;
@@ -78,6 +80,9 @@ pub(super) trait Database {
 
     /// Records that the file names a slot that does not exist yet.
     fn on_slot_renamed(&self, _slot: &SlotName) {}
+
+    /// Makes statements fail for the row of an event, if the database is polled.
+    fn break_row(&self, _event: EventNumber, _fault: RowFault, _duration: Duration) {}
 
     /// Injects an incident, unless it can have no effect now.
     fn inject(&self, fault: Fault);

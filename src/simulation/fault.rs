@@ -71,6 +71,10 @@ faults! {
     RowUpdate: Incident,
     /// An operator makes a delivered row pending again.
     RowReset: Incident,
+    /// For a while, the database refuses to change a row, or another session has locked it.
+    RefusedWrite: Incident,
+    /// For a while, the database cannot compute a row's key, or a header of a poison row.
+    FailingExpression: Incident,
     /// The connector is deployed with the second table added to its list, or left out.
     NewTableList: Incident,
     NewSlotName: Incident,

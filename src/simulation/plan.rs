@@ -92,7 +92,9 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
 fn can_occur(fault: Fault, options: Options) -> bool {
     match fault {
         Fault::LostKafkaPosition | Fault::StaleKafkaPosition => options.sink == Sink::ExactlyOnce,
-        Fault::RowUpdate | Fault::RowReset => options.is_polled(),
+        Fault::RowUpdate | Fault::RowReset | Fault::RefusedWrite | Fault::FailingExpression => {
+            options.is_polled()
+        }
         Fault::StalePosition | Fault::LostPosition => !options.is_polled(),
         Fault::MissingBinding => options.sink == Sink::Queued && options.has_exchanges,
         Fault::Failover | Fault::NewSlotName => options.source == Source::Wal,
@@ -226,7 +228,7 @@ impl Plan {
                 // Most incidents come just after a transaction, while its events are in flight.
                 Kind::Incident => {
                     let max_count = match fault {
-                        Fault::RowUpdate | Fault::RowReset => 8,
+                        Fault::RowUpdate | Fault::RowReset | Fault::RefusedWrite => 8,
                         Fault::NewSlotName => 1,
                         _ => 3,
                     };

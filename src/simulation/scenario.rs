@@ -117,6 +117,9 @@ pub(super) fn harmless_faults(options: Options) -> Vec<Vec<Fault>> {
     if options.source == Source::Wal && options.replicas == 1 {
         groups.push(vec![LostQuery, LostResult, DelayedQuery, Disconnect]);
     }
+    if options.source == Source::Table(Instances::Single) {
+        groups.push(vec![RefusedWrite, FailingExpression]);
+    }
     groups.iter_mut().for_each(|group| group.push(LateCommit));
     groups
 }

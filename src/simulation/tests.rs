@@ -13,6 +13,7 @@ mod outages;
 mod pacing;
 mod poison;
 mod restarts;
+mod row_failures;
 mod script;
 mod shutdown;
 mod takeovers;

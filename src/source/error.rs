@@ -9,7 +9,21 @@ use crate::model::ErrorClass;
 pub struct DatabaseError {
     class: ErrorClass,
     kind: DatabaseErrorKind,
+    row_failure: Option<RowFailure>,
     cause: Box<dyn Error + Send + Sync>,
+}
+
+/// The way in which one row can have made a statement fail. Unlike the server's message, its text
+/// never quotes a value.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum RowFailure {
+    #[error("another session has locked it")]
+    Locked,
+    /// A constraint, a trigger or an expression has raised this error.
+    #[error("{0}")]
+    Refused(String),
+    #[error("it is still pending after it is marked")]
+    StillPending,
 }
 
 /// The kinds of error that the relay handles alike for every database.
@@ -26,8 +40,25 @@ pub(crate) enum DatabaseErrorKind {
 
 impl DatabaseError {
     pub(crate) fn new(class: ErrorClass, cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        let (kind, cause) = (DatabaseErrorKind::Other, cause.into());
-        Self { class, kind, cause }
+        Self {
+            class,
+            kind: DatabaseErrorKind::Other,
+            row_failure: None,
+            cause: cause.into(),
+        }
+    }
+
+    pub(crate) fn with_row_failure(self, row_failure: Option<RowFailure>) -> Self {
+        Self {
+            row_failure,
+            ..self
+        }
+    }
+
+    /// Returns the failure if a statement on other rows could succeed. The session is then still
+    /// usable, but an open transaction may have been aborted.
+    pub(crate) const fn row_failure(&self) -> Option<&RowFailure> {
+        self.row_failure.as_ref()
     }
 
     pub(crate) fn with_kind(self, kind: DatabaseErrorKind) -> Self {

@@ -24,7 +24,7 @@ mod waiting;
 
 #[doc(hidden)]
 pub use self::{error::DatabaseError, heartbeat::HeartbeatTarget, origin::SourceOrigin};
-pub(crate) use error::DatabaseErrorKind;
+pub(crate) use error::{DatabaseErrorKind, RowFailure};
 #[doc(hidden)]
 pub use mysql::binlog::parsers as binlog_parsers;
 pub(crate) use waiting::report_during;

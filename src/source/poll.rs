@@ -6,14 +6,17 @@
 
 mod batch;
 mod cursor;
+mod default_mark;
 mod digest;
 mod facts;
+mod failing_rows;
 pub(crate) mod findings;
 mod held;
 pub(crate) mod interface;
 mod listing;
 mod mapped;
 mod mapping;
+mod narrowing;
 pub(crate) mod numbered;
 mod options;
 pub(in crate::source) mod ordered;
@@ -32,8 +35,12 @@ pub use batch::{
     Batch, PolledRow, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, RowSet,
 };
 pub use cursor::Cursor;
+pub(in crate::source) use default_mark::DefaultRow;
+pub(crate) use default_mark::NewestRow;
 pub(crate) use digest::{RowDigest, RowHasher};
 pub use facts::{NumberSource, QueueFacts};
+pub(in crate::source) use failing_rows::KEY_OPTION;
+pub(crate) use failing_rows::{Evaluator, FailingRow, FailingRows};
 pub use held::HeldRows;
 pub use interface::RequestCharge;
 pub(in crate::source) use listing::Listing;
@@ -46,6 +53,7 @@ pub(in crate::source) use mapping::{
     ZoneBasis, fit_reason, state_columns,
 };
 pub use mapping::{EventColumns, TableMapping};
+pub(crate) use narrowing::Narrowing;
 pub use options::{Instances, Keep, OnRefusal, Polling, QueueColumns, QueueOptions};
 pub(crate) use peer::Peer;
 pub(crate) use problem::MappingProblem;

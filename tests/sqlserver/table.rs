@@ -19,6 +19,8 @@ pub struct Table {
     pub before_next_write: Option<fn(&mut Row)>,
     /// A trigger that runs on each updated row.
     pub update_trigger: Option<fn(&mut Row)>,
+    /// The `id` of a row whose update or deletion violates a constraint.
+    pub protected_id: Option<i64>,
     /// The number of schema changes, which stands for `modify_date`.
     pub(super) schema_version: i64,
     last_number: i64,
@@ -63,6 +65,7 @@ impl Table {
             partitions: 1,
             before_next_write: None,
             update_trigger: None,
+            protected_id: None,
             schema_version: 0,
             last_number: 0,
         }

@@ -9,7 +9,7 @@ use crate::driver::CommandError;
 use crate::driver::status::{Summary, UpgradeCheck, causes_of};
 use crate::model::Cause;
 use crate::model::finding::{Finding, Severity};
-use crate::model::quantity;
+use crate::model::{MappingOptions, quantity};
 use crate::relay::{BacklogReport, Failure, PolledOutboxes, TableGuard, diagnose_polled_tables};
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{Backlog, Instance, OpenTransaction, TableMapping};
@@ -108,10 +108,21 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
         let doubt = table.age_doubt().filter(|_| report.has_unknown_age(table));
         let problems = problems.iter().chain(doubt);
         status.problems.extend(problems.map(Finding::to_string));
-        let list = match table.should_send_any(&report.stranded, config.polling.instances) {
-            true => &mut status.problems,
-            false => &mut status.warnings,
-        };
+        let default_mark = table.default_mark_warning();
+        status
+            .causes
+            .extend(default_mark.as_ref().and_then(|warning| warning.cause));
+        status
+            .warnings
+            .extend(default_mark.as_ref().map(Finding::to_string));
+
+        let lists_ignored = config.common.is_set(MappingOptions::IGNORED);
+        let list =
+            if table.should_send_any(&report.stranded, config.polling.instances, lists_ignored) {
+                &mut status.problems
+            } else {
+                &mut status.warnings
+            };
         list.extend(report.stranded_findings.iter().map(Finding::to_string));
         let table_status = TableStatus::fetch(session, table, &report, config.polling).await?;
         let frozen = session.find_frozen_instance(table).await?;

@@ -29,6 +29,8 @@ pub(in crate::ops) struct TableBacklog {
     stranded_rows_partial: bool,
     /// The rows that this instance is retrying.
     rejected_rows: usize,
+    #[serde(skip)]
+    has_default_mark: bool,
     oldest_pending_seconds: f64,
     /// Whether this instance handles any part of the table.
     pub(in crate::ops) is_ours: bool,
@@ -64,6 +66,12 @@ impl TableBacklog {
                 "Rejected rows in {table}: {rejected}. They are retried, and may block their keys meanwhile."
             );
             add(Cause::RowsRejected, detail);
+        }
+        if self.has_default_mark {
+            let detail = format!(
+                "A new row of {table} may look delivered because of a default, so no marked row is deleted; run outboxd check FILE."
+            );
+            add(Cause::DefaultMark, detail);
         }
         if let Some(rows @ 1..) = self.stranded_rows {
             let bound = if self.stranded_rows_partial {
@@ -146,6 +154,10 @@ impl QueueMetrics {
     /// Adds the number of rows that are waiting for a retry to the recorded backlog.
     pub(crate) fn set_rejected_rows(&self, rows: usize) {
         self.backlog.lock().rejected_rows = rows;
+    }
+
+    pub(crate) fn set_default_mark(&self, has_default_mark: bool) {
+        self.backlog.lock().has_default_mark = has_default_mark;
     }
 
     /// Records the stranded rows. Their number is unknown if a partial search has found none.

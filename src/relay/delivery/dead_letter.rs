@@ -57,6 +57,10 @@ impl DeadLetter {
         }
     }
 
+    pub(crate) fn replace_value(&mut self, substitute: Option<Vec<u8>>) {
+        self.value = substitute.or(self.value.take());
+    }
+
     /// Adds headers with the event's origin and the reason for the failure.
     pub(crate) fn add_error_details(&mut self, lsn: Lsn, error: &EventError) {
         self.add_error_header("reason", &error.why.to_string());

@@ -3,12 +3,14 @@
 use crate::config::PoisonPolicy;
 use crate::model::TopicName;
 use crate::ops;
+use crate::relay::delivery::dead_letter::DeadLetter;
 use crate::relay::delivery::{Delivery, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, EventRejection, Failure};
 use crate::relay::event::registry::wait_for_schema;
 use crate::relay::event::trace::{report_invalid_context, start_span};
 use crate::relay::event::unsent::{self, SendFailure};
 use crate::relay::failpoint;
+use crate::router::SelectorError;
 use crate::translate::{Event, EventTranslator, Position};
 
 /// A sender that passes events from any source to the sink and handles rejected events.
@@ -70,9 +72,24 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                 Box::pin(self.wait_and_send(event, position, location)).await
             }
             Err(failure) => {
-                Box::pin(self.handle_rejection(event, position, location, failure)).await
+                Box::pin(self.handle_rejection(event, position, location, failure, None)).await
             }
         }
+    }
+
+    /// Like [`Self::send`], for a polled row with a value that the database could not compute. A dead
+    /// letter has `substitute` as its value, if there is one.
+    pub(crate) async fn reject(
+        &mut self,
+        event: &Event<'_>,
+        position: Position,
+        reason: String,
+        substitute: Option<Vec<u8>>,
+    ) -> Result<Sent, Failure> {
+        let why = EventRejection::Selector(SelectorError::uncomputable(reason));
+        let failure = SendFailure::Event(why);
+        self.handle_rejection(event, position, EventLocation::Table, failure, substitute)
+            .await
     }
 
     async fn wait_and_send(
@@ -111,7 +128,8 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                     self.translator.avro().resolve(*schema, response);
                 }
                 Err(failure) => {
-                    return (self.handle_rejection(event, position, location, failure)).await;
+                    let rejection = self.handle_rejection(event, position, location, failure, None);
+                    return rejection.await;
                 }
             }
         }
@@ -139,6 +157,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         position: Position,
         location: EventLocation,
         failure: SendFailure,
+        substitute: Option<Vec<u8>>,
     ) -> Result<Sent, Failure> {
         // No record refers to the span, so it is discarded.
         self.delivery.spans.next = None;
@@ -147,7 +166,10 @@ impl<M: WaitStrategy> EventSender<'_, M> {
             (Failure::Event(error), PoisonPolicy::DeadLetter(topic))
                 if error.is_caused_by_event() =>
             {
-                self.send_dead_letter(event, position, error, topic).await
+                let mut letter =
+                    unsent::build_dead_letter(self.translator, event, position, &error)?;
+                letter.replace_value(substitute);
+                self.send_dead_letter(letter, error, topic).await
             }
             (error, _) => Err(error),
         };
@@ -168,12 +190,10 @@ impl<M: WaitStrategy> EventSender<'_, M> {
     /// for the topic are dropped.
     async fn send_dead_letter(
         &mut self,
-        event: &Event<'_>,
-        position: Position,
+        mut dead_letter: DeadLetter,
         mut error: Box<EventError>,
         topic: &TopicName,
     ) -> Result<Sent, Failure> {
-        let mut dead_letter = unsent::build_dead_letter(self.translator, event, position, &error)?;
         let sent = loop {
             let headers = dead_letter.headers();
             let record = dead_letter.record(topic, &headers);

@@ -14,6 +14,7 @@ use crate::source::poll::{Backlog, StrandedRows, StrandedScan, TableMapping};
 
 /// The time for which a command searches a table for stranded rows.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
+const MAX_NAMED_ROWS: usize = 5;
 
 /// The undelivered rows of a table.
 pub(crate) struct BacklogReport {
@@ -23,6 +24,8 @@ pub(crate) struct BacklogReport {
     pub(crate) stranded: StrandedRows,
     /// The warnings about stranded rows, or that there may be some.
     pub(crate) stranded_findings: Vec<Finding>,
+    /// The rows that an expression fails for, and a default that keeps new rows from being sent.
+    unsendable: Vec<Finding>,
 }
 
 impl BacklogReport {
@@ -30,6 +33,17 @@ impl BacklogReport {
         session: &dyn PollSession,
         table: &TableMapping,
     ) -> Result<Self, Failure> {
+        let table = &mut table.clone();
+        if let Some(evaluator) = session.evaluator() {
+            table.sample_failing_rows(evaluator).await?;
+        }
+        let mut unsendable = describe_failing_rows(table);
+        if table.has_default_mark() {
+            let newest = session.newest_rows(table).await?;
+            let is_in_effect = newest.first().is_some_and(|row| row.was_never_pending);
+            unsendable.extend(is_in_effect.then(|| table.default_mark_in_effect()));
+        }
+
         let backlog = session.backlog(table).await?;
         let rejected = match backlog.pending {
             0 => 0,
@@ -51,6 +65,7 @@ impl BacklogReport {
             rejected,
             stranded: scan.rows,
             stranded_findings: found.into_iter().chain(failure).collect(),
+            unsendable,
         })
     }
 
@@ -71,15 +86,17 @@ impl BacklogReport {
             (self.rejected > 0).then_some(Cause::RowsRejected),
             (self.stranded.count > 0).then_some(Cause::RowsStranded),
         ];
-        causes.into_iter().flatten()
+        let unsendable = self.unsendable.iter().map(|finding| finding.cause);
+        causes.into_iter().chain(unsendable).flatten()
     }
 
-    /// Returns a warning for each reason why the rows need attention. None of them keeps `run` from
+    /// Returns a finding for each reason why the rows need attention. None of them keeps `run` from
     /// starting.
     pub(crate) fn problems(&self, table: &TableMapping, polling: &Polling) -> Vec<Finding> {
         let (name, backlog) = (table.name(), self.backlog);
         let blocked_note = blocked_note(polling.on_refusal);
-        let mut findings = Vec::from_iter(dead_rows_finding(table, backlog.dead, polling));
+        let mut findings = self.unsendable.clone();
+        findings.extend(dead_rows_finding(table, backlog.dead, polling));
         if self.rejected > 0 {
             findings.push(Finding::warning(
                 format!(
@@ -97,6 +114,14 @@ impl BacklogReport {
         }
         findings
     }
+}
+
+/// Names the first few rows for which an expression fails.
+fn describe_failing_rows(table: &TableMapping) -> Vec<Finding> {
+    let mut rows = Vec::from_iter(table.failing_rows().iter().map(|(_, row)| row));
+    rows.sort_by_key(|row| (row.event.len(), &row.event));
+    let rows = rows.into_iter().take(MAX_NAMED_ROWS);
+    rows.map(|row| row.to_finding(table)).collect()
 }
 
 const fn blocked_note(on_refusal: OnRefusal) -> &'static str {

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crate::model::{Cause, Problem, RelationId, scale_interval};
-use crate::source::poll::{RowHandle, RowId};
+use crate::source::poll::RowId;
 
 /// The pause between a trial that was withdrawn and the next.
 const TRIAL_INTERVAL: Duration = Duration::from_secs(5);
@@ -129,10 +129,14 @@ impl HeldTopics {
     }
 
     /// Releases the topics whose trial is among these delivered rows. Returns whether there was one.
-    pub(super) fn on_delivered(&mut self, table: RelationId, rows: &[RowHandle]) -> bool {
+    pub(super) fn on_delivered<'r>(
+        &mut self,
+        table: RelationId,
+        rows: impl Iterator<Item = &'r RowId> + Clone,
+    ) -> bool {
         let count = self.topics.len();
         self.topics.retain(|_, held| match &held.trial {
-            Trial::InFlight(id, trial) => *id != table || rows.iter().all(|row| row.id() != trial),
+            Trial::InFlight(id, trial) => *id != table || rows.clone().all(|row| row != trial),
             _ => true,
         });
         self.topics.len() < count
@@ -166,8 +170,8 @@ mod tests {
         assert!(topics.admit("full", "a", table, &first));
         assert!(!topics.admit("full", "a", table, &second));
         topics.on_caught_up(None);
-        assert!(!topics.on_delivered(table, &[RowHandle::new(second, 0)]));
+        assert!(!topics.on_delivered(table, [&second].into_iter()));
         assert_eq!(topics.reason(), reason);
-        assert!(topics.on_delivered(table, &[RowHandle::new(first, 0)]) && topics.is_empty());
+        assert!(topics.on_delivered(table, [&first].into_iter()) && topics.is_empty());
     }
 }

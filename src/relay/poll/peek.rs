@@ -25,11 +25,11 @@ pub(crate) async fn peek_pending_rows(
 ) -> Result<(), Failure> {
     let PolledOutboxes {
         session,
-        tables,
+        mut tables,
         mut translator,
         ..
     } = PolledOutboxes::open(config).await?;
-    for table in &tables {
+    for table in &mut tables {
         let id = table.relation().id;
         let (share, mut cursor) = (Share::unclaimed(id), Cursor::forward_only());
         let blocked_keys = match config.polling.on_refusal {
@@ -43,24 +43,33 @@ pub(crate) async fn peek_pending_rows(
                 blocked_keys: blocked_keys.iter().map(String::as_str).collect(),
                 ..ReadRequest::new(fetch_size.rows().min(PAGE_SIZE), &visited_rows)
             };
-            let Batch::Rows { mut rows, has_more } =
-                session.read(table, &share, &mut cursor, request).await?
-            else {
+            let batch = session.read(table, &share, &mut cursor, request).await;
+            let has_row_failed = batch
+                .as_ref()
+                .is_err_and(|error| error.row_failure().is_some());
+            if let Some(evaluator) = session.evaluator().filter(|_| has_row_failed)
+                && table.search_failing_rows(evaluator).await?
+            {
+                continue;
+            }
+            let Batch::Rows { mut rows, has_more } = batch? else {
                 break;
             };
+
             fetch_size.learn(rows.iter().map(|row| &row.values));
             let doubtful_row = table.cut_at_doubt(&mut rows);
             for row in &rows {
                 visited_rows.insert(row.id());
                 let event = event_from_row(id, &row.values)?;
                 let position = Position::outside_wal();
-                if let Some(record) = PeekedRecord::from_event(
-                    &mut translator,
-                    &event,
-                    position,
-                    EventLocation::Table,
-                )? && visit(record).is_break()
-                {
+                let record = match table.failing_rows().get(row.id()) {
+                    Some(failing) => Some(Err(failing.to_finding(table).to_string())),
+                    None => {
+                        let location = EventLocation::Table;
+                        PeekedRecord::from_event(&mut translator, &event, position, location)?
+                    }
+                };
+                if record.is_some_and(|record| visit(record).is_break()) {
                     return Ok(());
                 }
             }

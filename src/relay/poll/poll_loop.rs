@@ -15,6 +15,7 @@ use tokio::time::sleep_until;
 
 use super::first_delivery::FirstDelivery;
 use super::held_topics::HeldTopics;
+use super::refused_marks::RefusedMarks;
 use super::table::PolledTable;
 use super::table_guard::TableGuard;
 use super::tables::CatalogWatch;
@@ -179,7 +180,7 @@ impl PollLoop<'_, '_> {
             self.timers.reordering = clock::now() + REORDERING_DELAY;
         }
         let reports = [self.held_topics.reason(), self.catalog.problem()];
-        let tables = self.tables.iter().map(PolledTable::problem);
+        let tables = self.tables.iter().map(|table| table.problem(self.unmarked));
         let blockage = Problem::most_urgent(reports.into_iter().chain(tables));
         self.health.set_blockage(blockage);
         self.health.report(self.delivery.stall_reason());
@@ -190,9 +191,12 @@ impl PollLoop<'_, '_> {
         if clock::now() >= self.timers.claim {
             self.claim().await?;
         }
+        let has_read_every_row = |table: &PolledTable| {
+            table.has_read_every_row() && self.unmarked.refused(table.id()).is_none()
+        };
         if let Some(journal) = self.delivery.journal::<RowJournal>()
             && self.held_topics.is_empty()
-            && self.tables.iter().all(PolledTable::has_read_every_row)
+            && self.tables.iter().all(has_read_every_row)
         {
             journal.on_caught_up();
         }
@@ -235,6 +239,7 @@ impl PollLoop<'_, '_> {
             table.backoff.next() <= now
                 && self.fencing != Fencing::Pending
                 && table.is_readable()
+                && !(self.unmarked.refused(table.id())).is_some_and(RefusedMarks::is_full)
                 && self.delivery.capacity_for(table.fetch_size.rows()) > 0
                 && (!table.share.locks_rows() || !self.unmarked.has_rows(table.id()))
         };
@@ -279,7 +284,12 @@ impl PollLoop<'_, '_> {
         }
         let deadlines = self.tables.iter().flat_map(PolledTable::deadlines);
         let next_check = self.catalog.next_check(Activity::of(self.tables, started));
+        let refused = self
+            .tables
+            .iter()
+            .filter_map(|table| self.unmarked.refused(table.id()));
         let until = deadlines
+            .chain(refused.filter_map(RefusedMarks::next_retry))
             .chain([next_check, self.timers.claim])
             .filter(|at| *at > started)
             .fold(until, Instant::min);

@@ -7,7 +7,6 @@ use uuid::Uuid;
 use super::first_delivery::FirstDelivery;
 use super::held_topics::HeldTopics;
 use super::poll_loop::{LoopExit, Marking, PollLoop, Timers};
-use super::table::PolledTable;
 use super::table_guard::TableGuard;
 use super::tables::{CatalogWatch, InspectionContext, PolledTables};
 use crate::clock;
@@ -99,6 +98,8 @@ impl<'c> Publisher<'c> {
         }
         let stall_reason = delivery.stall_reason();
         let mut health = DeliveryHealth::start_stream(status, None, self.problem(stall_reason));
+        let initial_marking = Marking::new(self.config.polling.sharing());
+        let mut marking = initial_marking;
         loop {
             let poll_loop = PollLoop {
                 fencing: self.producer.fencing(),
@@ -117,7 +118,7 @@ impl<'c> Publisher<'c> {
                 status,
                 has_marked: &mut self.has_progressed,
                 first_delivery: &mut self.first_delivery,
-                marking: Marking::new(self.config.polling.sharing()),
+                marking: std::mem::replace(&mut marking, initial_marking),
                 timers: Timers::new(clock::now()),
             };
             match poll_loop.run().await {
@@ -125,7 +126,7 @@ impl<'c> Publisher<'c> {
                 Ok(LoopExit::TopicHeld) => {
                     let outcome = self.producer.withdraw().await;
                     self.on_producer_closed(outcome);
-                    self.mark_and_unlock(session).await?;
+                    marking = marking.after_withdrawal();
                     continue;
                 }
                 Ok(LoopExit::Claimed) => {
@@ -164,7 +165,8 @@ impl<'c> Publisher<'c> {
     /// Returns the problem that a new stream inherits.
     fn problem(&self, stall_reason: Option<Problem>) -> Option<Problem> {
         let reports = [stall_reason, self.held_topics.reason()];
-        let tables = self.tables.list.iter().map(PolledTable::problem);
+        let tables = self.tables.list.iter();
+        let tables = tables.map(|table| table.problem(&self.tables.unmarked));
         Problem::most_urgent(reports.into_iter().chain(tables))
     }
 
@@ -196,23 +198,6 @@ impl<'c> Publisher<'c> {
         let tables = self.tables.list.iter_mut();
         tables.for_each(|table| table.restart(now));
         Ok(())
-    }
-
-    /// Ends the transaction that holds row locks, if there is one, after marking its delivered rows.
-    async fn mark_and_unlock(&mut self, session: &dyn PollSession) -> Result<(), Failure> {
-        let PolledTables { list, unmarked, .. } = &mut self.tables;
-        if self.config.polling.instances != Instances::Any {
-            return Ok(());
-        }
-        for table in list {
-            let rows = unmarked.take_delivered(table.id());
-            unmarked.on_marked(table.id(), &rows);
-            self.held_topics.on_delivered(table.id(), &rows);
-            if !rows.is_empty() {
-                session.mark_delivered(&table.mapping, &rows).await?;
-            }
-        }
-        Ok(session.unlock_rows().await?)
     }
 
     /// Returns whether a statement failed, the session is still usable, and the tables have changed.

@@ -11,6 +11,7 @@ use crate::model::finding::{Finding, Severity};
 use crate::model::{ErrorClass, advice, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
+use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{Keep, Purge, PurgedPage, RowId, TableMapping};
 
@@ -67,20 +68,18 @@ impl Retention {
                 Some(_) => Purge::Count,
                 None => Purge::Delete,
             };
-            let PurgedPage { resume_after, rows } = match session
-                .purge(table, self.resume_after.as_ref(), purge)
-                .await
-            {
-                Err(error) if error.class() == ErrorClass::Fatal => {
-                    tracing::warn!(
-                        "Could not delete old rows from {}: {error}. Delivery is not affected.",
-                        table.name()
-                    );
-                    self.next_run = started + scale_interval(INTERVAL);
-                    return Ok(());
-                }
-                page => page?,
-            };
+            let PurgedPage { resume_after, rows } =
+                match self.purge_page(session, table, purge).await {
+                    Err(error) if error.class() == ErrorClass::Fatal => {
+                        tracing::warn!(
+                            "Could not delete old rows from {}: {error}. Delivery is not affected.",
+                            table.name()
+                        );
+                        self.next_run = started + scale_interval(INTERVAL);
+                        return Ok(());
+                    }
+                    page => page?,
+                };
             match &mut self.expired_count {
                 Some(expired_count) => *expired_count += rows,
                 None => metrics.record_deleted(rows),
@@ -92,6 +91,28 @@ impl Retention {
             }
         }
         Ok(())
+    }
+
+    /// Purges the next page. If one of its rows cannot be deleted, the pass continues after the page.
+    async fn purge_page(
+        &self,
+        session: &dyn PollSession,
+        table: &TableMapping,
+        purge: Purge,
+    ) -> Result<PurgedPage, DatabaseError> {
+        let after = self.resume_after.as_ref();
+        let page = session.purge(table, after, purge).await;
+        let failure = page.as_ref().err().and_then(DatabaseError::row_failure);
+        let Some(failure) = failure.filter(|_| purge == Purge::Delete) else {
+            return page;
+        };
+
+        tracing::warn!(
+            "Some old rows of {} are kept until the next cleanup, because one cannot be deleted: {failure}.",
+            table.name()
+        );
+        let skipped = session.purge(table, after, Purge::Count).await?;
+        Ok(PurgedPage { rows: 0, ..skipped })
     }
 
     /// Logs the result of a counting pass, which enables deletion. Returns whether rows were found.

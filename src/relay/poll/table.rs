@@ -1,5 +1,7 @@
 //! The state that an instance keeps for each polled table.
 
+mod failures;
+
 use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -9,26 +11,33 @@ use super::backoff::PollBackoff;
 use super::blocked::{BlockedRows, max_dead_keys};
 use super::change_log::ChangeLog;
 use super::doubts::{DefaultMark, StoppedRow};
+use super::marking::MarkOutcome;
+use super::refused_marks::{LOCK_GRACE_PERIOD, SentRow};
 use super::retention::Retention;
 use super::retry_scan::SLICE_ROWS;
 use super::stranded::{SearchBudget, StrandedWatch};
+use super::unmarked::UnmarkedRows;
 use crate::clock;
-use crate::config::{Instances, PollConfig, Polling};
+use crate::config::{Instances, OnRefusal, PoisonPolicy, PollConfig, Polling};
 use crate::convert;
 use crate::model::{Cause, Problem, RelationId, Timestamp, quantity, scale_interval};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
+use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, PolledRow, ReadRequest, Rejection, RowHandle, RowSet, Share,
-    TableMapping,
+    Backlog, Batch, Cursor, PolledRow, ReadRequest, RowHandle, RowSet, Share, TableMapping,
 };
 use crate::source::table::FetchSize;
+use failures::Hold;
 
 /// The interval between full rescans, which find rows that were fixed or committed very late.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time for which rows that were never tried postpone all retries.
 const MAX_RETRY_POSTPONEMENT: Duration = Duration::from_secs(30);
+/// The time for which a row in doubt can stop delivery without being reported. A due time that the
+/// application takes from its own clock can be slightly in the future.
+const DOUBT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
 pub(super) struct PolledTable {
     pub(super) mapping: Arc<TableMapping>,
@@ -52,6 +61,15 @@ pub(super) struct PolledTable {
     /// The description of another instance that holds rows but has stopped working.
     frozen_instance: Option<Problem>,
     stopped_row: StoppedRow,
+    locked_row: StoppedRow,
+    /// Set while a row whose key is unknown holds back the whole table.
+    hold: Option<Hold>,
+    /// Whether such a row does so, instead of being skipped or sent as a dead letter.
+    waits_for_unknown_keys: bool,
+    /// Whether the failing rows have been examined since the last read.
+    are_failures_current: bool,
+    /// Whether this process has marked any row of the table.
+    pub(super) has_marked: bool,
     default_mark: DefaultMark,
     retention: Retention,
     stranded: StrandedWatch,
@@ -83,7 +101,13 @@ impl PolledTable {
             has_reached_end: false,
             last_release: now,
             frozen_instance: None,
-            stopped_row: StoppedRow::default(),
+            stopped_row: StoppedRow::new(DOUBT_GRACE_PERIOD),
+            locked_row: StoppedRow::new(scale_interval(LOCK_GRACE_PERIOD)),
+            hold: None,
+            waits_for_unknown_keys: polling.on_refusal == OnRefusal::Hold
+                && matches!(config.common.poison, PoisonPolicy::Stop),
+            are_failures_current: false,
+            has_marked: false,
             default_mark: match polling.instances {
                 Instances::Single => DefaultMark::Unexamined,
                 Instances::Keys | Instances::Any => DefaultMark::Trusted,
@@ -108,6 +132,7 @@ impl PolledTable {
         if has_same_rows {
             (self.blocked, self.last_release) = (previous.blocked, previous.last_release);
             self.stopped_row = previous.stopped_row;
+            self.has_marked = previous.has_marked;
             (self.stranded, self.dead_log) = (previous.stranded, previous.dead_log);
             // Without the claim, another instance may have marked rows.
             let is_current = is_same_session || previous.default_mark == DefaultMark::InEffect;
@@ -136,6 +161,15 @@ impl PolledTable {
         Ok(columns.key_source.extract(value))
     }
 
+    /// Returns what must be kept of a row until it is marked.
+    pub(super) fn sent_row(&self, row: &PolledRow, key: Option<&str>) -> SentRow {
+        SentRow {
+            handle: row.handle.clone(),
+            key: key.map(Into::into),
+            event: self.mapping.event_id(row).into(),
+        }
+    }
+
     /// Returns the time at which a row was created, if the table records it.
     pub(super) fn created_at(&self, row: &PolledRow) -> Result<Option<Timestamp>, Failure> {
         let Some(created_index) = self.mapping.created() else {
@@ -150,12 +184,12 @@ impl PolledTable {
 
     /// Returns whether this instance may read rows now.
     pub(super) fn is_readable(&self) -> bool {
-        !self.share.is_empty() && self.surplus == 0 && !self.is_stale
+        !self.share.is_empty() && self.surplus == 0 && !self.is_stale && !self.is_held()
     }
 
     /// Returns whether this instance has nothing more to read for now.
     pub(super) fn has_nothing_to_read(&self) -> bool {
-        self.has_reached_end || self.share.is_empty()
+        self.has_reached_end || self.share.is_empty() || self.is_held()
     }
 
     /// Returns whether a read has reached the end since rows were last changed in flight, and no
@@ -165,13 +199,21 @@ impl PolledTable {
     }
 
     /// Returns why rows are delayed, if an operator must act.
-    pub(super) fn problem(&self) -> Option<Problem> {
-        let is_ours = |_: &Problem| !self.share.is_empty();
+    pub(super) fn problem(&self, unmarked: &UnmarkedRows) -> Option<Problem> {
+        let name = self.mapping.name();
+        let refused = unmarked.refused(self.id());
+        let own = Problem::most_urgent([
+            self.hold.as_ref().map(Hold::problem),
+            refused.and_then(|refused| refused.problem(name, clock::now())),
+            self.stopped_row.problem(),
+            self.locked_row.problem(),
+            self.default_mark.problem(&self.mapping),
+        ]);
+
         Problem::most_urgent([
             self.frozen_instance.clone(),
-            self.stopped_row.problem().filter(is_ours),
-            self.default_mark.problem(&self.mapping).filter(is_ours),
-            self.blocked.problem(self.mapping.name()),
+            own.filter(|_| !self.share.is_empty()),
+            self.blocked.problem(name),
         ])
     }
 
@@ -192,6 +234,7 @@ impl PolledTable {
         let times = [
             Some(self.next_sweep),
             self.blocked.next_retry(),
+            self.hold.as_ref().and_then(Hold::next_attempt),
             self.is_readable().then(|| self.backoff.next()),
             Some(self.retention.next_run()),
             Some(self.stranded.next_run()),
@@ -199,38 +242,57 @@ impl PolledTable {
         times.into_iter().flatten()
     }
 
-    /// Reads up to `limit` rows, and returns those to send.
+    /// Reads up to `limit` rows, and returns those to send. `unmarked` has the rows that have been sent,
+    /// and the keys that wait for a mark.
     pub(super) async fn read(
         &mut self,
         session: &dyn PollSession,
         limit: usize,
-        in_flight: &RowSet,
+        (in_flight, mut blocked_keys): (&RowSet, Vec<&str>),
         held_routes: Vec<&str>,
     ) -> Result<Vec<PolledRow>, Failure> {
+        if self.hold_for_other_share(session).await? {
+            return Ok(Vec::new());
+        }
+
+        let limit = self.limit_read(limit);
         let held = self.blocked.held(held_routes);
         // Such rows can be released at any time, and must not be overtaken then.
         if !held.is_empty() {
             self.cursor.rewind();
         }
+        blocked_keys.extend(self.blocked.keys());
         let request = ReadRequest {
-            limit: match self.blocked.is_retrying() {
-                // The rows after it would be discarded.
-                _ if self.stopped_row.is_reported() => 1,
-                true => limit.min(SLICE_ROWS),
-                false => limit,
-            },
+            limit,
             max_bytes: self.fetch_size.max_bytes(),
             in_flight,
             blocked_rows: self.blocked.rows().collect(),
-            blocked_keys: self.blocked.keys().collect(),
+            blocked_keys,
             held,
         };
+
         let started = clock::now();
-        let batch = session
-            .read(&self.mapping, &self.share, &mut self.cursor, request)
-            .await?;
+        let batch = session.read(&self.mapping, &self.share, &mut self.cursor, request);
+        let batch = batch.await;
+        let Some(batch) = self.isolate_failure(session, batch).await? else {
+            return Ok(Vec::new());
+        };
         self.metrics.record_read(clock::elapsed(started));
-        Ok(self.on_read(batch))
+        self.hold = None;
+
+        let rows = self.on_read(batch);
+        self.confirm_failures(session, rows).await
+    }
+
+    fn limit_read(&self, limit: usize) -> usize {
+        if self.stopped_row.is_reported() || self.hold.is_some() {
+            // The rows after the first would probably be discarded.
+            1
+        } else if self.blocked.is_retrying() || self.mapping.failing_rows().is_full() {
+            limit.min(SLICE_ROWS)
+        } else {
+            limit
+        }
     }
 
     /// Schedules the next read, and returns the rows to send.
@@ -250,6 +312,7 @@ impl PolledTable {
             self.on_rows_held();
         }
         self.stopped_row.on_read(doubtful_row, now);
+        self.locked_row.on_read(self.cursor.locked_row.take(), now);
         self.has_reached_end = !has_more && !is_stopped && !self.blocked.is_retrying();
         self.blocked.on_read(had_rows, has_more || is_stopped);
         let is_active = had_rows && !self.stopped_row.is_reported();
@@ -258,10 +321,14 @@ impl PolledTable {
         rows
     }
 
-    /// Records that these rows were delivered, and that marking `count` of them took this long.
-    pub(super) fn on_marked(&mut self, rows: &[RowHandle], count: u64, duration: Duration) {
-        let unmatched = (rows.len() as u64).saturating_sub(count);
-        self.metrics.record_marked(duration, unmatched);
+    /// Records that these rows have been marked, unless another session has changed them.
+    pub(super) fn on_marked(&mut self, rows: &[RowHandle], outcome: &MarkOutcome) {
+        let missing = (rows.len() as u64).saturating_sub(outcome.count);
+        self.is_stale |= missing > 0;
+        self.has_marked |= outcome.count > 0;
+
+        let unmatched = if outcome.was_repeated { 0 } else { missing };
+        self.metrics.record_marked(outcome.duration, unmatched);
         if unmatched > 0 {
             tracing::warn!(
                 "{} changed, marked or deleted by another session while in flight from {}. Any that are \
@@ -272,27 +339,13 @@ impl PolledTable {
         }
         rows.iter()
             .for_each(|row| self.blocked.on_delivered(row.id()));
-        self.is_stale |= unmatched > 0;
-    }
-
-    /// Records a rejection. Returns the row's attempt count, if it is tracked and the row is
-    /// unchanged.
-    pub(super) async fn record_rejection(
-        &mut self,
-        session: &dyn PollSession,
-        row: &RowHandle,
-        reason: &str,
-    ) -> Result<Option<i32>, Failure> {
-        self.cursor.expect_change(row.id());
-        let count = self.blocked.count_attempt(row.id());
-        let rejection = Rejection { reason, count };
-        Ok(session
-            .record_rejection(&self.mapping, row, rejection)
-            .await?)
     }
 
     /// Refreshes the backlog metrics, and returns the number of dead rows.
-    pub(super) async fn measure_backlog(&self, session: &dyn PollSession) -> Result<u64, Failure> {
+    pub(super) async fn measure_backlog(
+        &self,
+        session: &dyn PollSession,
+    ) -> Result<u64, DatabaseError> {
         let Backlog {
             pending,
             dead,
@@ -301,6 +354,8 @@ impl PolledTable {
         self.metrics
             .set_backlog(pending, dead, oldest, !self.share.is_empty());
         self.metrics.set_rejected_rows(self.blocked.count());
+        self.metrics
+            .set_default_mark(self.mapping.has_default_mark());
         Ok(dead)
     }
 
@@ -310,7 +365,11 @@ impl PolledTable {
         session: &dyn PollSession,
         polling: &Polling,
     ) -> Result<(), Failure> {
-        let dead = self.measure_backlog(session).await?;
+        let count = self.measure_backlog(session).await;
+        let Some(dead) = self.isolate_failure(session, count).await? else {
+            self.metrics.clear_backlog();
+            return Ok(());
+        };
         let finding = dead_rows_finding(&self.mapping, dead, polling);
         self.dead_log.report(self.mapping.name(), "dead", finding);
         if self.share.is_empty() {
@@ -341,10 +400,11 @@ impl PolledTable {
         &mut self,
         session: &dyn PollSession,
     ) -> Result<(), Failure> {
-        match self.share.is_empty() {
-            true => Ok(()),
-            false => self.default_mark.examine(session, &self.mapping).await,
+        if !self.share.is_empty() {
+            let result = self.default_mark.examine(session, &self.mapping).await;
+            self.outlast_refusal(session, result).await?;
         }
+        Ok(())
     }
 
     /// Continues the search for stranded rows and the deletion of expired ones, if they are due.
@@ -387,12 +447,19 @@ impl PolledTable {
             self.cursor.reset();
             (self.is_stale, is_released) = (false, true);
         }
-        if now >= self.next_sweep && !self.share.is_empty() {
+        is_released |= self.hold.as_mut().is_some_and(|hold| hold.release(now));
+        if now >= self.next_sweep && !self.share.is_empty() && !self.is_held() {
             if self.blocked.blocks_keys() {
-                let limit = max_dead_keys() + 1;
-                is_released |= self
-                    .blocked
-                    .set_dead_keys(session.dead_keys(&self.mapping, limit).await?);
+                // No row may be read until the keys are known, so this is repeated after a failure.
+                let keys = loop {
+                    let keys = session.dead_keys(&self.mapping, max_dead_keys() + 1).await;
+                    match self.isolate_failure(session, keys).await? {
+                        Some(keys) => break keys,
+                        None if self.is_held() => return Ok(()),
+                        None => {}
+                    }
+                };
+                is_released |= self.blocked.set_dead_keys(keys);
             }
             self.cursor.rewind();
             self.next_sweep = now + scale_interval(SWEEP_INTERVAL);

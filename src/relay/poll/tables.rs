@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::event_columns::FirstColumns;
 use super::outboxes::Planner;
 use super::stranded::SearchBudget;
 use super::table::PolledTable;
@@ -28,6 +29,7 @@ pub(super) struct PolledTables {
     /// The warnings and errors of the last inspection, which are logged only when they appear.
     reported: Vec<Finding>,
     search_budget: SearchBudget,
+    first_columns: FirstColumns,
 }
 
 /// The outcome of an inspection, and the schedule for noticing that it is out of date.
@@ -83,6 +85,9 @@ impl PolledTables {
         let version = session.catalog_version().await?;
         let mut planner = Planner::new(config, context.run_id)?;
         let mut inspection = session.inspect(config.polling, &mut planner).await?;
+        let changes = self.first_columns.remove_changed(&mut inspection.tables);
+        inspection.findings.extend(changes);
+
         let is_registered =
             |id| context.is_same_session && self.list.iter().any(|it| it.id() == id);
         if find_problem(&inspection, context.has_started)?.is_some() {
@@ -100,6 +105,8 @@ impl PolledTables {
             });
         }
         self.log_new_findings(inspection.findings);
+        self.first_columns.remember(&inspection.tables);
+
         // Nothing can fail or be cancelled until the new list is complete.
         let mut previous = std::mem::take(&mut self.list);
         let mut valid_rows = Vec::new();

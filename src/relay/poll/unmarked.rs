@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use foldhash::fast::FixedState;
 
+use super::refused_marks::{RefusedMarks, SentRow};
 use crate::model::RelationId;
 use crate::source::poll::{RowHandle, RowId, RowSet};
 
@@ -14,23 +15,17 @@ use crate::source::poll::{RowHandle, RowId, RowSet};
 pub(super) struct UnmarkedRows {
     /// One entry for each record in flight, in order. It is empty once its row needs no more
     /// tracking.
-    sent: VecDeque<Option<SentRow>>,
+    sent: VecDeque<Option<(RelationId, SentRow)>>,
     tables: BTreeMap<RelationId, TableRows>,
-}
-
-#[derive(Debug)]
-struct SentRow {
-    table: RelationId,
-    handle: RowHandle,
-    /// A hash of the record key. A collision only delays a mark.
-    key: Option<u64>,
 }
 
 #[derive(Debug, Default)]
 struct TableRows {
+    /// The rows that are in flight, delivered or refused.
     unmarked: RowSet,
     /// Rows that the broker has acknowledged.
-    delivered: Vec<RowHandle>,
+    delivered: Vec<SentRow>,
+    refused: RefusedMarks,
     /// Rows that were in flight when the broker rejected one. They are resent one at a time.
     suspects: RowSet,
     /// Rows that were withdrawn because no queue receives them, until they are read again.
@@ -39,6 +34,7 @@ struct TableRows {
     keys: HashMap<RowId, u64>,
 }
 
+/// A collision only delays a mark or a rejection.
 fn hash_key(table: RelationId, key: &str) -> u64 {
     FixedState::default().hash_one((table, key))
 }
@@ -53,17 +49,33 @@ impl UnmarkedRows {
         &self.table(table).unmarked
     }
 
+    /// Returns the rows and the keys of a table that a read must leave out.
+    pub(super) fn exclusions(&mut self, table: RelationId) -> (&RowSet, Vec<&str>) {
+        let rows = self.table(table);
+        (&rows.unmarked, rows.refused.keys().collect())
+    }
+
+    /// Returns whether a table has rows that are in flight or about to be marked.
     pub(super) fn has_rows(&self, table: RelationId) -> bool {
         self.tables
             .get(&table)
-            .is_some_and(|rows| rows.unmarked.len() > 0)
+            .is_some_and(|rows| rows.unmarked.len() > rows.refused.len())
+    }
+
+    /// Returns the refused marks of a table, if it has any.
+    pub(super) fn refused(&self, table: RelationId) -> Option<&RefusedMarks> {
+        let refused = &self.tables.get(&table)?.refused;
+        (refused.len() > 0).then_some(refused)
+    }
+
+    pub(super) fn refused_mut(&mut self, table: RelationId) -> &mut RefusedMarks {
+        &mut self.table(table).refused
     }
 
     /// Records that the row was passed to the producer.
-    pub(super) fn on_sent(&mut self, table: RelationId, handle: RowHandle, key: Option<&str>) {
-        self.table(table).unmarked.insert(handle.id());
-        let key = key.map(|key| hash_key(table, key));
-        self.sent.push_back(Some(SentRow { table, handle, key }));
+    pub(super) fn on_sent(&mut self, table: RelationId, row: SentRow) {
+        self.table(table).unmarked.insert(row.handle.id());
+        self.sent.push_back(Some((table, row)));
     }
 
     /// Keeps the key of a row that is about to be sent or skipped, for [`Self::has_key`].
@@ -82,17 +94,17 @@ impl UnmarkedRows {
     }
 
     /// Records that the row produces no record, so it can be marked immediately.
-    pub(super) fn on_skipped(&mut self, table: RelationId, row: RowHandle) {
+    pub(super) fn on_skipped(&mut self, table: RelationId, row: SentRow) {
         let table = self.table(table);
-        table.unmarked.insert(row.id());
+        table.unmarked.insert(row.handle.id());
         table.delivered.push(row);
     }
 
     /// Treats all sent rows as acknowledged except the last `count`.
     pub(super) fn set_in_flight(&mut self, count: usize) {
         let acknowledged = self.sent.len().saturating_sub(count);
-        for SentRow { table, handle, .. } in self.sent.drain(..acknowledged).flatten() {
-            self.tables.entry(table).or_default().delivered.push(handle);
+        for (table, row) in self.sent.drain(..acknowledged).flatten() {
+            self.tables.entry(table).or_default().delivered.push(row);
         }
     }
 
@@ -105,11 +117,12 @@ impl UnmarkedRows {
         }
         let mut waiting_keys = HashSet::new();
         for (entry, is_acknowledged) in self.sent.iter_mut().zip(acknowledgements) {
-            let key = entry.as_ref().and_then(|row| row.key);
+            let key =
+                (entry.as_ref()).and_then(|(table, row)| Some(hash_key(*table, row.key.as_ref()?)));
             if !is_acknowledged || key.is_some_and(|key| waiting_keys.contains(&key)) {
                 waiting_keys.extend(key);
-            } else if let Some(SentRow { table, handle, .. }) = entry.take() {
-                self.tables.entry(table).or_default().delivered.push(handle);
+            } else if let Some((table, row)) = entry.take() {
+                self.tables.entry(table).or_default().delivered.push(row);
             }
         }
     }
@@ -121,13 +134,17 @@ impl UnmarkedRows {
     }
 
     /// Takes the rows of a table that are ready to be marked.
-    pub(super) fn take_delivered(&mut self, table: RelationId) -> Vec<RowHandle> {
-        std::mem::take(&mut self.table(table).delivered)
+    pub(super) fn take_delivered(&mut self, table: RelationId) -> Vec<SentRow> {
+        let TableRows {
+            delivered, refused, ..
+        } = self.table(table);
+        let rows = std::mem::take(delivered).into_iter();
+        rows.filter_map(|row| refused.hold_back(row)).collect()
     }
 
-    /// Puts back rows that could not be marked.
-    pub(super) fn restore_delivered(&mut self, table: RelationId, rows: Vec<RowHandle>) {
-        self.table(table).delivered.extend(rows);
+    /// Puts back rows that could not be marked, ahead of those that have been delivered since.
+    pub(super) fn restore_delivered(&mut self, table: RelationId, rows: Vec<SentRow>) {
+        self.table(table).delivered.splice(..0, rows);
     }
 
     pub(super) fn on_marked(&mut self, table: RelationId, rows: &[RowHandle]) {
@@ -143,8 +160,8 @@ impl UnmarkedRows {
             table.unroutable = RowSet::default();
         }
         for index in indexes {
-            if let Some(Some(row)) = self.sent.get(*index) {
-                let table = self.tables.entry(row.table).or_default();
+            if let Some(Some((table, row))) = self.sent.get(*index) {
+                let table = self.tables.entry(*table).or_default();
                 table.unroutable.insert(row.handle.id());
             }
         }
@@ -164,10 +181,7 @@ impl UnmarkedRows {
     /// argument has the indexes of those that the broker may have rejected.
     pub(super) fn abandon_sent(&mut self, suspects: Range<usize>) {
         for (index, entry) in self.sent.drain(..).enumerate() {
-            let Some(SentRow {
-                table, handle: row, ..
-            }) = entry
-            else {
+            let Some((table, SentRow { handle: row, .. })) = entry else {
                 continue;
             };
             let table = self.tables.entry(table).or_default();
@@ -182,7 +196,7 @@ impl UnmarkedRows {
     pub(super) fn retain_tables(&mut self, tables: &[RelationId]) {
         self.tables.retain(|table, _| tables.contains(table));
         for entry in &mut self.sent {
-            entry.take_if(|row| !self.tables.contains_key(&row.table));
+            entry.take_if(|(table, _)| !self.tables.contains_key(table));
         }
     }
 
@@ -200,8 +214,21 @@ impl UnmarkedRows {
 mod tests {
     use super::*;
 
-    fn row(key: u8) -> RowHandle {
-        RowHandle::new(RowId::from_bytes(&[key]), 0)
+    fn row(id: u8) -> RowHandle {
+        RowHandle::new(RowId::from_bytes(&[id]), 0)
+    }
+
+    fn sent(id: u8, key: Option<&str>) -> SentRow {
+        SentRow {
+            handle: row(id),
+            key: key.map(Into::into),
+            event: "".into(),
+        }
+    }
+
+    fn take_delivered(unmarked: &mut UnmarkedRows, table: RelationId) -> Vec<RowHandle> {
+        let rows = unmarked.take_delivered(table).into_iter();
+        rows.map(|row| row.handle).collect()
     }
 
     #[test]
@@ -209,18 +236,21 @@ mod tests {
         let (mut unmarked, table) = (UnmarkedRows::default(), RelationId(1));
         let keys = [Some("a"), None, Some("b"), Some("a"), None];
         for (id, key) in (1..).zip(keys) {
-            unmarked.on_sent(table, row(id), key);
+            unmarked.on_sent(table, sent(id, key));
         }
         unmarked.set_acknowledgements(&[false, false, true, true, true]);
-        assert_eq!(unmarked.take_delivered(table), [row(3), row(5)]);
+        assert_eq!(take_delivered(&mut unmarked, table), [row(3), row(5)]);
         unmarked.set_in_flight(0);
-        assert_eq!(unmarked.take_delivered(table), [row(1), row(2), row(4)]);
+        assert_eq!(
+            take_delivered(&mut unmarked, table),
+            [row(1), row(2), row(4)]
+        );
     }
 
     #[test]
     fn only_unroutable_rows_are_recognised_after_a_withdrawal() {
         let (mut unmarked, table) = (UnmarkedRows::default(), RelationId(1));
-        (1..=4).for_each(|id| unmarked.on_sent(table, row(id), None));
+        (1..=4).for_each(|id| unmarked.on_sent(table, sent(id, None)));
         unmarked.set_acknowledgements(&[false, true, false]);
         unmarked.set_unroutable(&[0]);
         unmarked.abandon_sent(0..0);
@@ -238,10 +268,10 @@ mod tests {
             (first_table, 2),
             (first_table, 4),
         ] {
-            unmarked.on_sent(table, row(key), None);
+            unmarked.on_sent(table, sent(key, None));
         }
         unmarked.set_in_flight(2);
-        let delivered = unmarked.take_delivered(first_table);
+        let delivered = take_delivered(&mut unmarked, first_table);
         assert_eq!(delivered, [row(1)]);
         assert!(unmarked.rows(first_table).contains(row(1).id()));
         unmarked.on_marked(first_table, &delivered);

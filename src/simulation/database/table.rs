@@ -1,17 +1,20 @@
 //! Polled tables: the in-memory ones, behind a network.
 
+mod row_faults;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::{Database, Launch, execute};
 use crate::config::PollConfig;
 use crate::model::finding::Finding;
-use crate::model::{ErrorClass, RelationId, TableSelection};
+use crate::model::{ConnectorIdentity, ErrorClass, RelationId, TableSelection};
 use crate::relay::run::run_polling;
 use crate::relay::{ProcessMode, RunFailure};
 use crate::simulation::fault::Fault;
@@ -20,15 +23,19 @@ use crate::simulation::milestone::Milestone;
 use crate::simulation::options::Sink;
 use crate::simulation::oracle::{EventNumber, Row};
 use crate::simulation::process::Process;
-use crate::simulation::world::World;
+use crate::simulation::world::{World, millis};
 use crate::source::memory::{self, MemorySource, Shape};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, Polling, Purge, PurgedPage, ReadRequest,
-    Rejection, RowHandle, RowId, Share, Sharing, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, NewestRow, OnRefusal, Peer,
+    PolledRow, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
+    Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
+use row_faults::RowFaults;
+
+pub(in crate::simulation) use row_faults::RowFault;
 
 type Result<T, E = DatabaseError> = std::result::Result<T, E>;
 
@@ -41,6 +48,7 @@ pub(super) struct TableDatabase {
     /// The rows of marks that have missed another row. Exactly-once delivery may take such a row for
     /// the missed one if it is reset (see `relay::delivery::exactly_once::rows`).
     partly_marked: Arc<Mutex<Vec<EventNumber>>>,
+    row_faults: Arc<RowFaults>,
 }
 
 impl TableDatabase {
@@ -59,6 +67,7 @@ impl TableDatabase {
             tables: (0..options.tables).map(create_table).collect(),
             open_transactions: Mutex::default(),
             partly_marked: Arc::default(),
+            row_faults: Arc::default(),
         }
     }
 
@@ -70,6 +79,29 @@ impl TableDatabase {
         events.retain(|event| oracle.is_listed(oracle.row(*event).table));
         events.sort_unstable();
         events
+    }
+
+    /// Makes one of the newest pending rows fail for a while. A row whose expression fails is rejected,
+    /// which the oracle allows only for a poison row, unless the row holds back its table instead.
+    fn inject_row_fault(&self, fault: Fault) {
+        let pending = self.rows(false);
+        let recent = &pending[pending.len().saturating_sub(fastrand::usize(1..=8))..];
+        let Some(&event) = fastrand::choice(recent) else {
+            return;
+        };
+
+        let options = self.world.options;
+        let is_poison = self.world.oracle().is_poison(event);
+        let row_fault = match fault {
+            Fault::RefusedWrite if fastrand::bool() => RowFault::Locked,
+            Fault::RefusedWrite => RowFault::Refused,
+            _ if is_poison && fastrand::bool() => RowFault::Header,
+            _ if options.on_refusal == OnRefusal::Hold && !options.has_dead_letters => {
+                RowFault::Key
+            }
+            _ => return,
+        };
+        self.break_row(event, row_fault, millis(100..=15_000));
     }
 
     fn set_marked(&self, event: EventNumber, is_marked: bool) {
@@ -135,7 +167,23 @@ impl Database for TableDatabase {
         oracle.on_updated(event, &payload);
     }
 
+    fn break_row(&self, event: EventNumber, row_fault: RowFault, duration: Duration) {
+        let fault = match row_fault {
+            RowFault::Locked | RowFault::Refused => Fault::RefusedWrite,
+            RowFault::Key | RowFault::Header => Fault::FailingExpression,
+        };
+        self.world
+            .on_effect(format_args!("row {event} ({row_fault:?})"), fault);
+        let id = self.world.oracle().row(event).id.clone();
+        self.row_faults
+            .set(&id, row_fault, Instant::now() + duration);
+    }
+
     fn inject(&self, fault: Fault) {
+        if matches!(fault, Fault::RefusedWrite | Fault::FailingExpression) {
+            return self.inject_row_fault(fault);
+        }
+
         let mut rows = self.rows(fault == Fault::RowReset);
         rows.retain(|row| !self.world.oracle().is_poison(*row));
         if fault == Fault::RowReset && self.world.options.sink == Sink::ExactlyOnce {
@@ -200,6 +248,7 @@ impl PollSource for Client<'_> {
         Ok(Box::new(TableSession {
             session: Session::new(link, Box::new(parts)),
             partly_marked: Arc::clone(&self.database.partly_marked),
+            row_faults: Arc::clone(&self.database.row_faults),
         }))
     }
 
@@ -214,6 +263,7 @@ type Parts = BTreeMap<RelationId, (MemorySource, Box<dyn PollSession>)>;
 struct TableSession {
     session: Session<Parts>,
     partly_marked: Arc<Mutex<Vec<EventNumber>>>,
+    row_faults: Arc<RowFaults>,
 }
 
 /// Implements [`PollSession`], with the listed methods as plain requests about one table.
@@ -238,12 +288,72 @@ macro_rules! poll_session {
             ) -> Result<Batch> {
                 let verdict = self.world().oracle().on_read(request.limit, request.max_bytes);
                 self.world().judge(verdict);
-                let read = |_: &_, session: &dyn PollSession| execute(session.read(table, share, cursor, request));
-                self.request(id(table), read).await
+                let read = self.request(id(table), |source, session| {
+                    let batch = execute(session.read(table, share, cursor, request))?;
+                    if let Batch::Rows { rows, .. } = &batch {
+                        self.row_faults.check_read(source, table, rows.iter().map(PolledRow::id))?;
+                    }
+                    Ok(batch)
+                });
+                read.await
+            }
+
+            async fn record_rejection(
+                &self,
+                table: &TableMapping,
+                row: &RowHandle,
+                rejection: Rejection<'_>,
+            ) -> Result<Option<i32>> {
+                let record = self.request(id(table), |source, session| {
+                    self.row_faults.check_write(source, [row.id()].into_iter())?;
+                    execute(session.record_rejection(table, row, rejection))
+                });
+                record.await
+            }
+
+            fn evaluator(&self) -> Option<&dyn Evaluator> {
+                Some(self)
+            }
+
+            async fn catalog_version(&self) -> Result<Option<String>> {
+                Ok(None)
+            }
+
+            async fn make_marks_durable(&self) -> Result<()> {
+                Ok(())
+            }
+
+            async fn newest_rows(&self, _: &TableMapping) -> Result<Vec<NewestRow>> {
+                Ok(Vec::new())
+            }
+
+            async fn identify(&self, _: &ConnectorIdentity) -> Result<()> {
+                Ok(())
+            }
+
+            async fn peers(&self, _: &ConnectorIdentity, _: &[RelationId]) -> Result<Vec<Peer>> {
+                Ok(Vec::new())
+            }
+
+            async fn find_frozen_instance(&self, _: &TableMapping) -> Result<Option<String>> {
+                Ok(None)
+            }
+
+            async fn rejected_rows(&self, _: &TableMapping) -> Result<u64> {
+                Ok(0)
+            }
+
+            async fn find_stranded_rows(&self, _: &TableMapping, _: Option<&RowId>, _: u32) -> Result<StrandedPage> {
+                Ok(StrandedPage::default())
+            }
+
+            fn sendable_condition(&self, _: &TableMapping) -> Option<RowCondition> {
+                None
             }
 
             async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
                 let mark = self.request(id(table), |source, session| {
+                    self.row_faults.check_write(source, rows.iter().map(RowHandle::id))?;
                     let count = execute(session.mark_delivered(table, rows))?;
                     self.on_marked(source, rows.len());
                     Ok(count)
@@ -290,7 +400,6 @@ macro_rules! poll_session {
 }
 
 poll_session! {
-    fn record_rejection(table: &TableMapping, row: &RowHandle, rejection: Rejection<'_>) -> Option<i32>, for id(table);
     fn dead_keys(table: &TableMapping, limit: usize) -> Vec<String>, for id(table);
     fn register(table: &TableMapping, sharing: Sharing) -> Share, for id(table);
     fn claim(share: &mut Share) -> usize, for share.table();
@@ -299,6 +408,42 @@ poll_session! {
     fn dead_rows(table: &TableMapping, selection: &DeadSelection, limit: usize) -> Vec<DeadRow>, for id(table);
     fn retry(table: &TableMapping, selection: &DeadSelection) -> Vec<DeadRow>, for id(table);
     fn discard(table: &TableMapping, selection: &DeadSelection, reason: &str) -> Vec<DeadRow>, for id(table);
+}
+
+#[async_trait]
+impl Evaluator for TableSession {
+    fn maskable_options(&self, _: &TableMapping) -> Vec<String> {
+        vec![row_faults::KEY.to_owned(), row_faults::HEADER.to_owned()]
+    }
+
+    async fn list_pending(&self, table: &TableMapping, limit: usize) -> Result<Vec<RowId>> {
+        let rows = self.request(id(table), |source, _| Ok(source.unmarked_rows()));
+        let rows = rows.await?.into_iter().take(limit);
+        Ok(rows.map(|(row, _)| row).collect())
+    }
+
+    async fn evaluate(
+        &self,
+        table: &TableMapping,
+        rows: &[RowId],
+        options: &[String],
+    ) -> Result<()> {
+        let faults = &self.row_faults;
+        let check = self.request(id(table), |source, _| {
+            faults.check_expressions(source, rows, options)
+        });
+        check.await
+    }
+
+    async fn event_id(&self, table: &TableMapping, row: &RowId) -> Result<Option<String>> {
+        let rows = self.request(id(table), |source, _| Ok(source.unmarked_rows()));
+        let mut rows = rows.await?.into_iter();
+        Ok(rows.find(|(id, _)| id == row).map(|(_, event)| event))
+    }
+
+    fn mask_for(&self, _: &TableMapping, rows: &[RowId]) -> Result<String> {
+        Ok(format!("{rows:?}"))
+    }
 }
 
 fn id(table: &TableMapping) -> RelationId {

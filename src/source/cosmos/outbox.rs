@@ -287,8 +287,13 @@ impl Outbox {
                     continue;
                 }
                 PatchOutcome::TooLarge => {
-                    let reason = format!("document {id} exceeds the size limit");
-                    return Err(CosmosError::Unusable(reason));
+                    return Err(CosmosError::Refused {
+                        doing: "marking an event as published",
+                        status: 413,
+                        substatus: 0,
+                        said: format!("document {id} would exceed the size limit"),
+                        activity: "unknown".to_owned(),
+                    });
                 }
             }
             let Some(FetchedDocument { document, .. }) = self.container.read(id, key).await? else {

@@ -7,18 +7,18 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 
-use super::{CosmosCredentials, CosmosOptions, CosmosSource, Database, RowReader};
+use super::{CosmosCredentials, CosmosError, CosmosOptions, CosmosSource, Database, RowReader};
 use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, MappableSource, Mapped, Peer, Polling, Purge,
-    PurgedPage, ReadRequest, Rejection, RequestCharge, RowHandle, RowId, Share, Sharing,
-    StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, MappableSource, Mapped, NewestRow,
+    Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RequestCharge, RowHandle, RowId,
+    Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, TableReader};
-use crate::source::{DatabaseError, SourceOrigin};
+use crate::source::{DatabaseError, RowFailure, SourceOrigin};
 
 type Result<T> = std::result::Result<T, DatabaseError>;
 
@@ -104,6 +104,21 @@ impl Database {
     }
 }
 
+/// Converts the error of a patch. The server refuses one that does not fit its document.
+fn to_write_error(error: CosmosError) -> DatabaseError {
+    let row_failure = match &error {
+        CosmosError::Refused { status: 413, .. } => {
+            Some("it would exceed the size limit".to_owned())
+        }
+        CosmosError::Refused {
+            status: status @ (400 | 409),
+            ..
+        } => Some(format!("the server refuses the patch (status {status})")),
+        _ => None,
+    };
+    DatabaseError::from(error).with_row_failure(row_failure.map(RowFailure::Refused))
+}
+
 #[async_trait]
 impl PollSession for Session {
     fn server(&self) -> String {
@@ -125,6 +140,11 @@ impl PollSession for Session {
     /// Disables stall detection, because one call sends many requests, each with its own timeout.
     fn stall_timeout(&self) -> Duration {
         Duration::MAX
+    }
+
+    /// A write is durable once it is acknowledged.
+    async fn make_marks_durable(&self) -> Result<()> {
+        Ok(())
     }
 
     async fn read(
@@ -154,7 +174,17 @@ impl PollSession for Session {
     async fn mark_delivered(&self, _: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
         let rows = NumberedRow::from_handles(rows);
         let mark = self.database.outbox().mark(&rows);
-        Ok(self.database.lease().while_held(mark).await?)
+        let count = self.database.lease().while_held(mark).await;
+        count.map_err(to_write_error)
+    }
+
+    /// A condition that does not fit a document is undefined for it, instead of failing.
+    fn evaluator(&self) -> Option<&dyn Evaluator> {
+        None
+    }
+
+    async fn newest_rows(&self, _: &TableMapping) -> Result<Vec<NewestRow>> {
+        Ok(Vec::new())
     }
 
     async fn record_rejection(
@@ -167,7 +197,8 @@ impl PollSession for Session {
             return Ok(None);
         };
         let record = self.database.outbox().record_rejection(row, reason);
-        Ok(self.database.lease().while_held(record).await?)
+        let attempts = self.database.lease().while_held(record).await;
+        attempts.map_err(to_write_error)
     }
 
     /// Returns no keys, because reads already skip the events that follow a dead event.
@@ -212,12 +243,27 @@ impl PollSession for Session {
         Ok(0)
     }
 
+    /// The lease of a frozen instance expires.
+    async fn find_frozen_instance(&self, _: &TableMapping) -> Result<Option<String>> {
+        Ok(None)
+    }
+
+    /// Reads lock nothing.
+    async fn unlock_rows(&self) -> Result<()> {
+        Ok(())
+    }
+
     async fn deregister(&self) -> Result<()> {
         Ok(self.database.leave().await?)
     }
 
     async fn backlog(&self, _: &TableMapping) -> Result<Backlog> {
         Ok(self.database.backlog().await?)
+    }
+
+    /// Counting them would cost request units. They are late, or dead, within minutes.
+    async fn rejected_rows(&self, _: &TableMapping) -> Result<u64> {
+        Ok(0)
     }
 
     /// Returns the result of the last check of the documents, which costs no request units.

@@ -2,6 +2,7 @@
 
 use super::MemorySource;
 use super::state::Shape;
+use crate::source::poll::RowId;
 
 impl MemorySource {
     /// Changes the shape of an empty table.
@@ -34,6 +35,15 @@ impl MemorySource {
         let rows = state.rows.iter();
         rows.filter(|row| row.transaction.is_none() && row.is_delivered == is_marked)
             .map(|row| row.id.clone())
+            .collect()
+    }
+
+    /// Returns the identity and the event ID of each committed row that is not marked, in order.
+    pub(crate) fn unmarked_rows(&self) -> Vec<(RowId, String)> {
+        let state = self.state();
+        let rows = state.rows.iter();
+        rows.filter(|row| row.transaction.is_none() && !row.is_delivered)
+            .map(|row| (row.row_id.clone(), row.id.clone()))
             .collect()
     }
 

@@ -5,12 +5,15 @@ use async_trait::async_trait;
 use super::reader::MemoryReader;
 use super::state::{COLUMNS, MemoryRow, SessionId};
 use super::{InjectedFault, MemorySource};
-use crate::model::{Column, ErrorClass, Relation, RelationId, TableFacts, TableName, TypeOid};
+use crate::model::{
+    Column, ConnectorIdentity, ErrorClass, Relation, RelationId, TableFacts, TableName, TypeOid,
+};
 use crate::source::DatabaseError;
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, Keep, Polling, Purge, PurgedPage, ReadRequest,
-    Rejection, RowHandle, RowId, Share, Sharing, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Keep, NewestRow, Peer, Polling,
+    Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage,
+    TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, Table, TableReader};
 
@@ -270,6 +273,51 @@ impl PollSession for MemorySession {
             row.is_delivered = true;
             row.error = Some(reason.to_owned());
         }))
+    }
+
+    fn evaluator(&self) -> Option<&dyn Evaluator> {
+        None
+    }
+
+    async fn catalog_version(&self) -> Result<Option<String>> {
+        Ok(None)
+    }
+
+    async fn make_marks_durable(&self) -> Result<()> {
+        Ok(())
+    }
+
+    async fn newest_rows(&self, _: &TableMapping) -> Result<Vec<NewestRow>> {
+        Ok(Vec::new())
+    }
+
+    async fn identify(&self, _: &ConnectorIdentity) -> Result<()> {
+        Ok(())
+    }
+
+    async fn peers(&self, _: &ConnectorIdentity, _: &[RelationId]) -> Result<Vec<Peer>> {
+        Ok(Vec::new())
+    }
+
+    async fn find_frozen_instance(&self, _: &TableMapping) -> Result<Option<String>> {
+        Ok(None)
+    }
+
+    async fn rejected_rows(&self, _: &TableMapping) -> Result<u64> {
+        Ok(0)
+    }
+
+    async fn find_stranded_rows(
+        &self,
+        _: &TableMapping,
+        _: Option<&RowId>,
+        _: u32,
+    ) -> Result<StrandedPage> {
+        Ok(StrandedPage::default())
+    }
+
+    fn sendable_condition(&self, _: &TableMapping) -> Option<RowCondition> {
+        None
     }
 
     fn delivered_condition(&self, _: &TableMapping) -> RowCondition {

@@ -8,7 +8,7 @@ use secrecy::{ExposeSecret, SecretString};
 use super::options::MySqlOptions;
 use crate::model::finding::Finding;
 use crate::model::{ErrorChain, ErrorClass, advice};
-use crate::source::{DatabaseError, DatabaseErrorKind};
+use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 
 /// An error from MySQL or MariaDB, or from the connection to it.
 #[derive(Debug, thiserror::Error)]
@@ -102,20 +102,30 @@ const LOGIN_ERRORS: &[u16] = &[
     1045, 1130, 1251, 1524, 1698, 1820, 1862, 3118, 3159, 3955, 4151,
 ];
 
-/// Other errors whose messages contain only names. Any other message may quote a row's value.
+/// The errors for a row that another session has locked.
+const LOCK_ERRORS: &[u16] = &[1205, 1213, 3572];
+
+/// The errors that a statement has whichever rows it reaches. Their messages contain only names.
 #[rustfmt::skip]
-const QUOTABLE_ERRORS: &[u16] = &[
+const STATEMENT_ERRORS: &[u16] = &[
     // Privileges.
     1044, 1095, 1142, 1143, 1227, 1370,
     // Missing, ambiguous or existing objects.
     1046, 1049, 1050, 1052, 1054, 1094, 1109, 1146, 1176, 1193, 1305, 1356, 1381, 1630,
-    // Columns and constraints that refuse a write.
-    1048, 1136, 1175, 1264, 1265, 1288, 1364, 1406, 1442, 1451, 1452, 1665, 1792, 3105, 3819, 4025,
+    // Writes that are not allowed.
+    1136, 1175, 1288, 1442, 1665, 1792, 3105,
     // Expressions.
-    1111, 1235, 1241, 1242, 1253, 1267, 1270, 1271, 1273, 1298, 1582,
+    1111, 1235, 1241, 1253, 1267, 1270, 1271, 1273, 1298, 1582,
     // Sizes.
-    1071, 1118, 1153, 1301,
+    1071, 1153,
 ];
+
+/// Other errors whose messages contain only names. Any other message may quote a row's value.
+const QUOTABLE_ERRORS: &[u16] = &[
+    1048, 1118, 1242, 1264, 1265, 1301, 1364, 1406, 1451, 1452, 3819, 4025,
+];
+
+const SYNTAX_ERROR: u16 = 1064;
 
 impl MySqlError {
     /// Creates the error for a server's error packet, without any value that it quotes.
@@ -131,13 +141,14 @@ impl MySqlError {
             UNAVAILABLE_ERRORS,
             TRANSIENT_ERRORS,
             LOGIN_ERRORS,
+            STATEMENT_ERRORS,
             QUOTABLE_ERRORS,
         ];
         let original = message.into();
         let message = match code {
             _ if lists.iter().any(|it| it.contains(&code)) => message,
             1062 | 1586 => "A unique index would have a duplicate key",
-            1064 => "The statement has a syntax error",
+            SYNTAX_ERROR => "The statement has a syntax error",
             1292 | 1366 | 1367 | 1411 | 1525 | 1690 | 3140 | 3141 | 3854 | 3988 => {
                 "A value in the statement or in a row cannot be converted"
             }
@@ -242,12 +253,30 @@ impl MySqlError {
             _ => DatabaseErrorKind::Other,
         }
     }
+
+    /// See [`DatabaseError::row_failure`].
+    pub(super) fn row_failure(&self) -> Option<RowFailure> {
+        let Self::Server { code, message, .. } = self else {
+            return None;
+        };
+        if LOCK_ERRORS.contains(code) {
+            return Some(RowFailure::Locked);
+        }
+
+        let is_general = self.class().is_transient()
+            || LOGIN_ERRORS.contains(code)
+            || STATEMENT_ERRORS.contains(code)
+            || *code == SYNTAX_ERROR;
+        (!is_general).then(|| RowFailure::Refused(format!("{message} (error {code})")))
+    }
 }
 
 impl From<MySqlError> for DatabaseError {
     fn from(error: MySqlError) -> Self {
         let kind = error.kind();
-        Self::new(error.class(), error).with_kind(kind)
+        let row_failure = error.row_failure();
+        let error = Self::new(error.class(), error).with_kind(kind);
+        error.with_row_failure(row_failure)
     }
 }
 

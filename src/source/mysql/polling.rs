@@ -22,14 +22,14 @@ use super::queue::{Bound, Database};
 use super::stored_tables::RowReader;
 use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId};
-use crate::source::poll::findings::check_next_rows;
+use crate::source::poll::findings::{check_next_rows, still_pending};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, Instance, MappableSource, Peer, Polling, Purge,
-    PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage,
-    TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, MappableSource, NewestRow,
+    Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
+    StrandedPage, TableMapping,
 };
-use crate::source::sql::{SqlDatabase, backlog, dead_rows};
+use crate::source::sql::{SqlDatabase, backlog, dead_rows, newest_rows};
 use crate::source::table::{RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
 
@@ -121,6 +121,11 @@ impl PollSession for Session {
         Ok(server::prepare_for_delivery(&self.database.connection).await?)
     }
 
+    /// A session cannot commit less durably than the application's do.
+    async fn make_marks_durable(&self) -> Result<()> {
+        Ok(())
+    }
+
     async fn read(
         &self,
         table: &TableMapping,
@@ -132,7 +137,16 @@ impl PollSession for Session {
     }
 
     async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
-        Ok(self.database.mark_delivered(table, rows).await?)
+        let count = self.database.mark_delivered(table, rows).await?;
+        count.ok_or_else(|| still_pending(table))
+    }
+
+    fn evaluator(&self) -> Option<&dyn Evaluator> {
+        Some(&self.database)
+    }
+
+    async fn newest_rows(&self, table: &TableMapping) -> Result<Vec<NewestRow>> {
+        Ok(newest_rows(&self.database, table).await?)
     }
 
     async fn record_rejection(
@@ -192,6 +206,11 @@ impl PollSession for Session {
 
     async fn unregister(&self, share: &mut Share) -> Result<()> {
         Ok(self.database.unregister(share).await?)
+    }
+
+    /// The server ends the session of a frozen instance.
+    async fn find_frozen_instance(&self, _: &TableMapping) -> Result<Option<String>> {
+        Ok(None)
     }
 
     async fn unlock_rows(&self) -> Result<()> {

@@ -28,8 +28,10 @@ use super::connection::Connection;
 use super::error::MySqlError;
 use super::options::MySqlOptions;
 use crate::model::{ErrorClass, RelationId};
-use crate::source::poll::TableMapping;
+use crate::source::RowFailure;
+use crate::source::poll::{RowId, TableMapping};
 use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow};
+use crate::source::table::Table;
 
 pub(super) use dialect::{MySql, has_value};
 pub(super) use key::{Identity, SortKey};
@@ -71,7 +73,11 @@ impl Database {
     }
 
     pub(super) fn layout(&self, table: &TableMapping) -> Result<Arc<Layout>> {
-        let layout = self.layouts.lock().get(&table.relation().id).cloned();
+        self.layout_of(&table.table)
+    }
+
+    pub(super) fn layout_of(&self, table: &Table) -> Result<Arc<Layout>> {
+        let layout = self.layouts.lock().get(&table.relation.id).cloned();
         layout.ok_or_else(|| {
             MySqlError::NotYet(format!("table {} has not been inspected", table.name()))
         })
@@ -99,6 +105,22 @@ impl SqlDatabase for Database {
         Ok(rows.iter().map(|row| texts(row, 0)).collect())
     }
 
+    async fn list_rows(
+        &self,
+        table: &TableMapping,
+        condition: &str,
+        limit: usize,
+    ) -> Result<Vec<RowId>> {
+        let identity = self.identity(table)?;
+        let query = Self::sql(table).first_rows(&identity.key.select_list(), condition, limit);
+        let rows = self.connection.query(&query).await?;
+        Ok(rows.iter().filter_map(|row| identity.read(row)).collect())
+    }
+
+    fn is_one_of(&self, table: &TableMapping, rows: &[RowId]) -> Result<String> {
+        Ok(self.identity(table)?.is_one_of(rows))
+    }
+
     async fn change_rows(
         &self,
         _operation: &'static str,
@@ -118,6 +140,10 @@ impl SqlDatabase for Database {
             }
             _ => None,
         }
+    }
+
+    fn row_failure(error: &MySqlError) -> Option<RowFailure> {
+        error.row_failure()
     }
 
     fn unusable(message: String) -> MySqlError {

@@ -3,7 +3,7 @@
 use super::listing::Listing;
 use super::numbered::{Frontier, NumberedRow, QueryResult, QueuedRow, RowQuery};
 use super::ordered::Pass;
-use super::{Batch, ReadRequest, RowId};
+use super::{Batch, DoubtfulRow, ReadRequest, RowId};
 use crate::clock;
 
 /// The state that a source keeps between reads of a table. The loop only resets it.
@@ -24,6 +24,8 @@ pub struct Cursor {
     pub(in crate::source) listing: Option<Listing>,
     /// The number of reads since the source last ended one because of the rows' size.
     uncut_reads: u32,
+    /// The first locked row that the last read could not see, and whose key it therefore left out.
+    pub(crate) locked_row: Option<DoubtfulRow>,
 }
 
 impl Cursor {

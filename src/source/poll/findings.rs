@@ -5,9 +5,8 @@
 mod mapping;
 mod time_zones;
 
-pub(crate) use mapping::default_mark_in_effect;
 pub(super) use mapping::state_advice;
-pub(in crate::source) use mapping::{default_mark_in_doubt, ineffective_mark, mapping_findings};
+pub(in crate::source) use mapping::{ineffective_mark, mapping_findings};
 pub(in crate::source) use time_zones::{
     ZoneEvidence, check_zone_setting, check_zones, invalid_zone,
 };
@@ -15,16 +14,23 @@ pub(in crate::source) use time_zones::{
 use super::interface::PollSession;
 use super::mapping::is_integer;
 use super::{
-    Batch, Cursor, Keep, MappingProblem, OnRefusal, Polling, QueueProblem, ReadRequest, RowSet,
-    Share, TableMapping, state_columns,
+    Batch, Cursor, MappingProblem, QueueProblem, ReadRequest, RowSet, Share, TableMapping,
+    state_columns,
 };
 use crate::model::finding::Finding;
-use crate::model::{UnmatchedEntry, advice, quantity, sql};
+use crate::model::{ErrorClass, UnmatchedEntry, advice, sql};
 use crate::source::table::{OutboxFacts, Table};
+use crate::source::{DatabaseError, RowFailure};
 
 /// The advice for a table whose row states cannot be detected by name.
 const DESCRIBE_STATES: &str = "describe the row states with outboxd.poll.pending, outboxd.poll.due and \
      outboxd.poll.on.delivered, which `outboxd init` can draft";
+
+/// Returns the error for a mark that was undone, because it left a row pending (rule R13).
+pub(in crate::source) fn still_pending(table: &TableMapping) -> DatabaseError {
+    DatabaseError::new(ErrorClass::Fatal, ineffective_mark(table).to_string())
+        .with_row_failure(Some(RowFailure::StillPending))
+}
 
 /// Reports list entries that match no table.
 pub(in crate::source) fn unmatched_entries(
@@ -112,19 +118,6 @@ pub(in crate::source) fn unmappable_table(
     Finding::error(message, fix)
 }
 
-pub(in crate::source) fn pollable_table(table: &TableMapping) -> Finding {
-    let retention = match table.keep() {
-        Keep::NotAtAll => "deleted after delivery".to_owned(),
-        Keep::Forever => "kept after delivery".to_owned(),
-        Keep::Days(days) => format!("deleted {} after delivery", quantity(days, "day", "days")),
-    };
-    Finding::ok(format!(
-        "Table {} can be polled: its rows are read in order of {} and {retention}.",
-        table.name(),
-        table.order_columns().join(", ")
-    ))
-}
-
 pub(in crate::source) fn no_pending_index(table: &TableMapping, fix: String) -> Finding {
     Finding::warning(
         format!(
@@ -133,86 +126,6 @@ pub(in crate::source) fn no_pending_index(table: &TableMapping, fix: String) -> 
         ),
         sql(fix),
     )
-}
-
-/// Reports an order column that the application populates. `identity` is the database's syntax for
-/// an auto-generated column.
-pub(in crate::source) fn numbered_by_application(table: &TableMapping, identity: &str) -> Finding {
-    Finding::warning(
-        format!(
-            "The order column of table {} ({}) is populated by the application, so events with the same \
-             key may be delivered out of order if they are written by different processes.",
-            table.name(),
-            table.order_column()
-        ),
-        advice(format!(
-            "let the database generate the numbers ({identity}), or specify such a column in outboxd.poll.column.order"
-        )),
-    )
-}
-
-pub(in crate::source) fn no_attempts_column(
-    table: &TableMapping,
-    polling: &Polling,
-    fix: String,
-) -> Finding {
-    let blocked_note = match polling.on_refusal {
-        OnRefusal::Hold => ", and later rows with the same key will be blocked",
-        OnRefusal::Skip => "",
-    };
-    Finding::warning(
-        format!(
-            "Table {} has no column for counting delivery attempts, so a row that the broker always rejects \
-             will be retried indefinitely{blocked_note}.",
-            table.name()
-        ),
-        sql(fix),
-    )
-}
-
-/// Reports the features that are unavailable without a timestamp column. `fix` adds one.
-pub(in crate::source) fn missing_timestamp_columns(
-    table: &TableMapping,
-    fix: String,
-) -> Vec<Finding> {
-    let name = table.name();
-    let mut findings = Vec::new();
-    if !table.has_creation_time() {
-        findings.push(Finding::warning(
-            format!(
-                "Table {name} has no creation time column, so the age of pending rows is unknown \
-                 (outbox_lag_seconds is 0)."
-            ),
-            sql(fix),
-        ));
-    }
-    if matches!(table.keep(), Keep::Days(_)) && !table.has_retention_time() {
-        findings.push(Finding::warning(
-            format!(
-                "Delivered rows in table {name} will never be deleted, because no column records when they \
-                 were delivered or created."
-            ),
-            advice(
-                "add a column as above, specify one in outboxd.poll.column.created, or set \
-                 outboxd.poll.keep.days=forever and delete old rows yourself",
-            ),
-        ));
-    }
-    findings
-}
-
-/// Reports the maximum polling latency. `alternative` continues the sentence with a faster option,
-/// if there is one.
-pub(in crate::source) fn latency(
-    table: &TableMapping,
-    polling: &Polling,
-    alternative: &str,
-) -> Finding {
-    Finding::ok(format!(
-        "New rows in table {} are detected within {} ms (outboxd.poll.interval.ms){alternative}.",
-        table.name(),
-        polling.longest_pause.as_millis()
-    ))
 }
 
 /// Reports the first of the next rows that stops delivery, or else their size, for comparison with

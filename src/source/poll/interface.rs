@@ -11,9 +11,9 @@ use futures_util::stream::{self, BoxStream, StreamExt};
 use uuid::Uuid;
 
 use super::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, EventColumns, Instance, OpenTransaction, Peer,
-    Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
-    StrandedPage, TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, EventColumns, Instance, NewestRow,
+    OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId,
+    Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, RelationId};
@@ -64,7 +64,9 @@ pub struct RequestCharge {
     pub(crate) throttled_requests: u64,
 }
 
-/// A connection to a polled database. Provided methods cover features that some databases lack.
+/// A connection to a polled database.
+///
+/// A method has a default only if leaving it out can neither lose, reorder nor hide an event.
 #[async_trait]
 pub(crate) trait PollSession: Send + Sync {
     /// Returns the address of the server.
@@ -79,9 +81,7 @@ pub(crate) trait PollSession: Send + Sync {
 
     /// Returns a value that changes whenever a migration may change the result of
     /// [`inspect`](Self::inspect), or `None` if the source cannot tell.
-    async fn catalog_version(&self) -> Result<Option<String>> {
-        Ok(None)
-    }
+    async fn catalog_version(&self) -> Result<Option<String>>;
 
     // Delivery
 
@@ -92,9 +92,7 @@ pub(crate) trait PollSession: Send + Sync {
     }
 
     /// Makes each later mark durable before it returns, which exactly-once delivery requires.
-    async fn make_marks_durable(&self) -> Result<()> {
-        Ok(())
-    }
+    async fn make_marks_durable(&self) -> Result<()>;
 
     /// Returns the short versions of rows that were written along with a change of the table's columns.
     async fn migration_versions(&self, _table: &TableMapping) -> Result<Vec<u32>> {
@@ -119,11 +117,15 @@ pub(crate) trait PollSession: Send + Sync {
     ) -> Result<Batch>;
 
     /// Marks or deletes the rows that are still pending at these versions, and returns their count.
-    /// Fails without changing any row if one would remain pending. Can run concurrently with a read.
+    /// Can run concurrently with a read.
+    ///
+    /// If a row is locked, is refused or would remain pending, this fails at once with a
+    /// [row failure](DatabaseError::row_failure). Only rows that precede it or have another key can
+    /// then have been marked.
     async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64>;
 
     /// Records a rejection of this row version. Returns its attempt count if the row is unchanged
-    /// and can become dead; it is dead if the count has reached the maximum.
+    /// and can become dead; it is dead if the count has reached the maximum. It fails like a mark.
     async fn record_rejection(
         &self,
         table: &TableMapping,
@@ -134,11 +136,13 @@ pub(crate) trait PollSession: Send + Sync {
     /// Returns the keys of dead rows. A source whose reads already exclude such keys returns none.
     async fn dead_keys(&self, table: &TableMapping, limit: usize) -> Result<Vec<String>>;
 
-    /// Returns the highest number of a marked row among the newest rows, for a table whose mark has
-    /// a default.
-    async fn newest_marked_row(&self, _table: &TableMapping) -> Result<Option<i64>> {
-        Ok(None)
-    }
+    /// Returns the means to find the rows that make a read fail, or `None` if the database evaluates
+    /// no expression that can fail.
+    fn evaluator(&self) -> Option<&dyn Evaluator>;
+
+    /// Returns the last rows in the mapping's order, the newest first. There are none if the table has
+    /// no defaults, or if finding the rows would be costly.
+    async fn newest_rows(&self, table: &TableMapping) -> Result<Vec<NewestRow>>;
 
     /// Deletes or counts the expired rows in the next page of delivered rows.
     async fn purge(
@@ -173,14 +177,10 @@ pub(crate) trait PollSession: Send + Sync {
 
     /// Shows other instances which connector this session delivers for. It is called before the
     /// first [`register`](Self::register).
-    async fn identify(&self, _connector: &ConnectorIdentity) -> Result<()> {
-        Ok(())
-    }
+    async fn identify(&self, connector: &ConnectorIdentity) -> Result<()>;
 
     /// Returns at least those instances that poll any of these tables and are no replicas of `own`.
-    async fn peers(&self, _own: &ConnectorIdentity, _tables: &[RelationId]) -> Result<Vec<Peer>> {
-        Ok(Vec::new())
-    }
+    async fn peers(&self, own: &ConnectorIdentity, tables: &[RelationId]) -> Result<Vec<Peer>>;
 
     /// Registers as an instance that polls the table, without claiming any of it.
     async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share>;
@@ -210,14 +210,10 @@ pub(crate) trait PollSession: Send + Sync {
 
     /// Describes another instance that holds rows of the table but has stopped working, with the fix,
     /// if the database does not end its claim automatically.
-    async fn find_frozen_instance(&self, _table: &TableMapping) -> Result<Option<String>> {
-        Ok(None)
-    }
+    async fn find_frozen_instance(&self, table: &TableMapping) -> Result<Option<String>>;
 
-    /// Releases the row locks of the last read, for [`Sharing::Rows`].
-    async fn unlock_rows(&self) -> Result<()> {
-        Ok(())
-    }
+    /// Releases the row locks of the last read, for [`Sharing::Rows`], also after a row failure.
+    async fn unlock_rows(&self) -> Result<()>;
 
     /// Allows another instance to take over immediately, if closing the connection is not enough.
     async fn deregister(&self) -> Result<()> {
@@ -230,20 +226,16 @@ pub(crate) trait PollSession: Send + Sync {
     async fn backlog(&self, table: &TableMapping) -> Result<Backlog>;
 
     /// Counts the pending rows that the table records as rejected, up to [`Backlog::MAX_COUNT`].
-    async fn rejected_rows(&self, _table: &TableMapping) -> Result<u64> {
-        Ok(0)
-    }
+    async fn rejected_rows(&self, table: &TableMapping) -> Result<u64>;
 
     /// Counts the stranded rows in the page at `position`, or else in the one that is most likely to
     /// have the newest rows. The cost is proportional to `scale`, whatever the size of the table.
     async fn find_stranded_rows(
         &self,
-        _table: &TableMapping,
-        _position: Option<&RowId>,
-        _scale: u32,
-    ) -> Result<StrandedPage> {
-        Ok(StrandedPage::default())
-    }
+        table: &TableMapping,
+        position: Option<&RowId>,
+        scale: u32,
+    ) -> Result<StrandedPage>;
 
     /// Returns the long transactions that slow the polling of these tables.
     async fn open_transactions(&self, _tables: &[TableMapping]) -> Result<Vec<OpenTransaction>> {
@@ -298,9 +290,7 @@ pub(crate) trait PollSession: Send + Sync {
 
     /// Returns the condition that leaves out the rows that the application has abandoned or
     /// scheduled for later, if the mapping can have any.
-    fn sendable_condition(&self, _table: &TableMapping) -> Option<RowCondition> {
-        None
-    }
+    fn sendable_condition(&self, table: &TableMapping) -> Option<RowCondition>;
 
     /// Converts a bound on a time, which is in UTC by default, to the zone of its column. Other
     /// conditions are returned as they are.

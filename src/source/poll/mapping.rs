@@ -19,7 +19,7 @@ pub(in crate::source) use state_columns::state_columns;
 pub(in crate::source) use transition::{Transition, Value, fit_reason};
 pub(in crate::source) use zones::{ColumnZone, ZoneBasis};
 
-use super::Keep;
+use super::{DefaultRow, FailingRows, Keep, PolledRow};
 use crate::model::{Column, KeySource, MappingOptions, Predicate, Relation, TableName, TypeOid};
 use crate::source::table::Table;
 use guards::StateGuards;
@@ -40,10 +40,10 @@ pub struct TableMapping {
     pub(in crate::source) states: RowStates,
     pub(in crate::source) due: Option<Predicate>,
     pub(in crate::source) ignored: Option<Predicate>,
-    /// The conventional mark, by which indexes are recognised and its default is judged.
+    /// The conventional mark, by which indexes are recognised.
     pub(in crate::source) processed: Option<ProcessedColumn>,
-    /// See [`TableMapping::has_default_mark`].
-    pub(in crate::source) has_default_mark: bool,
+    pub(in crate::source) default_row: DefaultRow,
+    pub(in crate::source) failing_rows: FailingRows,
     pub(in crate::source) guards: StateGuards,
     pub(in crate::source) created: Option<TimeColumn>,
     /// The column with the time until which a third-party worker has leased the row.
@@ -143,7 +143,8 @@ impl TableMapping {
             due: None,
             ignored: None,
             processed: None,
-            has_default_mark: false,
+            default_row: DefaultRow::Harmless,
+            failing_rows: FailingRows::default(),
             guards: StateGuards::default(),
             created: None,
             lease_column: None,
@@ -168,12 +169,6 @@ impl TableMapping {
         self.read_only(|column| events.used.contains(&column));
         self.events = events;
         self.guard_state_columns();
-    }
-
-    /// Returns whether the mark was detected by name and has a default that makes rows look
-    /// delivered. Only an application that overrides the default has pending rows.
-    pub(crate) const fn has_default_mark(&self) -> bool {
-        self.has_default_mark
     }
 
     pub(crate) const fn event_columns(&self) -> &EventColumns {
@@ -265,7 +260,7 @@ impl TableMapping {
     }
 
     /// Returns whether two events can have the same record key, so that their order matters.
-    pub(super) fn has_shared_keys(&self) -> bool {
+    pub(in crate::source) fn has_shared_keys(&self) -> bool {
         let events = &self.events;
         match events.key_source {
             KeySource::Column => events.key.is_empty() || events.key != events.id,
@@ -326,6 +321,13 @@ impl TableMapping {
 
     pub(crate) const fn is_known_usable(&self) -> bool {
         self.is_known_usable
+    }
+
+    /// Returns the ID of a row's event, for a message.
+    pub(crate) fn event_id<'r>(&self, row: &'r PolledRow) -> &'r str {
+        let index = self.table.column_index(&self.events.id);
+        let id = index.and_then(|index| row.values.get(index).ok()?);
+        id.unwrap_or("without an id")
     }
 
     /// Returns whether the row handles of the other mapping are valid for this one.

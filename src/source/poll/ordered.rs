@@ -152,6 +152,16 @@ impl<'r> PassCollector<'r> {
 }
 
 impl TableMapping {
+    /// Returns the identity that a result row starts with, or `None` if it contains NULL.
+    pub(in crate::source) fn parse_row_id(&self, row: &[Option<String>]) -> Option<RowId> {
+        if self.keys.is_numbered {
+            return Some(RowId::from_number(row.first()?.as_ref()?.parse().ok()?));
+        }
+        let values = row.get(..self.keys.identity.len())?.iter();
+        let values = values.map(Option::as_deref).collect::<Option<Vec<_>>>()?;
+        Some(RowId::from_values(values))
+    }
+
     fn row_id(&self, row: &StoredRow) -> Result<RowId, InvalidRow> {
         let values = self.keys.identity.iter().map(|index| {
             row.get(*index)?.ok_or_else(|| {

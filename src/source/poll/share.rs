@@ -83,6 +83,11 @@ impl Share {
         self.sharing == Sharing::Keys
     }
 
+    /// Returns whether this session and others each have some of the table's keys.
+    pub(crate) fn is_partial(&self) -> bool {
+        (1..self.parts() as usize).contains(&self.size())
+    }
+
     /// Returns the total number of parts.
     pub(in crate::source) const fn parts(&self) -> i32 {
         match self.sharing {

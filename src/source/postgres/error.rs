@@ -11,7 +11,7 @@ use super::connect::tls;
 use super::stream::pgoutput::DecodeError;
 use crate::model::{ErrorClass, Lsn, MatchError, PublicationName, SlotName, TableName};
 use crate::source::table::InvalidRow;
-use crate::source::{DatabaseError, DatabaseErrorKind};
+use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 
 /// An error from the PostgreSQL source.
 #[derive(Debug, thiserror::Error)]
@@ -356,12 +356,41 @@ impl SourceError {
             _ => DatabaseErrorKind::Other,
         }
     }
+
+    /// See [`DatabaseError::row_failure`].
+    pub(super) fn row_failure(&self) -> Option<RowFailure> {
+        let Self::Server {
+            code,
+            message,
+            routine,
+            ..
+        } = self
+        else {
+            return None;
+        };
+        if code == SqlState::LOCK_NOT_AVAILABLE.code() {
+            return Some(RowFailure::Locked);
+        }
+
+        let reason = match code.get(..2)? {
+            // A function can raise any code, with any text.
+            _ if routine == "exec_stmt_raise" => "a trigger or function has raised an error",
+            // These messages name the constraint, and leave the values to their detail.
+            "23" | "44" => message,
+            "21" | "22" | "54" => "a value is invalid or out of range",
+            "09" | "27" | "2F" | "38" | "39" | "P0" => "a trigger or function has failed",
+            _ => return None,
+        };
+        Some(RowFailure::Refused(format!("{reason} (SQLSTATE {code})")))
+    }
 }
 
 impl From<SourceError> for DatabaseError {
     fn from(error: SourceError) -> Self {
         let kind = error.kind();
-        Self::new(error.class(), error).with_kind(kind)
+        let row_failure = error.row_failure();
+        let error = Self::new(error.class(), error).with_kind(kind);
+        error.with_row_failure(row_failure)
     }
 }
 

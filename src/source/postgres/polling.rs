@@ -1,7 +1,7 @@
 //! The PostgreSQL implementation of the polling interface. The SQL statements are in `queue`.
 
 pub(super) mod coordination;
-mod findings;
+mod inspector;
 
 use std::error::Error;
 use std::time::{Duration, SystemTime};
@@ -21,17 +21,15 @@ use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId, TableName, advice};
-use crate::source::poll::findings::{
-    check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
-};
+use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_entries};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, Instance, MappableSource, Mapped,
-    OpenTransaction, Peer, Polling, Purge, PurgedPage, QueueProblem, ReadRequest, Rejection,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, MappableSource, Mapped,
+    NewestRow, OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection,
     RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
-use crate::source::sql::computed::add_computed_values;
+use crate::source::sql::{PollSettings, inspect, newest_rows};
 use crate::source::table::{RowCondition, RowSecurity, TableReader};
 use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
 use coordination::{Coordination, TAKEOVER_TIMEOUT};
@@ -160,43 +158,16 @@ impl Database {
             coordination::check(self, lease_table.as_ref(), polling.instances, count).await?;
         let can_coordinate = results.iter().all(|it| it.severity < Severity::Wait);
         findings.extend(results);
-        let mut tables = Vec::new();
-        for outbox in &outboxes.tables {
-            let mut table = outbox.to_table();
-            if let Err(finding) =
-                add_computed_values(self, &mut table, &options.mapping.computations).await?
-            {
-                findings.push(finding);
-                continue;
-            }
-            let Some(events) = planner.plan(&table, &mut findings) else {
-                continue;
-            };
-            let configured = &options.mapping;
-            match self
-                .map_table(outbox, &events.key, &polling.queue, configured)
-                .await?
-            {
-                Ok(mut mapping) => {
-                    mapping.table = table;
-                    mapping.set_event_columns(events);
-                    let results =
-                        findings::check(self, outbox, &mut mapping, polling, lease_table.is_some())
-                            .await?;
-                    mapping.is_known_usable =
-                        can_coordinate && results.iter().all(|it| it.severity < Severity::Wait);
-                    findings.extend(results);
-                    findings.extend(check_zone_setting(&mapping, &configured.time_zone));
-                    tables.push(mapping);
-                }
-                Err(problems) => findings.extend(
-                    problems
-                        .iter()
-                        .map(|problem| unmappable_table(&table, problem, QueueProblem::fix_sql)),
-                ),
-            }
+
+        let settings = PollSettings {
+            polling,
+            mapping: &options.mapping,
+        };
+        let mut inspection = inspect(self, &outboxes.tables, settings, planner, findings).await?;
+        for table in &mut inspection.tables {
+            table.is_known_usable &= can_coordinate;
         }
-        Ok(Inspection { tables, findings })
+        Ok(inspection)
     }
 }
 
@@ -294,7 +265,8 @@ impl PollSession for Session {
     }
 
     async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
-        Ok(table.mark_delivered(&self.database, rows).await?)
+        let count = table.mark_delivered(&self.database, rows).await?;
+        count.ok_or_else(|| still_pending(table))
     }
 
     async fn record_rejection(
@@ -310,8 +282,12 @@ impl PollSession for Session {
         Ok(table.dead_keys(&self.database, limit).await?)
     }
 
-    async fn newest_marked_row(&self, table: &TableMapping) -> Result<Option<i64>> {
-        Ok(table.newest_marks(&self.database).await?.last_number)
+    fn evaluator(&self) -> Option<&dyn Evaluator> {
+        Some(&self.database)
+    }
+
+    async fn newest_rows(&self, table: &TableMapping) -> Result<Vec<NewestRow>> {
+        Ok(newest_rows(&self.database, table).await?)
     }
 
     async fn purge(
@@ -375,6 +351,11 @@ impl PollSession for Session {
     async fn deregister(&self) -> Result<()> {
         let mut coordination = self.coordination.lock().await;
         Ok(coordination.give_up(&self.database).await?)
+    }
+
+    /// The server ends the session of a frozen instance, and its lease expires.
+    async fn find_frozen_instance(&self, _: &TableMapping) -> Result<Option<String>> {
+        Ok(None)
     }
 
     async fn unlock_rows(&self) -> Result<()> {

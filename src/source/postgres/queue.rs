@@ -10,7 +10,6 @@
 //! - `targets` selects the row versions that were sent.
 //! - `row_status` marks or deletes delivered rows and records rejections.
 //! - `sequence_guard` detects reused row numbers, and `catalog_version` migrations.
-//! - `default_mark` examines a mark whose default makes rows look delivered.
 //! - `cleanup` deletes expired rows, and `stranded` counts those in no known state.
 //!
 //! Modules used by commands:
@@ -26,7 +25,6 @@ mod byte_limit;
 mod catalog_version;
 mod cleanup;
 mod columns;
-mod default_mark;
 mod dialect;
 mod indexes;
 mod inspect;

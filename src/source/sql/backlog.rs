@@ -21,15 +21,10 @@ pub(in crate::source) async fn count<D: SqlDatabase>(
 ) -> Result<Backlog, D::Error> {
     let sql = D::sql(table);
     // Rows that are not yet due are not late.
-    let (ready, order) = (sql.ready_condition(), sql.order_list());
+    let ready = sql.ready_condition();
     let dead = sql.dead_condition().map(|dead| count_query(&sql, &dead));
-    let oldest = sql.age_expression().map(|age| {
-        let query = format!(
-            "SELECT {age} FROM {} WHERE {ready} ORDER BY {order}",
-            sql.scan()
-        );
-        sql.dialect.limit(&query, 1)
-    });
+    let oldest = sql.age_expression();
+    let oldest = oldest.map(|age| sql.first_rows(&age, &ready, 1));
     let offset = table
         .created_zone()
         .map(|it| sql.dialect.utc_offset(&it.zone));
@@ -89,6 +84,16 @@ pub(in crate::source) async fn count_rejected<D: SqlDatabase>(
         .fetch("counting rejected rows in the outbox table", &query)
         .await?;
     first_value(&rows, 0).ok_or_else(|| unreadable::<D>(table, "number of rejected rows"))
+}
+
+/// Returns whether the table has at least [`Backlog::MAX_COUNT`] rows of any state.
+pub(super) async fn has_many_rows<D: SqlDatabase>(
+    database: &D,
+    table: &TableMapping,
+) -> Result<bool, D::Error> {
+    let query = count_query(&D::sql(table), "1 = 1");
+    let rows = database.fetch("counting the table's rows", &query).await?;
+    Ok(first_value(&rows, 0).is_none_or(|count: u64| count >= Backlog::MAX_COUNT))
 }
 
 /// Returns up to `limit` keys that have dead rows.

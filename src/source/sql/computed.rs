@@ -8,7 +8,7 @@ use crate::source::poll::TableMapping;
 use crate::source::table::Table;
 
 /// Adds the computed values to a table. The inner error is the server's reason for rejecting one.
-pub(in crate::source) async fn add_computed_values<D: SqlDatabase>(
+pub(super) async fn add_computed_values<D: SqlDatabase>(
     database: &D,
     table: &mut Table,
     computations: &[Computation],
@@ -32,6 +32,7 @@ pub(in crate::source) async fn add_computed_values<D: SqlDatabase>(
                     Err(reason) => return Ok(Err(invalid_sql(table, name, &reason))),
                     Ok(rows) if rows.concat().into_iter().flatten().any(|it| it == "bytea") => {
                         type_oid = TypeOid::BYTEA;
+                        sql = dialect.output_bytes(sql);
                     }
                     Ok(_) => sql = dialect.cast_to_text(&sql),
                 }

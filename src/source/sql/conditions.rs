@@ -1,8 +1,8 @@
 //! Renders a table's columns and row states as SQL.
 
 use super::Dialect;
-use crate::model::{KeySource, Zone};
-use crate::source::poll::{Condition, Keep, TableMapping};
+use crate::model::{KeySource, MappingOptions, Zone};
+use crate::source::poll::{Condition, KEY_OPTION, Keep, TableMapping};
 use crate::source::table::{DeliveredRows, RowCondition};
 
 /// The SQL fragments of a mapped table in one dialect.
@@ -36,6 +36,21 @@ impl<'t> QueueSql<'t> {
         self.column_list(self.mapping.order_columns())
     }
 
+    /// Returns the query for `columns` of the first rows that meet a condition.
+    pub(in crate::source) fn first_rows(
+        &self,
+        columns: &str,
+        condition: &str,
+        limit: usize,
+    ) -> String {
+        let query = format!(
+            "SELECT {columns} FROM {} WHERE {condition} ORDER BY {}",
+            self.scan(),
+            self.order_list()
+        );
+        self.dialect.limit(&query, limit)
+    }
+
     pub(in crate::source) fn column_list(&self, names: Vec<&str>) -> String {
         join(names.into_iter().map(|name| self.dialect.quote(name)), ", ")
     }
@@ -52,7 +67,7 @@ impl<'t> QueueSql<'t> {
                     false => dialect.output(&mapping.table, dialect.quote(&column.name)),
                 },
             );
-        let columns = columns.chain(mapping.table.facts.computed.iter().map(|it| it.sql.clone()));
+        let columns = columns.chain(self.computed_values());
         let columns = columns.chain(self.doubt_expression(false));
         join(columns.chain([version.to_owned()]), ", ")
     }
@@ -62,20 +77,43 @@ impl<'t> QueueSql<'t> {
         self.value(&self.mapping.events.route)
     }
 
+    pub(in crate::source) fn computed_values(&self) -> impl Iterator<Item = String> {
+        let computed = self.mapping.table.facts.computed.iter();
+        computed.map(|value| self.masked(&value.column.name, value.sql.clone()))
+    }
+
     fn value(&self, name: &str) -> String {
-        self.mapping
-            .table
-            .value_sql(name, |name| self.dialect.quote(name))
+        let table = &self.mapping.table;
+        self.masked(name, table.value_sql(name, |name| self.dialect.quote(name)))
+    }
+
+    /// Makes an option's expression NULL for the rows for which it is known to fail.
+    fn masked(&self, option: &str, expression: String) -> String {
+        match self.mapping.failing_rows().mask(option) {
+            Some(mask) => format!("CASE WHEN {mask} THEN NULL ELSE {expression} END"),
+            None => expression,
+        }
     }
 
     /// Returns the expression for the record key, or `None` if records have no key.
     pub(in crate::source) fn key_expression(&self) -> Option<String> {
-        let column = self.value(&self.mapping.key);
         match &self.mapping.events.key_source {
-            KeySource::Column => Some(self.dialect.text(&self.mapping.table, &column)),
-            KeySource::Field(path) => Some(self.dialect.json_field(self.mapping, &column, path)),
+            KeySource::Column => {
+                let column = self.value(&self.mapping.key);
+                Some(self.dialect.text(&self.mapping.table, &column))
+            }
+            KeySource::Field(_) => Some(self.masked(KEY_OPTION, self.key_field()?)),
             KeySource::None => None,
         }
+    }
+
+    /// Returns the expression for a key that is a field of a column, without its mask.
+    pub(super) fn key_field(&self) -> Option<String> {
+        let KeySource::Field(path) = &self.mapping.events.key_source else {
+            return None;
+        };
+        let column = self.value(&self.mapping.key);
+        Some(self.dialect.json_field(self.mapping, &column, path))
     }
 
     /// Returns the expression for a row's age in milliseconds.
@@ -141,7 +179,15 @@ impl<'t> QueueSql<'t> {
 
     /// Returns the condition for deliverable rows that are due and not leased by another worker.
     pub(in crate::source) fn ready_condition(&self) -> String {
-        let due = self.mapping.due_condition().map(|due| self.render(&due));
+        let mask = self.mapping.failing_rows().mask(MappingOptions::DUE);
+        let due = self.mapping.due_condition().map(|due| {
+            let due = self.render(&due);
+            match mask {
+                // Such a row is read, so that it is reported and holds back its key.
+                Some(mask) => format!("CASE WHEN {mask} THEN 1 WHEN {due} THEN 1 END = 1"),
+                None => due,
+            }
+        });
         join(
             [self.deliverable_condition()].into_iter().chain(due),
             " AND ",

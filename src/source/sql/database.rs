@@ -1,7 +1,8 @@
 //! The statements that the shared queue code asks a database to run.
 
 use super::{Dialect, QueueSql};
-use crate::source::poll::TableMapping;
+use crate::source::poll::{RowId, TableMapping};
+use crate::source::{DatabaseError, RowFailure};
 
 /// The values of a result row, as text.
 pub(in crate::source) type TextRow = Vec<Option<String>>;
@@ -17,11 +18,26 @@ pub(in crate::source) struct Change {
 }
 
 /// A session with a SQL database.
-pub(in crate::source) trait SqlDatabase {
-    type Error;
+pub(in crate::source) trait SqlDatabase: Sync {
+    type Error: Into<DatabaseError> + Send;
     const DIALECT: &'static dyn Dialect;
 
-    async fn fetch(&self, operation: &'static str, sql: &str) -> Result<Vec<TextRow>, Self::Error>;
+    fn fetch(
+        &self,
+        operation: &'static str,
+        sql: &str,
+    ) -> impl Future<Output = Result<Vec<TextRow>, Self::Error>> + Send;
+
+    /// Returns the first rows that meet a condition, in the mapping's order.
+    fn list_rows(
+        &self,
+        table: &TableMapping,
+        condition: &str,
+        limit: usize,
+    ) -> impl Future<Output = Result<Vec<RowId>, Self::Error>> + Send;
+
+    /// Returns the condition for 1 to 500 rows, which has no parameters and can use an index.
+    fn is_one_of(&self, table: &TableMapping, rows: &[RowId]) -> Result<String, Self::Error>;
 
     /// Applies a change, and returns `columns` of the affected rows. If a row stays in the old state,
     /// even because of a trigger, its change is undone and the result is `None` (rule R13).
@@ -35,6 +51,9 @@ pub(in crate::source) trait SqlDatabase {
 
     /// Returns the server's reason if it has rejected a statement, and always will.
     fn rejection_reason(error: &Self::Error) -> Option<String>;
+
+    /// See [`DatabaseError::row_failure`].
+    fn row_failure(error: &Self::Error) -> Option<RowFailure>;
 
     /// Creates an error that only a change of the table or the configuration can fix.
     fn unusable(message: String) -> Self::Error;

@@ -3,6 +3,7 @@
 use super::conditions::join;
 use super::{Change, QueueSql, SqlDatabase, TextRow};
 use crate::model::MappingOptions;
+use crate::source::RowFailure;
 use crate::source::poll::{DeadRow, DeadSelection, TableMapping};
 
 /// Returns the first `limit` selected rows in delivery order.
@@ -14,18 +15,55 @@ pub(in crate::source) async fn list<D: SqlDatabase>(
     limit: usize,
 ) -> Result<Vec<DeadRow>, D::Error> {
     let sql = D::sql(table);
-    let query = format!(
-        "SELECT {} FROM {} WHERE {} ORDER BY {}",
-        select_list(&sql, id),
-        sql.table(),
-        selection_condition(&sql, id, selection),
-        sql.order_list()
-    );
-    let query = sql.dialect.limit(&query, limit);
-    let rows = database
-        .fetch("listing dead rows in the outbox table", &query)
-        .await?;
-    Ok(parse_rows(rows))
+    let fetch = async |columns: String| {
+        let query = format!(
+            "SELECT {columns} FROM {} WHERE {} ORDER BY {}",
+            sql.table(),
+            selection_condition(&sql, id, selection),
+            sql.order_list()
+        );
+        let query = sql.dialect.limit(&query, limit);
+        database
+            .fetch("listing dead rows in the outbox table", &query)
+            .await
+    };
+
+    let rows = match fetch(select_list(&sql, id, sql.key_expression())).await {
+        Err(error) if may_be_from_key::<D>(&error) => fetch(select_list(&sql, id, None)).await,
+        rows => rows,
+    };
+    rows.map(parse_rows)
+}
+
+/// Applies a change, and returns the affected rows, or `None` if it was undone.
+async fn change_rows<D: SqlDatabase>(
+    database: &D,
+    operation: &'static str,
+    table: &TableMapping,
+    id: &str,
+    change: &Change,
+) -> Result<Option<Vec<DeadRow>>, D::Error> {
+    let sql = D::sql(table);
+    let columns = select_list(&sql, id, sql.key_expression());
+    let rows = match database
+        .change_rows(operation, table, change, &columns)
+        .await
+    {
+        Err(error) if may_be_from_key::<D>(&error) => {
+            let columns = select_list(&sql, id, None);
+            database
+                .change_rows(operation, table, change, &columns)
+                .await
+        }
+        rows => rows,
+    };
+    Ok(rows?.map(parse_rows))
+}
+
+/// Returns whether a statement is worth repeating without the rows' keys. A row must be removable
+/// although its key cannot be computed.
+fn may_be_from_key<D: SqlDatabase>(error: &D::Error) -> bool {
+    matches!(D::row_failure(error), Some(RowFailure::Refused(_)))
 }
 
 /// Makes the selected rows pending again, and returns them. Fails if one would not be sent.
@@ -53,11 +91,8 @@ pub(in crate::source) async fn retry<D: SqlDatabase>(
             old_state: sql.dialect.is_not_true(&sql.deliverable_condition()),
         },
     };
-    let (operation, columns) = ("retrying dead rows", select_list(&sql, id));
-    let rows = database
-        .change_rows(operation, table, &change, &columns)
-        .await?;
-    rows.map(parse_rows)
+    change_rows(database, "retrying dead rows", table, id, &change)
+        .await?
         .ok_or_else(|| refuse("does not make them pending, or leaves them dead"))
 }
 
@@ -76,14 +111,9 @@ pub(in crate::source) async fn discard<D: SqlDatabase>(
         condition: selection_condition(&sql, id, selection),
         old_state: sql.render(&table.states.undelivered),
     };
-    let (operation, columns) = (
-        "discarding rows from the outbox table",
-        select_list(&sql, id),
-    );
-    let rows = database
-        .change_rows(operation, table, &change, &columns)
-        .await?;
-    rows.map(parse_rows).ok_or_else(|| {
+    let operation = "discarding rows from the outbox table";
+    let rows = change_rows(database, operation, table, id, &change).await?;
+    rows.ok_or_else(|| {
         D::unusable(format!(
             "cannot discard rows of table {}: {} leaves them pending or dead; make it assign values that neither {} \
              nor {} matches, and check that no trigger undoes the change",
@@ -111,12 +141,12 @@ fn selection_condition(sql: &QueueSql<'_>, id: &str, selection: &DeadSelection) 
 }
 
 /// Returns the select list for a [`DeadRow`].
-fn select_list(sql: &QueueSql<'_>, id: &str) -> String {
+fn select_list(sql: &QueueSql<'_>, id: &str, key: Option<String>) -> String {
     let (dialect, mapping) = (sql.dialect, sql.mapping);
     let time = |name: &str| dialect.output_time(&dialect.quote(name), sql.zone_of(name));
     let values = [
         ("id", Some(dialect.text(&mapping.table, &dialect.quote(id)))),
-        ("key", sql.key_expression()),
+        ("key", key),
         (
             "attempts",
             mapping.attempts.as_ref().map(|it| dialect.quote(it)),

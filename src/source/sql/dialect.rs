@@ -77,6 +77,11 @@ pub(in crate::source) trait Dialect: Sync {
     /// the expression's values are read as bytes, and otherwise as text.
     fn describe(&self, table: &str, expression: &str) -> String;
 
+    /// Returns a binary expression in the form in which a binary column is read.
+    fn output_bytes(&self, expression: String) -> String {
+        expression
+    }
+
     /// Returns a column as text in lower case.
     fn lower_text(&self, column: &str) -> String;
 

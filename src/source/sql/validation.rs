@@ -5,7 +5,7 @@ use super::conditions::join;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Column, KeySource, MappingOptions, ValueKind, advice};
 use crate::source::poll::findings::ineffective_mark;
-use crate::source::poll::{TableMapping, Transition};
+use crate::source::poll::{KEY_OPTION, TableMapping, Transition};
 use crate::source::table::Table;
 
 pub(in crate::source) const OPERATION: &str = "validating the mapping's SQL";
@@ -26,6 +26,15 @@ pub(in crate::source) trait Validator<D: SqlDatabase> {
         database: &D,
         condition: &str,
     ) -> Result<Option<String>, D::Error>;
+
+    /// Evaluates a condition on some rows, if [`Self::check_condition`] does not check its types.
+    async fn try_condition(
+        &self,
+        _database: &D,
+        _condition: &str,
+    ) -> Result<Option<String>, D::Error> {
+        Ok(None)
+    }
 
     async fn check_transition(
         &self,
@@ -66,12 +75,19 @@ pub(in crate::source) async fn validate<D: SqlDatabase, V: Validator<D>>(
             .map(|(option, it)| (option, it.to_string())),
     );
     if let (KeySource::Field(_), Some(key)) = (&table.events.key_source, sql.key_expression()) {
-        conditions.push(("outboxd.message.key", format!("{key} IS NULL")));
+        conditions.push((KEY_OPTION, format!("{key} IS NULL")));
     }
     let mut findings = Vec::new();
     for (option, condition) in conditions {
-        let reason = validator.check_condition(database, &condition).await?;
-        findings.extend(reason.map(|reason| invalid_sql(&table.table, option, &reason)));
+        if let Some(reason) = validator.check_condition(database, &condition).await? {
+            findings.push(invalid_sql(&table.table, option, &reason));
+        } else if let Some(reason) = validator.try_condition(database, &condition).await? {
+            // A single row may be at fault, which must not keep the others from being sent.
+            findings.push(Finding {
+                severity: Severity::Warning,
+                ..invalid_sql(&table.table, option, &reason)
+            });
+        }
     }
     for transition in table.states.transitions() {
         let Some(set_list) = sql
@@ -142,14 +158,9 @@ fn marked_rows<D: SqlDatabase>(
         let value = assignment.value(&dialect.literal(""));
         format!("{} AS {name}", validator.convert(column, &value))
     };
-    let sample = format!(
-        "SELECT {} FROM {} WHERE {condition} ORDER BY {}",
-        join(table.relation().columns.iter().map(marked_value), ", "),
-        sql.scan(),
-        sql.order_list()
-    );
+    let columns = join(table.relation().columns.iter().map(marked_value), ", ");
     let name = dialect.quote(&table.name().name);
-    format!("({}) AS {name}", dialect.limit(&sample, limit))
+    format!("({}) AS {name}", sql.first_rows(&columns, condition, limit))
 }
 
 /// Finds a CHECK constraint that a pending row would violate once it is marked.
@@ -165,7 +176,7 @@ async fn check_constraints<D: SqlDatabase>(
     Ok(violated.map(|(name, condition)| {
         Finding::warning(
             format!(
-                "A pending row of table {} would violate constraint {name} when it is marked, so it would be sent and delivery would then stop.",
+                "A pending row of table {} would violate constraint {name} when it is marked, so it would be sent and then hold back its key.",
                 table.name()
             ),
             advice(format!(

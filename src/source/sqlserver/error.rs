@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::model::ErrorClass;
-use crate::source::{DatabaseError, DatabaseErrorKind};
+use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 use crate::token::TokenError;
 
 /// An error from SQL Server or from the connection to it.
@@ -80,6 +80,15 @@ const TRANSIENT_ERRORS: &[u32] = &[
     // The session was killed, or its connection failed.
     20, 64, 121, 233, 596, 997, 10053, 10054, 10060,
 ];
+
+/// The errors that a statement has whichever rows it reaches: syntax, missing objects, privileges,
+/// session options, hints and limits.
+const STATEMENT_ERRORS: &[u32] = &[
+    102, 156, 207, 208, 229, 230, 262, 297, 300, 334, 650, 916, 1088, 1934, 2812, 4104, 4121, 8003,
+    8622, 9002, 10724,
+];
+
+pub(super) const LOCK_TIMEOUT_ERROR: u32 = 1222;
 
 /// Authentication errors.
 const LOGIN_ERRORS: &[u32] = &[18456, 18452, 18470, 18486, 18487, 18488, 40615, 40532];
@@ -183,12 +192,34 @@ impl SqlServerError {
             _ => DatabaseErrorKind::Other,
         }
     }
+
+    /// See [`DatabaseError::row_failure`].
+    pub(super) fn row_failure(&self) -> Option<RowFailure> {
+        let Self::Server {
+            number, message, ..
+        } = self
+        else {
+            return None;
+        };
+
+        let reason = match number {
+            &LOCK_TIMEOUT_ERROR => return Some(RowFailure::Locked),
+            _ if self.class().is_transient() || self.is_login_failure() => return None,
+            _ if STATEMENT_ERRORS.contains(number) => return None,
+            // These name a column or a constraint, or have been redacted.
+            244 | 245 | 248 | 515 | 547 | 2601 | 2627 | 2628 => message,
+            _ => "an expression or a trigger has failed",
+        };
+        Some(RowFailure::Refused(format!("{reason} (error {number})")))
+    }
 }
 
 impl From<SqlServerError> for DatabaseError {
     fn from(error: SqlServerError) -> Self {
         let kind = error.kind();
-        Self::new(error.class(), error).with_kind(kind)
+        let row_failure = error.row_failure();
+        let error = Self::new(error.class(), error).with_kind(kind);
+        error.with_row_failure(row_failure)
     }
 }
 

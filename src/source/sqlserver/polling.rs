@@ -11,25 +11,24 @@ use super::queue::in_column_zone;
 use super::{
     Database, RowReader, SqlServerError, SqlServerLogin, SqlServerOptions, TableUse, delivered,
 };
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId, TableSelection};
-use crate::source::poll::findings::{
-    check_next_rows, check_zone_setting, unmappable_table, unmatched_entries,
-};
+use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_entries};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
-    Backlog, Batch, Cursor, DeadRow, DeadSelection, MappableSource, Peer, Polling, Purge,
-    PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing, StrandedPage,
-    TableMapping,
+    Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, EventColumns, MappableSource,
+    NewestRow, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
+    Sharing, StrandedPage, TableMapping,
 };
-use crate::source::sql::SqlDatabase;
 use crate::source::sql::backlog::count_rejected;
-use crate::source::sql::computed::add_computed_values;
-use crate::source::sql::validation::sample_statuses;
-use crate::source::table::{RowCondition, TableReader};
+use crate::source::sql::{
+    ColumnDefault, FixSyntax, Inspector, Mapping, PollSettings, SqlDatabase, TableReport, inspect,
+    newest_rows,
+};
+use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
 
-type Result<T> = std::result::Result<T, DatabaseError>;
+type Result<T, E = DatabaseError> = std::result::Result<T, E>;
 
 struct Session {
     database: Database,
@@ -99,50 +98,58 @@ impl Database {
         let outboxes = self.outboxes(selection).await?;
         let mut findings = unmatched_entries(&outboxes.tables, &outboxes.unmatched, self.name());
         findings.extend(self.check_policy_visibility().await?);
-        let mut tables = Vec::new();
-        for outbox in &outboxes.tables {
-            let mut table = outbox.to_table();
-            if let Err(finding) =
-                add_computed_values(self, &mut table, &configured.computations).await?
-            {
-                findings.push(finding);
-                continue;
-            }
-            let Some(events) = planner.plan(&table, &mut findings) else {
-                continue;
-            };
-            match self
-                .map_table(outbox, &events.key, &polling.queue, configured)
-                .await?
-            {
-                Ok(mut mapping) => {
-                    mapping.table = table;
-                    mapping.set_event_columns(events);
-                    self.declare_use(mapping.name(), TableUse::of_polling(&mapping));
-                    let restrictions = self.find_restrictions(mapping.name()).await?;
-                    // Any count or sample of such a table would be wrong.
-                    if !restrictions.is_empty() {
-                        findings.extend(restrictions);
-                        continue;
-                    }
-                    sample_statuses(self, &mut mapping).await?;
-                    let zone_findings = self.check_zones(&mut mapping).await?;
-                    let report = self.report_table(&mapping).await?;
-                    let mut results = findings::check(&mapping, report, polling);
-                    results.extend(zone_findings);
-                    results.extend(check_zone_setting(&mapping, &configured.time_zone));
-                    mapping.is_known_usable = results.iter().all(|it| it.severity < Severity::Wait);
-                    findings.extend(results);
-                    tables.push(mapping);
-                }
-                Err(problems) => findings.extend(
-                    problems
-                        .iter()
-                        .map(|problem| unmappable_table(&table, problem, findings::suggest_fix)),
-                ),
+
+        let settings = PollSettings {
+            polling,
+            mapping: configured,
+        };
+        Ok(inspect(self, &outboxes.tables, settings, planner, findings).await?)
+    }
+}
+
+impl Inspector for Database {
+    const FIXES: FixSyntax = FixSyntax {
+        identity: "IDENTITY",
+        add_columns: findings::add_columns,
+        for_problem: findings::suggest_fix,
+    };
+
+    async fn map_outbox(
+        &self,
+        outbox: &OutboxFacts,
+        table: Table,
+        events: EventColumns,
+        PollSettings { polling, mapping }: PollSettings<'_>,
+    ) -> Result<Mapping, SqlServerError> {
+        let mapped = self.map_table(outbox, &events.key, &polling.queue, mapping);
+        let mapped = Mapping::of(mapped.await?, table, events);
+
+        if let Mapping::Found(table) = &mapped {
+            self.declare_use(table.name(), TableUse::of_polling(table));
+            let restrictions = self.find_restrictions(table.name()).await?;
+            if !restrictions.is_empty() {
+                return Ok(Mapping::Restricted(restrictions));
             }
         }
-        Ok(Inspection { tables, findings })
+        Ok(mapped)
+    }
+
+    async fn column_defaults(
+        &self,
+        table: &TableMapping,
+    ) -> Result<Vec<(String, ColumnDefault)>, SqlServerError> {
+        self.read_defaults(table).await
+    }
+
+    async fn report(
+        &self,
+        _: &OutboxFacts,
+        table: &mut TableMapping,
+        _: PollSettings<'_>,
+    ) -> Result<TableReport, SqlServerError> {
+        let zones = self.check_zones(table).await?;
+        let details = self.report_table(table).await?;
+        Ok(findings::report(table, details, zones))
     }
 }
 
@@ -166,6 +173,11 @@ impl PollSession for Session {
         Ok(Some(self.database.catalog_version(&self.tables).await?))
     }
 
+    /// A session cannot commit less durably than the application's do.
+    async fn make_marks_durable(&self) -> Result<()> {
+        Ok(())
+    }
+
     async fn read(
         &self,
         table: &TableMapping,
@@ -174,14 +186,8 @@ impl PollSession for Session {
         request: ReadRequest<'_>,
     ) -> Result<Batch> {
         let database = &self.database;
-        let batch = match table.keys.is_numbered {
-            true => {
-                let query = cursor.plan(&request);
-                let result = database.read_batch(table, assignment, query, Some(&request));
-                cursor.advance(result.await?, &request)
-            }
-            false => database.read_ordered(table, assignment, &request).await?,
-        };
+        let read = database.read_in_key_order(table, assignment, cursor, request);
+        let batch = read.await?;
         if matches!(&batch, Batch::Rows { rows, .. } if !rows.is_empty()) {
             database.verify_columns(table).await?;
             // The next inspection stops this table, and the others continue.
@@ -193,7 +199,16 @@ impl PollSession for Session {
     }
 
     async fn mark_delivered(&self, table: &TableMapping, rows: &[RowHandle]) -> Result<u64> {
-        Ok(self.database.mark_delivered(table, rows).await?)
+        let count = self.database.mark_delivered(table, rows).await?;
+        count.ok_or_else(|| still_pending(table))
+    }
+
+    fn evaluator(&self) -> Option<&dyn Evaluator> {
+        Some(&self.database)
+    }
+
+    async fn newest_rows(&self, table: &TableMapping) -> Result<Vec<NewestRow>> {
+        Ok(newest_rows(&self.database, table).await?)
     }
 
     async fn record_rejection(

@@ -6,7 +6,8 @@
 //! - `inspect` builds a table's mapping, and `validation` checks its SQL.
 //! - `dialect` and `shared` connect `source::sql`, which has the conditions, counts and dead rows.
 //! - `identity` selects rows by their key, and `access_path` keeps such statements off other rows.
-//! - `rows` and `ordered_rows` read pending rows, by number and in any order.
+//! - `rows` and `ordered_rows` read pending rows, by number and in any order. `locked_rows` finds
+//!   those that they skip.
 //! - `row_status` marks rows as delivered and records rejections.
 //! - `cleanup` deletes old rows, and `stranded` counts stranded rows.
 //! - `assignment` assigns rows to instances, `liveness` finds frozen ones, and both use `locks`.
@@ -27,6 +28,7 @@ mod identity;
 mod indexes;
 mod inspect;
 mod liveness;
+mod locked_rows;
 mod locks;
 mod migrations;
 mod ordered_rows;
@@ -57,7 +59,7 @@ pub use catalog::{Locking, OutboxTables, ServerState};
 pub(super) use columns::describe_change_table;
 pub use dialect::{bracketed, delivered, literal, quoted};
 pub use indexes::pending_index_sql;
-pub(super) use inspect::TableReport;
+pub(super) use inspect::{TableDetails, grant_definitions};
 pub(crate) use restrictions::TableUse;
 pub(super) use restrictions::{Restrictions, check_policy_visibility};
 pub use row_reader::RowReader;

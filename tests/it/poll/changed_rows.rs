@@ -99,31 +99,16 @@ async fn prefilled_column_is_not_detected_as_processed_column() {
         .execute(&insert_sql("outbox_messages", "pending", 1))
         .await;
     let mut setup = polled.instance_setup("single");
-    for (column, reason) in [
-        (
-            "sent_at timestamptz NOT NULL DEFAULT now() - interval '8 days'",
-            "it is NOT NULL",
-        ),
-        (
-            "sent_at timestamptz DEFAULT now() - interval '8 days'",
-            "its default",
-        ),
-    ] {
-        let add = format!("ALTER TABLE outbox_messages DROP IF EXISTS sent_at, ADD {column}");
-        database.execute(&add).await;
-        setup
-            .run_command("check", &[])
-            .assert_exit(3, &["Column sent_at", reason]);
-        assert_eq!(setup.run_until_exit().0, 3);
-        assert_eq!(polled.count("true").await, 1);
-    }
-    setup.set("outboxd.poll.column.processed", "sent_at");
+    database
+        .execute("ALTER TABLE outbox_messages ADD sent_at timestamptz NOT NULL DEFAULT now() - interval '8 days'")
+        .await;
     setup
         .run_command("check", &[])
-        .assert_exit(0, &["can be polled"]);
-    database
-        .execute("ALTER TABLE outbox_messages ALTER sent_at SET NOT NULL")
-        .await;
+        .assert_exit(3, &["Column sent_at", "it is NOT NULL"]);
+    assert_eq!(setup.run_until_exit().0, 3);
+    assert_eq!(polled.count("true").await, 1);
+
+    setup.set("outboxd.poll.column.processed", "sent_at");
     setup
         .run_command("check", &[])
         .assert_exit(3, &["'sent_at'", "can be NULL"]);

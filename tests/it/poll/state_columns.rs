@@ -103,7 +103,7 @@ async fn mark_with_a_default_works_if_the_application_overrides_it() {
         insert(&table, "default").await;
         outboxd.http_address()?;
         let (code, body) = outboxd.get("/health/ready").await;
-        (code == 503 && body.contains("cannot be the mark")).then_some(())
+        (code == 503 && body.contains("look delivered")).then_some(())
     })
     .await;
     let sql = "INSERT INTO outbox (payload, processed_at) VALUES ('overridden', NULL)";

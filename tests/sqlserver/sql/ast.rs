@@ -97,6 +97,7 @@ pub enum SchemaChange {
     /// The column, and its default with the definition in the catalog.
     AddDefault(String, (Expr, Option<String>)),
     Rename(String),
+    RenameColumn(String, String),
     Drop,
     CreateIndex(Index),
     DropIndex(String),

@@ -82,6 +82,12 @@ pub fn store(value: &Value, column: &Column) -> Result<Value> {
             2628,
             format!("String or binary data would be truncated in column '{name}'."),
         ),
+        (Value::Number(number), _) if column.sql_type.name == "smallint" && number > 32_767 => {
+            fail(
+                220,
+                format!("Arithmetic overflow error for data type smallint, value = {number}."),
+            )
+        }
         (value, _) => Ok(value),
     }
 }
@@ -286,6 +292,11 @@ impl Batch<'_> {
         for (number, assigned) in &rows {
             let table = self.table(name)?;
             let mut row = table.rows[number].clone();
+            if let Some(id) = table.protected_id
+                && row.values[self.column_index(name, "id")?] == Value::Number(id)
+            {
+                return fail(547, "The statement conflicted with a constraint.".into());
+            }
             for ((_, column), value) in select.items.iter().zip(assigned) {
                 let index = self.column_index(name, column)?;
                 row.values[index] = store(value, &table.columns[index])?;

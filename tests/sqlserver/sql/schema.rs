@@ -75,6 +75,10 @@ impl Batch<'_> {
                     .on_object_renamed(name, Some(&new_name));
                 self.table_mut(name)?.name = new_name;
             }
+            SchemaChange::RenameColumn(column, new_name) => {
+                let index = self.column_index(name, &column)?;
+                self.table_mut(name)?.columns[index].name = new_name;
+            }
             SchemaChange::Drop => {
                 self.database.permissions.on_object_renamed(name, None);
                 self.table_mut(name)?.name.clear();

@@ -97,6 +97,8 @@ impl Parser<'_> {
             self.name().map(|_| Statement::Save)?
         } else if self.accept("ROLLBACK TRANSACTION") {
             self.name().map(|_| Statement::RollBackToSavepoint)?
+        } else if self.accept("SET LOCK_TIMEOUT") {
+            self.value().map(|_| Statement::Ignored)?
         } else if self.accept("SET") {
             self.list(Self::name)?;
             self.word().map(|_| Statement::Ignored)?
@@ -220,6 +222,14 @@ impl Parser<'_> {
                     old.to_string().replace("dbo.", ""),
                     SchemaChange::Rename(new.to_string()),
                 )),
+                [Expr::Literal(old), Expr::Literal(new), _column] => {
+                    let old = old.to_string().replace("dbo.", "");
+                    let Some((table, column)) = old.split_once('.') else {
+                        return self.syntax_error();
+                    };
+                    let change = SchemaChange::RenameColumn(column.to_owned(), new.to_string());
+                    Ok((table.to_owned(), change))
+                }
                 _ => self.syntax_error(),
             };
         }

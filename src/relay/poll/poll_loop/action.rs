@@ -40,6 +40,15 @@ impl Marking {
         }
     }
 
+    /// Returns the state with which the loop continues after it has withdrawn its records. A transaction
+    /// may be open, whose delivered rows must be marked before it ends.
+    pub(in crate::relay::poll) fn after_withdrawal(self) -> Self {
+        match self {
+            Self::Unlocked => Self::Locked,
+            state => state,
+        }
+    }
+
     pub(super) fn holds_locks(self) -> bool {
         self == Self::Locked
     }
@@ -119,6 +128,8 @@ pub(super) fn next_action(state: &State, now: Instant) -> Action {
     match due_table {
         _ if marking.holds_locks() && all_delivered && !can_mark => Action::Unlock,
         _ if marking.has_expired_locks(state.oldest, now) => Action::AbandonLocks,
+        // A read that fails must not undo the marks in its transaction.
+        _ if can_mark && marking.holds_locks() => Action::Mark { read: None },
         read if can_mark && (all_delivered || read.is_some() || now >= timers.mark) => {
             Action::Mark { read }
         }
@@ -153,7 +164,7 @@ mod tests {
             (Locked, None, true, 5, 20, Wait(at(10_000))),
             (Locked, Some(1), true, 5, 30_000, Read(1)),
             (Locked, Some(1), true, 5, 30_001, AbandonLocks),
-            (Locked, None, true, 0, 30_001, Mark { read: None }),
+            (Locked, Some(1), true, 0, 30_001, Mark { read: None }),
             (Locked, Some(1), false, 0, 0, Unlock),
         ] {
             let oldest = (in_flight > 0).then_some(start);

@@ -59,7 +59,9 @@ impl PollLoop<'_, '_> {
         if is_skipped {
             batch.count += 1;
             self.status.record_unsent(UnsentReason::RowDigest, 1);
-            self.unmarked.on_skipped(table.id(), row.handle.clone());
+            let key = table.key(row)?;
+            self.unmarked
+                .on_skipped(table.id(), table.sent_row(row, key.as_deref()));
         }
         Ok(is_skipped)
     }

@@ -78,6 +78,9 @@ impl PollLoop<'_, '_> {
             if admission != Some(false) {
                 self.send(table, row, key.as_deref()).await?;
             }
+            if table.is_held() {
+                break;
+            }
             if admission.is_some() {
                 table.on_rows_held();
                 held_keys.extend(key.filter(|_| table.blocked.blocks_keys()));
@@ -175,9 +178,11 @@ impl PollLoop<'_, '_> {
             interval: scale_interval(METRICS_INTERVAL),
             check: async |oldest| {
                 for table in self.tables.iter().chain([&*table]) {
-                    self.status
-                        .alive_during(table.measure_backlog(self.session))
-                        .await?;
+                    let count = self
+                        .status
+                        .alive_during(table.measure_backlog(self.session));
+                    // The next refresh of the metrics deals with a row that makes the count fail.
+                    table.outlast_refusal(self.session, count.await).await?;
                 }
                 match self.marking.has_expired_locks(oldest, clock::now()) {
                     true => Err(expired_locks()),
@@ -195,7 +200,13 @@ impl PollLoop<'_, '_> {
                 held_topics: self.held_topics,
             },
         };
-        let outcome = sender.send(&event, position, EventLocation::Table).await;
+        let outcome = match table.mapping.failing_rows().get(row.id()) {
+            Some(failing) => {
+                let substitute = table.substitute_value(row, failing);
+                Box::pin(sender.reject(&event, position, failing.describe(), substitute)).await
+            }
+            None => sender.send(&event, position, EventLocation::Table).await,
+        };
         match &outcome {
             Ok(Sent::Enqueued | Sent::Interrupted(_)) => {
                 if self.first_delivery.needs_row(self.unmarked)
@@ -204,13 +215,15 @@ impl PollLoop<'_, '_> {
                     let (row, topic) = (row.id().clone(), topic.to_owned());
                     *self.first_delivery = FirstDelivery::Sent(table.id(), row, topic);
                 }
-                self.unmarked.on_sent(table.id(), row.handle.clone(), key);
+                self.unmarked.on_sent(table.id(), table.sent_row(row, key));
                 if tracing::enabled!(target: SENT_LOG_TARGET, Level::DEBUG) {
                     let id = self.translator.identify(&event).map(|(id, _)| id);
                     tracing::debug!(target: SENT_LOG_TARGET, "Sent {}", id.unwrap_or_default());
                 }
             }
-            Ok(Sent::Omitted) => self.unmarked.on_skipped(table.id(), row.handle.clone()),
+            Ok(Sent::Omitted) => self
+                .unmarked
+                .on_skipped(table.id(), table.sent_row(row, key)),
             Err(_) => {}
         }
         if matches!(
@@ -254,6 +267,11 @@ impl PollLoop<'_, '_> {
         key: Option<&str>,
         error: &EventError,
     ) -> Result<(), Failure> {
+        if table.blocked.blocks_keys() && table.has_unknown_key(row, error) {
+            table.hold_for_unknown_key(&error.event, &error.why);
+            return Ok(());
+        }
+
         // A dead row hides the rows with its key. A committed one that is hidden before its mark
         // would drop out of the position, and be sent again.
         let is_too_early = key.is_some_and(|key| self.unmarked.has_key(table.id(), key));
@@ -263,11 +281,7 @@ impl PollLoop<'_, '_> {
         self.status.record_problem(ErrorClass::Poison, &problem);
         // A failure that is not caused by the row does not count as an attempt.
         let attempts = match error.is_caused_by_event() && !is_too_early {
-            true => {
-                table
-                    .record_rejection(self.session, &row.handle, &reason)
-                    .await?
-            }
+            true => table.record_rejection(self.session, row, &reason).await?,
             false => None,
         };
         let (event, outbox) = (&error.event, &error.outbox);

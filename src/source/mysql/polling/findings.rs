@@ -1,70 +1,60 @@
 //! The checks of a polled table.
 
+use super::server::read_account;
 use super::{indexes, validation};
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::Finding;
 use crate::model::{TableName, Zone, advice, sql};
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{quote, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::queue::{Database, Layout, SessionZone};
 use crate::source::poll::findings::{self, ZoneEvidence};
-use crate::source::poll::{Keep, Polling, QueueProblem, TableMapping};
-use crate::source::sql::SqlDatabase;
-use crate::source::sql::validation::{OPERATION, sample_statuses};
+use crate::source::poll::{Keep, QueueProblem, TableMapping};
+use crate::source::sql::validation::OPERATION;
+use crate::source::sql::{NewColumn, SqlDatabase, TableReport, Wakeup};
 
 type Result<T> = std::result::Result<T, MySqlError>;
 
 /// The number of pending rows that are searched for times in the future.
 const SAMPLE_ROWS: usize = 1000;
 
-/// Runs all checks for a mapped table, and records their evidence in the mapping.
-pub(super) async fn check(
-    database: &Database,
-    table: &mut TableMapping,
-    layout: &Layout,
-    account: &str,
-    polling: &Polling,
-) -> Result<Vec<Finding>> {
+/// See [`Inspector::report`](crate::source::sql::Inspector::report).
+pub(super) async fn report(database: &Database, table: &mut TableMapping) -> Result<TableReport> {
+    let layout = &*database.layout(table)?;
     let zone = SessionZone::read(&database.connection).await?;
-    let mut results = findings::mapping_findings(table, polling);
-    results.extend(check_engine(layout));
-    results.extend(check_identity(table, layout, &zone));
-    if table.has_default_mark() {
-        results.push(findings::default_mark_in_effect(table));
-    }
-    match check_privileges(database, table, account).await? {
-        Some(finding) => results.push(finding),
-        None => results.extend(validation::check(database, table, layout).await?),
-    }
-    sample_statuses(database, table).await?;
-    results.extend(check_zones(database, table, zone).await?);
-    if results.iter().all(|it| it.severity < Severity::Error) {
-        results.insert(0, findings::pollable_table(table));
-        results.extend(indexes::check(table, layout));
-    }
+    let others = [check_engine(layout), check_identity(table, layout, &zone)];
+
+    let missing_privileges = check_privileges(database, table).await?;
+    let invalid_sql = match missing_privileges {
+        Some(_) => Vec::new(),
+        None => validation::check(database, table, layout).await?,
+    };
 
     let order = layout.column(table.order_column())?;
-    if table.is_ordered_by_integer() && !order.is_auto_increment && order.default.is_none() {
-        results.push(findings::numbered_by_application(table, "AUTO_INCREMENT"));
-    }
-    let add = |columns: &str| format!("ALTER TABLE {} ADD {columns};", quote_table(table.name()));
-    if table.attempts().is_none() && !table.has_sql_states() {
-        let fix = add(match table.error() {
-            Some(_) => "attempts INT NOT NULL DEFAULT 0",
-            None => "attempts INT NOT NULL DEFAULT 0, ADD last_error VARCHAR(500) NULL",
-        });
-        results.push(findings::no_attempts_column(table, polling, fix));
-    }
-    let name = match layout.definition.column("created_at") {
-        Some(_) => "created_on_utc",
-        None => "created_at",
-    };
-    let fix = add(&format!(
-        "{name} TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)"
-    ));
-    results.extend(findings::missing_timestamp_columns(table, fix));
-    results.push(findings::latency(table, polling, ""));
-    Ok(results)
+    Ok(TableReport {
+        invalid_sql,
+        zones: check_zones(database, table, zone).await?,
+        missing_indexes: Vec::from_iter(indexes::check(table, layout)),
+        access: Vec::from_iter(missing_privileges),
+        is_ordered_by_application: !order.is_auto_increment && order.default.is_none(),
+        wakeup: Wakeup::Polling(""),
+        others: others.into_iter().flatten().collect(),
+    })
+}
+
+pub(super) fn add_columns(table: &TableMapping, columns: &[NewColumn]) -> String {
+    let mut names = table.table.value_names();
+    let is_name_taken = names.any(|name| name.eq_ignore_ascii_case("created_at"));
+    let columns = columns.iter().map(|column| match column {
+        NewColumn::Attempts => "ADD attempts INT NOT NULL DEFAULT 0",
+        NewColumn::LastError => "ADD last_error VARCHAR(500) NULL",
+        NewColumn::Created if is_name_taken => {
+            "ADD created_on_utc TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)"
+        }
+        NewColumn::Created => "ADD created_at TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)",
+    });
+    let columns = Vec::from_iter(columns).join(", ");
+    format!("ALTER TABLE {} {columns};", quote_table(table.name()))
 }
 
 /// Returns the SQL that fixes a problem, or `None` if a setting must be corrected instead.
@@ -141,11 +131,7 @@ pub(super) fn missing_privileges(table: &TableName, account: &str, missing: &[&s
 }
 
 /// Tries a statement for each privilege, because the catalog does not show those of roles.
-async fn check_privileges(
-    database: &Database,
-    table: &TableMapping,
-    account: &str,
-) -> Result<Option<Finding>> {
+async fn check_privileges(database: &Database, table: &TableMapping) -> Result<Option<Finding>> {
     let name = quote_table(table.name());
     let written = table.written_columns().into_iter();
     let list = Vec::from_iter(written.map(|it| format!("{} = NULL", quote(it)))).join(", ");
@@ -175,7 +161,12 @@ async fn check_privileges(
             _ => {}
         }
     }
-    Ok((!missing.is_empty()).then(|| missing_privileges(table.name(), account, &missing)))
+    if missing.is_empty() {
+        return Ok(None);
+    }
+
+    let account = read_account(&database.connection).await?;
+    Ok(Some(missing_privileges(table.name(), &account, &missing)))
 }
 
 /// Validates and reports the zones of a table's DATETIME columns.

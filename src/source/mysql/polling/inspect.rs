@@ -4,21 +4,22 @@ use std::sync::Arc;
 
 use super::findings::{self, missing_privileges};
 use super::server::read_account;
-use crate::model::finding::{Finding, Severity};
 use crate::model::{Column, MappingOptions, TableKind, TypeOid, advice};
 use crate::source::mysql::catalog::{self, ColumnDefault, DataType};
+use crate::source::mysql::connection::literal;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
-use crate::source::mysql::queue::{Database, Layout, MySql, list_outboxes, show_create};
-use crate::source::poll::findings::{check_zone_setting, unmappable_table, unmatched_entries};
+use crate::source::mysql::queue::{Database, Layout, list_outboxes, show_create};
+use crate::source::poll::findings::unmatched_entries;
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSource};
 use crate::source::poll::{
     ColumnProperties, EventColumns, MappingProblem, Polling, QueueOptions, TableMapping,
     state_columns,
 };
-use crate::source::sql::SqlDatabase;
-use crate::source::sql::computed::add_computed_values;
-use crate::source::table::Table;
+use crate::source::sql::{
+    self, FixSyntax, Inspector, Mapping, PollSettings, SqlDatabase, TableReport,
+};
+use crate::source::table::{OutboxFacts, Table};
 
 type Result<T> = std::result::Result<T, MySqlError>;
 
@@ -67,49 +68,78 @@ pub(super) async fn inspect(
         )));
     }
 
-    let mut tables = Vec::new();
-    for (definition, outbox) in definitions.iter().zip(&outboxes) {
-        let layout = match Layout::load(connection, &definition.name).await {
+    let mut readable = Vec::new();
+    for (definition, outbox) in definitions.iter().zip(outboxes) {
+        match Layout::load(connection, &definition.name).await {
             // The account has privileges on some columns only.
             Err(error) if findings::is_denied(&error) => {
                 let privileges = ["SELECT", "UPDATE", "DELETE"];
                 findings.push(missing_privileges(&definition.name, &account, &privileges));
-                continue;
             }
-            layout => Arc::new(layout?),
-        };
-        layout.require(definition)?;
-        let mut table = outbox.to_table();
-        let computed = add_computed_values(database, &mut table, &configured.computations).await?;
-        if let Err(finding) = computed {
-            findings.push(finding);
-            continue;
-        }
-        for value in &mut table.facts.computed {
-            if value.column.type_oid == TypeOid::BYTEA {
-                value.sql = MySql::hex_text(&value.sql);
+            layout => {
+                let layout = layout?;
+                layout.require(definition)?;
+                database.set_layout(outbox.table.id, Arc::new(layout));
+                readable.push(outbox);
             }
         }
-        let Some(events) = planner.plan(&table, &mut findings) else {
-            continue;
-        };
-        let mut mapping = match map_table(&table, &layout, events, &polling.queue, configured) {
-            Ok(mapping) => mapping,
-            Err(problems) => {
-                let describe = |it| unmappable_table(&table, it, findings::suggest_fix);
-                findings.extend(problems.iter().map(describe));
-                continue;
-            }
-        };
-        database.set_layout(table.relation.id, Arc::clone(&layout));
-        let check = findings::check(database, &mut mapping, &layout, &account, polling);
-        let mut results: Vec<Finding> = Box::pin(check).await?;
-        results.extend(check_zone_setting(&mapping, &configured.time_zone));
-        mapping.is_known_usable = results.iter().all(|it| it.severity < Severity::Wait);
-        findings.extend(results);
-        tables.push(mapping);
     }
-    Ok(Inspection { tables, findings })
+
+    let settings = PollSettings {
+        polling,
+        mapping: configured,
+    };
+    sql::inspect(database, &readable, settings, planner, findings).await
+}
+
+impl Inspector for Database {
+    const FIXES: FixSyntax = FixSyntax {
+        identity: "AUTO_INCREMENT",
+        add_columns: findings::add_columns,
+        for_problem: findings::suggest_fix,
+    };
+
+    async fn map_outbox(
+        &self,
+        _: &OutboxFacts,
+        table: Table,
+        events: EventColumns,
+        PollSettings { polling, mapping }: PollSettings<'_>,
+    ) -> Result<Mapping> {
+        let layout = self.layout_of(&table)?;
+        let mapped = map_table(&table, &layout, events, &polling.queue, mapping);
+        Ok(mapped.map_or_else(Mapping::Unfit, |mapping| Mapping::Found(Box::new(mapping))))
+    }
+
+    async fn column_defaults(
+        &self,
+        table: &TableMapping,
+    ) -> Result<Vec<(String, sql::ColumnDefault)>> {
+        let layout = self.layout(table)?;
+        let defaults = layout.definition.columns.iter().map(|column| {
+            let value = match (&column.default, column.data_type()) {
+                // The addition keeps the bits from being compared as text.
+                (Some(ColumnDefault::Constant(bits)), DataType::Bit(_)) => {
+                    Some(format!("{bits} + 0"))
+                }
+                (Some(ColumnDefault::Constant(text)), _) => Some(literal(text)),
+                _ => layout.default_expression(&column.name).map(str::to_owned),
+            };
+            let absent = || sql::ColumnDefault::Absent("NULL".to_owned());
+            let default = value.map_or_else(absent, sql::ColumnDefault::Declared);
+            (column.name.clone(), default)
+        });
+        Ok(defaults.collect())
+    }
+
+    async fn report(
+        &self,
+        _: &OutboxFacts,
+        table: &mut TableMapping,
+        _: PollSettings<'_>,
+    ) -> Result<TableReport> {
+        findings::report(self, table).await
+    }
 }
 
 fn map_table(

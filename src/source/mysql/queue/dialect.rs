@@ -74,7 +74,7 @@ pub(in crate::source::mysql) fn has_value(table: &Table, column: &str, texts: &[
 
 impl MySql {
     /// Returns a binary value in the text format of rows.
-    pub(in crate::source::mysql) fn hex_text(expression: &str) -> String {
+    fn hex_text(expression: &str) -> String {
         format!("CONCAT({}, LOWER(HEX({expression})))", literal("\\x"))
     }
 }
@@ -171,6 +171,10 @@ impl Dialect for MySql {
         format!(
             "SELECT IF(CHARSET({value}) = 'binary' AND COERCIBILITY({value}) < 5, 'bytea', 'text') FROM {table} WHERE 1 = 0"
         )
+    }
+
+    fn output_bytes(&self, expression: String) -> String {
+        Self::hex_text(&expression)
     }
 
     fn lower_text(&self, column: &str) -> String {

@@ -1,6 +1,6 @@
 //! Walks a table in pages of its unique key, to find expired and stranded rows.
 
-use super::writes::{Write, WriteResult};
+use super::writes::{OnLock, Write, WriteResult};
 use super::{Database, Result};
 use crate::model::scale_limit;
 use crate::source::mysql::connection::{TextRow, quote};
@@ -67,7 +67,7 @@ impl Database {
                 condition: &expired,
                 steps: vec![(None, "1 = 1")],
                 result: WriteResult::Nothing,
-                skips_locked: true,
+                on_lock: OnLock::Skip,
             };
             count = self.write(&write).await?.map_or(0, |it| it.rows.len());
         }

@@ -172,8 +172,9 @@ fn select_list(table: &TableMapping, layout: &Layout) -> String {
             false => select_expression(column),
         },
     );
-    let computed = table.table.facts.computed.iter().map(|it| it.sql.clone());
-    let doubt = Database::sql(table).doubt_expression(false);
+    let builder = Database::sql(table);
+    let computed = builder.computed_values();
+    let doubt = builder.doubt_expression(false);
     let version = version_expression(table, layout);
     Vec::from_iter(columns.chain(computed).chain(doubt).chain([version])).join(", ")
 }

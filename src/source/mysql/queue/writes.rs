@@ -1,7 +1,7 @@
 //! Changes rows: marks, rejections, retries and discards.
 //!
 //! A write first locks its rows without waiting. If the application holds one, the write gives up
-//! its other locks before it tries again, so the application is not chosen as a deadlock's victim.
+//! its other locks before it fails or tries again, so the application is not chosen as a deadlock's victim.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -10,17 +10,12 @@ use super::key::MAX_LISTED_ROWS;
 use super::rows::version_expression;
 use super::{Database, Identity, Result, texts};
 use crate::clock;
+use crate::source::RowFailure;
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{literal, quote};
 use crate::source::mysql::error::MySqlError;
-use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::{Rejection, RowHandle, RowId, TableMapping};
 use crate::source::sql::{Change, SqlDatabase, TextRow};
-
-/// The errors for a row that another session has locked.
-const LOCK_ERRORS: [u16; 3] = [1205, 1213, 3572];
-/// The errors for a value that is out of range, is too long, or violates a check.
-const VALUE_ERRORS: [u16; 4] = [1264, 1406, 3819, 4025];
 
 /// The first and the longest pause before another attempt, and the time after which they end.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -37,8 +32,16 @@ pub(super) struct Write<'w> {
     /// Each statement's SET list, or `None` to delete, and its own condition.
     pub(super) steps: Vec<(Option<&'w str>, &'w str)>,
     pub(super) result: WriteResult<'w>,
-    /// Whether rows that another session has locked are left out.
-    pub(super) skips_locked: bool,
+    pub(super) on_lock: OnLock,
+}
+
+/// What a write does about a row that another session has locked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OnLock {
+    Fail,
+    /// It tries again for up to [`MAX_WAIT`].
+    Wait,
+    Skip,
 }
 
 /// What is read from the rows afterwards.
@@ -61,6 +64,7 @@ impl<'w> Write<'w> {
         table: &'w TableMapping,
         rows: Vec<(RowId, Option<i64>)>,
         change: &'w Change,
+        on_lock: OnLock,
     ) -> Self {
         Self {
             table,
@@ -71,7 +75,7 @@ impl<'w> Write<'w> {
                 Some(_) => WriteResult::Forbidden(&change.old_state),
                 None => WriteResult::Nothing,
             },
-            skips_locked: false,
+            on_lock,
         }
     }
 }
@@ -82,22 +86,22 @@ fn target(row: &RowHandle) -> (RowId, Option<i64>) {
 
 impl Database {
     /// See [`PollSession::mark_delivered`](crate::source::poll::interface::PollSession::mark_delivered).
+    /// Returns `None` if a row would stay pending.
     pub(in crate::source::mysql) async fn mark_delivered(
         &self,
         table: &TableMapping,
         rows: &[RowHandle],
-    ) -> Result<u64> {
+    ) -> Result<Option<u64>> {
         let builder = Self::sql(table);
         let change = Change {
             assignments: builder.mark_assignments(),
             condition: builder.pending_condition(),
             old_state: builder.pending_condition(),
         };
-        let write = Write::of_change(table, rows.iter().map(target).collect(), &change);
-        match self.write(&write).await? {
-            Some(written) => Ok(written.rows.len() as u64),
-            None => Err(MySqlError::Unusable(ineffective_mark(table).to_string())),
-        }
+        let rows = rows.iter().map(target).collect();
+        let write = Write::of_change(table, rows, &change, OnLock::Fail);
+        let written = self.write(&write).await?;
+        Ok(written.map(|written| written.rows.len() as u64))
     }
 
     /// See [`PollSession::record_rejection`](crate::source::poll::interface::PollSession::record_rejection).
@@ -127,19 +131,10 @@ impl Database {
             condition: &builder.pending_condition(),
             steps: steps.map(|(list, only)| (list.as_deref(), only)).collect(),
             result: WriteResult::Number(&sql.attempts),
-            skips_locked: false,
+            on_lock: OnLock::Fail,
         };
-        match self.write(&write).await {
-            // The row stays pending and holds up its own key, which is no reason to stop the others.
-            Err(error) if error.code().is_some_and(|it| VALUE_ERRORS.contains(&it)) => {
-                tracing::warn!(
-                    "Could not record a failed attempt in table {}: {error}.",
-                    table.name()
-                );
-                Ok(None)
-            }
-            written => Ok(written?.and_then(|it| it.number)),
-        }
+        let written = self.write(&write).await?;
+        Ok(written.and_then(|written| written.number))
     }
 
     /// See [`SqlDatabase::change_rows`]. The columns are read before the change.
@@ -164,7 +159,7 @@ impl Database {
         let listed = Vec::from_iter(listed);
         let targets = listed.iter().map(|(id, _)| (id.clone(), None)).collect();
         let written = self
-            .write(&Write::of_change(table, targets, change))
+            .write(&Write::of_change(table, targets, change, OnLock::Wait))
             .await?;
         Ok(written.map(|written| {
             let changed: std::collections::HashSet<RowId> = written.rows.into_iter().collect();
@@ -192,8 +187,8 @@ impl Database {
             };
             // This fails if the connection is lost, or a deadlock has released the rows that were read.
             let is_undone = self.connection.execute(rollback).await.is_ok();
-            let is_locked = error.code().is_some_and(|it| LOCK_ERRORS.contains(&it));
-            if !(is_undone && is_locked) {
+            let is_locked = error.row_failure() == Some(RowFailure::Locked);
+            if !(is_undone && is_locked && write.on_lock == OnLock::Wait) {
                 return Err(error);
             }
             if clock::elapsed(started) >= MAX_WAIT {
@@ -251,9 +246,9 @@ impl Database {
             true => version_expression(write.table, &*self.layout(write.table)?),
             false => "NULL".to_owned(),
         };
-        let policy = match write.skips_locked {
-            true => "SKIP LOCKED",
-            false => "NOWAIT",
+        let policy = match write.on_lock {
+            OnLock::Skip => "SKIP LOCKED",
+            OnLock::Fail | OnLock::Wait => "NOWAIT",
         };
         let mut statements = vec![begin.to_owned()];
         for rows in write.rows.chunks(MAX_LISTED_ROWS) {

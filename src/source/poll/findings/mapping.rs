@@ -108,36 +108,6 @@ pub(in crate::source::poll) fn state_advice(table: &TableMapping) -> Fix {
     ))
 }
 
-/// Reports a mark whose default makes rows look delivered, unless the application overrides it.
-pub(in crate::source) fn default_mark_in_doubt(table: &TableMapping) -> Finding {
-    let message = format!(
-        "Column {} of table {} is used as the mark, but its default makes new rows look delivered. Only rows that \
-         override the default are sent, and no marked row is deleted.",
-        table.processed_column().unwrap_or_default(),
-        table.name()
-    );
-    Finding::warning(message, default_mark_advice(table))
-}
-
-/// Reports a mark that new rows already have.
-pub(crate) fn default_mark_in_effect(table: &TableMapping) -> Finding {
-    let message = format!(
-        "Column {} of table {} cannot be the mark: its default makes new rows look delivered, so they are not sent.",
-        table.processed_column().unwrap_or_default(),
-        table.name()
-    );
-    Finding::error(message, default_mark_advice(table))
-}
-
-fn default_mark_advice(table: &TableMapping) -> Fix {
-    advice(format!(
-        "if the application overrides the default, set outboxd.poll.column.processed={}; otherwise name another \
-         column there, or {}",
-        table.processed_column().unwrap_or_default(),
-        super::DESCRIBE_STATES
-    ))
-}
-
 fn check_mark(table: &TableMapping, pending: &Predicate) -> Option<Finding> {
     let is_unrelated = table.states.on_delivered.column_used_by(pending).is_none();
     (is_unrelated && table.keep() != Keep::NotAtAll).then(|| Finding {

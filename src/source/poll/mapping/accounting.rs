@@ -44,6 +44,25 @@ impl TableMapping {
         Some(Condition::Any(terms))
     }
 
+    /// Returns the condition for rows that are not pending, and that count as delivered for any purpose.
+    pub(in crate::source) fn seemingly_delivered_condition(&self) -> Condition {
+        let states = &self.states;
+        let Some(pending) = states.predicate(MappingOptions::PENDING) else {
+            return states.delivered.clone();
+        };
+        let is_settled = Condition::NotTrue(states.undelivered.clone().into());
+        let is_marked = states.delivered.clone().or(self.marked_condition(pending));
+        is_marked.and([is_settled])
+    }
+
+    /// Returns whether [`Self::seemingly_delivered_condition`] may depend on a column.
+    pub(in crate::source) fn decides_delivery(&self, name: &str) -> bool {
+        let mut predicates = self.states.predicates.iter();
+        let mut assigned = self.states.on_delivered.columns();
+        predicates.any(|(_, predicate)| predicate.uses_column(name))
+            || assigned.any(|column| column.name == name)
+    }
+
     /// Returns the condition for rows that outboxd or an earlier worker has marked. Such a worker
     /// may not have made the assignments that have no bearing on the state.
     fn marked_condition(&self, pending: &Predicate) -> Condition {
@@ -113,9 +132,23 @@ impl TableMapping {
         Some(&column.name)
     }
 
-    /// Returns whether any of these rows evidently should be sent. Others may have been abandoned
-    /// deliberately.
-    pub(crate) fn should_send_any(&self, rows: &StrandedRows, instances: Instances) -> bool {
+    /// Returns whether any of these rows should be sent. `lists_ignored` tells whether the file says
+    /// which rows are left out deliberately. Otherwise only the name of a state can suggest that.
+    pub(crate) fn should_send_any(
+        &self,
+        rows: &StrandedRows,
+        instances: Instances,
+        lists_ignored: bool,
+    ) -> bool {
+        // Only in this mode can the application's workers be running too.
+        let has_workers = instances == Instances::Any;
+        let is_claim = |value: &str| is_listed(value, CLAIMED_VALUES);
+        if lists_ignored {
+            let states = rows.by_state.iter();
+            let claimed = states.filter(|(value, _)| has_workers && is_claim(value));
+            return rows.count > claimed.map(|(_, count)| count).sum();
+        }
+
         // A value that the condition names was excluded for another reason, such as its tenant.
         let is_named = |value: &str| {
             let pending = self.states.predicate(MappingOptions::PENDING);
@@ -124,8 +157,7 @@ impl TableMapping {
         let is_waiting = |value: &String| {
             value == StrandedRows::NULL
                 || is_listed(value, PENDING_VALUES) && !is_named(value)
-                // Only in this mode can the application's workers be running too.
-                || is_listed(value, CLAIMED_VALUES) && instances != Instances::Any
+                || is_claim(value) && !has_workers
         };
         rows.by_state.keys().any(is_waiting)
     }
@@ -150,23 +182,22 @@ mod tests {
     }
 
     #[test]
-    fn only_waiting_states_evidently_need_delivery() {
+    fn every_stranded_row_needs_delivery_only_if_the_file_lists_the_ignored_ones() {
         let table = table(&["pending=status = 'NEW' AND tries < 5", "keep.days=0"]);
-        for (state, instances, expected) in [
-            (None, Instances::Single, true),
-            (Some("new"), Instances::Single, true),
-            (Some("NEW"), Instances::Single, false),
-            (Some("FAILED"), Instances::Single, false),
-            (Some("Sending"), Instances::Single, true),
-            (Some("Sending"), Instances::Any, false),
+        for (state, instances, by_name, by_list) in [
+            (None, Instances::Single, true, true),
+            (Some("new"), Instances::Single, true, true),
+            (Some("NEW"), Instances::Single, false, true),
+            (Some("RETRYABLE"), Instances::Single, false, true),
+            (Some("2"), Instances::Any, false, true),
+            (Some("Sending"), Instances::Single, true, true),
+            (Some("Sending"), Instances::Any, false, false),
         ] {
             let mut rows = StrandedRows::by_column(Some("status"));
             rows.add(state, 1);
-            assert_eq!(
-                table.should_send_any(&rows, instances),
-                expected,
-                "{state:?}"
-            );
+            let verdicts =
+                [false, true].map(|lists| table.should_send_any(&rows, instances, lists));
+            assert_eq!(verdicts, [by_name, by_list], "{state:?}");
         }
     }
 }

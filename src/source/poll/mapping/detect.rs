@@ -6,7 +6,7 @@ use super::{
     TimeColumn, is_integer, is_timestamp,
 };
 use crate::model::{Column, MappingOptions, TypeOid, find_common_name};
-use crate::source::poll::{Keep, MappingProblem, QueueOptions, QueueProblem};
+use crate::source::poll::{DefaultRow, Keep, MappingProblem, QueueOptions, QueueProblem};
 use crate::source::table::Table;
 
 const ORDER_NAMES: &[&str] = &[
@@ -101,31 +101,17 @@ impl<'t> ColumnFinder<'t> {
     }
 
     /// Returns the processed column. Reports its absence if nothing else can mark a row.
-    fn find_processed(
-        &mut self,
-        properties: &ColumnProperties,
-        options: &QueueOptions,
-        is_numbered: bool,
-    ) -> Option<&'t Column> {
-        let (table, configured) = (self.table, &options.columns.processed);
-        // If new rows already had a value, nothing would be sent and everything deleted. An
-        // application can override a default, so such a column counts if it is configured, or if
-        // row numbers let outboxd notice that the default applies.
-        let allows_default = configured.is_some() || is_numbered;
-        let has_default = |column: &Column| properties.with_default.contains(&column.name);
+    fn find_processed(&mut self, options: &QueueOptions) -> Option<&'t Column> {
+        let table = self.table;
+        let configured = &options.columns.processed;
         let processed = self.find(
             (PROCESSED_OPTION, configured),
             PROCESSED_NAMES,
             "a boolean, or a timestamp that can be NULL",
-            |column| can_be_pending(table, column) && (allows_default || !has_default(column)),
+            |column| can_be_pending(table, column),
         );
-        // Without a mark every row is pending, which must not be assumed if the mark is in doubt.
-        let is_in_doubt = find_common_name(&table.relation.columns, PROCESSED_NAMES)
-            .is_some_and(|column| has_default(column) && can_be_pending(table, column));
-        if processed.is_none()
-            && configured.is_none()
-            && (options.keep != Keep::NotAtAll || is_in_doubt)
-        {
+
+        if processed.is_none() && configured.is_none() && options.keep != Keep::NotAtAll {
             let table = table.name().clone();
             self.problems
                 .push(QueueProblem::NoProcessed { table }.into());
@@ -140,12 +126,10 @@ impl TableMapping {
     /// Explains why a table without a mark does not use the column that is named like one.
     pub(in crate::source) fn rejected_mark(table: &Table) -> Option<String> {
         let column = find_common_name(&table.relation.columns, PROCESSED_NAMES)?;
-        let reason = match (can_be_pending(table, column), is_timestamp(column)) {
-            (true, _) => {
-                "its default makes new rows look delivered; if the application overrides the default, name the column in outboxd.poll.column.processed"
-            }
-            (false, true) => "it is NOT NULL, so no row would ever be pending",
-            (false, false) => "it is neither a timestamp nor a boolean",
+        let reason = if is_timestamp(column) {
+            "it is NOT NULL, so no row would ever be pending"
+        } else {
+            "it is neither a timestamp nor a boolean"
         };
         Some(format!(
             "Column {} is not used for that: {reason}.",
@@ -171,7 +155,14 @@ impl TableMapping {
             |key| matches!(&key[..], [name] if columns().any(|it| it.name == *name && is_integer(it))),
         );
         let mapping = Self::resolve(table, &properties, key, options, &MappingOptions::default());
-        mapping.map_err(MappingProblem::of_columns)
+        let mut mapping = mapping.map_err(MappingProblem::of_columns)?;
+
+        // The released API, which this serves, has no checklist that would evaluate the default.
+        let mark = mapping.processed_column().map(str::to_owned);
+        if let Some(mark) = mark.filter(|mark| properties.with_default.contains(mark)) {
+            mapping.set_default_row(DefaultRow::LooksDelivered(mark));
+        }
+        Ok(mapping)
     }
 
     /// Builds a table's mapping. `key` is the name of the column with the record key.
@@ -219,12 +210,8 @@ impl TableMapping {
                 .ok(),
             false => None,
         };
-        let is_numbered = keys.as_ref().is_some_and(|keys| keys.is_numbered);
         let (processed, states) = match &mapping.states {
-            None => (
-                finder.find_processed(properties, options, is_numbered),
-                None,
-            ),
+            None => (finder.find_processed(options), None),
             Some(states) => {
                 let option = (PROCESSED_OPTION, &configured.processed);
                 let delivered_at = finder.find(option, &[], "a timestamp", is_timestamp);
@@ -238,8 +225,6 @@ impl TableMapping {
         let columns = &table.relation.columns;
         let lease = find_common_name(columns, state_names(LEASE_NAMES));
         let is_detected = states.is_none() && configured.processed.is_none();
-        let has_default_mark =
-            is_detected && processed.is_some_and(|it| properties.with_default.contains(&it.name));
         let processed = processed.map(|column| {
             let is_nullable = table.is_nullable(column);
             match column.type_oid {
@@ -268,12 +253,7 @@ impl TableMapping {
             attempts: attempts.or(states.attempts_column()).map(name),
             error: error.or(states.error_column()).cloned(),
             quoted_names: columns.iter().map(quote).collect(),
-            has_default_mark,
-            keep: match options.keep {
-                // A row with the mark may never have been sent.
-                Keep::Days(_) if has_default_mark => Keep::Forever,
-                keep => keep,
-            },
+            keep: options.keep,
             due: mapping.due.clone(),
             ignored: mapping.ignored.clone(),
             events: EventColumns::default(),

@@ -11,8 +11,8 @@ use super::state_values::{
     DELIVERED_VALUES, NEUTRAL_VALUES, PENDING_VALUES, WITHHELD_VALUES, forbids_sending,
 };
 use super::{Condition, TableMapping, is_timestamp};
-use crate::model::finding::{Finding, Severity};
-use crate::model::{Column, TypeOid};
+use crate::model::finding::Finding;
+use crate::model::{Cause, Column, TypeOid};
 use crate::source::poll::findings::state_advice;
 use crate::source::poll::{PolledRow, RowId};
 
@@ -34,7 +34,8 @@ struct Guard {
     values: Vec<String>,
 }
 
-/// A pending row that must not be sent.
+/// A pending row that must not be sent, or cannot be read.
+#[derive(Debug)]
 pub(crate) struct DoubtfulRow {
     pub(crate) id: RowId,
     pub(crate) finding: Finding,
@@ -120,7 +121,7 @@ impl TableMapping {
 
     /// Returns the status columns whose harmless value only the marked rows can show.
     pub(in crate::source) fn statuses_without_default(&self) -> Vec<String> {
-        let has_history = self.processed.is_some() && !self.has_default_mark;
+        let has_history = self.processed.is_some() && !self.has_default_mark();
         let guards = self
             .guards
             .list
@@ -182,17 +183,15 @@ impl TableMapping {
         let (index, number) = numbers.enumerate().find(|(_, number)| *number != Some(0))?;
         let row = rows.drain(index..).next()?;
         let guard = number.and_then(|number| self.guards.list.get(number.checked_sub(1)?));
-        let event = self.table.column_index(&self.events.id);
-        let event = event.and_then(|index| row.values.get(index).ok()?);
         let message = format!(
             "Delivery from table {} stops at event {}: {}.",
             self.name(),
-            event.unwrap_or("without an id"),
+            self.event_id(&row),
             guard.map_or("its state cannot be read".to_owned(), Guard::describe)
         );
         Some(DoubtfulRow {
             id: row.id().clone(),
-            finding: Finding::with_fix(Severity::Wait, message, state_advice(self)),
+            finding: Finding::wait(message, state_advice(self)).with_cause(Cause::RowStateUnclear),
         })
     }
 }

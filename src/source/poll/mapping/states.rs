@@ -26,7 +26,7 @@ pub(in crate::source) struct RowStates {
     /// The column whose count of rejections makes a row dead. Without it, the relay counts them.
     pub(in crate::source) counter: Option<String>,
     /// The column with the time of delivery.
-    pub(super) delivered_at: Option<String>,
+    pub(in crate::source) delivered_at: Option<String>,
     /// The configured predicates, each with the name of its option.
     pub(super) predicates: Vec<(&'static str, Predicate)>,
 }

@@ -64,7 +64,7 @@ pub(in crate::source::poll) fn parse_table(definition: &str) -> (Table, ColumnPr
 }
 
 /// Parses `outboxd.poll.*` settings, given without that prefix.
-pub(in crate::source::poll) fn parse_settings(
+pub(in crate::source) fn parse_settings(
     settings: &[&str],
     database: DatabaseKind,
 ) -> (Polling, MappingOptions) {

@@ -2,12 +2,13 @@
 
 use postgres_protocol::escape::escape_literal;
 
+use super::targets::limit_lock_waits;
 use crate::source::poll::numbered::{page_start, purged_page};
 use crate::source::poll::{Purge, PurgedPage, RowId, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 
 /// Maximum rows per cleanup statement, kept small to avoid blocking other sessions noticeably.
-const CLEANUP_BATCH_ROWS: u32 = 1000;
+const CLEANUP_BATCH_ROWS: usize = 1000;
 const DELETE_OPERATION: &str = "deleting old rows in the outbox table";
 const COUNT_OPERATION: &str = "counting old rows in the outbox table";
 
@@ -32,7 +33,9 @@ impl TableMapping {
         let delete = |expired_condition: &str| {
             format!(
                 "DELETE FROM {table} USING next
-                 WHERE {order} = outboxd_number AND outboxd_expired AND {expired_condition} AND (SELECT {sequence_guard}) RETURNING 1"
+                 WHERE {order} = outboxd_number AND outboxd_expired AND {expired_condition} AND (SELECT {sequence_guard})
+                 AND {} RETURNING 1",
+                limit_lock_waits(CLEANUP_BATCH_ROWS)
             )
         };
         self.process_expired_page(database, DELETE_OPERATION, after, delete)
@@ -85,8 +88,9 @@ impl TableMapping {
                 DELETE_OPERATION,
                 format!(
                     "DELETE FROM {table} USING next WHERE ({identity}) = ({aliases}) AND outboxd_expired
-                     AND coalesce({expired}, false) AND (SELECT {}) RETURNING 1",
-                    self.numbering
+                     AND coalesce({expired}, false) AND (SELECT {}) AND {} RETURNING 1",
+                    self.numbering,
+                    limit_lock_waits(CLEANUP_BATCH_ROWS)
                 ),
             ),
         };

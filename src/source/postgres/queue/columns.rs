@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use postgres_protocol::escape::escape_identifier;
+
 use crate::model::MappingOptions;
 use crate::source::poll::{
     ColumnProperties, MappingProblem, QueueOptions, QueueProblem, TableMapping,
 };
 use crate::source::postgres::{Database, SourceError};
+use crate::source::sql::ColumnDefault;
 use crate::source::table::OutboxFacts;
 
 const OPERATION: &str = "inspecting the outbox table's keys and defaults";
@@ -36,6 +39,13 @@ const WRITE_FACTS_QUERY: &str = "SELECT
     OR EXISTS (SELECT FROM pg_catalog.pg_rewrite WHERE ev_class = $1)
     OR EXISTS (SELECT FROM pg_catalog.pg_attribute WHERE attrelid = $1 AND attgenerated <> ''),
     pg_catalog.current_setting('server_version_num')::int >= 160000";
+
+/// Returns each column with its own default, or else that of its domain.
+const DEFAULTS_QUERY: &str = "SELECT a.attname::text, CASE a.attgenerated WHEN '' THEN
+        coalesce(pg_catalog.pg_get_expr(d.adbin, 0), pg_catalog.pg_get_expr(t.typdefaultbin, 0)) END
+    FROM pg_catalog.pg_attribute a JOIN pg_catalog.pg_type t ON t.oid = a.atttypid
+    LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
+    WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
 
 impl Database {
     /// Detects the mapping of a table with numbered rows. `key` is the name of the record key
@@ -71,6 +81,32 @@ impl Database {
             mapping.load_write_facts(self).await?;
         }
         Ok(mapping)
+    }
+
+    /// See [`Inspector::column_defaults`](crate::source::sql::Inspector::column_defaults).
+    pub(in crate::source::postgres) async fn read_defaults(
+        &self,
+        table: &TableMapping,
+    ) -> Result<Vec<(String, ColumnDefault)>, SourceError> {
+        let id = table.relation().id.0;
+        let rows = self.query(OPERATION, DEFAULTS_QUERY, &[&id]).await?;
+        let defaults = rows.iter().map(|row| {
+            let name: String = row.get(0);
+            let null = format!(
+                "(NULL::{}).{}",
+                table.table.quoted(),
+                escape_identifier(&name)
+            );
+            let default = match row.get::<_, Option<&str>>(1) {
+                // A sequence must not advance, and its numbers are no state.
+                Some(value) if !value.contains("nextval(") => {
+                    ColumnDefault::Declared(format!("CASE WHEN false THEN {null} ELSE {value} END"))
+                }
+                _ => ColumnDefault::Absent(null),
+            };
+            (name, default)
+        });
+        Ok(defaults.collect())
     }
 
     pub(super) async fn column_properties(

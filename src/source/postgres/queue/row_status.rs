@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
-use super::targets::Targets;
+use super::targets::{Targets, WAIT_FOR_LOCKS};
 use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{Rejection, RowHandle, TableMapping, Transition};
@@ -38,32 +38,35 @@ impl Database {
 
 impl TableMapping {
     /// Marks these row versions as delivered, or deletes them. Returns the number of affected rows,
-    /// which excludes rows that another session has changed, marked or deleted.
+    /// which excludes rows that another session has changed, or `None` if one would stay pending.
     pub(in crate::source::postgres) async fn mark_delivered(
         &self,
         database: &Database,
         rows: &[RowHandle],
-    ) -> Result<u64, SourceError> {
+    ) -> Result<Option<u64>, SourceError> {
         let mut count = 0;
         if !self.keys.is_numbered && !self.table.is_partitioned && !self.has_write_hooks {
-            count = self
-                .mark_targets(database, &self.targets_by_location(rows))
-                .await?;
+            let targets = self.targets_by_location(rows).without_waiting(rows.len());
+            match self.mark_targets(database, &targets).await? {
+                Some(marked) if marked < rows.len() as u64 => count = marked,
+                outcome => return Ok(outcome),
+            }
         }
-        if count < rows.len() as u64 {
-            count += self.mark_targets(database, &self.targets(rows)).await?;
-        }
-        Ok(count)
+
+        let targets = self.targets(rows).without_waiting(rows.len());
+        let moved = self.mark_targets(database, &targets).await?;
+        Ok(moved.map(|moved| count + moved))
     }
 
-    /// Like [`Self::mark_delivered`], for numbered rows.
+    /// Like [`Self::mark_delivered`], for numbered rows. It waits for their locks.
     pub(crate) async fn mark(
         &self,
         database: &Database,
         rows: &mut [NumberedRow],
     ) -> Result<u64, SourceError> {
-        self.mark_targets(database, &self.targets_by_number(rows))
-            .await
+        let targets = self.targets_by_number(rows);
+        let count = self.mark_targets(database, &targets).await?;
+        count.ok_or_else(|| SourceError::Unusable(ineffective_mark(self).to_string()))
     }
 
     /// Marks the rows. If one stays pending, the transaction is rolled back, so that the same
@@ -72,7 +75,7 @@ impl TableMapping {
         &self,
         database: &Database,
         targets: &Targets,
-    ) -> Result<u64, SourceError> {
+    ) -> Result<Option<u64>, SourceError> {
         let (assignments, pending) = (
             self.sql().mark_assignments(),
             self.sql().pending_condition(),
@@ -85,13 +88,14 @@ impl TableMapping {
                 targets.is_unchanged
             );
             sql += &self.select_statement(&raise_error(), targets, &is_unmarked);
+            sql += WAIT_FOR_LOCKS;
             database.execute_counting_rows(MARK_OPERATION, &sql).await
         } else if self
             .mark_transition()
             .is_some_and(Transition::is_configured)
         {
             let sql = format!(
-                "WITH outboxd_marked AS ({sql} RETURNING CASE WHEN {pending} THEN {} END) SELECT count(*) FROM outboxd_marked",
+                "WITH outboxd_marked AS ({sql} RETURNING CASE WHEN {pending} THEN {} END) SELECT count(*) FROM outboxd_marked{WAIT_FOR_LOCKS}",
                 raise_error()
             );
             let rows = database.query_text_rows(MARK_OPERATION, &sql).await;
@@ -101,13 +105,12 @@ impl TableMapping {
                     .unwrap_or_default()
             })
         } else {
+            sql += WAIT_FOR_LOCKS;
             database.execute_counting_rows(MARK_OPERATION, &sql).await
         };
         match result {
-            Err(error) if was_raised(&error) => {
-                Err(SourceError::Unusable(ineffective_mark(self).to_string()))
-            }
-            result => result,
+            Err(error) if was_raised(&error) => Ok(None),
+            result => result.map(Some),
         }
     }
 
@@ -146,7 +149,7 @@ impl TableMapping {
         row: &RowHandle,
         rejection: Rejection<'_>,
     ) -> Result<Option<i32>, SourceError> {
-        let targets = self.targets(std::slice::from_ref(row));
+        let targets = self.targets(std::slice::from_ref(row)).without_waiting(1);
         self.reject_target(database, &targets, rejection).await
     }
 
@@ -185,7 +188,8 @@ impl TableMapping {
             ),
         ];
         let updates = Vec::from_iter(updates.into_iter().flatten()).join("; ");
-        let sql = updates + &self.select_statement(&steps.attempts, targets, &is_target);
+        let sql =
+            updates + &self.select_statement(&steps.attempts, targets, &is_target) + WAIT_FOR_LOCKS;
         let rows = database.query_text_rows(REJECTION_OPERATION, &sql).await?;
         Ok(rows.first().and_then(|row| row.get(0)?.parse().ok()))
     }

@@ -1,6 +1,5 @@
 //! Reads pending rows from a polled table. `ordered_rows` reads rows that are not numbered.
 
-use postgres_protocol::escape::escape_literal;
 use tokio_postgres::SimpleQueryRow;
 
 use super::byte_limit::{ByteLimit, LimitedQuery};
@@ -124,10 +123,8 @@ impl TableMapping {
             let (route, routes) = (self.sql().route_expression(), array_literal(&held.routes));
             format!("coalesce(pg_catalog.concat({route}) = ANY ({routes}), false)")
         });
-        let is_last = held.up_to.map(|row| {
-            let values: Vec<String> = row.values().map(|it| escape_literal(&it)).collect();
-            format!("({}) = ({})", self.identity_list(), values.join(", "))
-        });
+        let is_last = held.up_to.map(std::slice::from_ref);
+        let is_last = is_last.map(|row| self.is_one_of(row));
         self.sql().hold_conditions(held, has_route, is_last)
     }
 

@@ -3,9 +3,10 @@
 use super::dialect::Postgres;
 use super::row_status::{IS_OWN_VERSION, raise_error, was_raised};
 use crate::model::ErrorClass;
-use crate::source::poll::{Backlog, DeadRow, DeadSelection, TableMapping};
+use crate::source::RowFailure;
+use crate::source::poll::{Backlog, DeadRow, DeadSelection, RowId, TableMapping};
 use crate::source::postgres::{Database, SourceError};
-use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow, backlog, dead_rows};
+use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
 
 impl SqlDatabase for Database {
     type Error = SourceError;
@@ -19,6 +20,26 @@ impl SqlDatabase for Database {
                 .collect()
         });
         Ok(rows.collect())
+    }
+
+    async fn list_rows(
+        &self,
+        table: &TableMapping,
+        condition: &str,
+        limit: usize,
+    ) -> Result<Vec<RowId>, SourceError> {
+        let query = table
+            .sql()
+            .first_rows(&table.identity_list(), condition, limit);
+        let rows = self.fetch(evaluator::OPERATION, &query).await?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| table.parse_row_id(row))
+            .collect())
+    }
+
+    fn is_one_of(&self, table: &TableMapping, rows: &[RowId]) -> Result<String, SourceError> {
+        Ok(table.is_one_of(rows))
     }
 
     async fn change_rows(
@@ -55,6 +76,10 @@ impl SqlDatabase for Database {
             }
             _ => None,
         }
+    }
+
+    fn row_failure(error: &SourceError) -> Option<RowFailure> {
+        error.row_failure()
     }
 
     fn unusable(message: String) -> SourceError {

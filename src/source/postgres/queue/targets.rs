@@ -19,6 +19,24 @@ pub(super) struct Targets {
     pub(super) is_unchanged: String,
 }
 
+impl Targets {
+    /// Makes a write of this many rows fail instead of waiting for a row lock.
+    pub(super) fn without_waiting(mut self, rows: usize) -> Self {
+        self.is_unchanged += &format!(" AND {}", limit_lock_waits(rows));
+        self
+    }
+}
+
+/// Returns a condition that is true, and that sets `lock_timeout` until the transaction ends or
+/// [`WAIT_FOR_LOCKS`] follows. The statement has its table locks by then, so it still waits for a migration.
+pub(super) fn limit_lock_waits(rows: usize) -> String {
+    // In milliseconds. This is less than it would take to repeat the write.
+    let timeout = 1 + rows / 200;
+    format!("(SELECT pg_catalog.set_config('lock_timeout', '{timeout}', true)) IS NOT NULL")
+}
+
+pub(super) const WAIT_FOR_LOCKS: &str = "; SET LOCAL lock_timeout = 0";
+
 impl TableMapping {
     /// Selects rows by their identity.
     pub(super) fn targets(&self, rows: &[RowHandle]) -> Targets {
@@ -92,6 +110,16 @@ impl TableMapping {
             rows: format!("{order} BETWEEN outboxd_first AND outboxd_last"),
             is_unchanged,
         }
+    }
+
+    /// Returns the condition that a row is one of these, of which there must be some.
+    pub(super) fn is_one_of(&self, rows: &[RowId]) -> String {
+        let tuples = rows.iter().map(|row| {
+            let values = Vec::from_iter(row.values().map(|value| escape_literal(&value)));
+            format!("({})", values.join(", "))
+        });
+        let tuples = Vec::from_iter(tuples).join(", ");
+        format!("({}) IN ({tuples})", self.identity_list())
     }
 
     /// Returns the condition that a row is none of these, or `None` if there are none.

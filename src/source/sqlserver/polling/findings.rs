@@ -2,10 +2,11 @@
 
 use std::error::Error;
 
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::Finding;
 use crate::model::{ErrorChain, ErrorClass, TableName, advice, sql};
-use crate::source::poll::{Keep, NumberSource, Polling, QueueProblem, TableMapping, findings};
-use crate::source::sqlserver::queue::TableReport;
+use crate::source::poll::{Keep, NumberSource, QueueProblem, TableMapping, findings};
+use crate::source::sql::{NewColumn, TableReport, Wakeup};
+use crate::source::sqlserver::queue::{TableDetails, grant_definitions};
 use crate::source::sqlserver::{Database, Locking, ServerState, bracketed, quoted};
 
 pub(super) fn diagnose(error: &dyn Error, class: ErrorClass) -> Finding {
@@ -80,7 +81,7 @@ pub(super) fn suggest_fix(problem: &QueueProblem) -> Option<String> {
     }
 }
 
-fn check_indexes(table: &TableMapping, report: &TableReport) -> Vec<Finding> {
+fn check_indexes(table: &TableMapping, report: &TableDetails) -> Vec<Finding> {
     let name = table.name();
     if report.has_hidden_filter && (report.pending_index.is_some() || report.dead_index.is_some()) {
         let user = &report.facts.role;
@@ -89,11 +90,7 @@ fn check_indexes(table: &TableMapping, report: &TableReport) -> Vec<Finding> {
                 "It is unknown whether the indexes of table {name} suit polling, because user {user} cannot see their \
                  filters."
             ),
-            sql(format!(
-                "GRANT VIEW DEFINITION ON {} TO {};",
-                quoted(name),
-                bracketed(user)
-            )),
+            grant_definitions(name, user),
         )];
     }
     let with_options = |statement: &String| {
@@ -114,46 +111,72 @@ fn check_indexes(table: &TableMapping, report: &TableReport) -> Vec<Finding> {
     pending.chain(dead).collect()
 }
 
-/// Runs all checks for a mapped table.
-pub(super) fn check(table: &TableMapping, report: TableReport, polling: &Polling) -> Vec<Finding> {
-    let (name, facts) = (table.name(), &report.facts);
-    let mut results = findings::mapping_findings(table, polling);
-    results.extend(report.invalid_sql.iter().cloned());
-    if results.iter().all(|it| it.severity < Severity::Error) {
-        results.insert(0, findings::pollable_table(table));
-        results.extend(check_indexes(table, &report));
+pub(super) fn add_columns(table: &TableMapping, columns: &[NewColumn]) -> String {
+    let columns = columns.iter().map(|column| match column {
+        NewColumn::Attempts => "[Attempts] int NOT NULL DEFAULT 0",
+        NewColumn::LastError => "[LastError] nvarchar(500) NULL",
+        NewColumn::Created => "[CreatedOnUtc] datetime2 NOT NULL DEFAULT SYSUTCDATETIME()",
+    });
+    let columns = Vec::from_iter(columns).join(", ");
+    format!("ALTER TABLE {} ADD {columns};", quoted(table.name()))
+}
+
+/// See [`Inspector::report`](crate::source::sql::Inspector::report).
+pub(super) fn report(
+    table: &TableMapping,
+    details: TableDetails,
+    zones: Vec<Finding>,
+) -> TableReport {
+    TableReport {
+        zones,
+        missing_indexes: check_indexes(table, &details),
+        access: Vec::from_iter(check_privileges(table, &details)),
+        is_ordered_by_application: details.facts.numbers == NumberSource::Application,
+        wakeup: Wakeup::Polling(""),
+        others: check_keys(table, &details),
+        invalid_sql: details.invalid_sql,
     }
+}
+
+fn check_privileges(table: &TableMapping, report: &TableDetails) -> Option<Finding> {
+    let name = table.name();
+    let facts = &report.facts;
     let mut missing_privileges = Vec::from_iter((!report.may_select).then(|| "SELECT".to_owned()));
     missing_privileges.extend(facts.not_updatable.iter().cloned());
     if !facts.may_delete && table.keep() != Keep::Forever {
         missing_privileges.push("DELETE".to_owned());
     }
-    if !missing_privileges.is_empty() {
-        // If delivered rows are deleted, only a rejection updates a conventional table.
-        let can_deliver = table.keep() == Keep::NotAtAll
-            && !table.has_sql_states()
-            && missing_privileges == facts.not_updatable;
-        let finding = if can_deliver {
-            Finding::warning
-        } else {
-            Finding::error
-        };
-        let missing_privileges = missing_privileges.join(", ");
-        results.push(finding(
-            format!(
-                "User {} lacks privileges on table {name}: {missing_privileges}.",
-                facts.role
-            ),
-            sql(format!(
-                "GRANT {missing_privileges} ON {} TO {};",
-                quoted(name),
-                bracketed(&facts.role)
-            )),
-        ));
+    if missing_privileges.is_empty() {
+        return None;
     }
-    if facts.numbers == NumberSource::Application && table.is_ordered_by_integer() {
-        results.push(findings::numbered_by_application(table, "IDENTITY"));
-    }
+
+    // If delivered rows are deleted, only a rejection updates a conventional table.
+    let can_deliver = table.keep() == Keep::NotAtAll
+        && !table.has_sql_states()
+        && missing_privileges == facts.not_updatable;
+    let finding = if can_deliver {
+        Finding::warning
+    } else {
+        Finding::error
+    };
+    let missing_privileges = missing_privileges.join(", ");
+    Some(finding(
+        format!(
+            "User {} lacks privileges on table {name}: {missing_privileges}.",
+            facts.role
+        ),
+        sql(format!(
+            "GRANT {missing_privileges} ON {} TO {};",
+            quoted(name),
+            bracketed(&facts.role)
+        )),
+    ))
+}
+
+/// Checks the columns that identify and order the rows.
+fn check_keys(table: &TableMapping, report: &TableDetails) -> Vec<Finding> {
+    let name = table.name();
+    let mut results = Vec::new();
     if report.has_filtered_key {
         let column = table.identity_columns().concat();
         let message = format!(
@@ -171,14 +194,5 @@ pub(super) fn check(table: &TableMapping, report: TableReport, polling: &Polling
             table.order_column()
         )));
     }
-    let add_columns_sql = |columns| format!("ALTER TABLE {} ADD {columns};", quoted(name));
-    if table.attempts().is_none() && !table.has_sql_states() {
-        let fix =
-            add_columns_sql("[Attempts] int NOT NULL DEFAULT 0, [LastError] nvarchar(500) NULL");
-        results.push(findings::no_attempts_column(table, polling, fix));
-    }
-    let fix = add_columns_sql("[CreatedOnUtc] datetime2 NOT NULL DEFAULT SYSUTCDATETIME()");
-    results.extend(findings::missing_timestamp_columns(table, fix));
-    results.push(findings::latency(table, polling, ""));
     results
 }

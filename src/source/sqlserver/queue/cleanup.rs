@@ -5,6 +5,7 @@ use super::access_path::AccessPath;
 use super::dialect::READ_HINTS;
 use super::identity::Identity;
 use super::parameters::Parameters;
+use super::row_status::WITHOUT_WAITING;
 use crate::source::poll::numbered::{page_start, purged_page};
 use crate::source::poll::{Purge, PurgedPage, RowId, TableMapping};
 use crate::source::sql::{QueueSql, SqlDatabase};
@@ -37,7 +38,7 @@ impl Database {
         let run = move |path: AccessPath| {
             self.process_expired_page(builder, DELETING, after, move |expired| {
                 format!(
-                    "{} WHERE {order} IN (SELECT number FROM @next WHERE is_old = 1) AND {};
+                    "{WITHOUT_WAITING}{} WHERE {order} IN (SELECT number FROM @next WHERE is_old = 1) AND {};
 SELECT @@ROWCOUNT",
                     path.change(table, None),
                     path.filter(expired)
@@ -117,7 +118,7 @@ SELECT @@ROWCOUNT",
             let listed = identity.is_one_of(ids.iter(), &mut parameters);
             let sql = |path: AccessPath| {
                 let (delete, expired) = (path.change(&table, None), path.filter(&expired));
-                format!("{delete} WHERE {listed} AND {expired}; SELECT @@ROWCOUNT")
+                format!("{WITHOUT_WAITING}{delete} WHERE {listed} AND {expired}; SELECT @@ROWCOUNT")
             };
             rows = self
                 .seek_number(mapping, DELETING, &parameters, sql)

@@ -9,7 +9,7 @@ use crate::source::table::{CapturedTable, OutboxColumn, OutboxFacts, RowSecurity
 
 /// The query for columns, up to the condition on their table's ID. An alias type is missing from
 /// `sys.types` unless the user has a privilege on it.
-const COLUMNS_SQL: &str = "SELECT c.name, CASE WHEN y.is_user_defined = 0 OR y.is_assembly_type = 1 THEN y.name ELSE TYPE_NAME(c.system_type_id) END, c.precision, c.scale, c.max_length, c.is_nullable, CASE WHEN k.column_id IS NULL THEN 0 ELSE 1 END, c.is_identity, c.is_computed, c.collation_name, OBJECT_DEFINITION(c.default_object_id), c.object_id FROM sys.columns AS c LEFT JOIN sys.types AS y ON y.user_type_id = c.user_type_id LEFT JOIN (SELECT i.object_id, ic.column_id FROM sys.indexes AS i JOIN sys.index_columns AS ic ON ic.object_id = i.object_id AND ic.index_id = i.index_id WHERE i.is_primary_key = 1) AS k ON k.object_id = c.object_id AND k.column_id = c.column_id WHERE c.object_id";
+const COLUMNS_SQL: &str = "SELECT c.name, CASE WHEN y.is_user_defined = 0 OR y.is_assembly_type = 1 THEN y.name ELSE TYPE_NAME(c.system_type_id) END, c.precision, c.scale, c.max_length, c.is_nullable, CASE WHEN k.column_id IS NULL THEN 0 ELSE 1 END, c.is_identity, c.is_computed, c.collation_name, OBJECT_DEFINITION(c.default_object_id), c.object_id, c.default_object_id FROM sys.columns AS c LEFT JOIN sys.types AS y ON y.user_type_id = c.user_type_id LEFT JOIN (SELECT i.object_id, ic.column_id FROM sys.indexes AS i JOIN sys.index_columns AS ic ON ic.object_id = i.object_id AND ic.index_id = i.index_id WHERE i.is_primary_key = 1) AS k ON k.object_id = c.object_id AND k.column_id = c.column_id WHERE c.object_id";
 
 /// A column as the catalog describes it.
 pub(super) struct CatalogColumn {
@@ -26,6 +26,8 @@ pub(super) struct CatalogColumn {
     pub(super) is_computed: bool,
     /// The default expression, which is hidden without the VIEW DEFINITION privilege.
     pub(super) default: Option<String>,
+    /// Whether there is a default, visible or not.
+    pub(super) declares_default: bool,
 }
 
 impl CatalogColumn {
@@ -56,6 +58,7 @@ impl CatalogColumn {
             is_identity: is_true(row, 7),
             is_computed: is_true(row, 8),
             default: row.get(10).cloned().flatten(),
+            declares_default: number::<i64>(row, 12) != 0,
         }
     }
 

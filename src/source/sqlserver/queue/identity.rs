@@ -1,6 +1,6 @@
 //! Conditions that select rows by their identity.
 
-use super::dialect::bracketed;
+use super::dialect::{bracketed, literal};
 use super::parameters::Parameters;
 use crate::source::poll::{RowId, TableMapping};
 
@@ -81,7 +81,24 @@ impl Identity {
         parameters: &mut Parameters,
     ) -> String {
         let rows = pad(rows).map(|row| self.values(row, parameters).join(", "));
-        let rows: Vec<String> = rows.collect();
+        self.is_listed(&Vec::from_iter(rows))
+    }
+
+    /// Like [`Self::is_one_of`], with literals instead of parameters.
+    pub(super) fn is_one_of_literals(&self, rows: &[RowId]) -> String {
+        let to_literals = |row: &RowId| match row.number() {
+            Some(number) => number.to_string(),
+            None => {
+                let values = row.values().zip(&self.types);
+                let values = values.map(|(text, declared)| typed_value(&text, declared, literal));
+                Vec::from_iter(values).join(", ")
+            }
+        };
+        self.is_listed(&Vec::from_iter(rows.iter().map(to_literals)))
+    }
+
+    /// Returns the condition for the rows with these values, each row's separated by commas.
+    fn is_listed(&self, rows: &[String]) -> String {
         if let [column] = &self.columns[..] {
             return format!("{column} IN ({})", rows.join(", "));
         }
@@ -132,7 +149,9 @@ impl Identity {
         }
         let values = row.values().zip(&self.types);
         values
-            .map(|(text, declared)| typed_parameter(&text, declared, parameters))
+            .map(|(text, declared)| {
+                typed_value(&text, declared, |text| parameters.add(text.to_owned()))
+            })
             .collect()
     }
 }
@@ -151,11 +170,12 @@ pub(super) fn pad<T: Copy>(items: impl ExactSizeIterator<Item = T>) -> impl Iter
     std::iter::from_fn(next).take(size)
 }
 
-/// Adds a value as it was read, and returns an expression of its column's type.
+/// Returns an expression of its column's type for a value as it was read. `to_sql` returns a parameter
+/// or a literal.
 ///
 /// Without the conversion, the server would convert a `varchar` column to the parameter's type and
 /// scan the index, and would interpret a `datetime` according to the login's language.
-fn typed_parameter(text: &str, declared: &str, parameters: &mut Parameters) -> String {
+fn typed_value(text: &str, declared: &str, to_sql: impl FnOnce(&str) -> String) -> String {
     let (sql_type, collation) =
         declared.split_at(declared.find(" COLLATE ").unwrap_or(declared.len()));
     let (text, style) = match sql_type.split('(').next().unwrap_or_default() {
@@ -165,10 +185,7 @@ fn typed_parameter(text: &str, declared: &str, parameters: &mut Parameters) -> S
         _ => (text, ""),
     };
     // The collation selects the code page of the conversion.
-    format!(
-        "CONVERT({sql_type}, {}{collation}{style})",
-        parameters.add(text.to_owned())
-    )
+    format!("CONVERT({sql_type}, {}{collation}{style})", to_sql(text))
 }
 
 #[cfg(test)]

@@ -6,17 +6,18 @@ use super::columns::{declared_types, table_columns};
 use super::dialect::{bracketed, quoted};
 use super::indexes::{Index, IndexAdvisor, filtered_identity_key, unique_keys};
 use super::parameters::Parameters;
-use crate::model::MappingOptions;
 use crate::model::finding::Finding;
+use crate::model::{Fix, MappingOptions, TableName, sql};
 use crate::source::poll::{
     ColumnProperties, MappingProblem, NumberSource, QueueFacts, QueueOptions, QueueProblem,
     TableMapping,
 };
+use crate::source::sql::ColumnDefault;
 use crate::source::sqlserver::SqlServerError;
 use crate::source::table::OutboxFacts;
 
 /// What the server says about a mapped table.
-pub(in crate::source::sqlserver) struct TableReport {
+pub(in crate::source::sqlserver) struct TableDetails {
     pub(in crate::source::sqlserver) facts: QueueFacts,
     pub(in crate::source::sqlserver) may_select: bool,
     /// Whether the first order column is a `uniqueidentifier`.
@@ -30,6 +31,15 @@ pub(in crate::source::sqlserver) struct TableReport {
     pub(in crate::source::sqlserver) has_hidden_filter: bool,
     /// Whether only a filtered index makes the identity unique.
     pub(in crate::source::sqlserver) has_filtered_key: bool,
+}
+
+/// Returns the fix that lets a user see a table's defaults and the filters of its indexes.
+pub(in crate::source::sqlserver) fn grant_definitions(table: &TableName, user: &str) -> Fix {
+    let user = bracketed(user);
+    sql(format!(
+        "GRANT VIEW DEFINITION ON {} TO {user};",
+        quoted(table)
+    ))
 }
 
 impl Database {
@@ -103,6 +113,27 @@ impl Database {
         Ok(Ok(mapping))
     }
 
+    /// See [`Inspector::column_defaults`](crate::source::sql::Inspector::column_defaults).
+    pub(in crate::source::sqlserver) async fn read_defaults(
+        &self,
+        mapping: &TableMapping,
+    ) -> Result<Vec<(String, ColumnDefault)>, SqlServerError> {
+        let mut defaults = Vec::new();
+        for column in table_columns(&self.session, mapping.name()).await? {
+            let typed = |value: &str| format!("CONVERT({}, {value})", column.sql_type());
+            let default = match &column.default {
+                Some(value) => ColumnDefault::Declared(typed(value)),
+                None if column.declares_default && mapping.decides_delivery(column.name()) => {
+                    let user = self.state().await?.user;
+                    ColumnDefault::Hidden(grant_definitions(mapping.name(), &user))
+                }
+                None => ColumnDefault::Absent(typed("NULL")),
+            };
+            defaults.push((column.name().to_owned(), default));
+        }
+        Ok(defaults)
+    }
+
     /// Returns the user's privileges on a polled table, whether the table has an index on pending
     /// rows, and how its rows are numbered.
     ///
@@ -115,7 +146,7 @@ impl Database {
     pub(in crate::source::sqlserver) async fn report_table(
         &self,
         mapping: &TableMapping,
-    ) -> Result<TableReport, SqlServerError> {
+    ) -> Result<TableDetails, SqlServerError> {
         let sql = "SELECT USER_NAME(), HAS_PERMS_BY_NAME(@P1, 'OBJECT', 'SELECT'), HAS_PERMS_BY_NAME(@P1, 'OBJECT', 'UPDATE'), HAS_PERMS_BY_NAME(@P1, 'OBJECT', 'DELETE')";
         let rows = query_catalog(&self.session, sql, &quoted(mapping.name())).await?;
         let row = rows.first().map(Vec::as_slice).unwrap_or_default();
@@ -145,7 +176,7 @@ impl Database {
             notifies: false,
         };
         let may_select = is_true(row, 1);
-        Ok(TableReport {
+        Ok(TableDetails {
             facts,
             may_select,
             is_ordered_by_uuid: order.is_some_and(|it| it.type_name == "uniqueidentifier"),

@@ -5,6 +5,7 @@ use super::catalog::text;
 use super::columns::{declared_types, table_columns};
 use crate::model::{TableKind, TableName, TableSelection};
 use crate::source::poll::TableMapping;
+use crate::source::sqlserver::error::LOCK_TIMEOUT_ERROR;
 use crate::source::sqlserver::{SqlServerError, row_to_text};
 
 /// Lists the visible tables with the user's privileges and the security policies on them.
@@ -17,7 +18,6 @@ const VERSION_SQL: &str = "SELECT s.name, t.name, t.object_id, t.modify_date, \
     (SELECT SUM(CAST(y.object_id AS bigint)) FROM sys.security_predicates AS r JOIN sys.security_policies AS y \
     ON y.object_id = r.object_id WHERE r.target_object_id = t.object_id AND y.is_enabled = 1) \
     FROM sys.tables AS t JOIN sys.schemas AS s ON s.schema_id = t.schema_id WHERE t.is_ms_shipped = 0 ORDER BY t.object_id";
-const LOCK_TIMEOUT_ERROR: u32 = 1222;
 
 impl Database {
     /// See [`PollSession::catalog_version`](crate::source::poll::interface::PollSession::catalog_version).

@@ -17,8 +17,8 @@ use crate::source::sqlserver::{SqlServerError, row_to_text};
 use crate::source::table::StoredRow;
 
 impl Database {
-    /// See [`PollSession::read`](crate::source::poll::interface::PollSession::read).
-    pub(in crate::source::sqlserver) async fn read_ordered(
+    /// Reads the next rows that no other session has locked.
+    pub(super) async fn read_ordered(
         &self,
         mapping: &TableMapping,
         share: &Share,

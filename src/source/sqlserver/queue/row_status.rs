@@ -14,6 +14,9 @@ use crate::source::sqlserver::SqlServerError;
 const MARKING: &str = "marking delivered rows in the outbox table";
 const RECORDING_FAILURE: &str = "recording a failed delivery attempt";
 
+/// Makes a write fail instead of waiting for a row lock. It lasts for one call of `sp_executesql`.
+pub(super) const WITHOUT_WAITING: &str = "SET LOCK_TIMEOUT 2; ";
+
 /// A row and the version of it that may be changed. `None` matches any version.
 type Target = (RowId, Option<i64>);
 
@@ -28,7 +31,7 @@ fn numbered_target(row: &NumberedRow) -> Target {
 impl Database {
     /// Applies a change to those of `rows` that meet its condition, and returns their number. If
     /// one stays in the old state, the change is undone and the result is `None` (rule R13).
-    /// `versions` is empty, or the result of [`version_test`].
+    /// `versions` is empty, or the result of [`version_test`]. `settings` precedes the statements.
     pub(super) async fn change_state(
         &self,
         operation: &'static str,
@@ -36,6 +39,7 @@ impl Database {
         change: &Change,
         (rows, versions): (&str, &str),
         parameters: &Parameters,
+        settings: &str,
     ) -> Result<Option<u64>, SqlServerError> {
         let table = Database::sql(mapping).table();
         let sql = |path: AccessPath| {
@@ -46,7 +50,7 @@ impl Database {
             // transaction.
             let count = count_and_lock(path, &table, rows, &change.old_state);
             format!(
-                "BEGIN TRANSACTION; SAVE TRANSACTION outboxd;
+                "{settings}BEGIN TRANSACTION; SAVE TRANSACTION outboxd;
 DECLARE @before int = ({count});
 {statement} WHERE {rows} AND {condition}{versions};
 DECLARE @changed int = @@ROWCOUNT;
@@ -60,32 +64,34 @@ SELECT @result"
         self.seek_number(mapping, operation, parameters, sql).await
     }
 
-    /// Marks these row versions as delivered, or deletes them. Returns the number of affected rows;
-    /// the rest were changed, marked or deleted by another session.
+    /// Marks these row versions as delivered, or deletes them. Returns the number of affected rows,
+    /// which excludes rows that another session has changed, or `None` if one would stay pending.
     pub(in crate::source::sqlserver) async fn mark_delivered(
         &self,
         mapping: &TableMapping,
         rows: &[RowHandle],
-    ) -> Result<u64, SqlServerError> {
-        self.mark_targets(mapping, rows.iter().map(handle_target).collect())
-            .await
+    ) -> Result<Option<u64>, SqlServerError> {
+        let targets = rows.iter().map(handle_target).collect();
+        self.mark_targets(mapping, targets, WITHOUT_WAITING).await
     }
 
-    /// Like [`Self::mark_delivered`], for numbered rows.
+    /// Like [`Self::mark_delivered`], for numbered rows. It waits for their locks.
     pub(crate) async fn mark(
         &self,
         mapping: &TableMapping,
         rows: &mut [NumberedRow],
     ) -> Result<u64, SqlServerError> {
-        self.mark_targets(mapping, rows.iter().map(numbered_target).collect())
-            .await
+        let targets = rows.iter().map(numbered_target).collect();
+        let count = self.mark_targets(mapping, targets, "").await?;
+        count.ok_or_else(|| SqlServerError::Unusable(ineffective_mark(mapping).to_string()))
     }
 
     async fn mark_targets(
         &self,
         mapping: &TableMapping,
         mut targets: Vec<Target>,
-    ) -> Result<u64, SqlServerError> {
+        settings: &str,
+    ) -> Result<Option<u64>, SqlServerError> {
         targets.sort_by_key(|(id, _)| id.number());
         let (builder, identity) = (Database::sql(mapping), Identity::of(mapping));
         let mut marked_count = 0;
@@ -98,13 +104,15 @@ SELECT @result"
                 condition: builder.pending_condition(),
                 old_state: builder.pending_condition(),
             };
-            let count = self
-                .change_state(MARKING, mapping, &change, (&rows, &versions), &parameters)
-                .await?;
-            marked_count += count
-                .ok_or_else(|| SqlServerError::Unusable(ineffective_mark(mapping).to_string()))?;
+            let selection = (&*rows, &*versions);
+            let mark =
+                self.change_state(MARKING, mapping, &change, selection, &parameters, settings);
+            let Some(count) = mark.await? else {
+                return Ok(None);
+            };
+            marked_count += count;
         }
-        Ok(marked_count)
+        Ok(Some(marked_count))
     }
 
     /// Releases the row locks acquired when the rows were read.
@@ -169,7 +177,7 @@ SELECT @result"
             let source = path.source(&table, "ROWLOCK");
             // The version is compared once, because the first update may change it.
             format!(
-                "BEGIN TRANSACTION;
+                "{WITHOUT_WAITING}BEGIN TRANSACTION;
 DECLARE @found int = ({count}{versions});
 {updates}IF @found > 0 SELECT {attempts} FROM {source} WHERE {row};
 COMMIT TRANSACTION"

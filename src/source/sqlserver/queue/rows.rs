@@ -28,7 +28,7 @@ impl Database {
     }
 
     /// Like [`Self::take`], within the byte limit of the request for which the query was planned.
-    pub(in crate::source::sqlserver) async fn read_batch(
+    pub(super) async fn read_batch(
         &self,
         mapping: &TableMapping,
         assignment: &Share,

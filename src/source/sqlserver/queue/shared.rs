@@ -5,8 +5,9 @@ use super::dialect::{SqlServer, bracketed};
 use super::identity::Identity;
 use super::parameters::Parameters;
 use crate::model::ErrorClass;
+use crate::source::RowFailure;
 use crate::source::poll::{Backlog, DeadRow, DeadSelection, RowId, TableMapping};
-use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow, backlog, dead_rows};
+use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
 use crate::source::sqlserver::{SqlServerError, row_to_text};
 
 impl SqlDatabase for Database {
@@ -20,6 +21,25 @@ impl SqlDatabase for Database {
     ) -> Result<Vec<TextRow>, SqlServerError> {
         let results = self.session.query(operation, sql, &[]).await?;
         Ok(results.into_iter().flatten().map(row_to_text).collect())
+    }
+
+    async fn list_rows(
+        &self,
+        mapping: &TableMapping,
+        condition: &str,
+        limit: usize,
+    ) -> Result<Vec<RowId>, SqlServerError> {
+        let columns = Identity::of(mapping).select_list();
+        let query = Self::sql(mapping).first_rows(&columns, condition, limit);
+        let rows = self.fetch(evaluator::OPERATION, &query).await?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| mapping.parse_row_id(row))
+            .collect())
+    }
+
+    fn is_one_of(&self, mapping: &TableMapping, rows: &[RowId]) -> Result<String, SqlServerError> {
+        Ok(Identity::of(mapping).is_one_of_literals(rows))
     }
 
     /// Lists the rows, and then changes them in batches, which avoids a table lock. A refusal does
@@ -40,10 +60,7 @@ impl SqlDatabase for Database {
             builder.order_list()
         );
         let identify = |row: TextRow| {
-            let id = match mapping.keys.is_numbered {
-                true => RowId::from_number(row.first()?.as_ref()?.parse().ok()?),
-                false => identity.read(&row)?,
-            };
+            let id = mapping.parse_row_id(&row)?;
             Some((id, row.into_iter().skip(identity.len()).collect()))
         };
         let listed = self.fetch(operation, &sql).await?.into_iter();
@@ -53,7 +70,7 @@ impl SqlDatabase for Database {
             let mut parameters = Parameters::default();
             let rows = identity.is_one_of(batch.iter().map(|(id, _)| id), &mut parameters);
             match self
-                .change_state(operation, mapping, change, (&rows, ""), &parameters)
+                .change_state(operation, mapping, change, (&rows, ""), &parameters, "")
                 .await?
             {
                 None => return Ok(None),
@@ -72,6 +89,10 @@ impl SqlDatabase for Database {
             } if error.class() == ErrorClass::Fatal => Some(format!("{message} (error {number})")),
             _ => None,
         }
+    }
+
+    fn row_failure(error: &SqlServerError) -> Option<RowFailure> {
+        error.row_failure()
     }
 
     fn unusable(message: String) -> SqlServerError {

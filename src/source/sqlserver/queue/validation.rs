@@ -53,6 +53,15 @@ impl Validator<Database> for TableValidator<'_> {
         database: &Database,
         condition: &str,
     ) -> Result<Option<String>, SqlServerError> {
+        let sql = format!("IF 1 = 0 SELECT 1 FROM {} WHERE {condition}", self.table);
+        Ok(database.try_fetch(OPERATION, &sql).await?.err())
+    }
+
+    async fn try_condition(
+        &self,
+        database: &Database,
+        condition: &str,
+    ) -> Result<Option<String>, SqlServerError> {
         let sql = format!("SELECT COUNT(*) FROM {} WHERE {condition}", self.sample);
         Ok(database.try_fetch(OPERATION, &sql).await?.err())
     }

@@ -132,7 +132,14 @@ async fn key_from_a_json_field_is_blocked_like_a_column() {
         .await;
     table.update("b1", "aggregate_id = 'not JSON'").await;
     let mut outboxd = table.setup.spawn();
-    table.wait_until("b1", "status = 'FAILED'").await;
+
+    // Row c1 could have the key of the malformed one.
+    outboxd
+        .wait_for_problem("row_failed", "key is unknown")
+        .await;
+    assert_eq!(table.labels("status = 'SENT'").await, "");
+    table.update("b1", "status = 'CANCELLED'").await;
+
     table.wait_until("c1", "status = 'SENT'").await;
     assert_eq!(outboxd.stop().await, 0);
     assert_eq!(sent(&outboxd), "c1");

@@ -148,7 +148,7 @@ async fn row_is_dead_as_soon_as_a_failure_ends_its_pending_state() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mark_that_leaves_a_row_pending_is_undone_and_stops_delivery() {
+async fn mark_that_leaves_a_row_pending_is_undone_and_reported() {
     for instances in ["single", "any"] {
         let events = Events::create(UUID_KEY).await;
         let bus = MockServiceBus::start(&["--queue", "claim-events"]);
@@ -162,7 +162,7 @@ async fn mark_that_leaves_a_row_pending_is_undone_and_stops_delivery() {
         events.wait_for(SENT, std::slice::from_ref(&first)).await;
         let stuck = events.insert("stuck").await;
         outboxd
-            .wait_for_problem("other", "is still pending after it is marked")
+            .wait_for_problem("row_failed", "is still pending after it is marked")
             .await;
         events
             .wait_for(
@@ -302,7 +302,7 @@ async fn stranded_rows_are_counted_once_with_any_key() {
         setup.set("outboxd.poll.ignored", "Status = 'SENDING'");
         setup
             .run_command("status", &[])
-            .assert_exit(0, &["stranded        1 row\n"]);
+            .assert_exit(1, &["stranded        1 row\n"]);
         events.server.assert_no_unknown_statements();
     }
 }

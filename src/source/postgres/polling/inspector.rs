@@ -1,71 +1,98 @@
-//! Findings about polled PostgreSQL tables.
+//! The facts about a polled PostgreSQL table.
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::Finding;
 use crate::model::{KeySource, TypeOid, advice, sql};
 use crate::source::poll::{
-    Instances, Keep, NumberSource, Polling, QueueFacts, TableMapping, findings,
+    EventColumns, Instances, Keep, NumberSource, QueueFacts, QueueProblem, TableMapping, findings,
 };
 use crate::source::postgres::{Database, SourceError};
-use crate::source::sql::validation::sample_statuses;
-use crate::source::table::{OutboxFacts, RowSecurity};
+use crate::source::sql::{
+    ColumnDefault, FixSyntax, Inspector, Mapping, NewColumn, PollSettings, TableReport, Wakeup,
+};
+use crate::source::table::{OutboxFacts, RowSecurity, Table};
 
-/// Runs all checks on a mapped table, and records in the mapping whether it has a suitable index.
-pub(super) async fn check(
-    database: &Database,
-    outbox: &OutboxFacts,
-    table: &mut TableMapping,
-    polling: &Polling,
-    has_leases: bool,
-) -> Result<Vec<Finding>, SourceError> {
-    let locks_rows = polling.instances == Instances::Any;
-    let facts = &database.polled_table_facts(table, None, locks_rows).await?;
-    let mut results = findings::mapping_findings(table, polling);
-    results.extend(table.resolve_zones(database).await?);
-    // Without this privilege, the server cannot even resolve the table's name.
-    if outbox.may_use_schema {
-        results.extend(table.validate(database).await?);
-        sample_statuses(database, table).await?;
-        results.extend(table.check_default_mark(database).await?);
+impl Inspector for Database {
+    const FIXES: FixSyntax = FixSyntax {
+        identity: "GENERATED ALWAYS AS IDENTITY",
+        add_columns,
+        for_problem: QueueProblem::fix_sql,
+    };
+
+    async fn map_outbox(
+        &self,
+        outbox: &OutboxFacts,
+        table: Table,
+        events: EventColumns,
+        PollSettings { polling, mapping }: PollSettings<'_>,
+    ) -> Result<Mapping, SourceError> {
+        let mapped = self.map_table(outbox, &events.key, &polling.queue, mapping);
+        Ok(Mapping::of(mapped.await?, table, events))
     }
-    if results.iter().all(|it| it.severity < Severity::Error) {
-        results.insert(0, findings::pollable_table(table));
-        results.extend(check_indexes(database, table, facts).await?);
+
+    async fn column_defaults(
+        &self,
+        table: &TableMapping,
+    ) -> Result<Vec<(String, ColumnDefault)>, SourceError> {
+        self.read_defaults(table).await
     }
-    results.extend(check_privileges(outbox, table, facts));
-    results.extend(check_row_security(database, outbox, table, &facts.role).await?);
-    results.extend(check_json_key(table));
-    results.extend(check_numbering(table, &facts.numbers));
-    results.extend(check_rejection_columns(table, polling));
-    let add_created_column_sql = format!(
-        "ALTER TABLE {} ADD COLUMN created_on_utc timestamptz DEFAULT now();",
-        outbox.table.quoted()
-    );
-    results.extend(findings::missing_timestamp_columns(
-        table,
-        add_created_column_sql,
-    ));
-    results.push(match facts.notifies {
-        _ if database.has_shared_backend() => findings::latency(
-            table,
-            polling,
-            ", because notifications do not pass through a pooler in transaction mode",
-        ),
-        true => Finding::ok(format!(
-            "A trigger on table {} notifies outboxd of new rows immediately.",
-            table.name()
-        )),
-        false if has_leases => findings::latency(table, polling, ""),
-        false => findings::latency(
-            table,
-            polling,
-            "; to remove this delay, create the trigger printed by `outboxd setup`",
-        ),
-    });
-    Ok(results)
+
+    async fn report(
+        &self,
+        outbox: &OutboxFacts,
+        table: &mut TableMapping,
+        PollSettings { polling, mapping }: PollSettings<'_>,
+    ) -> Result<TableReport, SourceError> {
+        let locks_rows = polling.instances == Instances::Any;
+        let facts = &self.polled_table_facts(table, None, locks_rows).await?;
+        let zones = table.resolve_zones(self).await?;
+
+        // Without this privilege, the server cannot even resolve the table's name.
+        let mut invalid_sql = Vec::new();
+        if outbox.may_use_schema {
+            invalid_sql = table.validate(self).await?;
+        }
+
+        let mut access = check_privileges(outbox, table, facts);
+        access.extend(check_row_security(self, outbox, table, &facts.role).await?);
+        let others = [check_json_key(table), check_sequence(table, &facts.numbers)];
+
+        Ok(TableReport {
+            invalid_sql,
+            zones,
+            missing_indexes: check_indexes(self, table, facts).await?,
+            access,
+            is_ordered_by_application: facts.numbers == NumberSource::Application,
+            wakeup: find_wakeup(self, facts, mapping.lease_table.is_some()),
+            others: others.into_iter().flatten().collect(),
+        })
+    }
 }
 
+fn add_columns(table: &TableMapping, columns: &[NewColumn]) -> String {
+    let columns = columns.iter().map(|column| match column {
+        NewColumn::Attempts => "ADD COLUMN attempts integer NOT NULL DEFAULT 0",
+        NewColumn::LastError => "ADD COLUMN last_error varchar(500)",
+        NewColumn::Created => "ADD COLUMN created_on_utc timestamptz DEFAULT now()",
+    });
+    let columns = Vec::from_iter(columns).join(", ");
+    format!("ALTER TABLE {} {columns};", table.table.quoted())
+}
+
+fn find_wakeup(database: &Database, facts: &QueueFacts, has_leases: bool) -> Wakeup {
+    if database.has_shared_backend() {
+        Wakeup::Polling(", because notifications do not pass through a pooler in transaction mode")
+    } else if facts.notifies {
+        Wakeup::Notification
+    } else if has_leases {
+        Wakeup::Polling("")
+    } else {
+        Wakeup::Polling("; to remove this delay, create the trigger printed by `outboxd setup`")
+    }
+}
+
+/// Also records in the mapping whether the table has a suitable index.
 async fn check_indexes(
     database: &Database,
     table: &mut TableMapping,
@@ -108,8 +135,8 @@ async fn check_indexes(
 fn check_json_key(table: &TableMapping) -> Option<Finding> {
     let column = table.relation().columns.get(table.events.key_index)?;
     let is_field = matches!(table.events.key_source, KeySource::Field(_));
-    if is_field && column.type_oid == TypeOid::BYTEA {
-        return Some(Finding::error(
+    (is_field && column.type_oid == TypeOid::BYTEA).then(|| {
+        Finding::error(
             format!(
                 "The key is a field of column {} of table {}, but the server cannot search bytea for it.",
                 column.name,
@@ -118,20 +145,6 @@ fn check_json_key(table: &TableMapping) -> Option<Finding> {
             advice(
                 "set outboxd.message.key to a column, to a field of a text or JSON column, or to none",
             ),
-        ));
-    }
-    let is_unvalidated = is_field
-        && !matches!(column.type_oid, TypeOid::JSON | TypeOid::JSONB)
-        && !table.can_validate_json;
-    is_unvalidated.then(|| {
-        Finding::warning(
-            format!(
-                "The key is a field of text column {} of table {}. Before PostgreSQL 16, a pending row with malformed \
-                 JSON can stop delivery until it is corrected or discarded.",
-                column.name,
-                table.name()
-            ),
-            advice("use a key column, change the column's type to json, or upgrade the server"),
         )
     })
 }
@@ -223,44 +236,17 @@ async fn check_row_security(
     )))
 }
 
-fn check_numbering(table: &TableMapping, numbers: &NumberSource) -> Option<Finding> {
-    match numbers {
-        _ if !table.is_ordered_by_integer() => None,
-        NumberSource::Sequence { name, cached } if *cached > 1 => Some(Finding::warning(
+fn check_sequence(table: &TableMapping, numbers: &NumberSource) -> Option<Finding> {
+    let NumberSource::Sequence { name, cached } = numbers else {
+        return None;
+    };
+    (*cached > 1 && table.is_ordered_by_integer()).then(|| {
+        Finding::warning(
             format!(
                 "Sequence {name} caches {cached} values per session. Rows are read in sequence order, so events with \
                  the same key may be delivered out of order if different sessions write them."
             ),
             sql(format!("ALTER SEQUENCE {name} CACHE 1;")),
-        )),
-        NumberSource::Application => Some(findings::numbered_by_application(
-            table,
-            "GENERATED ALWAYS AS IDENTITY",
-        )),
-        NumberSource::Sequence { .. } | NumberSource::Database => None,
-    }
-}
-
-fn check_rejection_columns(table: &TableMapping, polling: &Polling) -> Option<Finding> {
-    let (name, quoted_name) = (table.name(), table.table.quoted());
-    let add_error_column = "ADD COLUMN last_error varchar(500)";
-    match (table.attempts(), table.error()) {
-        _ if table.has_sql_states() => None,
-        (Some(_), Some(_)) => None,
-        (Some(_), None) => Some(Finding {
-            mend: Some(sql(format!(
-                "ALTER TABLE {quoted_name} {add_error_column};"
-            ))),
-            ..Finding::ok(format!(
-                "Table {name} has no column for the rejection reason, so the reason is only logged."
-            ))
-        }),
-        (None, error) => {
-            let extra_column = error.map_or(format!(", {add_error_column}"), |_| String::new());
-            let fix = format!(
-                "ALTER TABLE {quoted_name} ADD COLUMN attempts integer NOT NULL DEFAULT 0{extra_column};"
-            );
-            Some(findings::no_attempts_column(table, polling, fix))
-        }
-    }
+        )
+    })
 }

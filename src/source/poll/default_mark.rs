@@ -1,0 +1,85 @@
+//! Tables in which a row that has only its defaults looks delivered (rule R22).
+//!
+//! A mark then proves nothing, so no marked row is deleted. The application may still set the columns
+//! explicitly. Only the newest rows can show that it does not.
+
+use super::{Keep, TableMapping};
+use crate::model::finding::Finding;
+use crate::model::{Cause, Fix, advice};
+
+/// What is known about a row of defaults.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(in crate::source) enum DefaultRow {
+    /// It does not look delivered.
+    #[default]
+    Harmless,
+    /// It looks delivered because of these columns.
+    LooksDelivered(String),
+    Unknown {
+        reason: String,
+        fix: Fix,
+    },
+}
+
+/// One of the newest rows of a table whose defaults may look delivered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct NewestRow {
+    /// The value of the first order column.
+    pub(crate) position: String,
+    pub(crate) looks_delivered: bool,
+    /// Whether the time of its delivery is exactly that of its creation, as two defaults make it.
+    pub(crate) was_never_pending: bool,
+}
+
+impl TableMapping {
+    pub(in crate::source) fn set_default_row(&mut self, row: DefaultRow) {
+        self.default_row = row;
+        if self.has_default_mark() && matches!(self.keep, Keep::Days(_)) {
+            self.keep = Keep::Forever;
+        }
+    }
+
+    /// Returns whether a row can look delivered although it has never been pending.
+    pub(crate) fn has_default_mark(&self) -> bool {
+        self.default_row != DefaultRow::Harmless
+    }
+
+    /// Returns the warning for a table that [has a default mark](Self::has_default_mark).
+    pub(crate) fn default_mark_warning(&self) -> Option<Finding> {
+        let name = self.name();
+        let finding = match &self.default_row {
+            DefaultRow::Harmless => return None,
+            DefaultRow::LooksDelivered(columns) => Finding::warning(
+                format!(
+                    "A new row of table {name} looks delivered unless the application sets {columns}. Only rows \
+                     that override the default are sent, and no marked row is deleted."
+                ),
+                default_mark_advice(),
+            ),
+            DefaultRow::Unknown { reason, fix } => Finding::warning(
+                format!(
+                    "It is unknown whether a new row of table {name} looks delivered, so no marked row is deleted: \
+                     {reason}."
+                ),
+                fix.clone(),
+            ),
+        };
+        Some(finding.with_cause(Cause::DefaultMark))
+    }
+
+    /// Reports that rows have been inserted with the mark.
+    pub(crate) fn default_mark_in_effect(&self) -> Finding {
+        let message = format!(
+            "New rows of table {} are not sent, because their defaults make them look delivered.",
+            self.name()
+        );
+        Finding::wait(message, default_mark_advice()).with_cause(Cause::RowStateUnclear)
+    }
+}
+
+fn default_mark_advice() -> Fix {
+    advice(
+        "make the rows that were never sent pending, and then drop the default, after which retention applies \
+         again; or correct the mapping",
+    )
+}
