@@ -4,7 +4,7 @@
 //! A scenario is written once, in a user's terms, with the steps of a [`deployment::Deployment`]. A
 //! [`source::Source`] performs the steps that differ between databases, and the [`oracle`] judges the
 //! result. The table below makes a test of each scenario and source, such as
-//! `guarantee::outbox_is_renamed::binlog`.
+//! `guarantee::outbox_is_renamed::binlog`. [`polled`] has the same for polled tables.
 
 pub mod deployment;
 mod first_start;
@@ -12,6 +12,7 @@ mod log;
 mod one_row;
 mod oracle;
 mod outboxes;
+mod polled;
 pub mod relay;
 pub mod source;
 

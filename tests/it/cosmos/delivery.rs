@@ -127,46 +127,6 @@ async fn property_name_case_mismatch_is_detected_before_sending() {
 
 /// An event that the broker always rejects is dead after the last attempt. It blocks later events
 /// of the same order until an operator intervenes.
-#[tokio::test(flavor = "multi_thread")]
-async fn dead_event_can_be_listed_and_discarded() {
-    let cosmos = MockCosmos::start(1, &[]);
-    let bus = MockServiceBus::start(&["--queue", "orders"]);
-    let mut setup = cosmos.connector_setup();
-    bus.configure_sink(&mut setup);
-    setup.set("outboxd.poll.max.attempts", "1");
-    // The key exceeds the Service Bus length limit.
-    let written = cosmos.write_orders_with_prefix(&"x".repeat(130), 1, 1, 2);
-    let (first, second) = (&written[0].1, &written[1].1);
-    cosmos.write_orders(1, 1, 1);
-    let mut outboxd = setup.spawn();
-    outboxd
-        .wait_for_log("was marked as dead after 1 attempt:")
-        .await;
-    let listed = setup.run_subcommand(&["dead", "list"], &[]);
-    listed.assert_exit(0, &[first, "but the limit is 128"]);
-    assert!(!listed.stdout.contains(second), "{listed}");
-    let discard = ["--all", "--reason", "known"];
-    setup
-        .run_subcommand(&["dead", "discard"], &discard)
-        .assert_exit(0, &["1 row discarded"]);
-    // The order's next event is now sent, and is rejected for the same reason.
-    eventually("the second event is dead", async || {
-        let listed = setup.run_subcommand(&["dead", "list"], &[]);
-        listed.stdout.contains(second).then_some(())
-    })
-    .await;
-    setup
-        .run_subcommand(&["dead", "discard"], &discard)
-        .assert_exit(0, &["1 row discarded"]);
-    cosmos.wait_until_published().await;
-    assert_eq!(
-        bus.accepted_count(),
-        1,
-        "other orders should not be blocked"
-    );
-    assert_eq!(outboxd.stop().await, 0);
-}
-
 /// In-flight events survive a database reconnect: they are neither resent nor confused with other
 /// events.
 #[tokio::test(flavor = "multi_thread")]

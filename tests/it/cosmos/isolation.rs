@@ -48,45 +48,6 @@ async fn wait_for_pending(cosmos: &MockCosmos, count: usize) {
     .await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn missing_or_full_queue_delays_only_its_own_keys() {
-    let run = async |is_full| {
-        let (cosmos, bus) = start();
-        let queue = json!({"queue": "Other"});
-        if is_full {
-            bus.send_control("/entities", &queue).await;
-            bus.fill_queue("Other").await;
-        }
-        let held = events("Other", std::iter::repeat_n(0, 30));
-        let others = events("Placed", 1..20);
-        let successor = events("Placed", 0..1);
-        cosmos
-            .insert_documents(&[&held[..], &others, &successor].concat())
-            .await;
-        let mut setup = setup(&cosmos, &bus);
-        setup.set("max.queue.size", "8");
-        let outboxd = setup.spawn();
-        wait_for_pending(&cosmos, 31).await;
-        let reason = outboxd.wait_for_ready_status(503).await;
-        assert!(reason.contains("Other"), "{reason}");
-        assert_eq!(accepted_ids(&bus, "Placed"), ids(&others));
-        match is_full {
-            true => bus.clear_faults().await,
-            false => bus.send_control("/entities", &queue).await,
-        }
-        cosmos.wait_until_published().await;
-        assert_eq!(accepted_ids(&bus, "Other"), ids(&held));
-        assert!(
-            cosmos
-                .events()
-                .await
-                .iter()
-                .all(|it| it["Attempts"].is_null())
-        );
-    };
-    tokio::join!(run(false), run(true));
-}
-
 /// `OUTBOXD_TEST_DEAD_KEYS` sets the number of keys.
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_and_rejected_events_beyond_the_limits_block_only_their_keys() {

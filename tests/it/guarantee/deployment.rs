@@ -12,9 +12,9 @@ pub const OUTBOX: &str = "outbox";
 /// The aggregate type of ordinary events, whose topic exists.
 const ORDER: &str = "order";
 /// The size of the largest batch that a topic accepts.
-const MAX_MESSAGE_BYTES: usize = 20_000;
+pub const MAX_MESSAGE_BYTES: usize = 20_000;
 
-const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+pub const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 /// Whether the application deletes an event's row in the transaction that inserts it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -368,7 +368,7 @@ impl Deployment {
     }
 }
 
-fn find_between<'t>(text: &'t str, start: &str, end: &str) -> Option<&'t str> {
+pub fn find_between<'t>(text: &'t str, start: &str, end: &str) -> Option<&'t str> {
     let (_, rest) = text.split_once(start)?;
     Some(rest.split_once(end)?.0)
 }

@@ -26,6 +26,8 @@ pub struct Event {
 pub enum Promise {
     /// It arrives after the earlier events of its key, and before the later ones.
     InOrder,
+    /// It arrives in another topic than the rest of its key, where its order cannot be seen.
+    Elsewhere,
     /// A gap covers it. If it is repaired, it arrives after newer events.
     InGap,
     /// The user has given it up, or has restored the database to an earlier time.
@@ -57,6 +59,17 @@ impl Oracle {
 
     /// Checks that every event is delivered in order, and that nothing pages or remains open.
     pub async fn assert_delivered(&mut self, relay: &Relay) {
+        self.assert_arrived_in_order(relay).await;
+
+        let is_green = |verdict: &Verdict| {
+            let has_no_gap = verdict.has_audited_gaps() && verdict.gaps.is_empty();
+            (verdict.is_quiet() && has_no_gap && relay.list_gaps().code == 0).then_some(())
+        };
+        relay.wait_until("the verdict is green", is_green).await;
+    }
+
+    /// Checks that every event arrives, in the order of its key.
+    pub async fn assert_arrived_in_order(&mut self, relay: &Relay) {
         self.wait_for_last_event(relay).await;
 
         let description = format!("events {:?} are delivered", self.missing());
@@ -73,13 +86,6 @@ impl Oracle {
             );
             self.assert_first_copies_in_order();
         }
-
-        let is_green = |verdict: &Verdict| {
-            let is_quiet = verdict.is_ready && !verdict.has_severity("page");
-            let has_no_gap = verdict.has_audited_gaps() && verdict.gaps.is_empty();
-            (is_quiet && has_no_gap && relay.list_gaps().code == 0).then_some(())
-        };
-        relay.wait_until("the verdict is green", is_green).await;
     }
 
     /// Checks that the connector reports one of these causes or refuses to start, and that no event

@@ -58,6 +58,11 @@ impl Verdict {
         (self.state == State::Failed).then(|| problem.detail.clone())
     }
 
+    /// Returns whether the connector is ready, and nothing pages.
+    pub fn is_quiet(&self) -> bool {
+        self.is_ready && !self.has_severity("page")
+    }
+
     pub fn has_severity(&self, severity: &str) -> bool {
         let mut problems = self.problems.iter();
         problems.any(|problem| problem.severity == severity)

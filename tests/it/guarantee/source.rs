@@ -85,7 +85,7 @@ pub trait Source {
 }
 
 /// Returns the script that `outboxd setup` prints for one table.
-fn print_setup_script(setup: &Setup, qualified_table: &str) -> String {
+pub fn print_setup_script(setup: &Setup, qualified_table: &str) -> String {
     let list = format!("table.include.list={qualified_table}");
     let output = setup.run_command("setup", &["--set", &list]);
     output.assert_exit(0, &[]);

@@ -1,9 +1,9 @@
 //! Unavailable destinations delay only what must wait for them.
 
 use super::mapping::{MappedTable, Shape};
+use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, State};
 use crate::support::service_bus::MockServiceBus;
-use crate::support::{eventually, topic};
 
 const COUNT_ATTEMPTS: (&str, &str) = ("on.failure", "attempts = attempts + 1");
 
@@ -73,31 +73,6 @@ async fn full_queue_delays_only_its_own_keys_until_it_has_room() {
         .into_iter()
         .filter(|it| it.key == "held1" && it.entity.ends_with("absent"));
     let values = crate::support::deduplicate(of_key.map(|it| it.body.to_string()));
-    assert_eq!(values, ["1", "51", "101"]);
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn missing_topic_delays_only_its_own_keys_until_it_is_created() {
-    let mut table = MappedTable::create(Shape::Uuid, &[COUNT_ATTEMPTS]).await;
-    let kafka = table.database.services.kafka.clone();
-    let [present, absent] = ["present", "absent"].map(|it| format!("{}.{it}", table.database.name));
-    table.setup.set("outboxd.sink.type", "kafka");
-    table.setup.set("outboxd.message.topic", "{type}");
-    table
-        .setup
-        .set("producer.override.allow.auto.create.topics", "false");
-    topic::create(&kafka, &present, 1).await;
-    let mut outboxd = run_with_missing_destination(&mut table, &present, &absent).await;
-    topic::create(&kafka, &absent, 1).await;
-    eventually("every row is marked", async || {
-        (count(&table, "status = 'NEW'").await == 0).then_some(())
-    })
-    .await;
-    outboxd.wait_for_ready_status(200).await;
-    assert_eq!(outboxd.stop().await, 0);
-    let records = topic::read_all(&kafka, &absent);
-    let of_key = records.iter().filter(|record| record.key_text() == "held1");
-    let values = crate::support::deduplicate(of_key.map(topic::Record::value_text));
     assert_eq!(values, ["1", "51", "101"]);
 }
 

@@ -20,44 +20,6 @@ fn start_bus(events: &Events) -> (MockServiceBus, Setup) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn missing_or_full_queue_delays_only_its_own_keys() {
-    let run = async |key, instances, is_full| {
-        let events = Events::create(key).await;
-        let (bus, mut setup) = start_bus(&events);
-        setup.set("outboxd.poll.instances", instances);
-        let queue = serde_json::json!({"queue": "Other"});
-        if is_full {
-            bus.send_control("/entities", &queue).await;
-            bus.fill_queue("Other").await;
-        }
-        let mut held = events.insert_many(&["a"], 12).await;
-        events
-            .server
-            .run("UPDATE dbo.Events SET Type = 'Other'")
-            .await;
-        held.push(events.insert("a").await);
-        let others = events.insert_many(&["b", "c"], 20).await;
-        let outboxd = setup.spawn();
-        events.wait_for(SENT, &others).await;
-        let reason = outboxd.wait_for_ready_status(503).await;
-        assert!(reason.contains("Other"), "{reason}");
-        match is_full {
-            true => bus.clear_faults().await,
-            false => bus.send_control("/entities", &queue).await,
-        }
-        events.wait_for("Status = 'NEW' OR Tries > 0", &[]).await;
-        let mut accepted = bus.accepted();
-        accepted.retain(|message| message.entity == "Other");
-        assert_eq!(
-            deduplicate(accepted.into_iter().map(|it| it.id)),
-            held[..12]
-        );
-        events.server.assert_no_unknown_statements();
-    };
-    tokio::join!(run(NUMBER_KEY, "single", true), run(UUID_KEY, "any", false));
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn dead_and_rejected_rows_beyond_the_limits_block_only_their_keys() {
     let run = async |key, fault: &str| {
         let events = Events::create(key).await;

@@ -108,10 +108,11 @@ const SOURCE_LAYERS: [&[&str]; 5] = [
     &["error", "origin", "peer", "waiting"],
 ];
 /// The items that `source/mod.rs` re-exports from the shared submodules.
-const SOURCE_REEXPORTS: [&str; 5] = [
+const SOURCE_REEXPORTS: [&str; 6] = [
     "DatabaseErrorKind",
     "DatabaseError",
     "HeartbeatTarget",
+    "RowFailure",
     "SourceOrigin",
     "report_during",
 ];

@@ -1,0 +1,89 @@
+//! Polled tables on a real MySQL server.
+
+use std::any::Any;
+
+use async_trait::async_trait;
+
+use super::{OUTBOX, SECOND, Source, Syntax};
+use crate::support::mysql::{Database, Server};
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+
+const PASSWORD: &str = "relay-password";
+
+/// A database whose name is also that of the connector's account.
+pub struct MySql(Database);
+
+impl MySql {
+    pub async fn new() -> Self {
+        let database = Database::create(&Server::shared()).await;
+        let account = format!("CREATE USER {} IDENTIFIED BY '{PASSWORD}'", database.name);
+        database.execute(&account).await;
+        Self(database)
+    }
+}
+
+#[async_trait(?Send)]
+impl Source for MySql {
+    fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    fn syntax(&self) -> Syntax {
+        Syntax {
+            time: "datetime(6)",
+            now: "(UTC_TIMESTAMP(6))",
+            meta_key: "JSON_UNQUOTE(JSON_EXTRACT(meta, '$.key'))",
+        }
+    }
+
+    fn connector(&self) -> Setup {
+        let name = self.name();
+        let mut setup = self.0.minimal_setup(Services::without_postgres());
+        setup.use_polling();
+        setup.set("database.user", name);
+        setup.set("database.password", PASSWORD);
+        setup.set(
+            "table.include.list",
+            &format!("{name}.{OUTBOX},{name}.{SECOND}"),
+        );
+        setup
+    }
+
+    async fn grant(&self, setup: &mut Setup) {
+        let script = setup.run_command("setup", &[]);
+        script.assert_exit(0, &[]);
+        self.0.execute(&script.stdout).await;
+    }
+
+    async fn execute(&self, sql: &str) {
+        self.0.execute(sql).await;
+    }
+
+    async fn refuse_writes(&self, id: usize) {
+        for write in ["UPDATE", "DELETE"] {
+            let sql = format!(
+                "CREATE TRIGGER refuse_{write} BEFORE {write} ON {OUTBOX} FOR EACH ROW
+                 IF OLD.id = {id} THEN SIGNAL SQLSTATE '45000' SET MESSAGE_TEXT = OLD.payload; END IF"
+            );
+            self.execute(&sql).await;
+        }
+    }
+
+    async fn allow_writes(&self) {
+        self.execute("DROP TRIGGER refuse_UPDATE; DROP TRIGGER refuse_DELETE")
+            .await;
+    }
+
+    async fn lock(&self, id: usize) -> Box<dyn Any> {
+        let session = self.0.open_session().await;
+        let sql = format!("BEGIN; UPDATE {OUTBOX} SET attempts = 0 WHERE id = {id}");
+        session.execute(&sql).await;
+        Box::new(session)
+    }
+
+    async fn count(&self, table: &str, condition: &str) -> usize {
+        let sql = format!("SELECT COUNT(*) FROM {table} WHERE {condition}");
+        self.0.query_text(&sql).await.unwrap().parse().unwrap()
+    }
+}

@@ -1,0 +1,76 @@
+//! Polled tables on a real PostgreSQL server.
+
+use std::any::Any;
+
+use async_trait::async_trait;
+
+use super::{OUTBOX, SECOND, Source, Syntax};
+use crate::support::database::{TestDatabase, execute};
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+
+pub struct Postgres(TestDatabase);
+
+impl Postgres {
+    pub async fn new() -> Self {
+        Self(TestDatabase::empty(Services::shared()).await)
+    }
+}
+
+#[async_trait(?Send)]
+impl Source for Postgres {
+    fn name(&self) -> &str {
+        &self.0.name
+    }
+
+    fn syntax(&self) -> Syntax {
+        Syntax {
+            time: "timestamptz",
+            now: "now()",
+            meta_key: "(meta::jsonb->>'key')",
+        }
+    }
+
+    fn connector(&self) -> Setup {
+        let mut setup = Setup::minimal(&self.0);
+        setup.use_polling();
+        setup.set(
+            "table.include.list",
+            &format!("public.{OUTBOX},public.{SECOND}"),
+        );
+        setup
+    }
+
+    async fn grant(&self, setup: &mut Setup) {
+        setup.use_role_from_setup(&self.0, &format!("r_{}", self.name()), "relay-password");
+    }
+
+    async fn execute(&self, sql: &str) {
+        self.0.execute(sql).await;
+    }
+
+    async fn refuse_writes(&self, id: usize) {
+        let sql = format!(
+            "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no: %', OLD.payload; END$$;
+             CREATE TRIGGER refuse BEFORE UPDATE OR DELETE ON {OUTBOX} FOR EACH ROW WHEN (OLD.id = {id})
+             EXECUTE FUNCTION refuse()"
+        );
+        self.execute(&sql).await;
+    }
+
+    async fn allow_writes(&self) {
+        self.execute("DROP FUNCTION refuse CASCADE").await;
+    }
+
+    async fn lock(&self, id: usize) -> Box<dyn Any> {
+        let session = self.0.open_session().await;
+        let sql = format!("BEGIN; UPDATE {OUTBOX} SET attempts = 0 WHERE id = {id}");
+        execute(&session, &sql).await;
+        Box::new(session)
+    }
+
+    async fn count(&self, table: &str, condition: &str) -> usize {
+        let sql = format!("SELECT count(*)::text FROM {table} WHERE {condition}");
+        self.0.query_text(&sql).await.unwrap().parse().unwrap()
+    }
+}
