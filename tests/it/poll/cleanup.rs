@@ -96,9 +96,12 @@ async fn row_reset_during_cleanup_is_sent_not_deleted() {
     let mut setup = polled.instance_setup("single");
     setup.set("topic.prefix", &polled.database.name);
     let mut outboxd = setup.spawn();
-    let lock_waiter_query = "SELECT max(pid)::text FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'";
-    eventually("cleanup waits for the update", async || {
-        polled.database.query_text(lock_waiter_query).await
+    let last_cleanup = r#"outboxd_last_cleanup_timestamp_seconds,table="public.outbox_messages""#;
+    eventually("cleanup has passed the locked rows", async || {
+        outboxd
+            .metric(last_cleanup)
+            .await
+            .filter(|time| time.is_finite())
     })
     .await;
     execute(&application, "COMMIT").await;
