@@ -80,8 +80,11 @@ const BINLOG_ERROR: u16 = 1236;
 pub(super) const CONNECTING: &str = "connecting";
 
 /// The server is starting, stopping or out of connections, or it ended the session.
+#[rustfmt::skip]
 const UNAVAILABLE_ERRORS: &[u16] = &[
     1040, 1053, 1077, 1135, 1152, 1158, 1159, 1160, 1161, 1184, 1927, 3032, 3168, 3169, 4031,
+    // A proxy, such as MySQL Router or ProxySQL, cannot reach the server or has lost it.
+    2002, 2003, 2006, 2013, 9001,
 ];
 
 #[rustfmt::skip]
@@ -126,6 +129,7 @@ const QUOTABLE_ERRORS: &[u16] = &[
 ];
 
 const SYNTAX_ERROR: u16 = 1064;
+const UNKNOWN_ERROR: u16 = 1105;
 
 impl MySqlError {
     /// Creates the error for a server's error packet, without any value that it quotes.
@@ -137,6 +141,11 @@ impl MySqlError {
                 message: message.to_owned(),
             };
         }
+        // Aurora has no number for this.
+        if code == UNKNOWN_ERROR && message.starts_with("The last transaction was aborted due to") {
+            return Self::NotYet(format!("Aurora has interrupted the session: {message}"));
+        }
+
         let lists = [
             UNAVAILABLE_ERRORS,
             TRANSIENT_ERRORS,
@@ -187,7 +196,8 @@ impl MySqlError {
                 to required or higher"
                 .to_owned(),
             _ => format!(
-                "the account uses the plugin {name}, which outboxd does not support; use an \
+                "the server asks for the plugin {name}, which outboxd does not support; check \
+                 database.user, because an unknown account gets a random plugin, or use an \
                  account with caching_sha2_password or mysql_native_password"
             ),
         })
@@ -392,6 +402,9 @@ mod tests {
             (3159, ErrorClass::Fatal, Login),
             (1053, ErrorClass::Retry, Unavailable),
             (1040, ErrorClass::Retry, Unavailable),
+            (2003, ErrorClass::Retry, Unavailable),
+            (9001, ErrorClass::Retry, Unavailable),
+            (1105, ErrorClass::Fatal, Other),
             (1213, ErrorClass::Retry, Other),
             (1290, ErrorClass::Retry, Other),
             (1142, ErrorClass::Fatal, Other),
@@ -400,6 +413,15 @@ mod tests {
             let error = DatabaseError::from(MySqlError::from_server(code, ""));
             assert_eq!((error.class(), error.kind()), (class, kind), "{code}");
         }
+    }
+
+    #[test]
+    fn aborted_transaction_on_aurora_is_retried() {
+        let message = "The last transaction was aborted due to Seamless Scaling. Please retry.";
+        assert_eq!(
+            MySqlError::from_server(1105, message).class(),
+            ErrorClass::Retry
+        );
     }
 
     #[test]
