@@ -56,6 +56,7 @@ list_missing_packages() {
     artemis) need_maven && need unzip ;;
     registry) need_maven && need_pip && need_http_client ;;
     mysql-*) need_conda && need openssl ;;
+    pg-upgrade) need_conda ;;
     mariadb) need openssl ;;
     rabbitmq) need_conda && need_pip && need_http_client && need openssl ;;
     cosmos) need_pip && need_http_client ;;

@@ -195,6 +195,12 @@ impl DedicatedPostgres {
         start_postgres(&self.dir, &["--"], settings);
     }
 
+    /// Stops PostgreSQL 17, runs `pg_upgrade`, and starts version 18 on the same port.
+    pub fn upgrade(&self) {
+        run_dev_script("postgres", &["upgrade", self.dir.to_str().unwrap()]);
+        self.restart(&[]);
+    }
+
     /// Suspends the server and all its backends with SIGSTOP.
     pub fn suspend(&self) {
         self.signal_all("STOP");
