@@ -9,13 +9,11 @@
 //! - `replica` restarts a connector's `process`, which can crash or freeze at any step.
 //! - `database` and `broker` are the peers, and `link` is a connection to the database.
 //! - `oracle` judges what the peers see, and `world` holds it, with the history and the `milestone`s.
-//! - `known_loss` lists the only exceptions.
 
 mod broker;
 mod database;
 mod fault;
 mod incidents;
-mod known_loss;
 mod link;
 mod milestone;
 mod operator;

@@ -23,6 +23,10 @@ pub(super) struct SetupArgs {
     /// Run the SQL instead of printing it (PostgreSQL only).
     #[arg(long)]
     apply: bool,
+    /// Hand the replication slot to this connector, although another one that has stopped is on
+    /// record. The other one is then refused.
+    #[arg(long)]
+    take_over: bool,
 }
 
 impl SetupArgs {
@@ -34,6 +38,7 @@ impl SetupArgs {
         let request = SetupRequest {
             login_url: self.url,
             should_apply: self.apply,
+            takes_over: self.take_over,
         };
         run_command(async {
             driver::set_up(&config, &request, &Terminal).await?;

@@ -69,6 +69,8 @@ pub(crate) struct Settings {
     pub(crate) offsets: OffsetStore,
     /// The store that a connector's own `offsets.storage.topic` overrides, or else the same one.
     pub(crate) worker_offsets: OffsetStore,
+    /// The connector whose slot this one may take, because its worker has deleted that one.
+    pub(crate) predecessor: Option<crate::model::ConnectorIdentity>,
     /// The metrics and health listener, or `None` with `outboxd.http.port=off`.
     pub(crate) http: Option<Http>,
     /// The connector's configured keys and values, as reported by the running process. Values that

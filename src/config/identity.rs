@@ -2,7 +2,7 @@
 //!
 //! Settings in which replicas may differ, such as credentials and the database's address, are left out.
 
-use super::{MySqlSettings, PollConfig, PostgresSettings, Settings};
+use super::{Connector, MySqlSettings, PollConfig, PostgresSettings, Settings};
 use crate::model::{ConnectorIdentity, NameFilter, TableSelection};
 use crate::source::mysql::binlog::source::BinlogSource;
 
@@ -10,13 +10,25 @@ impl Settings {
     /// Returns a text that differs between configurations which can send an event to different
     /// places.
     pub(crate) fn destination_signature(&self) -> String {
-        let (router, transforms) = (self.router.signature(), self.transforms.signature());
-        format!("{}\n{router}\n{transforms}", self.sink.signature())
+        self.destination_signature_in(&self.sink.signature())
     }
 
-    fn identity_with(&self, tables: &TableSelection, rows: &str) -> ConnectorIdentity {
+    /// Like [`Self::destination_signature`], with another name for the brokers.
+    pub(crate) fn destination_signature_in(&self, brokers: &str) -> String {
+        let (router, transforms) = (self.router.signature(), self.transforms.signature());
+        format!("{brokers}\n{router}\n{transforms}")
+    }
+
+    pub(crate) fn identity_with(&self, tables: &TableSelection, rows: &str) -> ConnectorIdentity {
         let destination = self.destination_signature();
         ConnectorIdentity::new(&self.name, &tables.signature(), rows, &destination)
+    }
+}
+
+impl Connector {
+    /// Lets this connector take the slot of one that its worker has deleted.
+    pub(crate) fn succeed(&mut self, deleted: &Self) {
+        self.common_mut().predecessor = deleted.wal().map(PostgresSettings::identity);
     }
 }
 

@@ -20,6 +20,8 @@ pub(crate) struct SetupRequest {
     pub(crate) login_url: Option<String>,
     /// Whether the SQL is run instead of printed.
     pub(crate) should_apply: bool,
+    /// Whether the slot may be taken from another connector that has stopped.
+    pub(crate) takes_over: bool,
 }
 
 /// What `init` needs to know besides the SQL that creates an outbox.

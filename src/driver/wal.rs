@@ -4,6 +4,7 @@ mod adopt;
 mod check;
 mod skip;
 mod status;
+mod upgrade;
 
 use std::time::Duration;
 

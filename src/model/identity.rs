@@ -82,6 +82,23 @@ impl ConnectorIdentity {
         }
     }
 
+    pub(crate) const fn destination(&self) -> u32 {
+        let [.., destination] = self.digests;
+        u32::from_be_bytes(destination)
+    }
+
+    /// Takes over the other's destination, once both are known to reach the same one.
+    pub(crate) const fn assume_destination_of(&mut self, other: &Self) {
+        self.digests[3] = other.digests[3];
+    }
+
+    /// Takes over all but the name, for a connector that has been replaced by the other.
+    pub(crate) fn assume_settings_of(&mut self, other: &Self) {
+        let [name, ..] = self.digests;
+        let [_, tables, rows, destination] = other.digests;
+        self.digests = [name, tables, rows, destination];
+    }
+
     pub(crate) fn is_replica_of(&self, other: &Self) -> bool {
         self.digests == other.digests
     }
@@ -99,7 +116,12 @@ impl IdentityDifference {
     /// Returns whether the identities are those of two connectors, and not of one that was renamed
     /// or reconfigured.
     pub(crate) fn is_another_connector(self) -> bool {
-        self.name && (self.tables || self.rows || self.destination)
+        self.name && self.affects_events()
+    }
+
+    /// Returns whether the two would send different events, or send them to different places.
+    pub(crate) const fn affects_events(self) -> bool {
+        self.tables || self.rows || self.destination
     }
 }
 

@@ -145,6 +145,12 @@ causes! {
     /// The slot was created after the position of an unfinished first start, whose holding slot may
     /// have the only copy of some events. Delivery continues.
     HoldingSlotLeft: "holding_slot_left", Page, None;
+    /// The server receives no more events: it has stopped replicating, or its address leads to a new
+    /// primary that lacks the connector's position.
+    PrimaryMoved: "primary_moved", Page, Some("failover");
+    /// For ten minutes, a standby would have sent other events than the active instance, or sent them
+    /// elsewhere.
+    ReplicasConflict: "replicas_conflict", Page, Some("two-relays");
     /// The slot retains over 5 GiB of WAL, is near the server's limit, or holds back vacuum by 500
     /// million transactions.
     LogRetention: "log_retention", Page, Some("disk-filling");
@@ -171,6 +177,15 @@ causes! {
     TableAtRisk: "table_at_risk", Warn, Some("table-unusable");
     /// The connector has no usable outbox yet, and waits for the application to create one.
     TableAwaited: "table_awaited", Warn, Some("table-unusable");
+    /// The active instance sends other events than this standby would, or sends them elsewhere, as
+    /// during a rollout.
+    ReplicasDiffer: "replicas_differ", Warn, Some("two-relays");
+    /// The server is read-only and does not replicate, so it receives no events.
+    ServerReadOnly: "server_read_only", Warn, Some("failover");
+    /// A replication slot that the connector has used under another `slot.name` retains WAL.
+    SlotAbandoned: "slot_abandoned", Warn, Some("decommission");
+    /// The connector can no longer store its position record and its gaps in the publication's comment.
+    StateNotStored: "state_not_stored", Warn, None;
     /// Exactly-once delivery was requested, but events are delivered at least once.
     ExactlyOnceFallback: "exactly_once_fallback", Warn, Some("exactly-once");
     /// The periodic check of the log and the tables fails.

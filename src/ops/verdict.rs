@@ -21,8 +21,8 @@ pub(super) use slot::describe_retention;
 /// The time after which a start without a snapshot is no longer expected to complete by itself.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The time after which a table that has not been created is more likely to be misspelt.
-const TABLE_TIMEOUT: Duration = Duration::from_secs(600);
+/// The time after which the effect of a rollout, such as a missing table, is more likely a mistake.
+const ROLLOUT_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The problems of a connector at one time.
 #[derive(Debug)]
@@ -38,8 +38,10 @@ pub(super) struct Verdict {
 pub(super) struct VerdictState {
     /// The details of the problems that last until their reporter withdraws them.
     standing: BTreeMap<Cause, Vec<String>>,
-    /// The start of the wait for a first outbox, and its description.
-    awaited_table: Option<(Instant, String)>,
+    awaited_table: RolloutProblem,
+    replica_difference: RolloutProblem,
+    /// The reason why the database server receives no events.
+    standstill: Option<Problem>,
     /// The expiry time of each token, by purpose.
     pub(super) token_expiries: BTreeMap<&'static str, SystemTime>,
     history: ProblemHistory,
@@ -88,16 +90,37 @@ impl Verdict {
     }
 }
 
-impl VerdictState {
-    fn awaited_table_problem(&self, now: Instant) -> Option<Problem> {
-        let (since, detail) = self.awaited_table.as_ref()?;
+/// The start and the detail of a condition that is normal during a rollout, if it holds.
+#[derive(Debug, Default)]
+struct RolloutProblem(Option<(Instant, String)>);
+
+impl RolloutProblem {
+    /// Replaces the detail, and keeps the start.
+    fn set(&mut self, detail: Option<String>) {
+        let since = self.0.take().map_or_else(clock::now, |(since, _)| since);
+        self.0 = detail.map(|detail| (since, detail));
+    }
+
+    fn to_problem(&self, early: Cause, lasting: Cause, now: Instant) -> Option<Problem> {
+        let (since, detail) = self.0.as_ref()?;
         let age = now.saturating_duration_since(*since);
-        let cause = if age < TABLE_TIMEOUT {
-            Cause::TableAwaited
+        let cause = if age < ROLLOUT_TIMEOUT {
+            early
         } else {
-            Cause::TableMissing
+            lasting
         };
         Some(Problem::new(cause, detail).backdate(age))
+    }
+}
+
+impl VerdictState {
+    fn rollout_problems(&self, now: Instant) -> [Option<Problem>; 2] {
+        let table = &self.awaited_table;
+        let replicas = &self.replica_difference;
+        [
+            table.to_problem(Cause::TableAwaited, Cause::TableMissing, now),
+            replicas.to_problem(Cause::ReplicasDiffer, Cause::ReplicasConflict, now),
+        ]
     }
 }
 
@@ -110,9 +133,17 @@ impl ConnectorStatus {
     /// Reports why the connector has no outbox yet, or `None` once it has one. The problem pages
     /// after ten minutes, even if its detail has changed. Readiness is not affected.
     pub(crate) fn set_awaited_table(&self, detail: Option<String>) {
-        let awaited = &mut self.verdict_state().awaited_table;
-        let since = awaited.take().map_or_else(clock::now, |(since, _)| since);
-        *awaited = detail.map(|detail| (since, detail));
+        self.verdict_state().awaited_table.set(detail);
+    }
+
+    /// Like [`Self::set_awaited_table`], for another live instance that would send different things.
+    pub(crate) fn set_replica_difference(&self, detail: Option<String>) {
+        self.verdict_state().replica_difference.set(detail);
+    }
+
+    /// Reports why the database server receives no events, or `None` if it does.
+    pub(crate) fn set_standstill(&self, problem: Option<Problem>) {
+        self.verdict_state().standstill = problem;
     }
 
     pub(super) fn verdict(&self, now: Instant) -> Verdict {
@@ -121,7 +152,8 @@ impl ConnectorStatus {
         let mut stoppage = self.stoppage(now);
         let mut state = self.verdict_state();
         others.extend(risks::expiring_tokens(&state.token_expiries));
-        others.extend(state.awaited_table_problem(now));
+        others.extend(state.rollout_problems(now).into_iter().flatten());
+        others.extend(state.standstill.clone());
         for (cause, details) in &state.standing {
             let details = details.iter().take(MAX_LISTED_NAMES);
             others.extend(details.map(|detail| Problem::new(*cause, detail)));

@@ -33,6 +33,7 @@ impl SqlServerSettings {
         ChangeTableSource {
             options: self.source.options.clone(),
             connector: self.name.clone(),
+            identity: self.identity_with(&self.source.options.tables, ""),
             position_table: self.changes.kept_in.clone(),
             may_use_topic: !self.is_set("outboxd.position.table")
                 && self.sink.capabilities().stores_records,

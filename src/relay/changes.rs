@@ -7,6 +7,7 @@
 //! - `read_loop` runs one connection attempt.
 //! - `progress` maps the ack window's checkpoints to the source's positions.
 //! - `store` loads and stores the position, and `gaps` the gaps, in a table or through `topic`.
+//! - `predecessor` finds them again after the connector or its topic was renamed.
 //! - `writer` stores both in the right order, and `recorder` decides when.
 //! - `snapshot` sends the rows that predate the position.
 //! - `obstacle` reports the places at which delivery stops.
@@ -22,6 +23,7 @@ mod gaps;
 mod obstacle;
 mod peek;
 mod planner;
+mod predecessor;
 mod preflight;
 mod progress;
 mod read_loop;

@@ -64,7 +64,7 @@ pub use event::PeekedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapList, Progress, StoredGaps};
 pub(crate) use ledger::Gap;
-pub(crate) use log::{Handover, Rollback, check_slot_owner, streamed_tables};
+pub(crate) use log::{Handover, Rollback, check_slot_owner, find_slot_owner, streamed_tables};
 pub use log::{PeekedEvent, SkipRequest};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;

@@ -1,6 +1,7 @@
 //! Reads the offsets that Debezium has stored.
 
 use std::collections::HashMap;
+use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
 
@@ -9,10 +10,15 @@ use serde_json::Value;
 
 use crate::config::{OffsetStore, Settings};
 use crate::model::Lsn;
-use crate::sink::ReadLimits;
+use crate::sink::{BrokerError, ReadLimits, Span, TimeWindow};
 
 /// The timeout for reading offsets from the brokers.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// The limits for a search of topics that belong to others.
+const SEARCH_LIMITS: ReadLimits = ReadLimits {
+    buffer_bytes: 4 << 20,
+    max_bytes: 256 << 20,
+};
 
 /// Debezium's stored position (`PostgresOffsetContext`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,6 +135,50 @@ pub(super) async fn search_key(
     }
     let values = read_values(config, topic, None, |_| false).await?;
     Ok(values.and_then(|mut values| values.remove(key)))
+}
+
+/// Searches the other topics that have "offset" in their name for a key. Returns the topic in which it
+/// was written last, and its value.
+pub(super) async fn search_other_topics(
+    config: &Settings,
+    key: String,
+) -> Result<Option<(String, String)>, String> {
+    let Ok(store) = config.sink.records() else {
+        return Ok(None);
+    };
+    let search = async {
+        let is_candidate = |topic: &String| {
+            topic.to_lowercase().contains("offset")
+                && !topic.starts_with("__")
+                && topic != config.offsets.position_topic()
+        };
+        let topics = store.partition_counts(READ_TIMEOUT).await?.into_keys();
+        let spans = topics
+            .filter(is_candidate)
+            .map(|topic| (topic, Span::Time(TimeWindow::default())));
+
+        let reader = store.open_reader(READ_TIMEOUT, Some(SEARCH_LIMITS)).await?;
+        let read = reader.read(spans.collect(), (key, None), |(key, latest), record| {
+            if let Some(value) = record
+                .value()
+                .filter(|_| record.key() == Some(key.as_bytes()))
+            {
+                let value = String::from_utf8_lossy(value).into_owned();
+                *latest =
+                    latest
+                        .take()
+                        .max(Some((record.timestamp(), record.topic().to_owned(), value)));
+            }
+            ControlFlow::Continue(())
+        });
+        let ((_, latest), _) = read.await?;
+        Ok::<_, BrokerError>((latest, reader.is_exhausted()))
+    };
+
+    match search.await.map_err(|error| error.to_string())? {
+        (None, true) => Err("the topics are too large to search".to_owned()),
+        (latest, _) => Ok(latest.map(|(_, topic, value)| (topic, value))),
+    }
 }
 
 /// Returns the connector's offset in a file.

@@ -269,7 +269,6 @@ impl Plan {
                         .set_harmless_faults(harmless_faults(self.options));
                 }
                 scenario.world.set_rates(self.rates.clone());
-                scenario.world.excuse_known_losses();
                 let starter = Rc::clone(&scenario);
                 let start = move || (0..starter.replicas.len()).for_each(|it| starter.start(it));
                 match self.actions.get(self.actions.len() / 3) {

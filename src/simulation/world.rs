@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -14,7 +13,6 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::fault::{Fault, Kind};
-use super::known_loss::KnownLoss;
 use super::milestone::Milestone;
 use super::options::{Options, TABLE_COUNT};
 use super::oracle::{EventNumber, Oracle, Promises, Violation};
@@ -63,7 +61,6 @@ pub(super) struct World {
     rates: Mutex<BTreeMap<Fault, f32>>,
     /// If set, duplicates are allowed once none of these groups has every fault that took effect.
     harmless_faults: Mutex<Option<Vec<Vec<Fault>>>>,
-    excuses_known_losses: AtomicBool,
     outcome: Mutex<Outcome>,
     on_milestone: Notify,
     pub(super) has_failed: CancellationToken,
@@ -82,7 +79,6 @@ impl World {
             oracle: Mutex::new(oracle),
             rates: Mutex::default(),
             harmless_faults: Mutex::default(),
-            excuses_known_losses: AtomicBool::new(false),
             outcome: Mutex::default(),
             on_milestone: Notify::new(),
             has_failed: CancellationToken::new(),
@@ -183,17 +179,6 @@ impl World {
             self.record("oracle", format_args!("excuses {events:?}, which {reason}"));
         }
         events.iter().for_each(|event| self.oracle().excuse(*event));
-    }
-
-    pub(super) fn excuse_known_losses(&self) {
-        self.excuses_known_losses.store(true, Ordering::Relaxed);
-    }
-
-    /// Records that outboxd is known to lose these events, unless they are delivered already.
-    pub(super) fn on_known_loss(&self, loss: KnownLoss, events: &[EventNumber]) {
-        if self.excuses_known_losses.load(Ordering::Relaxed) {
-            self.excuse(format_args!("can be lost by {loss:?}"), events);
-        }
     }
 
     /// Ends the run if the verdict is a violation.

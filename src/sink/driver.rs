@@ -32,6 +32,12 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
     /// Returns a text that identifies the brokers. Its digest is stored, so it must not change.
     fn signature(&self) -> String;
 
+    /// Returns the brokers' own identifier, which is the same at all of their addresses, if they have
+    /// one and respond within a few seconds.
+    async fn cluster_id(&self) -> Option<String> {
+        None
+    }
+
     /// Opens a producer, which adds its delivery reports to `reports`.
     ///
     /// # Errors

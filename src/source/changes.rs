@@ -31,7 +31,7 @@ pub(crate) use stored_tables::{Deletions, RowOrder, StoredTables};
 use super::table::{StoredRow, Table};
 use super::{DatabaseError, SourceOrigin};
 use crate::model::finding::Finding;
-use crate::model::{CaptureView, ErrorClass, RelationId, Timestamp};
+use crate::model::{CaptureView, ErrorClass, Problem, RelationId, Timestamp};
 
 pub(crate) type Result<T> = std::result::Result<T, DatabaseError>;
 
@@ -41,7 +41,13 @@ pub(crate) trait ChangeSource: Send + Sync {
     /// Describes the location of the log, such as "database claims at db.example.com".
     fn location(&self) -> String;
 
+    /// Returns a text that differs between any two logs, unlike the location, which has no port.
+    fn address(&self) -> String;
+
     fn origin(&self) -> SourceOrigin<'_>;
+
+    /// Returns the same source for a connector with another `name` and `topic.prefix`.
+    fn with_name(&self, name: &str, topic_prefix: &str) -> Box<dyn ChangeSource>;
 
     /// Describes how long changes remain available while nobody reads them.
     fn describe_retention(&self) -> &'static str;
@@ -221,6 +227,12 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// Returns whether another session is the connector's reader.
     async fn is_claimed(&self) -> Result<bool>;
 
+    /// Describes the reader that the last [`claim`](Self::claim) has found, if it is known to send
+    /// different things than this instance would.
+    fn describe_rival(&self) -> Option<String> {
+        None
+    }
+
     /// Fails if the session, and therefore its claim, is lost.
     async fn ping(&self) -> Result<()>;
 
@@ -250,6 +262,12 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// Returns whether an outbox existed at the last check, which [`read`](Self::read) repeats every
     /// few seconds. It may always be `true` if a missing outbox is an error.
     fn has_outbox(&self) -> bool;
+
+    /// Returns why the server receives no new events, as of the same check. It may always be `None` if
+    /// a change of the primary ends the session.
+    fn standstill(&self) -> Option<Problem> {
+        None
+    }
 
     // Monitoring and audit
 

@@ -112,6 +112,11 @@ impl Fleet {
             self.launcher.remove(member.task);
             self.abandoned.add(member.loaded.ok());
         }
+        for member in self.members.values_mut() {
+            if let Ok(config) = &mut member.loaded {
+                self.abandoned.hand_over(config);
+            }
+        }
         let in_use = self
             .members
             .values()

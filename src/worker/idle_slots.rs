@@ -46,6 +46,14 @@ impl AbandonedSlots {
         self.slots.push_back((former, None));
     }
 
+    /// Lets a connector take its slot over from a former configuration.
+    pub(super) fn hand_over(&self, successor: &mut Connector) {
+        let mut formers = self.slots.iter().map(|(former, _)| former);
+        if let Some(former) = formers.find(|former| shared_slot(former, successor).is_some()) {
+            successor.succeed(former);
+        }
+    }
+
     /// Forgets the slots that these connectors use, and watches the others.
     pub(super) fn watch_unused(&mut self, connectors: &[&Connector]) {
         let is_used = |former: &Connector| {

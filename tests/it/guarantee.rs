@@ -12,6 +12,7 @@ mod log;
 mod one_row;
 mod oracle;
 mod outboxes;
+mod planned;
 mod polled;
 pub mod relay;
 pub mod source;
@@ -143,5 +144,61 @@ cells! {
         wal: runs Wal::new(Publication::OfOutboxes),
         binlog: runs Binlog::shared(Table),
         change_tables: runs ChangeTables::new(Topic),
+    }
+
+    planned::slot_is_renamed {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: cannot "There is no slot.",
+        change_tables: cannot "There is no slot.",
+    }
+    planned::publication_is_renamed {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: cannot "There is no publication.",
+        change_tables: cannot "There is no publication.",
+    }
+    planned::offsets_topic_is_renamed {
+        wal: cannot "The slot is the position.",
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    planned::position_table_is_renamed {
+        wal: cannot "The slot is the position.",
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    planned::connector_is_renamed {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    planned::connector_is_renamed_and_readdressed {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    planned::connector_is_renamed_after_a_purge {
+        wal: cannot "The position belongs to the slot, and not to the name.",
+        binlog: runs Binlog::dedicated(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
+    planned::file_is_copied {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Table),
+        change_tables: runs ChangeTables::new(Topic),
+    }
+    planned::another_connector_takes_over {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: cannot "Any number of connectors can read the log, each with its own position.",
+        change_tables: cannot "Any number of connectors can read the log, each with its own position.",
+    }
+    planned::ddl_is_banned {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: cannot "The position and the gaps are stored without DDL.",
+        change_tables: cannot "The position and the gaps are stored without DDL.",
+    }
+    planned::role_is_rotated {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: cannot "The position and the gaps have no owner.",
+        change_tables: cannot "The position and the gaps have no owner.",
     }
 }

@@ -16,6 +16,7 @@ mod hidden_rows;
 pub(crate) mod holding_slot;
 mod idle_outbox;
 mod locks;
+mod maintenance;
 mod memory;
 mod messages;
 mod migrations;

@@ -55,6 +55,8 @@ pub struct CdcState {
     pub positions: Option<BTreeMap<(String, i64), Lsn>>,
     /// The `connector` values of that table's further rows by their key, in the order of `table_id`.
     pub records: BTreeMap<String, Vec<String>>,
+    /// The state of `dbo.former_position`, which can only be read.
+    former: Option<Box<CdcState>>,
     /// The commit time of the stored position, by connector.
     committed_at: BTreeMap<String, i64>,
 }
@@ -242,6 +244,14 @@ impl CdcState {
 }
 
 impl MockSqlServer {
+    /// Renames the position table to `dbo.former_position`, and creates an empty one.
+    pub fn replace_position_table(&self) {
+        let cdc = &mut self.state().cdc;
+        cdc.former = Some(Box::new(cdc.clone()));
+        cdc.positions = Some(BTreeMap::new());
+        cdc.records.clear();
+    }
+
     /// Enables CDC for all tables, creates the position table, and gives the user the privileges
     /// for CDC instead of those for polling.
     pub fn enable_cdc(&self) {

@@ -14,7 +14,7 @@ use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, SetupStep, plan_steps};
 use crate::config::PostgresSettings;
 use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
-use crate::relay::{Failure, check_slot_owner, with_blocker_reports};
+use crate::relay::{Failure, check_slot_owner, find_slot_owner, with_blocker_reports};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Backend, Database, Facts, Password, SourceError, SourceOptions, password_verifier,
@@ -187,8 +187,10 @@ impl Setup<'_> {
                 None => {
                     let facts = database.facts_for_role(&config.source).await?;
                     let rows = inspect_rows(&database, &facts, config).await?;
-                    let owner = database.slot_owner(&config.source).await?;
-                    admit(check_slot_owner(&owner, config), output).and_then(|()| {
+                    let owner = find_slot_owner(&database, config).await?;
+                    let is_taken_over = self.request.takes_over && owner.reader_pid.is_none();
+                    let difference = check_slot_owner(&owner, config).filter(|_| !is_taken_over);
+                    admit(difference, output).and_then(|()| {
                         let mut steps = plan_steps(Some(&facts), &rows, config)?;
                         if !rows.is_snapshot_due {
                             steps.extend(owner::plan_owner_step(&owner, &facts, config));

@@ -8,9 +8,9 @@ use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::SlotUse;
-use crate::relay::log::check_standby_lag;
 use crate::relay::log::findings::existing_rows_warning;
-use crate::relay::{GapList, check_slot_owner, inspect_server, log};
+use crate::relay::log::{FormerPublication, FormerSlots, check_standby_lag};
+use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server, log};
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
 
@@ -23,7 +23,7 @@ pub(super) async fn check_database(
     let inspection = async {
         let database = Database::connect(source).await?;
         let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
-        let owner = database.slot_owner(source).await?;
+        let owner = find_slot_owner(&database, config).await?;
         let first_start = database.first_start_facts(source).await?;
         Ok((database, facts, first_start, owner))
     };
@@ -36,12 +36,25 @@ pub(super) async fn check_database(
         // The fixes of other findings would alter the other connector's publication.
         return (findings, Vec::new());
     }
+    if let Ok(Some(former)) = FormerPublication::find(&database, config, &facts.stream).await
+        && let Some(refusal) = former.check(&facts.stream, source)
+    {
+        // Their fixes would give up the events that only the former publication has.
+        return (vec![refusal], Vec::new());
+    }
     findings.extend(log::findings::check_start(
         &facts,
         &first_start,
         config,
         SlotUse::Unknown,
     ));
+    match FormerSlots::find_for_start(&database, config, &facts.stream).await {
+        Ok(former) => findings.extend(former.findings(&facts.stream, source)),
+        Err(error) => findings.extend(or_unknown(
+            Err::<Option<Finding>, _>(error),
+            "the connector has used another slot",
+        )),
+    }
     let history = database.slot_history(source, &facts.stream).await;
     let history = history.map(|it| log::findings::check_slot_history(it, &facts.stream, config));
     findings.extend(or_unknown(history, "the slot was recreated"));

@@ -10,10 +10,11 @@ use crate::model::{Cause, GapView, SlotView, format_size, quantity};
 use crate::relay::findings::SlotUse;
 use crate::relay::log::check_standby_lag;
 use crate::relay::log::findings::{AwaitedTable, check_holding_slot, check_slot};
-use crate::relay::{GapList, check_slot_owner, inspect_server};
+use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Database, Facts, FirstStartFacts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
+    SourceOptions,
 };
 
 pub(super) async fn summarize(
@@ -25,7 +26,7 @@ pub(super) async fn summarize(
     let has_position = status.exists || status.causes.contains(&Cause::TableAwaited);
     let is_healthy = status.problems.is_empty() && has_position && status.gaps.is_empty();
     let upgrade = UpgradeCheck {
-        text: status.format_upgrade(),
+        text: status.format_upgrade(&config.source),
         is_safe: status.ready_for_upgrade,
     };
     Summary::new(
@@ -69,7 +70,7 @@ async fn fetch_status(
     let mut status = SlotStatus::new(&facts, pending, config);
     let first_start = database.first_start_facts(source).await?;
     status.add_first_start(&facts, &first_start, config);
-    let owner = database.slot_owner(source).await?;
+    let owner = find_slot_owner(&database, config).await?;
     let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
     let problems = refusal.iter().chain(&standby_finding);
     status.causes.extend(causes_of(problems.clone()));
@@ -320,17 +321,9 @@ impl SlotStatus {
         }
     }
 
-    fn format_upgrade(&self) -> String {
-        if self.ready_for_upgrade {
-            let slot = match self.server_version {
-                ..170_000 => {
-                    "pg_upgrade does not preserve the slot; recreate it (sql/slot.sql) before writes resume"
-                }
-                _ => "pg_upgrade preserves the slot",
-            };
-            return format!(
-                "\nSafe to upgrade: nothing is pending, provided that there are no further writes. {slot}."
-            );
+    fn format_upgrade(&self, source: &SourceOptions) -> String {
+        if let Some(checked) = self.current_lsn.as_ref().filter(|_| self.ready_for_upgrade) {
+            return super::upgrade::describe_steps(source, checked, self.server_version);
         }
         let reason = if !self.exists {
             "the slot does not exist".to_owned()

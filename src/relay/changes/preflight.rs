@@ -1,8 +1,8 @@
 //! Preflight checks for a connector that reads a change log.
 
-use super::obstacle;
 use super::planner::Planner;
 use super::store::Positions;
+use super::{obstacle, predecessor};
 use crate::config::Settings;
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
@@ -48,7 +48,7 @@ impl<'c> Preflight<'c> {
     ) -> Result<Self, Failure> {
         let mut preflight = Self::inspect(settings, source, session, "").await?;
         let mut positions = Positions::for_command(settings, source);
-        preflight.locate(&mut positions, session).await?;
+        preflight.locate(source, &mut positions, session).await?;
         preflight.report_gap();
         Ok(preflight)
     }
@@ -79,6 +79,7 @@ impl<'c> Preflight<'c> {
     /// Loads the position, and checks that the log continues from it.
     pub(super) async fn locate(
         &mut self,
+        source: &dyn ChangeSource,
         positions: &mut Positions<'_>,
         session: &mut dyn ChangeSession,
     ) -> Result<(), Failure> {
@@ -86,7 +87,37 @@ impl<'c> Preflight<'c> {
             return Ok(());
         }
         let stored = Box::pin(positions.load(session, &mut self.findings)).await?;
-        self.check_position(stored, session).await
+        if stored.is_some() || ensure_readable(&self.findings).is_err() {
+            return self.check_position(stored, session).await;
+        }
+
+        let search = predecessor::find(self.planner.settings, source, session, &mut self.findings);
+        let Some(former) = Box::pin(search).await? else {
+            return self.check_position(None, session).await;
+        };
+        self.findings.push(Finding::ok(former.description));
+        self.check_inherited_position(former.position, session)
+            .await
+    }
+
+    /// Checks a predecessor's position. A new name is also the usual way to start again after the log
+    /// has lost a position, so a gap is accepted, and the snapshot of a first start is taken.
+    pub(super) async fn check_inherited_position(
+        &mut self,
+        position: SourcePosition,
+        session: &mut dyn ChangeSession,
+    ) -> Result<(), Failure> {
+        self.check_position(Some(position), session).await?;
+        let Some(gap) = &mut self.gap else {
+            return Ok(());
+        };
+
+        gap.is_accepted = true;
+        let first = session.first_position().await?;
+        if let Some(first) = first.filter(|first| first.after_snapshot().is_some()) {
+            gap.resume = first;
+        }
+        Ok(())
     }
 
     pub(super) async fn check_position(
@@ -116,8 +147,10 @@ impl<'c> Preflight<'c> {
             false => obstacle::to_finding(settings, &gap.obstacle),
             true => {
                 self.start = Some(gap.resume.clone());
-                let fix =
-                    "the connector will take a snapshot, and open a gap for the rows that were deleted";
+                let fix = match gap.resume.after_snapshot() {
+                    Some(_) => "the connector will take a snapshot, and open a gap for the rows that were deleted",
+                    None => "the connector will open a gap, and continue with what the log still has",
+                };
                 Finding::warning(&gap.obstacle.problem, advice(fix))
             }
         });
@@ -151,7 +184,10 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
         }
         let mut preflight = Preflight::inspect(settings, &*source, &mut *session, "").await?;
         let mut positions = Positions::for_command(settings, &*source);
-        let store_findings = match preflight.locate(&mut positions, &mut *session).await {
+        let store_findings = match preflight
+            .locate(&*source, &mut positions, &mut *session)
+            .await
+        {
             Ok(()) => positions.check_writable(&mut *session).await?,
             Err(Failure::Unfit(error)) => error.into_findings(),
             Err(error) => return Err(error),

@@ -173,6 +173,7 @@ impl ChangeReadLoop<'_, '_> {
             .limit_batches(self.delivery.limits().max_read_bytes());
         let read = self.session.read(&mut self.planner);
         let batch = self.status.alive_during(read).await.map_err(to_failure)?;
+        self.status.set_standstill(self.session.standstill());
         ensure_readable(&batch.findings)?;
         for finding in &batch.findings {
             tracing::warn!("{finding}.");

@@ -99,10 +99,9 @@ impl<'c> Positions<'c> {
                     return Ok(None);
                 }
                 let continues_debezium = store.continues_debezium();
-                match self.read_former_topic(&self.topic_name, findings).await? {
-                    Some(offset) => Some(offset).filter(|it| continues_debezium || is_own(it)),
-                    None if continues_debezium => self.read_worker_store(findings).await?,
-                    None => None,
+                match session.former_offset().await? {
+                    Some(offset) => Some(offset),
+                    None => self.read_before_table(continues_debezium, findings).await?,
                 }
             }
             None => {
@@ -124,6 +123,19 @@ impl<'c> Positions<'c> {
         };
         findings.extend(self.check_writer(&offset));
         Ok(Some(session.decode_offset(&offset).await?))
+    }
+
+    /// Reads the stores that a connector can have used before it had a table.
+    async fn read_before_table(
+        &self,
+        continues_debezium: bool,
+        findings: &mut Vec<Finding>,
+    ) -> Result<Option<Value>, Failure> {
+        match self.read_former_topic(&self.topic_name, findings).await? {
+            Some(offset) => Ok(Some(offset).filter(|offset| continues_debezium || is_own(offset))),
+            None if continues_debezium => self.read_worker_store(findings).await,
+            None => Ok(None),
+        }
     }
 
     async fn read_topic(

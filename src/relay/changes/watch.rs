@@ -16,6 +16,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for one measurement. The session is discarded when it expires.
 const POLL_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The number of measurements after which the session is replaced, in case the primary has moved.
+const POLLS_PER_SESSION: u32 = 12;
+
 type SharedPosition = Arc<Mutex<Option<SourcePosition>>>;
 
 /// A task that measures the log's delay and the connector's lag in a separate session. It keeps
@@ -44,7 +47,7 @@ impl CaptureMonitor {
 
 async fn run(source: Arc<dyn ChangeSource>, stored: SharedPosition, metrics: CaptureMetrics) {
     let (mut session, mut latency) = (None, None);
-    loop {
+    for poll in (1..=POLLS_PER_SESSION).cycle() {
         let position = stored.lock().clone();
         let measurement = measure(&*source, position.as_ref(), &mut session);
         let result = timeout(POLL_TIMEOUT, measurement).await;
@@ -53,7 +56,13 @@ async fn run(source: Arc<dyn ChangeSource>, stored: SharedPosition, metrics: Cap
         // The latency is known only when a new commit has arrived.
         latency = view.and_then(|view| view.latency).or(latency);
         metrics.record(view.map(|view| CaptureView { latency, ..view }));
-        sleep(scale_interval(POLL_INTERVAL)).await;
+
+        // The next session begins at once, so that it sees the next commit arrive.
+        if poll == POLLS_PER_SESSION {
+            session = None;
+        } else {
+            sleep(scale_interval(POLL_INTERVAL)).await;
+        }
     }
 }
 

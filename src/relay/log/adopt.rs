@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::findings;
 use super::findings::SlotUse;
 use super::peek::peek;
-use super::slot_guard::check_slot_owner;
+use super::slot_guard::{check_slot_owner, find_slot_owner};
 use crate::config::PostgresSettings;
 use crate::model::Lsn;
 use crate::model::finding::{Finding, Severity};
@@ -83,7 +83,7 @@ impl Handover {
         let database = Database::connect(&config.source).await?;
         let facts = database.facts(&config.source).await?;
         let mut obstacles = findings::check_database(&facts, config, SlotUse::Unknown);
-        let owner = database.slot_owner(&config.source).await?;
+        let owner = find_slot_owner(&database, config).await?;
         obstacles.extend(check_slot_owner(&owner, config));
         obstacles.retain(|finding| finding.severity == Severity::Error);
         let mut handover = Self {

@@ -217,6 +217,7 @@ impl<'c> FirstStart<'c> {
         let source = &self.config.source;
         let position = match held {
             Some(held) => {
+                self.holding_slot.note_coverage(session).await?;
                 let copy = self.holding_slot.copy(session).await;
                 copy.map_err(SourceError::retry_on_conflict)?;
                 self.holding_slot.release(session).await?;
@@ -272,10 +273,12 @@ impl<'c> FirstStart<'c> {
     /// # Errors
     /// Fails if the connection or the position is lost, or if a stop is requested.
     pub(super) async fn end_snapshot(
-        &self,
+        &mut self,
         session: &dyn SlotSession,
         stop: &Stop,
     ) -> Result<(), Failure> {
+        self.holding_slot.note_coverage(session).await?;
+
         let slot = &self.config.source.slot;
         let holding_slot = &self.holding_slot.name;
 

@@ -31,11 +31,12 @@ use tokio::sync::{Notify, watch};
 
 pub(super) use check::record_skip;
 pub(super) use first_start::FirstStartNote;
+pub(super) use store::KnownCluster;
 pub(in crate::relay) use store::Stored;
 pub(super) use tracker::{Exclusion, Occasion};
 
 use crate::config::PostgresSettings;
-use crate::model::{Begin, Lsn, Xid};
+use crate::model::{Begin, Cause, Lsn, Xid, short_digest};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::IdHash;
 use crate::relay::ledger::{routing_hash, selection_hash};
@@ -74,6 +75,7 @@ impl Gaps {
             slot: config.source.slot.to_string(),
             publication: config.source.publication.to_string(),
             writer: fastrand::u32(..),
+            role: u32::from_be_bytes(short_digest(&config.source.user)),
             destination: foldhash::quality::FixedState::default().hash_one(destination) as u32,
             routing: routing_hash(config, &config.source.tables),
             selection: selection_hash(config, &config.source.tables),
@@ -123,7 +125,8 @@ impl Gaps {
         let ledger = &tracker.ledger;
         let routing = tracker.settings.routing;
         let gaps = tracker.gaps().filter(|gap| !gap.is_tentative);
-        let views = gaps.map(|gap| gap.view(&self.0.config, routing, ledger.can_store()));
+        let can_store = ledger.can_store() && ledger.write_failure.is_none();
+        let views = gaps.map(|gap| gap.view(&self.0.config, routing, can_store));
         let periods = [
             (
                 ledger.stored().and_then(|it| it.gaps.unverified.as_ref()),
@@ -136,11 +139,29 @@ impl Gaps {
             Some(period.view(&self.0.config, routing, is_stored))
         }));
         // A publication that does not exist yet will belong to the role that creates it.
-        let is_stored = !ledger.is_read_only();
+        let is_stored = !ledger.is_read_only() && ledger.write_failure.is_none();
+        let failure = ledger.write_failure.iter().map(|reason| {
+            format!(
+                "The connector's state cannot be stored in the comment of publication {}: {reason}. Delivery \
+                 continues, but a restart forgets new gaps.",
+                self.source().publication
+            )
+        });
+        let failure = failure.collect();
+        self.0
+            .status
+            .set_standing_problems(Cause::StateNotStored, failure);
         self.0.status.set_gaps(views.collect(), is_stored);
         if tracker.is_streaming() && tracker.gaps().next().is_some() {
             self.0.has_work.notify_one();
         }
+    }
+
+    /// Returns the slots from whose position the configured one has continued.
+    pub(super) fn former_slots(&self) -> Vec<String> {
+        let tracker = self.tracker();
+        let stored = tracker.ledger.stored();
+        stored.map_or_else(Vec::new, |stored| stored.gaps.continues.clone())
     }
 
     pub(super) fn on_connected(&self, backend_pid: i32, timeline: u32) {

@@ -77,6 +77,8 @@ impl<'c> HoldingSlot<'c> {
             self.note.take_if(|_| self.has_successor);
             return;
         };
+        // Without the configured slot, the first start begins again, with today's outboxes.
+        stored.tables.take_if(|_| !self.has_successor);
         if let Some(own) = &self.note {
             stored.has_outbox |= own.has_outbox;
             stored.gap = stored.gap.or(own.gap);
@@ -222,6 +224,18 @@ impl<'c> HoldingSlot<'c> {
         }
         let note = self.note.as_ref();
         ignore_deferrable_error(self.gaps.store_first_start(database, note).await)
+    }
+
+    /// Records the outboxes that a [copy](Self::copy) will cover. The settings may list others before
+    /// its first checkpoint.
+    pub(super) async fn note_coverage(
+        &mut self,
+        database: &dyn SlotSession,
+    ) -> Result<(), SourceError> {
+        if let Some(note) = &mut self.note {
+            note.tables = self.gaps.known_tables();
+        }
+        self.store(database).await
     }
 
     /// Creates the configured slot at the held position, which declares the snapshot complete.

@@ -21,12 +21,13 @@ use facts_cache::FactsCache;
 use super::disconnect::{DisconnectReason, DisconnectSignal, StreamObservation};
 use super::findings;
 use super::findings::{SchemaGuard, SlotUse, WarningLog};
+use super::former_slots::FormerSlots;
 use super::gaps::{Gaps, Occasion};
 use super::standby_lag::LaggingStandbys;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, ErrorChain, ErrorClass, Problem, scale_check_interval};
+use crate::model::{Cause, ErrorChain, ErrorClass, Problem, advice, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
 use crate::source::postgres::{Server, SlotFacts, SlotSession, SourceError};
@@ -360,8 +361,25 @@ impl MonitorTask {
         if stream == 0 {
             return self.gaps.check(database, Occasion::Check).await;
         }
+        if let Some(reason) = self.check_primary(database).await? {
+            let observation = StreamObservation {
+                stream,
+                value: reason,
+            };
+            self.preflight_error.send_replace(Some(observation));
+            self.session = None;
+            return Ok(());
+        }
+
         let facts = database.stream_facts_with_slot(source, slot).await?;
         let config = &self.config;
+        let former_slots = FormerSlots::find(database, config).await?;
+        let mut abandoned = former_slots.findings(&facts, source);
+        abandoned.retain(|finding| finding.cause == Some(Cause::SlotAbandoned));
+        let details = abandoned.iter().map(Finding::to_string).collect();
+        self.status
+            .set_standing_problems(Cause::SlotAbandoned, details);
+
         self.gaps
             .set_facts(&facts, findings::exclusions(&facts, config));
         let findings::Isolated {
@@ -389,6 +407,37 @@ impl MonitorTask {
             database.remember_external_slot(source, &facts).await?;
         }
         self.gaps.check(database, Occasion::Check).await
+    }
+
+    /// Returns the reason to reconnect if the address leads to a new primary that has the slot. If it
+    /// lacks the slot, the stream stays, because only this server has the waiting events.
+    async fn check_primary(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<Option<PreflightError>, SourceError> {
+        const FACT: &str =
+            "The server has become read-only, and its address leads to a new primary";
+        let source = &self.config.source;
+        let Some(primary) = database.find_new_primary(source).await? else {
+            self.status.set_standstill(None);
+            return Ok(None);
+        };
+
+        if primary.slot_facts(&source.slot).await?.is_some() {
+            self.status.set_standstill(None);
+            let finding = Finding::wait(format!("{FACT}."), advice("outboxd reconnects"));
+            let finding = finding.with_cause(Cause::DatabaseUnavailable);
+            return Ok(PreflightError::from_findings(&[finding]));
+        }
+
+        let detail = format!(
+            "{FACT}, which lacks replication slot {}. Its events are not sent. Once none are pending here, \
+             restart outboxd, and follow the steps for a missing slot.",
+            source.slot
+        );
+        self.status
+            .set_standstill(Some(Problem::new(Cause::PrimaryMoved, detail)));
+        Ok(None)
     }
 
     /// Reports the configured slot or, until it exists, the holding slot.

@@ -5,11 +5,14 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::final_position::restore_position;
 use super::findings;
 use super::findings::{AwaitedTable, SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{FirstStart, PendingSnapshot};
+use super::former_publication::FormerPublication;
+use super::former_slots::FormerSlots;
 use super::gaps::{Gaps, Occasion};
-use super::slot_guard::{SlotGuard, record_owner};
+use super::slot_guard::{SlotGuard, find_slot_owner, record_owner};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, Problem, SlotName};
@@ -96,7 +99,7 @@ impl Preflight<'_, '_> {
 
         let mut has_waited_for_slot = false;
         let mut is_takeover = false;
-        let inspection = loop {
+        let mut inspection = loop {
             let inspection = self.inspect(&*database, has_waited_for_slot).await?;
             let stream = &inspection.facts.stream;
 
@@ -113,6 +116,14 @@ impl Preflight<'_, '_> {
                 break inspection;
             }
         };
+
+        restore_position(
+            &*database,
+            gaps.servers(),
+            options,
+            &mut inspection.facts.stream,
+        )
+        .await?;
 
         let server = database.server().clone();
         let stream = &inspection.facts.stream;
@@ -176,15 +187,40 @@ impl Preflight<'_, '_> {
             // The previous holder of the claim may have created everything.
             facts = database.facts(options).await?;
         }
+        let mut former_slots = FormerSlots::find_for_start(database, config, &facts.stream).await?;
+        if former_slots
+            .continue_from_predecessor(database, &facts.stream, options)
+            .await?
+        {
+            facts = database.facts(options).await?;
+            former_slots = FormerSlots::find(database, config).await?;
+        }
         let first_start = database.first_start_facts(options).await?;
         let stream = &facts.stream;
 
         // This comes first, because the fixes of other findings would alter the owner's publication.
-        let owner = database.slot_owner(options).await?;
+        let owner = find_slot_owner(database, config).await?;
         let has_streamed = slot_use == SlotUse::InThisProcess;
         let difference = self.slot_guard.admit(&owner, config, has_streamed)?;
+        let mut readers = owner.reader.iter();
+        let has_rival = readers.any(|reader| reader.compare(&config.identity()).affects_events());
+        let rivalry = difference.as_ref().filter(|_| has_rival);
+        status.set_replica_difference(rivalry.map(Finding::to_string));
+
+        // The other fixes would give up the events that only the former publication has.
+        let former_publication = FormerPublication::find(database, config, stream).await?;
+        if let Some(former) = &former_publication {
+            if let Some(refusal) = former.check(stream, options) {
+                return Err(refusal.into());
+            }
+            if stream.slot.as_ref().is_some_and(|slot| !slot.active) {
+                former.hand_over(database, stream, options).await?;
+            }
+        }
+
         let mut all_findings =
             findings::check_start_isolated(&facts, &first_start, config, slot_use);
+        all_findings.extend(former_slots.findings(stream, options));
         all_findings
             .extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
 

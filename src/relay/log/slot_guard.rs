@@ -1,13 +1,58 @@
 //! Keeps a connector away from another connector's slot (rule R17).
 
+use super::cluster::resolve_destination;
+use super::gaps::Stored;
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
-use crate::model::sql;
+use crate::model::{ConnectorIdentity, advice};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::peers::{Resource, to_wait};
-use crate::source::postgres::{SlotOwner, SlotSession, owner_record_sql};
+use crate::relay::recovery_command::command;
+use crate::source::postgres::{SlotOwner, SlotSession, SourceError};
 
 const SEPARATION: &str = "give this connector its own name, slot.name and publication.name";
+
+/// Looks up the slot's connector, without the differences that only seem to matter.
+pub(crate) async fn find_slot_owner(
+    database: &dyn SlotSession,
+    config: &PostgresSettings,
+) -> Result<SlotOwner, SourceError> {
+    let (source, own) = (&config.source, config.identity());
+    let mut owner = database.slot_owner(source).await?;
+    owner.is_recorded_exactly = owner
+        .recorded
+        .iter()
+        .any(|(other, _)| other.is_replica_of(&own));
+
+    let recorded = owner.recorded.as_mut().map(|(recorded, _)| recorded);
+    for other in owner.reader.iter_mut().chain(recorded) {
+        let mut predecessor = config.predecessor.iter();
+        if predecessor.any(|deleted| !deleted.compare(other).name && own.compare(other).name) {
+            other.assume_settings_of(&own);
+        } else if own.compare(other).destination {
+            let comment = database.read_comment(source).await?;
+            let stored = Stored::parse(comment.as_deref(), &source.slot);
+            recognise_destination(other, &stored, config).await;
+        }
+    }
+    Ok(owner)
+}
+
+/// Gives another identity this connector's destination, if its addresses have led to the same cluster.
+pub(super) async fn recognise_destination(
+    other: &mut ConnectorIdentity,
+    stored: &Stored,
+    config: &PostgresSettings,
+) {
+    let own = config.identity();
+    if let Some(known) = stored.gaps.cluster
+        && known.configured == other.destination()
+        && known.configured != own.destination()
+        && resolve_destination(config).await == Some(known.resolved)
+    {
+        other.assume_destination_of(&own);
+    }
+}
 
 /// Compares the connector with the slot's reader or, if that does not identify itself, with the
 /// connector on record.
@@ -30,9 +75,9 @@ pub(crate) fn check_slot_owner(owner: &SlotOwner, config: &PostgresSettings) -> 
     let location = format!("according to the comment on publication {publication}");
     match slot.judge(&own, Some(recorded), &location) {
         Some(refusal) if refusal.severity == Severity::Error => Some(Finding {
-            mend: Some(sql(format!(
-                "-- {SEPARATION}; or, only if it replaces the other connector:\n{}",
-                owner_record_sql(source, publication, &own, true)
+            mend: Some(advice(format!(
+                "if this connector replaces the other one, run `{}`; otherwise, {SEPARATION}",
+                command(config, "setup", "--apply --take-over")
             ))),
             ..refusal
         }),
@@ -92,11 +137,11 @@ pub(super) async fn record_owner(
 ) -> Result<(), Failure> {
     let (source, own) = (&config.source, config.identity());
     match &owner.recorded {
-        Some((recorded, _)) if recorded.is_replica_of(&own) => Ok(()),
+        Some(_) if owner.is_recorded_exactly => Ok(()),
         Some(_) => Ok(database.record_slot_owner(source, &own, true).await?),
         None => {
             database.record_slot_owner(source, &own, false).await?;
-            let owner = database.slot_owner(source).await?;
+            let owner = find_slot_owner(database, config).await?;
             SlotGuard::default().admit(&owner, config, false).map(drop)
         }
     }

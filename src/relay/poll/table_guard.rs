@@ -18,6 +18,8 @@ const SEPARATION: &str = "give this connector its own name and its own outbox";
 struct Overlap {
     peer: Peer,
     finding: Finding,
+    /// Whether the peer would send different things, although each row reaches only one of the two.
+    is_conflict: bool,
 }
 
 /// What a connector has seen of the other instances that poll its tables.
@@ -30,6 +32,8 @@ pub(crate) struct TableGuard {
     own_tables: HashSet<RelationId>,
     /// The warnings of the last search, which are logged only when they appear.
     warnings: Vec<Finding>,
+    /// The first of those about a peer that would send different things.
+    pub(super) conflict: Option<String>,
 }
 
 impl TableGuard {
@@ -40,6 +44,7 @@ impl TableGuard {
             rivals: Vec::new(),
             own_tables: HashSet::new(),
             warnings: Vec::new(),
+            conflict: None,
         }
     }
 
@@ -104,7 +109,11 @@ impl TableGuard {
             let resource = Resource { name, separation };
             resource.judge(&self.identity, peer.connector.as_ref(), &peer.location)?
         };
-        Some(Overlap { peer, finding })
+        Some(Overlap {
+            peer,
+            finding,
+            is_conflict: !can_coexist && difference.is_some_and(|it| it.affects_events()),
+        })
     }
 
     /// Returns the other connectors that poll these tables, and logs lesser differences.
@@ -114,12 +123,15 @@ impl TableGuard {
         tables: &[&TableMapping],
     ) -> Result<Vec<Overlap>, Failure> {
         if tables.is_empty() {
+            self.conflict = None;
             return Ok(Vec::new());
         }
         let peers = session.peers(&self.identity, &ids(tables)).await?;
         let overlaps = peers.into_iter().filter_map(|it| self.overlap(it, tables));
         let (rivals, others): (Vec<_>, Vec<_>) =
             overlaps.partition(|it| it.finding.severity == Severity::Error);
+        let conflict = others.iter().find(|overlap| overlap.is_conflict);
+        self.conflict = conflict.map(|overlap| overlap.finding.to_string());
         let warnings: Vec<Finding> = others.into_iter().map(|it| it.finding).collect();
         for warning in warnings.iter().filter(|it| !self.warnings.contains(it)) {
             tracing::warn!("{warning}.");

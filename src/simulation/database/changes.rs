@@ -328,6 +328,14 @@ impl ChangeSource for Client {
         self.log.location()
     }
 
+    fn address(&self) -> String {
+        self.location()
+    }
+
+    fn with_name(&self, _: &str, _: &str) -> Box<dyn ChangeSource> {
+        Box::new(self.clone())
+    }
+
     fn origin(&self) -> SourceOrigin<'_> {
         self.log.origin()
     }

@@ -8,6 +8,7 @@
 
 mod catalog;
 mod facts;
+mod former_slots;
 mod holding_slot;
 mod losses;
 mod pgoutput;

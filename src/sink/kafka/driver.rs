@@ -49,6 +49,11 @@ impl SinkDriver for KafkaOptions {
         servers.join(",").to_lowercase()
     }
 
+    async fn cluster_id(&self) -> Option<String> {
+        self.ready().await.ok()?;
+        super::inspect::fetch_cluster_id(&super::KafkaClientSettings::load(self)).await
+    }
+
     fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError> {
         Ok(Box::new(OrderedProducer::open(self, None, reports)?))
     }

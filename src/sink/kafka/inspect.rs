@@ -160,6 +160,27 @@ pub(super) async fn fetch_topic_setting<T: FromStr>(
     fetch_setting(settings, ResourceSpecifier::Topic(topic), name, timeout).await
 }
 
+/// Returns the cluster's ID, which a new client learns from its first response.
+pub(super) async fn fetch_cluster_id(settings: &KafkaClientSettings) -> Option<String> {
+    const TIMEOUT: Duration = Duration::from_secs(5);
+    const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+    let client = settings.admin_client().ok()?;
+    let wait = async {
+        loop {
+            match client.inner().fetch_cluster_id(Duration::ZERO) {
+                Some(id) => return id,
+                None => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+    };
+    let id = tokio::time::timeout(TIMEOUT, wait).await.ok();
+
+    // Closing the client waits for its threads.
+    tokio::task::spawn_blocking(move || drop(client));
+    id
+}
+
 async fn fetch_setting<T: FromStr>(
     settings: &KafkaClientSettings,
     resource: ResourceSpecifier<'_>,

@@ -140,6 +140,9 @@ pub(crate) enum SideRecord {
     Ledger,
     /// The gaps that commands have closed. They write it without the claim.
     Closures,
+    /// The name of the connector whose work has this digest. It is the only record that is not
+    /// found by that name.
+    Name(u64),
 }
 
 impl SideRecord {
@@ -148,6 +151,15 @@ impl SideRecord {
         match self {
             Self::Ledger => "gaps",
             Self::Closures => "closed",
+            Self::Name(_) => "name",
+        }
+    }
+
+    /// Returns what stands for the connector in the record's key, if that is not its name.
+    pub(crate) fn shared_owner(self) -> Option<String> {
+        match self {
+            Self::Name(digest) => Some(format!("{digest:016x}")),
+            Self::Ledger | Self::Closures => None,
         }
     }
 }

@@ -63,9 +63,13 @@ pub(crate) fn side_record(key: &[u8]) -> Option<SideRecord> {
     let is_named = |record: &SideRecord| {
         key.starts_with(format!("[\"outboxd {} of ", record.name()).as_bytes())
     };
-    [SideRecord::Ledger, SideRecord::Closures]
-        .into_iter()
-        .find(is_named)
+    [
+        SideRecord::Ledger,
+        SideRecord::Closures,
+        SideRecord::Name(0),
+    ]
+    .into_iter()
+    .find(is_named)
 }
 
 fn offset(position: &SourcePosition) -> Result<usize> {
@@ -212,6 +216,14 @@ impl MemoryLog {
 impl ChangeSource for MemoryLog {
     fn location(&self) -> String {
         "an in-memory log".to_owned()
+    }
+
+    fn address(&self) -> String {
+        self.location()
+    }
+
+    fn with_name(&self, _: &str, _: &str) -> Box<dyn ChangeSource> {
+        Box::new(self.clone())
     }
 
     fn origin(&self) -> SourceOrigin<'_> {

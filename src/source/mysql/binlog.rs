@@ -12,6 +12,7 @@ mod lookahead;
 pub mod parsers;
 pub(crate) mod position;
 pub(crate) mod position_table;
+mod primary;
 pub(crate) mod reader;
 mod resume;
 mod retention;

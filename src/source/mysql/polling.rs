@@ -113,6 +113,7 @@ impl PollSession for Session {
     }
 
     async fn catalog_version(&self) -> Result<Option<String>> {
+        server::ensure_writable(&self.database.connection).await?;
         let version = inspect::catalog_version(&self.database, &self.options);
         Ok(Some(version.await?))
     }

@@ -82,7 +82,7 @@ pub(crate) use session::publication::{ignore_deferrable_error, wrap_in_do_block}
 pub(crate) use session::restored::RestoredRows;
 pub(crate) use session::row_order::OrderFacts;
 pub use session::rows::RowReader;
-pub(crate) use session::slot_owner::{SlotOwner, owner_record_sql};
+pub(crate) use session::slot_owner::{RecordedSlot, SlotOwner, owner_record_sql};
 pub(crate) use session::slot_record::STATS_DELAY;
 pub use session::slot_record::{
     RecordedPosition, SlotHistory, SlotReads, SlotRecord, forget_slot_record, record_slot,

@@ -189,6 +189,16 @@ impl PollSession for Session {
 
     async fn catalog_version(&self) -> Result<Option<String>> {
         self.keep_alive().await?;
+        if self
+            .database
+            .find_new_primary(&self.options)
+            .await?
+            .is_some()
+        {
+            let message = "the server has become read-only, and its address leads to a new primary";
+            return Err(SourceError::NotYet(message.to_owned()).into());
+        }
+
         let matched = &mut self.matched_tables.lock().await;
         Ok(Some(
             self.database

@@ -30,6 +30,7 @@ pub(super) mod slot_record;
 pub(super) mod snapshot;
 pub(super) mod standbys;
 mod survey;
+mod switchover;
 pub(super) mod takeover;
 mod time_zone;
 pub(super) mod user_tables;

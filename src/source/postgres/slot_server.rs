@@ -12,10 +12,10 @@ use futures_util::stream::{BoxStream, StreamExt};
 
 use super::{
     Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, Observation,
-    OrderFacts, ReplicationStream, RestoredRows, RouteStats, RowReader, RowVersion, Server,
-    SlotFacts, SlotHistory, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions,
-    Standbys, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, VersionVisitor,
-    lock_wait,
+    OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader, RowVersion,
+    Server, SlotFacts, SlotHistory, SlotOwner, SlotReader, SnapshotSession, SourceError,
+    SourceOptions, Standbys, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch,
+    VersionVisitor, lock_wait,
 };
 use crate::model::{
     Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
@@ -211,6 +211,7 @@ slot_session! {
         fn stream_facts(options: &SourceOptions) -> StreamFacts;
         fn claim_slot(slot: &SlotName) -> ();
         fn slot_owner(options: &SourceOptions) -> SlotOwner;
+        fn recorded_slots() -> Vec<RecordedSlot>;
         fn record_slot_owner(options: &SourceOptions, owner: &ConnectorIdentity, may_replace: bool) -> ();
         fn slot_history(options: &SourceOptions, stream: &StreamFacts) -> SlotHistory;
         fn stand_by(options: &SourceOptions) -> ();
@@ -232,6 +233,7 @@ slot_session! {
         fn stream_facts_with_slot(options: &SourceOptions, slot: Option<SlotFacts>) -> StreamFacts;
         fn standbys(slot: &SlotName) -> Standbys;
         fn request_standby_feedback() -> ();
+        fn find_new_primary(options: &SourceOptions) -> Option<Database>;
 
         // Gaps
         fn observe(options: &SourceOptions, tables: &[RelationId]) -> Observation;

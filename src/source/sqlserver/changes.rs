@@ -18,6 +18,7 @@ mod commit_time;
 mod findings;
 mod gaps;
 mod history;
+mod identity;
 mod jobs;
 mod offset;
 mod position;

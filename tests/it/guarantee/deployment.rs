@@ -29,7 +29,7 @@ pub struct Deployment {
     pub relay: Relay,
     oracle: Oracle,
     pub source: Box<dyn Source>,
-    kafka: String,
+    pub kafka: String,
     payload_column: &'static str,
     /// The gaps that the last repair has left open.
     unproven_gaps: Vec<Gap>,
@@ -353,6 +353,10 @@ impl Deployment {
 
     pub async fn assert_delivered(&mut self) {
         self.oracle.assert_delivered(&self.relay).await;
+    }
+
+    pub async fn assert_delivered_without_page(&mut self) {
+        self.oracle.assert_delivered_without_page(&self.relay).await;
     }
 
     pub async fn assert_waiting(&mut self, causes: &[&str]) -> Process {

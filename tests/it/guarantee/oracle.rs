@@ -68,6 +68,14 @@ impl Oracle {
         relay.wait_until("the verdict is green", is_green).await;
     }
 
+    /// Like [`Self::assert_delivered`], but a period may remain unverified.
+    pub async fn assert_delivered_without_page(&mut self, relay: &Relay) {
+        self.assert_arrived_in_order(relay).await;
+
+        let is_quiet = |verdict: &Verdict| verdict.has_audited_gaps().then(|| verdict.is_quiet());
+        assert!(relay.wait_until("the audits have ended", is_quiet).await);
+    }
+
     /// Checks that every event arrives, in the order of its key.
     pub async fn assert_arrived_in_order(&mut self, relay: &Relay) {
         self.wait_for_last_event(relay).await;

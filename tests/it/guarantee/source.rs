@@ -51,6 +51,14 @@ pub trait Source {
     /// Waits until the server has noticed that the connector has stopped.
     async fn wait_until_released(&self) {}
 
+    /// Waits until the connector has stored which cluster it sends to.
+    async fn wait_until_cluster_is_recorded(&self) {}
+
+    /// Gives the connector an empty position table, and leaves the former one in place.
+    async fn replace_position_table(&self, _setup: &mut Setup) {
+        unreachable!("this source has no position table");
+    }
+
     /// Runs statements in one transaction.
     async fn execute(&self, sql: &str);
 

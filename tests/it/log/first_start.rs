@@ -133,7 +133,7 @@ async fn table_created_while_the_snapshot_waits_is_part_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_slot_name_is_a_first_start_with_the_tables_that_are_listed_then() {
+async fn new_slot_name_keeps_the_events_and_the_known_outboxes_of_the_old_one() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let name = &database.name;
     database
@@ -152,11 +152,9 @@ async fn new_slot_name_is_a_first_start_with_the_tables_that_are_listed_then() {
 
     setup.set("slot.name", &format!("{name}_new"));
     setup.set("table.include.list", "public.outbox,public.other_outbox");
-    assert_eq!(setup.start().await.stop().await, 0);
-
-    let mut keys = delivered_keys(&database);
-    keys.sort_unstable();
-    assert_eq!(keys, ["CLM-1", "CLM-2"]);
+    let outboxd = setup.start().await;
+    outboxd.wait_for_problem("gap_open", "other_outbox").await;
+    assert_eq!(delivered_keys(&database), ["CLM-2"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -158,3 +158,38 @@ async fn holes_purges_and_mode_changes_lose_no_event() {
         [8, 11, 12, 13, 14, 15, 16, 17]
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stopped_replica_is_reported_and_a_switchover_is_followed() {
+    let primary = Server::dedicated().gtids().start();
+    let replica = Server::dedicated().replica_of(&primary).start();
+    let mut outbox = Outbox::on(&primary).await;
+    let endpoint = use_proxy(&mut outbox).await;
+    catch_up(&outbox, &replica).await;
+    endpoint.set_target(&address(&replica));
+    let mut outboxd = outbox.start().await;
+
+    replica.root().await.execute("STOP REPLICA").await;
+    insert(&outbox, [1]).await;
+    outboxd
+        .wait_for_problem("primary_moved", "stopped replicating")
+        .await;
+
+    // No connection is cut, as with a change in the DNS.
+    endpoint.set_target(&address(&primary));
+    outbox.wait_for_id(1).await;
+
+    replica.root().await.execute("START REPLICA").await;
+    catch_up(&outbox, &replica).await;
+    outbox.execute("SET GLOBAL super_read_only = ON").await;
+    outboxd
+        .wait_for_problem("server_read_only", "read-only")
+        .await;
+
+    replica.root().await.promote().await;
+    outbox.move_to(&replica).await;
+    endpoint.set_target(&address(&replica));
+    insert(&outbox, [2]).await;
+    assert_eq!(outbox.wait_for_id(2).await, [1, 2]);
+    assert_eq!(outboxd.stop().await, 0);
+}

@@ -20,8 +20,7 @@ async fn standby_and_commands_leave_the_reader_alone_until_it_stops() {
     // A standby with another destination says so.
     outbox.setup.set("outboxd.topic.map", "other=elsewhere");
     let standby = outbox.setup.spawn();
-    wait_for_cause(&standby, "standby").await;
-    standby.wait_for_log("another destination").await;
+    standby.wait_for_cause("replicas_differ").await;
     for command in ["check", "status", "peek"] {
         outbox.setup.run_command(command, &[]).assert_exit(0, &[]);
     }

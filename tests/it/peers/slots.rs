@@ -59,7 +59,7 @@ async fn copied_file_is_refused_even_by_a_role_that_owns_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stopped_connector_keeps_its_slot_until_the_suggested_sql_is_run() {
+async fn stopped_connector_keeps_its_slot_until_it_is_taken_over() {
     let (database, _, mut copy) = set_up().await;
     let (name, kafka) = (&database.name, &database.services.kafka);
     let other_topic = format!("{name}.billing");
@@ -71,7 +71,8 @@ async fn stopped_connector_keeps_its_slot_until_the_suggested_sql_is_run() {
     check.assert_exit(3, &["name and destination"]);
     let successor = copy.spawn();
     assert_refused(&successor).await;
-    database.execute(&check.suggested_sql()).await;
+    copy.run_command("setup", &["--apply"]).assert_exit(3, &[]);
+    (copy.run_command("setup", &["--apply", "--take-over"])).assert_exit(0, &[]);
     deliver_event(&database).await;
     assert_eq!(topic::count(kafka, &other_topic), 1);
 }
@@ -99,6 +100,11 @@ async fn rolling_upgrade_rename_and_change_of_topic_each_complete() {
             .assert_exit(0, &[difference]);
         let standby = changed.spawn();
         wait_for_probe(&standby).await;
+        let overview = standby.get("/overview").await.1;
+        assert_eq!(
+            overview.contains("replicas_differ"),
+            difference.contains("destination")
+        );
         assert_eq!(active.stop().await, 0);
         active = standby;
         deliver_event(&database).await;

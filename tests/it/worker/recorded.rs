@@ -183,6 +183,12 @@ async fn answers_and_stored_records_match_those_of_kafka_connect() {
         if let Some(sql) = exchange["sql"].as_str() {
             database.execute(sql).await;
         }
+        // Connector b would otherwise continue from this slot, which has a poison event.
+        if name == "put new" {
+            database
+                .execute("SELECT pg_drop_replication_slot('a')")
+                .await;
+        }
         let mut previous = None;
         let answer = eventually(&format!("{name}: {recorded:?}"), async || {
             let answer = Answer::request(&exchange, address).await;

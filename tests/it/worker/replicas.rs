@@ -8,6 +8,7 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::CommandOutput;
 use crate::support::services::Services;
+use crate::support::topic;
 use crate::support::worker::{Worker, WorkerSetup, example_connector};
 
 async fn wait_for_health(worker: &Worker, state: &str) {
@@ -105,4 +106,29 @@ async fn commands_read_registered_connectors() {
     run(&["explain", "connector:test"]).assert_exit(0, &["slot.name"]);
     run(&["find", "connector:test", &id]).assert_exit(0, &[&id]);
     assert_eq!(run(&["status", "connector:other"]).code, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn successor_takes_the_slot_of_a_deleted_connector() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let worker = WorkerSetup::new(&database).start().await;
+    let mut config = example_connector(&database);
+    assert_eq!(worker.api.register("orders", &config).await.0, 201);
+    wait_for_health(&worker, "streaming").await;
+
+    let (code, _) = worker
+        .api
+        .request("DELETE", "/connectors/orders", &Value::Null)
+        .await;
+    assert_eq!(code, 204);
+    database.wait_until_slot_is_free().await;
+    database.insert_event("CLM-1", "{}").await;
+
+    let (kafka, new_topic) = (&database.services.kafka, format!("{}.v2", database.name));
+    topic::create(kafka, &new_topic, 1).await;
+    let route = "transforms.outbox.route.topic.replacement".to_owned();
+    config.insert(route, new_topic.as_str().into());
+    assert_eq!(worker.api.register("orders-v2", &config).await.0, 201);
+    database.wait_until_confirmed().await;
+    assert_eq!(topic::count(kafka, &new_topic), 1);
 }

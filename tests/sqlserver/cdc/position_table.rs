@@ -42,6 +42,21 @@ fn recognise(sql: &str) -> Option<Statement> {
 }
 
 pub(super) fn execute(cdc: &mut CdcState, sql: &str, values: &[Value]) -> StatementResult {
+    if sql.contains("c.name IN ('connector', 'table_id', 'commit_lsn')") {
+        return Some(Ok(list_tables(cdc)));
+    }
+    if let Some(former) = cdc
+        .former
+        .as_mut()
+        .filter(|_| sql.contains("former_position"))
+    {
+        return execute(
+            former,
+            &sql.replace("former_position", "outboxd_position"),
+            values,
+        );
+    }
+
     let statement = recognise(sql)?;
     let Some(positions) = &mut cdc.positions else {
         return Some(Err(INVALID_OBJECT_NAME));
@@ -79,6 +94,16 @@ pub(super) fn execute(cdc: &mut CdcState, sql: &str, values: &[Value]) -> Statem
             update_position(cdc, values)
         }
     }))
+}
+
+fn list_tables(cdc: &CdcState) -> Vec<ResultSet> {
+    let names = [
+        cdc.positions.as_ref().map(|_| "outboxd_position"),
+        cdc.former.as_ref().map(|_| "former_position"),
+    ];
+    let to_row = |name| Vec::from(["dbo", name].map(|text: &str| Value::Text(text.to_owned())));
+    let rows = names.into_iter().flatten().map(to_row);
+    vec![ResultSet::from_rows(rows.collect())]
 }
 
 fn update_position(cdc: &mut CdcState, values: &[Value]) -> Vec<ResultSet> {

@@ -13,7 +13,7 @@ pub(super) fn plan_owner_step(
 ) -> Option<SetupStep> {
     let (source, own) = (&config.source, config.identity());
     let is_due = match &owner.recorded {
-        Some((recorded, _)) => !recorded.is_replica_of(&own),
+        Some(_) => !owner.is_recorded_exactly,
         None if facts.stream.slot.is_none() || owner.reader.is_some() => true,
         None => return None,
     };

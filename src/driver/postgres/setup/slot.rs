@@ -9,15 +9,15 @@ use postgres_protocol::escape::escape_literal;
 use super::statements::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
-use crate::relay::log::has_unfinished_start;
+use crate::relay::log::{FormerSlots, has_unfinished_start};
 use crate::source::postgres::{
     Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
 };
 
 const SLOT_SQL: &str = include_str!("../../../../sql/slot.sql");
 
-/// Returns whether only `run` may create the slot: it has begun a first start, or an initial snapshot
-/// is due and may have rows to send.
+/// Returns whether only `run` may create the slot: it has begun a first start, it must continue from
+/// a former slot, or an initial snapshot is due and may have rows to send.
 pub(super) async fn is_left_to_run(
     database: &Database,
     facts: &Facts,
@@ -32,6 +32,10 @@ pub(super) async fn is_left_to_run(
     }
     let holding_slot = config.source.slot.holding();
     if !matches!(database.slot_facts(&holding_slot).await, Ok(None)) {
+        return true;
+    }
+    let former_slots = FormerSlots::find_for_start(database, config, &facts.stream).await;
+    if !former_slots.is_ok_and(|slots| !slots.has_predecessor(&facts.stream, &config.source)) {
         return true;
     }
     if config.source.snapshot == SnapshotMode::NoData {
@@ -55,8 +59,9 @@ pub(super) fn plan_steps(
     let (name, publication) = (&config.source.slot, &config.source.publication);
     if is_left_to_run {
         return vec![notice(format!(
-            "Replication slot {name} will be created by `outboxd run`, which first sends the existing rows \
-             (snapshot.mode). Rows deleted before then are not sent. If the role does not own publication \
+            "Replication slot {name} will be created by `outboxd run`, which continues from the connector's \
+             former slot, if there is one, or else first sends the existing rows (snapshot.mode). Rows deleted \
+             before a first start are not sent. If the role does not own publication \
              {publication}, run setup again afterwards to mark the slot as in use"
         ))];
     }

@@ -32,6 +32,22 @@ pub(in crate::relay::changes) struct Loaded {
 }
 
 impl Loaded {
+    pub(in crate::relay::changes) const fn has_ledger(&self) -> bool {
+        self.record.is_some()
+    }
+
+    /// Returns the ledger as that of a former store, whose closures stay behind.
+    pub(in crate::relay::changes) fn into_former(mut self) -> Self {
+        if let Some(record) = &mut self.record {
+            record.apply(&self.closures);
+        }
+        Self {
+            record: self.record,
+            closures: Closures::default(),
+            is_from_former_store: true,
+        }
+    }
+
     fn parse(record: Option<&str>, closures: Option<&str>) -> Self {
         let closures = closures.and_then(|text| serde_json::from_str(text).ok());
         Self {
@@ -42,7 +58,7 @@ impl Loaded {
     }
 }
 
-/// The access to one connector's two records.
+/// The access to the records beside one connector's position.
 pub(in crate::relay::changes) struct LedgerStore<'c> {
     settings: &'c Settings,
     partition: Value,
@@ -76,27 +92,24 @@ impl<'c> LedgerStore<'c> {
         }
 
         let former = Box::pin(self.load_former(session)).await?;
-        let mut record = former.record;
-        if let Some(record) = &mut record {
-            record.apply(&former.closures);
-        }
         Ok(Loaded {
-            record,
-            is_from_former_store: true,
-            ..loaded
+            closures: loaded.closures,
+            ..former.into_former()
         })
     }
 
     /// Looks for the records wherever the position can have come from.
     async fn load_former(&self, session: &mut dyn ChangeSession) -> Result<Loaded, Failure> {
-        let former = if session.position_store().is_some() {
-            self.load_former_topic(self.topic_name()).await?
-        } else if let Some(moved) = self.search_topic().await? {
+        let has_table = session.position_store().is_some();
+        let former = if !has_table && let Some(moved) = self.search_topic().await? {
             Loaded::parse(Some(&moved), None)
-        } else {
-            let record = session.former_record(SideRecord::Ledger).await?;
+        } else if let Some(record) = session.former_record(SideRecord::Ledger).await? {
             let closures = session.former_record(SideRecord::Closures).await?;
-            Loaded::parse(record.as_deref(), closures.as_deref())
+            Loaded::parse(Some(&record), closures.as_deref())
+        } else if has_table {
+            self.load_former_topic(self.topic_name()).await?
+        } else {
+            Loaded::default()
         };
 
         match &self.settings.worker_offsets {
@@ -124,6 +137,18 @@ impl<'c> LedgerStore<'c> {
         let closures = store.read_record(SideRecord::Closures).await?;
         let loaded = Loaded::parse(record.as_deref(), closures.as_deref());
         Ok(Box::pin(ready(Ok(loaded))))
+    }
+
+    /// Reads one record from the connector's store.
+    pub(in crate::relay::changes) async fn read(
+        &self,
+        session: &mut dyn ChangeSession,
+        record: SideRecord,
+    ) -> Result<Option<String>, Failure> {
+        Ok(match session.position_store() {
+            Some(store) => store.read_record(record).await?,
+            None => self.read_topic(self.topic_name(), record).await?,
+        })
     }
 
     fn start_topic_load(&self, name: &str) -> TopicRequest<Loaded> {
@@ -183,9 +208,12 @@ impl<'c> LedgerStore<'c> {
     }
 
     /// Returns a key that neither Kafka Connect nor an earlier release takes for the connector's.
-    fn key(&self, record: SideRecord) -> Value {
-        let name = format!("outboxd {} of {}", record.name(), self.settings.name);
-        json!([name, self.partition])
+    pub(in crate::relay::changes) fn key(&self, record: SideRecord) -> Value {
+        let (owner, partition) = match record.shared_owner() {
+            Some(owner) => (owner, json!({})),
+            None => (self.settings.name.clone(), self.partition.clone()),
+        };
+        json!([format!("outboxd {} of {owner}", record.name()), partition])
     }
 }
 

@@ -9,6 +9,7 @@ use crate::model::finding::Severity;
 use crate::model::{Cause, Problem};
 use crate::relay::changes::gaps::Listing;
 use crate::relay::changes::obstacle::record_skip;
+use crate::relay::changes::predecessor;
 use crate::relay::changes::preflight::{Preflight, ensure_readable};
 use crate::relay::delivery::standby_check;
 use crate::relay::error::Failure;
@@ -47,7 +48,8 @@ impl<'c> ChangeReader<'c> {
         };
         if preflight.stored.is_none() {
             tracing::info!(
-                "This connector has not delivered any events yet. Starting after {start}."
+                "This connector has not delivered any events yet. Starting after {start}. If it has in fact run \
+                 with another Kafka cluster or sink, run it with that one until it has caught up."
             );
         }
         Box::pin(self.writer.positions.initialise(&mut *session, &start)).await?;
@@ -55,6 +57,14 @@ impl<'c> ChangeReader<'c> {
 
         self.check_coverage(&mut preflight, &start);
         self.writer.start_storing_gaps(&mut *session).await?.await?;
+        if !self.has_started {
+            Box::pin(predecessor::record_name(
+                settings,
+                &*self.source,
+                &mut *session,
+            ))
+            .await?;
+        }
         Ok((session, preflight, start))
     }
 
@@ -97,9 +107,12 @@ impl<'c> ChangeReader<'c> {
             }
         }
         preflight.findings.extend(store_findings);
+
+        let mut is_inherited = false;
         if is_writable {
-            Box::pin(self.load_gaps(session)).await?;
-            stored = self.catch_up(session, stored).await?;
+            let inherited = Box::pin(self.load_gaps(session, stored.is_some())).await?;
+            is_inherited = stored.is_none() && inherited.is_some();
+            stored = self.catch_up(session, stored.or(inherited)).await?;
         }
         if let Some(stored) = stored.as_ref().filter(|_| is_writable) {
             let bypass = preflight.bypass.as_deref();
@@ -117,7 +130,14 @@ impl<'c> ChangeReader<'c> {
         }
 
         let checked = preflight.findings.len();
-        preflight.check_position(stored, session).await?;
+        match stored {
+            Some(position) if is_inherited => {
+                preflight
+                    .check_inherited_position(position, session)
+                    .await?
+            }
+            stored => preflight.check_position(stored, session).await?,
+        }
         if let Some(resume) = self.pass_gap(session, preflight).await? {
             preflight.findings.truncate(checked);
             preflight.check_position(Some(resume), session).await?;
@@ -125,9 +145,31 @@ impl<'c> ChangeReader<'c> {
         Ok(())
     }
 
-    async fn load_gaps(&mut self, session: &mut dyn ChangeSession) -> Result<(), Failure> {
+    /// Loads the ledger. If the connector lacks that or its position, it takes over its predecessor's
+    /// ledger, and returns the predecessor's position.
+    async fn load_gaps(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        has_position: bool,
+    ) -> Result<Option<SourcePosition>, Failure> {
         let is_in_table = self.writer.positions.is_in_table;
-        let loaded = self.writer.ledger_store.load(session, is_in_table).await?;
+        let mut loaded = self.writer.ledger_store.load(session, is_in_table).await?;
+
+        let mut inherited = None;
+        if self.progress.is_none() && !(has_position && loaded.has_ledger()) {
+            let mut findings = Vec::new();
+            let search =
+                predecessor::find(self.context.config, &*self.source, session, &mut findings);
+            if let Some(former) = Box::pin(search).await? {
+                tracing::info!("{}", former.description);
+                (loaded, inherited) = (former.ledger, Some(former.position));
+            }
+            ensure_readable(&findings)?;
+            for finding in findings {
+                tracing::warn!("{finding}.");
+            }
+        }
+
         if !self.writer.ledger.on_loaded(loaded) {
             self.forget_progress().await;
         }
@@ -136,7 +178,7 @@ impl<'c> ChangeReader<'c> {
         if session.position_store().is_some() {
             self.writer.start_storing_gaps(session).await?.await?;
         }
-        Ok(())
+        Ok(inherited)
     }
 
     /// Stores what earlier attempts have delivered, unless somebody else has changed the position.
@@ -192,7 +234,11 @@ impl<'c> ChangeReader<'c> {
         let status = self.context.status;
         if !skip.is_some_and(|skip| skip.pass(&gap.obstacle, ledger, status)) {
             ledger.change(|record| record.on_obstacle(&gap.obstacle));
-            record_skip(status, &gap.obstacle, "snapshot.mode accepts gaps");
+            record_skip(
+                status,
+                &gap.obstacle,
+                "snapshot.mode or a new name accepts the gap",
+            );
         }
         self.writer.store(session, stored, &gap.resume).await?;
         self.forget_progress().await;
@@ -201,10 +247,17 @@ impl<'c> ChangeReader<'c> {
 
     /// Stands by until the session has the connector's claim.
     async fn claim(&self, session: &mut dyn ChangeSession) -> Result<(), Failure> {
-        if session.claim().await? {
+        let RunContext { config, status, .. } = self.context;
+        status.set_standstill(None);
+        let mut try_claim = async || {
+            let is_claimed = session.claim().await?;
+            status.set_replica_difference(session.describe_rival().filter(|_| !is_claimed));
+            Ok::<_, Failure>(is_claimed)
+        };
+        if try_claim().await? {
             return Ok(());
         }
-        let RunContext { config, status, .. } = self.context;
+
         let reason = format!(
             "connector {} is running on another instance; this instance will take over when that one stops",
             config.name
@@ -219,7 +272,7 @@ impl<'c> ChangeReader<'c> {
         tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
         loop {
             sleep(CLAIM_INTERVAL).await;
-            if session.claim().await? {
+            if try_claim().await? {
                 status.set_starting();
                 return Ok(());
             }

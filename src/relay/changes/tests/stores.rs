@@ -64,11 +64,11 @@ impl SinkDriver for Topic {
     }
 
     fn offset_topic(&self, topic: PositionTopic) -> Option<Arc<dyn OffsetTopic>> {
+        if let Some(record) = side_record(&topic.key) {
+            return Some(Arc::new(Beside(self.1.clone(), record)));
+        }
         assert!(topic.key.ends_with(br#"",{"server":"test"}]"#));
-        Some(match side_record(&topic.key) {
-            Some(record) => Arc::new(Beside(self.1.clone(), record)),
-            None => Arc::new(self.clone()),
-        })
+        Some(Arc::new(self.clone()))
     }
 }
 

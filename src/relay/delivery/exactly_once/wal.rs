@@ -27,6 +27,8 @@ use skip::{Anchor, Skip};
 pub(crate) struct WalOrigin {
     pub(crate) system: SystemIdentity,
     pub(crate) slot: String,
+    /// The slots from whose position it has continued.
+    pub(crate) former_slots: Vec<String>,
     /// The slot's confirmed position.
     pub(crate) start: Lsn,
 }

@@ -9,6 +9,7 @@ use crate::relay::delivery::heartbeat::Heartbeats;
 use crate::relay::error::Failure;
 use crate::relay::event::translation;
 use crate::relay::log::backfill::Backfiller;
+use crate::relay::log::cluster;
 use crate::relay::log::findings::SlotUse;
 use crate::relay::log::first_start::PendingSnapshot;
 use crate::relay::log::pipeline::Pipeline;
@@ -109,6 +110,7 @@ impl WalConnector<'_> {
         let origin = WalOrigin {
             system,
             slot: source.slot.to_string(),
+            former_slots: self.gaps.former_slots(),
             start: prepared.start,
         };
         self.resumption.resume(delivery, origin)?;
@@ -159,7 +161,15 @@ impl WalConnector<'_> {
             Heartbeats::start(heartbeat, self.config, &sink, Box::new(server))
         });
         let _heartbeats = heartbeats.transpose()?;
-        let _tasks = (self.start_tasks)();
+        let mut tasks = (self.start_tasks)();
+        if cluster::is_unrecorded(prepared.publication.as_ref(), self.config) {
+            let server = prepared.server.clone();
+            tasks.spawn(cluster::record(
+                self.gaps.clone(),
+                self.config.clone(),
+                server,
+            ));
+        }
         if is_start_notable {
             log_stream_start(self.config, &prepared);
         }

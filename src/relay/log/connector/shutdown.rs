@@ -14,7 +14,9 @@ impl WalConnector<'_> {
         let in_flight = delivery.in_flight();
         let summary = ShutdownSummary {
             slot: &self.config.source.slot,
-            retains_wal: self.gaps.retains_wal(),
+            // The holding slot has had its own message.
+            retains_wal: (self.gaps.retains_wal())
+                .filter(|_| !self.first_start.holding_slot.is_in_use()),
             has_streamed: self.has_streamed,
             confirmed: delivery.confirmed(),
             in_flight,

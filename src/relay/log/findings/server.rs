@@ -24,6 +24,7 @@ pub(super) fn findings(server: &ServerFacts, slot: Option<&SlotFacts>) -> Vec<Fi
             .and_then(check_synchronous_standby_names),
     );
     findings.extend(check_failover(server, slot));
+    findings.extend(check_uncommitted_events(server, slot));
     findings
 }
 
@@ -162,15 +163,46 @@ fn check_idle_timeout(server: &ServerFacts) -> Option<Finding> {
 }
 
 /// Checks that standbys synchronise the slot (PostgreSQL 17 and later). A physical slot indicates
-/// that standbys exist.
+/// that standbys exist. Azure creates one for ordinary operations.
 fn check_failover(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Finding> {
-    (server.physical_slots > 0 && slot?.failover == Some(false)).then(|| {
+    let is_synchronised = slot?.failover;
+    if server.setting("azure.extensions").is_some() && is_synchronised != Some(true) {
+        return Some(Finding::warning(
+            "On Azure, scaling the server, maintenance and a failover can each lose the slot, also without high \
+             availability.",
+            advice(
+                "from PostgreSQL 17, make it a failover slot, and turn on sync_replication_slots and \
+                 hot_standby_feedback; before that, use the extension pg_failover_slots; see `outboxd runbook failover`",
+            ),
+        ));
+    }
+
+    (server.physical_slots > 0 && is_synchronised == Some(false)).then(|| {
         Finding::warning(
             "The server appears to have standbys, but outboxd's slot is not synchronised to them (failover is \
              off), so the slot will be missing after a failover.",
             advice(
                 "stop outboxd and run ALTER_REPLICATION_SLOT slot (FAILOVER true) over a replication connection \
                  (psql \"dbname=… replication=database\"); on the standby, set sync_replication_slots = on",
+            ),
+        )
+    })
+}
+
+/// Warns if the stream does not wait for the standbys. Synchronous replication delays only the
+/// application's commit, and not the decoding of its transaction.
+fn check_uncommitted_events(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Finding> {
+    let is_set = |name| server.setting(name).is_some_and(|value| !value.is_empty());
+    let has_standbys = server.physical_slots > 0 || is_set("synchronous_standby_names");
+    let waits = slot?.failover == Some(true) && is_set("synchronized_standby_slots");
+
+    (has_standbys && !waits).then(|| {
+        Finding::warning(
+            "An event can reach the broker before a standby has its transaction, even with synchronous replication. \
+             If a failover then loses the transaction, consumers have an event for a write that never happened.",
+            advice(
+                "from PostgreSQL 17, use a failover slot, and list the standby's physical slot in \
+                 synchronized_standby_slots; see `outboxd runbook failover`",
             ),
         )
     })
@@ -291,6 +323,20 @@ mod tests {
                     && finding.to_string().contains(expected)),
             "{severity:?} {expected} is not in {findings:#?}"
         );
+    }
+
+    #[test]
+    fn risks_of_a_failover_are_reported() {
+        for (name, value, risk) in [
+            ("azure.extensions", "", "scaling the server"),
+            (
+                "synchronous_standby_names",
+                "replica",
+                "a write that never happened",
+            ),
+        ] {
+            assert_has_finding(&findings_with(name, value), Severity::Warning, risk);
+        }
     }
 
     #[test]

@@ -7,8 +7,8 @@ use tokio::time::{sleep, timeout};
 
 use super::store::Checkpoint;
 use super::{Gaps, Occasion, Stored, Tracker};
-use crate::model::ErrorChain;
-use crate::relay::ledger::{GapKind, Skipped};
+use crate::model::{Cause, ErrorChain};
+use crate::relay::ledger::{Gap, GapKind, Skipped};
 use crate::source::postgres::{
     Fingerprint, Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, SourceOptions,
     TimelineSwitch, ignore_deferrable_error,
@@ -28,7 +28,7 @@ impl Gaps {
             // The outbox tables are not known yet.
             return Ok(());
         }
-        let (opened, has_publication) = loop {
+        let (mut opened, has_publication) = loop {
             let generation = self.0.generation.load(Ordering::Relaxed);
             let mut now = self.observe(database).await?;
             if occasion != Occasion::Check && self.may_have_stale_reads(&now) {
@@ -55,7 +55,23 @@ impl Gaps {
                 break (opened, now.publication.is_some());
             }
         };
-        for gap in opened.iter().filter(|gap| !gap.is_tentative) {
+
+        let mut outcome = Ok(());
+        if has_publication {
+            outcome = self.store_due(database, occasion).await;
+        }
+        opened.retain(|gap| {
+            self.tracker()
+                .gaps()
+                .any(|open| open.id == gap.id && !open.is_tentative)
+        });
+        self.log_opened(&opened);
+        self.publish();
+        outcome
+    }
+
+    fn log_opened(&self, gaps: &[Gap]) {
+        for gap in gaps {
             if let GapKind::Ongoing(problem) = gap.kind() {
                 tracing::warn!(
                     "Gap {} opened: {}. The other outboxes are still delivered. {problem}",
@@ -77,16 +93,37 @@ impl Gaps {
                 }
             );
         }
-        self.publish();
-        let interrupted = self.tracker().due_interruption();
-        if let Some(fingerprint) = interrupted.filter(|_| has_publication) {
-            ignore_deferrable_error(self.save_interruption(database, fingerprint).await)?;
+    }
+
+    /// Stores what is due. Only the loss of the session is an error, because delivery comes first.
+    async fn store_due(
+        &self,
+        database: &dyn SlotSession,
+        occasion: Occasion,
+    ) -> Result<(), SourceError> {
+        let write = async {
+            let interrupted = self.tracker().due_interruption();
+            if let Some(fingerprint) = interrupted {
+                self.save_interruption(database, fingerprint).await?;
+            }
+            let due = self.tracker().due_checkpoint(occasion);
+            match due {
+                Some(checkpoint) => self.save(database, checkpoint).await,
+                None => Ok(()),
+            }
+        };
+
+        let result = write.await;
+        if let Err(error) = &result
+            && !error.class().is_transient()
+        {
+            let mut tracker = self.tracker();
+            if tracker.ledger.write_failure.is_none() {
+                tracing::warn!(cause = %Cause::StateNotStored, "Delivery continues, but gaps are not stored: {error}.");
+            }
+            tracker.ledger.on_refused(error.to_string());
         }
-        let due = self.tracker().due_checkpoint(occasion);
-        match due.filter(|_| has_publication) {
-            Some(checkpoint) => ignore_deferrable_error(self.save(database, checkpoint).await),
-            None => Ok(()),
-        }
+        ignore_deferrable_error(result)
     }
 
     async fn observe(&self, database: &dyn SlotSession) -> Result<Observation, SourceError> {
@@ -196,10 +233,14 @@ impl Gaps {
                 None => Ok(()),
             }
         };
-        // Without a final position, the next process assumes a crash.
-        if let Ok(Err(error)) = timeout(FINAL_WRITE_TIMEOUT, write).await {
-            tracing::debug!(error = %ErrorChain(&error), "Could not store the slot's final position.");
-        }
+        let reason = match timeout(FINAL_WRITE_TIMEOUT, write).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => ErrorChain(&error).to_string(),
+            Err(_) => "the server has not responded in time".to_owned(),
+        };
+        tracing::info!(
+            "The slot's final position was not stored, so the next start may audit as after a crash: {reason}."
+        );
     }
 }
 

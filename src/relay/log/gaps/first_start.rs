@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::mark::mark_at;
 use super::{Gaps, Stored};
 use crate::model::{Xid, list_names};
-use crate::relay::ledger::{Backfill, BackfillState, Gap, Mark};
+use crate::relay::ledger::{Backfill, BackfillState, Gap, KnownTables, Mark};
 use crate::source::postgres::{Fingerprint, SlotSession, SourceError};
 
 /// The state of the database just before the holding slot was created.
@@ -25,6 +25,9 @@ pub(in crate::relay) struct FirstStartNote {
     /// followed the WAL.
     #[serde(skip_serializing_if = "Option::is_none")]
     advanced_with: Option<u32>,
+    /// The outboxes that the first start has covered, once the configured slot is about to be created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay::log) tables: Option<KnownTables>,
 }
 
 impl FirstStartNote {
@@ -130,7 +133,15 @@ impl Gaps {
     /// Makes detection begin at the held position, which can be older than this process.
     pub(in crate::relay::log) fn recall_first_start(&self, note: &FirstStartNote) {
         let mut tracker = self.tracker_for_change();
-        tracker.begin_at(note.since.clone(), note.fingerprint.clone());
+        tracker.begin_at(
+            note.since.clone(),
+            note.fingerprint.clone(),
+            note.tables.clone(),
+        );
+    }
+
+    pub(in crate::relay::log) fn known_tables(&self) -> Option<KnownTables> {
+        self.tracker().known_tables().cloned()
     }
 
     /// Records that the wait for a table has ended. The first start covers the outboxes that exist now.

@@ -22,6 +22,8 @@ pub(super) struct OpenGaps {
     pub(super) unstored: Vec<Gap>,
     /// The unverified period that the role could not store.
     pub(super) unverified: Option<Gap>,
+    /// The reason why a comment that has been kept up to date no longer is.
+    pub(super) write_failure: Option<String>,
     /// The highest id that this process has given to a gap.
     last_id: u64,
 }
@@ -51,8 +53,15 @@ impl OpenGaps {
 
     /// Takes over the comment as it is now, and returns its previous content.
     pub(super) fn load(&mut self, stored: Stored, may_alter: bool) -> Stored {
-        let has_checkpoint = |it: &Stored| it.gaps.checkpoint.is_some();
-        let is_erased = self.stored().is_some_and(has_checkpoint) && !has_checkpoint(&stored);
+        if !may_alter && stored.has_checkpoint() {
+            let reason = "the role does not own the publication; make it the owner, or a member of the owner";
+            self.write_failure = Some(reason.to_owned());
+        } else if self.is_read_only() {
+            self.write_failure = None;
+        }
+
+        let is_erased =
+            self.stored().is_some_and(Stored::has_checkpoint) && !stored.has_checkpoint();
         if !may_alter || is_erased {
             self.unstored = self.gaps().cloned().collect();
         }
@@ -83,6 +92,16 @@ impl OpenGaps {
         if let Comment::Writable(stored) = &mut self.comment {
             self.unstored.retain(|gap| !gaps.contains(gap));
             **stored = written;
+            self.write_failure = None;
+        }
+    }
+
+    /// Records that the server refuses to change the comment. A process that read the slot before
+    /// this one may then have failed to record that, which explains a slot that was read beyond its record.
+    pub(super) fn on_refused(&mut self, reason: String) {
+        self.write_failure = Some(reason);
+        for gap in &mut self.unstored {
+            gap.is_tentative |= gap.was_read && gap.moved_from.is_some() && gap.result.is_none();
         }
     }
 

@@ -47,6 +47,31 @@ pub(crate) struct StoredGaps {
     /// Set from the creation of a holding slot until the first checkpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(in crate::relay::log) first_start: Option<FirstStartNote>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay::log) cluster: Option<KnownCluster>,
+    /// The slots whose position this one has taken over, after `slot.name` was changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::relay::log) continues: Vec<String>,
+}
+
+/// Where a clean stop has left the slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::relay::log) struct FinalPosition {
+    pub(in crate::relay::log) lsn: u64,
+    /// The position from which relays have read the slot up to there.
+    pub(in crate::relay::log) read_from: u64,
+    pub(in crate::relay::log) timeline: u32,
+    /// See [`Observation::server_start`](crate::source::postgres::Observation::server_start).
+    pub(in crate::relay::log) server_start: i64,
+}
+
+/// Two digests of the same destination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::relay::log) struct KnownCluster {
+    /// With the brokers' addresses, as in the connector's identity.
+    pub(in crate::relay::log) configured: u32,
+    /// With the cluster's ID.
+    pub(in crate::relay::log) resolved: u32,
 }
 
 /// The state up to which the publication has been checked.
@@ -66,6 +91,12 @@ pub(super) struct Checkpoint {
     /// The timeline that the slot's recorded position belongs to. Earlier releases store none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) timeline: Option<u32>,
+    /// A hash of the role that wrote it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) role: Option<u32>,
+    /// Present in a final checkpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) final_position: Option<FinalPosition>,
 }
 
 impl StoredGaps {
@@ -119,6 +150,34 @@ impl Stored {
     pub(crate) fn from_facts(stream: &StreamFacts, slot: &SlotName) -> Self {
         let publication = stream.publication.as_ref();
         Self::parse(publication.and_then(|it| it.comment.as_deref()), slot)
+    }
+
+    pub(in crate::relay::log) const fn has_checkpoint(&self) -> bool {
+        self.gaps.checkpoint.is_some()
+    }
+
+    /// Returns the position that the slot had at the last clean stop, and the system that it was in.
+    pub(in crate::relay::log) fn final_position(&self) -> Option<(FinalPosition, &str)> {
+        let position = self.gaps.checkpoint.as_ref()?.final_position?;
+        Some((position, &self.record.as_ref()?.reads.system))
+    }
+
+    /// Takes over the state of the connector's former slot or publication. Open gaps of both remain.
+    pub(in crate::relay::log) fn inherit(&mut self, former: &Self) {
+        let own = std::mem::replace(self, former.clone());
+        own.gaps.open.iter().for_each(|gap| self.gaps.put(gap));
+    }
+
+    /// Forgets the slot's position, because its reader is still moving it.
+    pub(in crate::relay::log) fn forget_position(&mut self) {
+        self.record = None;
+    }
+
+    /// Replaces the publication against which changes are detected.
+    pub(in crate::relay::log) fn set_fingerprint(&mut self, fingerprint: Option<Fingerprint>) {
+        if let Some(checkpoint) = &mut self.gaps.checkpoint {
+            checkpoint.fingerprint = fingerprint;
+        }
     }
 
     /// Returns the comment with this slot's parts replaced.

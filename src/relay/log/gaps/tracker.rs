@@ -14,7 +14,7 @@ use super::open_gaps::OpenGaps;
 use super::store::Stored;
 use super::streamed::Streamed;
 use crate::model::{Lsn, RelationId, TableName, Xid};
-use crate::relay::ledger::{Gap, GapKind, MAX_GAPS, MIXED_ROUTING, Mark};
+use crate::relay::ledger::{Gap, GapKind, KnownTables, MAX_GAPS, MIXED_ROUTING, Mark};
 use crate::source::postgres::{
     Fingerprint, Observation, ObservedPublication, ObservedSlot, SlotRecord,
 };
@@ -38,6 +38,8 @@ pub(super) struct Settings {
     pub(super) publication: String,
     /// A random number that identifies this process.
     pub(super) writer: u32,
+    /// A hash of the role's name.
+    pub(super) role: u32,
     /// A hash of the brokers and topics that this process sends to.
     pub(super) destination: u32,
     /// See [`routing_hash`](crate::relay::ledger::routing_hash).
@@ -65,6 +67,8 @@ pub(super) struct Tracker {
     anchor: Anchor,
     /// The timeline of the anchor and the marks, if it is known.
     pub(super) timeline: Option<u32>,
+    /// The position at which this process began to read, or its predecessor did after a clean stop.
+    read_from: Option<u64>,
     pub(super) fingerprint: Option<Fingerprint>,
     /// The number of the publication's members when it had that fingerprint, or 0 if unknown.
     members: u32,
@@ -94,11 +98,21 @@ impl Tracker {
     }
 
     /// Makes detection begin at this time, unless a relay has already accounted for a slot.
-    pub(super) fn begin_at(&mut self, mark: Mark, fingerprint: Option<Fingerprint>) {
+    pub(super) fn begin_at(
+        &mut self,
+        mark: Mark,
+        fingerprint: Option<Fingerprint>,
+        tables: Option<KnownTables>,
+    ) {
         if self.anchor().is_none() {
             self.passed = Some(mark);
             self.fingerprint = fingerprint;
+            self.outboxes.known = tables.or(self.outboxes.known.take());
         }
+    }
+
+    pub(super) const fn known_tables(&self) -> Option<&KnownTables> {
+        self.outboxes.known.as_ref()
     }
 
     /// Lets the next check list the known outboxes anew, unless a slot has had a list of its own.
@@ -218,6 +232,7 @@ impl Tracker {
             {
                 self.rerouted_until = now.log_end.offset();
             }
+            self.begin_reading(slot.confirmed.offset());
             slot_gap = self.check_slot(slot, now, is_takeover);
             let last_pid = self.phase.pid();
             self.phase = Phase::Connecting { last_pid };
@@ -282,6 +297,15 @@ impl Tracker {
         opened
     }
 
+    fn begin_reading(&mut self, position: u64) {
+        let last_stop = self.ledger.stored().and_then(Stored::final_position);
+        let read_from = match last_stop {
+            Some((stop, _)) if stop.lsn == position => stop.read_from,
+            _ => position,
+        };
+        self.read_from.get_or_insert(read_from);
+    }
+
     /// Returns the routing of the events since the stored checkpoint, if it is known.
     fn stored_routing(&self) -> Option<u32> {
         let checkpoint = self.ledger.stored()?.gaps.checkpoint.as_ref()?;
@@ -297,6 +321,24 @@ impl Tracker {
             true => MIXED_ROUTING,
             false => self.settings.routing,
         }
+    }
+
+    /// Returns whether a relay may have read the slot with a role that could not write the comment.
+    fn may_have_unrecorded_reader(&self, now: &Observation) -> bool {
+        let stored = self.ledger.stored();
+        let Some(checkpoint) = stored.and_then(|stored| stored.gaps.checkpoint.as_ref()) else {
+            return false;
+        };
+        let fingerprints = checkpoint
+            .fingerprint
+            .as_ref()
+            .zip(now.publication.as_ref());
+        let has_new_owner =
+            fingerprints.is_some_and(|(old, new)| old.owner != new.fingerprint.owner);
+        has_new_owner
+            || checkpoint
+                .role
+                .is_some_and(|role| role != self.settings.role)
     }
 
     fn check_slot(
@@ -319,7 +361,14 @@ impl Tracker {
         // Positions after the fork were delivered from WAL that this server does not have.
         let read_until = known.confirmed;
         known.confirmed = fork.map_or(read_until, |fork| fork.min(read_until));
-        let suspicion = slot_change(&known, slot, now);
+        known.is_last &= !self.may_have_unrecorded_reader(now);
+        let suspicion = if known.reads.system == SlotRecord::UPGRADE {
+            // The upgrade has created the publication again.
+            self.fingerprint = now.publication.as_ref().map(|it| it.fingerprint.clone());
+            Some(Suspicion::Tentative)
+        } else {
+            slot_change(&known, slot, now)
+        };
         let is_unread = known.is_last && known.left_at(&now.reads).is_some();
         self.streamed.resume(match is_unread {
             true => known.confirmed,

@@ -30,7 +30,10 @@ impl PollLoop<'_, '_> {
     pub(super) async fn check_peers(&mut self) -> Result<(), Failure> {
         let check = Box::pin(self.guard.recheck(self.session, self.tables));
         let timeout = self.session.stall_timeout();
-        self.health.watch_stall(timeout, check).await
+        let outcome = self.health.watch_stall(timeout, check).await;
+        self.status
+            .set_replica_difference(self.guard.conflict.clone());
+        outcome
     }
 
     async fn claim_tables(

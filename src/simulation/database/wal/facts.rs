@@ -98,11 +98,15 @@ impl State {
     }
 
     pub(super) fn holding_slot_facts(&self) -> Option<SlotFacts> {
-        Some(SlotFacts {
-            confirmed_flush_lsn: Some(Lsn::new(self.held?)),
+        Some(self.unread_slot_facts(self.held?))
+    }
+
+    pub(super) fn unread_slot_facts(&self, position: u64) -> SlotFacts {
+        SlotFacts {
+            confirmed_flush_lsn: Some(Lsn::new(position)),
             server_lsn: Some(Lsn::new(self.wal_end)),
             ..SERVER.stream.slot.clone().unwrap()
-        })
+        }
     }
 
     fn publication_facts(&self) -> Option<PublicationFacts> {
@@ -145,6 +149,7 @@ impl State {
             next_xid: Xid(self.next_xid),
             log_end: Lsn::new(self.wal_end),
             time: self.world.elapsed().as_millis() as i64,
+            server_start: self.resets,
             recovery_end: self.recovery_end.map(Lsn::new),
             timelines: Vec::new(),
             slot: self.has_slot.then(|| ObservedSlot {

@@ -70,8 +70,8 @@ impl State {
         };
 
         // Without the note, nothing shows that the connector had ever started.
-        if self.stored_gaps()["first_start"].is_null() {
-            self.next_position_loss = None;
+        if !self.catalog.comment.contains("first_start") {
+            self.has_had_position = false;
         } else {
             self.lost_position.get_or_insert(held.min(self.wal_end));
         }

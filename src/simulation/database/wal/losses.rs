@@ -7,7 +7,6 @@ use serde_json::Value;
 
 use super::facts::OUTBOXES;
 use super::state::State;
-use crate::simulation::known_loss::KnownLoss;
 use crate::simulation::oracle::{EventNumber, Row};
 
 impl State {
@@ -23,10 +22,10 @@ impl State {
     /// Records that a snapshot or a slot begins at the end of the WAL.
     pub(super) fn on_new_position(&mut self) {
         let events = self.unreadable_events(|row| self.world.oracle().is_listed(row.table));
-        let loss = self.next_position_loss.replace(KnownLoss::NewSlotName);
+        let is_first = !std::mem::replace(&mut self.has_had_position, true);
 
-        match (self.lost_position.take(), loss) {
-            (Some(lost), _) => {
+        match self.lost_position.take() {
+            Some(lost) => {
                 let missed = self.committed_rows().filter(|(transaction, row)| {
                     transaction.commit >= lost && events.contains(&row.number)
                 });
@@ -35,8 +34,8 @@ impl State {
                 self.bypassed.extend(missed);
                 self.excuse_events_in_gaps();
             }
-            (None, None) => self.world.excuse("predate the connector", &events),
-            (None, Some(loss)) => self.world.on_known_loss(loss, &events),
+            None if is_first => self.world.excuse("predate the connector", &events),
+            None => {}
         }
     }
 

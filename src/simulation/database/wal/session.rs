@@ -20,10 +20,10 @@ use crate::simulation::link::Link;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::world::World;
 use crate::source::postgres::{
-    Addition, CapturedTable, CatalogWrites, Facts, FirstStartFacts, Horizon, Observation,
-    OrderFacts, OutboxFacts, RestoredRows, RouteStats, RowVersion, Server, SlotFacts, SlotHistory,
-    SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys, StreamFacts,
-    TableHistories, VersionVisitor, WaitReporter,
+    Addition, CapturedTable, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Observation,
+    OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, RowVersion, Server, SlotFacts,
+    SlotHistory, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
+    StreamFacts, TableHistories, VersionVisitor, WaitReporter,
 };
 use crate::source::table::Table;
 
@@ -151,8 +151,10 @@ impl SlotSession for CatalogSession {
         let look_up = self.query(|state| {
             if state.is_holding_slot(slot) {
                 state.holding_slot_facts()
-            } else {
+            } else if slot.as_str() == state.slot_name {
                 state.slot_facts()
+            } else {
+                state.former_slot_facts(slot)
             }
         });
         look_up.await
@@ -217,13 +219,31 @@ impl SlotSession for CatalogSession {
         })
     }
 
-    async fn copy_slot(&self, _: &SlotName, _: &SlotName) -> Result<()> {
-        self.query(State::copy_holding_slot).await
+    async fn copy_slot(&self, from: &SlotName, to: &SlotName) -> Result<()> {
+        let copy = self.query(|state| {
+            if state.is_holding_slot(from) {
+                state.copy_holding_slot();
+                return true;
+            }
+            state.copy_former_slot(from, to)
+        });
+        let missing = || SourceError::NotYet(format!("slot {from} does not exist"));
+        copy.await?.then_some(()).ok_or_else(missing)
     }
 
-    async fn advance_slot(&self, _: &SlotName, target: Lsn) -> Result<()> {
-        self.query(|state| state.advance_holding_slot(target.offset()))
-            .await
+    async fn advance_slot(&self, slot: &SlotName, target: Lsn) -> Result<()> {
+        let advance = self.query(|state| {
+            if state.is_holding_slot(slot) {
+                state.advance_holding_slot(target.offset());
+            } else if state.holder.is_some() {
+                return false;
+            } else if state.confirmed < target.offset() {
+                state.confirm(target.offset());
+            }
+            true
+        });
+        let active = || SourceError::NotYet("the slot is active".to_owned());
+        advance.await?.then_some(()).ok_or_else(active)
     }
 
     async fn drop_slot(&self, slot: &SlotName) -> Result<()> {
@@ -473,10 +493,18 @@ impl SlotSession for CatalogSession {
     async fn record_slot_owner(
         &self,
         _: &SourceOptions,
-        _: &ConnectorIdentity,
+        owner: &ConnectorIdentity,
         _: bool,
     ) -> Result<()> {
-        Ok(())
+        self.query(|state| state.owner = Some(owner.clone())).await
+    }
+
+    async fn recorded_slots(&self) -> Result<Vec<RecordedSlot>> {
+        self.query(|state| state.recorded_slots()).await
+    }
+
+    async fn find_new_primary(&self, _: &SourceOptions) -> Result<Option<Database>> {
+        Ok(None)
     }
 
     async fn slot_history(&self, _: &SourceOptions, _: &StreamFacts) -> Result<SlotHistory> {

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use super::catalog::Catalog;
-use crate::model::{Lsn, SlotName};
+use super::former_slots::FormerSlot;
+use crate::model::{ConnectorIdentity, Lsn};
 use crate::simulation::fault::Fault;
-use crate::simulation::known_loss::KnownLoss;
 use crate::simulation::link::Link;
 use crate::simulation::options::TABLE_COUNT;
 use crate::simulation::oracle::{EventNumber, Row};
@@ -60,7 +60,7 @@ pub(super) struct State {
     claimant: Option<Arc<Link>>,
     pub(super) confirmed: u64,
     /// The slot's earlier positions, to which a restart can move it back.
-    earlier_positions: Vec<u64>,
+    pub(super) earlier_positions: Vec<u64>,
     pub(super) holder: Option<Holder>,
     pub(super) last_pid: i32,
     /// The transactions that the slot has decoded, and the number of resets of that statistic.
@@ -68,8 +68,11 @@ pub(super) struct State {
     pub(super) resets: i64,
     /// The committed rows that the stream lacks and no gap has excused, with their transactions.
     pub(super) bypassed: Vec<(u32, Row)>,
-    /// The loss that a new position would cause, unless it is the connector's first.
-    pub(super) next_position_loss: Option<KnownLoss>,
+    /// Whether the connector can know that it has had a position.
+    pub(super) has_had_position: bool,
+    /// The connector on record for the configured slot.
+    pub(super) owner: Option<ConnectorIdentity>,
+    pub(super) former_slots: Vec<FormerSlot>,
     /// Whether each table has ever been listed.
     pub(super) was_listed: [bool; TABLE_COUNT],
 }
@@ -99,7 +102,9 @@ impl State {
             reads: 0,
             resets: 0,
             bypassed: Vec::new(),
-            next_position_loss: options.has_slot.then_some(KnownLoss::NewSlotName),
+            has_had_position: options.has_slot,
+            owner: None,
+            former_slots: Vec::new(),
             was_listed: [false; TABLE_COUNT],
         }
     }
@@ -267,17 +272,6 @@ impl State {
             .record("database", format_args!("creates the slot at {position:X}"));
     }
 
-    /// Forgets the slot, which nothing will read again, in favour of one that does not exist yet.
-    pub(super) fn abandon_slot(&mut self, new_name: &SlotName) {
-        self.has_slot = false;
-        self.held = None;
-        self.lost_position = None;
-        self.slot_name = new_name.to_string();
-        self.holder = None;
-        self.earlier_positions.clear();
-        self.reads = 0;
-    }
-
     /// Moves the slot to a position that its client has confirmed.
     pub(super) fn confirm(&mut self, position: u64) {
         self.streamed_events(self.confirmed..position)
@@ -332,6 +326,7 @@ impl State {
         self.wal_end = end;
         self.earlier_positions.retain(|position| *position <= end);
         self.confirmed = self.confirmed.min(end);
+        self.fail_over_former_slots();
         self.lose_holding_slot();
         self.recover();
         let state = format_args!("slot at {:X}, WAL at {end:X}", self.confirmed);

@@ -22,6 +22,18 @@ impl ChangeSource for BinlogSource {
         self.options.location()
     }
 
+    fn address(&self) -> String {
+        format!("{}:{}", self.location(), self.options.port)
+    }
+
+    fn with_name(&self, name: &str, topic_prefix: &str) -> Box<dyn ChangeSource> {
+        Box::new(Self {
+            connector: name.to_owned(),
+            topic_prefix: topic_prefix.to_owned(),
+            ..self.clone()
+        })
+    }
+
     fn origin(&self) -> SourceOrigin<'_> {
         SourceOrigin {
             connector: "mysql",

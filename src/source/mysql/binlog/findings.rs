@@ -2,7 +2,9 @@
 
 use std::collections::HashSet;
 
-use super::server::{ACCESS_DENIED, LogEnd, Variables, is_replica, try_replication_privilege};
+use super::server::{
+    ACCESS_DENIED, LogEnd, Role, Variables, replication_channels, try_replication_privilege,
+};
 use super::source::BinlogSource;
 use crate::model::finding::Finding;
 use crate::model::{Cause, TableName, UnmatchedEntry, advice, sql};
@@ -17,6 +19,7 @@ const NEWEST_TESTED_VERSION: u16 = 9;
 pub(super) struct Logging {
     pub(super) variables: Variables,
     pub(super) end: LogEnd,
+    pub(super) role: Role,
     /// Whether the server applies another's changes without logging them.
     is_silent_replica: bool,
 }
@@ -38,9 +41,10 @@ impl Bypass {
 impl Logging {
     pub(super) async fn read(connection: &Connection) -> Result<Self, MySqlError> {
         let variables = Variables::read(connection).await?;
+        let channels = replication_channels(connection).await?;
         Ok(Self {
-            is_silent_replica: !variables.logs_replicated_changes()
-                && is_replica(connection).await?,
+            role: Role::of(&variables, &channels),
+            is_silent_replica: !variables.logs_replicated_changes() && !channels.is_empty(),
             end: LogEnd::read(connection).await?,
             variables,
         })
@@ -63,6 +67,7 @@ impl Logging {
                     format!("The server has {name}={value}, so inserts {effect}."),
                     sql(format!(
                         "-- This applies to new sessions, so then reconnect the application.\n\
+                         -- On a managed server, set the parameter with the provider's tools instead.\n\
                          SET PERSIST {name} = '{required}';"
                     )),
                 ));

@@ -76,6 +76,9 @@ impl RowKeys {
     /// Returns the literals of a record's key. With a digest, it fits the column for any prefix, and
     /// is no other connector's key.
     fn record(&self, record: SideRecord) -> String {
+        if let Some(owner) = record.shared_owner() {
+            return format!("'outboxd {}', {}", record.name(), literal(&owner));
+        }
         let digest = hex::encode(sha256(self.topic_prefix.as_bytes()));
         self.with_prefix(&format!("outboxd {} {digest}", record.name()))
     }

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::position::BinlogFile;
+use crate::model::finding::Finding;
+use crate::model::{Cause, advice};
 use crate::source::mysql::connection::{Connection, TextRow};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::gtid::GtidSet;
@@ -14,7 +16,7 @@ const VARIABLES_SQL: &str = "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_
     'binlog_format', 'binlog_row_image', 'binlog_row_metadata', 'log_replica_updates', \
     'log_slave_updates', 'server_id', 'sync_binlog', 'lower_case_table_names', \
     'binlog_expire_logs_seconds', 'binlog_expire_logs_auto_purge', 'expire_logs_days', 'basedir', \
-    'aurora_version', 'azure_server_name')";
+    'aurora_version', 'azure_server_name', 'read_only', 'group_replication_group_name')";
 
 /// The error for a missing global privilege.
 pub(super) const ACCESS_DENIED: u16 = 1227;
@@ -147,13 +149,68 @@ impl LogState {
     }
 }
 
-/// Returns whether the server is set up to replicate from another.
-pub(super) async fn is_replica(connection: &Connection) -> Result<bool, MySqlError> {
+/// The way in which new transactions reach a server, from worst to best.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    StoppedReplica,
+    /// It is read-only, and replicates from no other.
+    ReadOnly,
+    Replica,
+    Writable,
+}
+
+impl Role {
+    /// `channels` is the result of [`replication_channels`].
+    pub(super) fn of(variables: &Variables, channels: &[bool]) -> Self {
+        let group = variables.get("group_replication_group_name");
+        let is_replicating = channels.contains(&true) || group.is_some_and(|name| !name.is_empty());
+
+        if !is_replicating && !channels.is_empty() {
+            Self::StoppedReplica
+        } else if variables.get("read_only") != Some("ON") {
+            Self::Writable
+        } else if is_replicating {
+            Self::Replica
+        } else {
+            Self::ReadOnly
+        }
+    }
+
+    /// Returns the warning for a server that receives no events.
+    pub(super) fn to_finding(self) -> Option<Finding> {
+        let (cause, fact, fix) = match self {
+            Self::Replica | Self::Writable => return None,
+            Self::StoppedReplica => (
+                Cause::PrimaryMoved,
+                "The server is a replica that has stopped replicating",
+                "run START REPLICA, or connect to the primary; if this server was promoted, run RESET REPLICA ALL",
+            ),
+            Self::ReadOnly => (
+                Cause::ServerReadOnly,
+                "The server is read-only and is no replica",
+                "if the application writes to another server, let database.hostname lead there",
+            ),
+        };
+        let message = format!("{fact}, so new events do not reach its binlog.");
+        Some(Finding::warning(message, advice(fix)).with_cause(cause))
+    }
+}
+
+/// Returns, for each server from which this one is set up to replicate, whether it does.
+pub(super) async fn replication_channels(connection: &Connection) -> Result<Vec<bool>, MySqlError> {
+    /// The columns `Replica_IO_Running` and `Replica_SQL_Running`.
+    const THREADS: [usize; 2] = [10, 11];
     let sql = match has_replica_syntax(connection) {
         true => "SHOW REPLICA STATUS",
         false => "SHOW SLAVE STATUS",
     };
-    Ok(!connection.query(sql).await?.is_empty())
+    let is_running = |row: &TextRow| THREADS.iter().all(|index| row.text(*index) == Some("Yes"));
+    Ok(connection
+        .query(sql)
+        .await?
+        .iter()
+        .map(is_running)
+        .collect())
 }
 
 /// Runs a statement that needs the same privilege as a request for the binlog.

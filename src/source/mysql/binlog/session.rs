@@ -21,7 +21,7 @@ use super::retention::Retention;
 use super::server::Variables;
 use super::source::BinlogSource;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{CaptureView, ErrorClass, MatchError, RelationId, TableName};
+use crate::model::{CaptureView, ErrorClass, MatchError, Problem, RelationId, TableName};
 use crate::source::DatabaseError;
 use crate::source::changes::{
     Batch, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result, SideRecord,
@@ -48,6 +48,9 @@ pub(super) struct BinlogSession {
     claim: Option<Claim>,
     /// The holder of the claim that was last compared with this connector.
     holder: Option<Holder>,
+    /// How that holder differs, if it does.
+    rival: Option<String>,
+    standstill: Mutex<Option<Problem>>,
     /// The mutex lets a caller that shares the session close the stream.
     reading: Mutex<Option<Reading>>,
     meter: LagMeter,
@@ -67,6 +70,8 @@ impl BinlogSession {
             warnings: Mutex::default(),
             claim: None,
             holder: None,
+            rival: None,
+            standstill: Mutex::default(),
             reading: Mutex::default(),
             meter: LagMeter::default(),
         })
@@ -84,15 +89,22 @@ impl BinlogSession {
     async fn compare_holder(&mut self) -> Result<()> {
         let (source, connection) = (&self.source, &*self.connection);
         let holder = find_holder(source, connection).await?;
-        if let Some(holder) = holder.filter(|it| self.holder != Some(*it))
+        if holder == self.holder {
+            return Ok(());
+        }
+
+        self.rival = None;
+        if let Some(holder) = holder
             && !holder.is_replica(source, connection).await?
         {
-            tracing::warn!(
+            let difference = format!(
                 "The instance that reads the binlog (connection {}) has the same name and topic.prefix \
                  as this one, but other tables or another destination; this is expected after a \
                  configuration change; otherwise, give each connector its own name.",
                 holder.0
             );
+            tracing::warn!("{difference}");
+            self.rival = Some(difference);
         }
         self.holder = holder;
         Ok(())
@@ -139,6 +151,7 @@ impl ChangeSession for BinlogSession {
 
         let logging = Logging::read(connection).await?;
         let mut warnings = logging.warnings(&self.source);
+        warnings.extend(logging.role.to_finding());
         let visible = catalog::tables(connection).await?;
         let unusable = |error: MatchError| MySqlError::Unusable(error.to_string());
         let listed = options.tables.named_outboxes().map_err(unusable)?;
@@ -256,6 +269,10 @@ impl ChangeSession for BinlogSession {
         Ok(holder.is_some() && self.claim.is_none())
     }
 
+    fn describe_rival(&self) -> Option<String> {
+        self.rival.clone()
+    }
+
     async fn ping(&self) -> Result<()> {
         match &self.claim {
             Some(claim) => Ok(claim.confirm().await?),
@@ -355,6 +372,10 @@ impl ChangeSession for BinlogSession {
 
     fn has_outbox(&self) -> bool {
         !self.outboxes.lock().is_empty()
+    }
+
+    fn standstill(&self) -> Option<Problem> {
+        self.standstill.lock().clone()
     }
 
     async fn measure(&mut self, stored: Option<&SourcePosition>) -> Result<Option<CaptureView>> {

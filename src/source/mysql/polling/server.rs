@@ -100,6 +100,18 @@ pub(super) async fn prepare_for_delivery(connection: &Connection) -> Result<()> 
     connection.execute(&sql).await.map(drop)
 }
 
+/// Fails once the server has become read-only. The next connection follows the address.
+pub(super) async fn ensure_writable(connection: &Connection) -> Result<()> {
+    let findings = judge(connection.server(), &read_variables(connection).await?);
+    match findings
+        .iter()
+        .find(|finding| finding.severity == Severity::Wait)
+    {
+        Some(finding) => Err(MySqlError::NotYet(finding.to_string())),
+        None => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

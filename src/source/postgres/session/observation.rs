@@ -19,6 +19,8 @@ pub(crate) struct Observation {
     pub(crate) log_end: Lsn,
     /// The server's clock, in Unix milliseconds.
     pub(crate) time: i64,
+    /// The time at which the server started, in Unix milliseconds.
+    pub(crate) server_start: i64,
     /// The position at which the server finished recovery, if it was promoted or had crashed.
     pub(crate) recovery_end: Option<Lsn>,
     /// The ancestors of the server's timeline, if the caller has looked them up.
@@ -156,7 +158,8 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
             'files', pg_catalog.hashtextextended(coalesce(string_agg(relfilenode::text, ' ' ORDER BY rel), ''), 0),
             'is_rewritten', coalesce(bool_or(relfilenode NOT IN (0, rel)), false),
             'since', reads.since)::text
-        FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel)
+        FROM partitions JOIN pg_catalog.pg_class c ON c.oid = rel),
+       (extract(epoch FROM pg_catalog.pg_postmaster_start_time()) * 1000)::bigint
 FROM pg_catalog.pg_current_snapshot() AS snapshot CROSS JOIN (SELECT {reads}) AS reads
 LEFT JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $2::text AND NOT s.temporary";
 
@@ -192,6 +195,7 @@ impl Database {
             next_xid: xid(row.get(1)),
             log_end: lsn(2).unwrap_or_default(),
             time: row.get(3),
+            server_start: row.get(14),
             recovery_end: lsn(4),
             timelines: Vec::new(),
             slot: lsn(5).map(|confirmed| ObservedSlot {

@@ -110,7 +110,7 @@ pub async fn remember_external_slot(
 /// comment is the only server-side storage available to outboxd that outlives a slot (rule R8).
 ///
 /// # Errors
-/// Fails on any server error other than a missing privilege, a read-only server, or a lock timeout.
+/// Fails only if the session is lost, or on another temporary error.
 pub async fn remember_slot(
     database: &Database,
     options: &SourceOptions,
@@ -122,11 +122,12 @@ pub async fn remember_slot(
     ignore_deferrable_error(execute_publication_change(database, options, OPERATION, &sql).await)
 }
 
-/// Ignores a failed comment update if the role lacks the privilege, the server is read-only, or the
-/// publication is locked. The update is not urgent and can be made later.
+/// Ignores a comment update that the server has refused for whatever reason, such as a ban on DDL,
+/// or that has found it read-only or the publication locked. The update can be made later.
 pub(crate) fn ignore_deferrable_error(result: Result<(), SourceError>) -> Result<(), SourceError> {
     match result {
-        Err(error) if matches!(error.sqlstate(), Some("42501" | "25006" | "55P03")) => Ok(()),
+        Err(error) if matches!(error.sqlstate(), Some("25006" | "55P03")) => Ok(()),
+        Err(error) if error.sqlstate().is_some() && !error.class().is_transient() => Ok(()),
         outcome => outcome,
     }
 }

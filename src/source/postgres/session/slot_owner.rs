@@ -3,13 +3,15 @@
 //! The record is the part `outboxd connector of SLOT: IDENTITY` of a publication's comment. It
 //! protects the slot while its connector is not running.
 
+use std::sync::Arc;
+
 use postgres_protocol::escape::escape_literal;
 
 use super::identity;
 use super::publication::{
     execute_publication_change, ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
 };
-use crate::model::{ConnectorIdentity, SlotName};
+use crate::model::{ConnectorIdentity, PublicationName, SlotName};
 use crate::source::postgres::{
     APPLICATION_NAME, Database, PublicationFacts, SourceError, SourceOptions,
 };
@@ -23,10 +25,29 @@ pub(crate) struct SlotOwner {
     pub(crate) reader: Option<ConnectorIdentity>,
     /// The connector on record, and the publication that has the record.
     pub(crate) recorded: Option<(ConnectorIdentity, String)>,
+    /// Set by a caller whose own identity is on record, down to the spelling of its settings.
+    pub(crate) is_recorded_exactly: bool,
 }
 
+/// A slot whose connector is on record. The slot may no longer exist.
+#[derive(Debug, Clone)]
+pub(crate) struct RecordedSlot {
+    pub(crate) name: SlotName,
+    pub(crate) owner: ConnectorIdentity,
+    pub(crate) publication: PublicationName,
+    /// The publication's whole comment.
+    pub(crate) comment: Arc<str>,
+}
+
+const RECORD_START: &str = "outboxd connector of ";
+
 fn record_prefix(slot: &SlotName) -> String {
-    format!("outboxd connector of {slot}: ")
+    format!("{RECORD_START}{slot}: ")
+}
+
+fn parse_record(part: &str) -> Option<(SlotName, ConnectorIdentity)> {
+    let (slot, owner) = part.trim().strip_prefix(RECORD_START)?.split_once(": ")?;
+    Some((SlotName::new(slot).ok()?, ConnectorIdentity::parse(owner)?))
 }
 
 impl PublicationFacts {
@@ -95,8 +116,33 @@ impl Database {
             recorded: (row.get::<_, Option<&str>>(2))
                 .and_then(ConnectorIdentity::parse)
                 .zip(row.get(3)),
+            is_recorded_exactly: false,
         });
         Ok(owner.unwrap_or_default())
+    }
+
+    /// Returns the records in the comments of all publications of the database.
+    pub(crate) async fn recorded_slots(&self) -> Result<Vec<RecordedSlot>, SourceError> {
+        let sql = "SELECT pubname::text, comment
+                   FROM pg_catalog.pg_publication, pg_catalog.obj_description(oid, 'pg_publication') AS comment
+                   WHERE pg_catalog.strpos(comment, $1) > 0 ORDER BY pubname";
+        let operation = "looking up the connectors on record";
+
+        let mut slots = Vec::new();
+        for row in self.query(operation, sql, &[&RECORD_START]).await? {
+            let Ok(publication) = PublicationName::new(row.get::<_, &str>(0)) else {
+                continue;
+            };
+            let comment = Arc::<str>::from(row.get::<_, &str>(1));
+            let records = comment.split([';', '\n']).filter_map(parse_record);
+            slots.extend(records.map(|(name, owner)| RecordedSlot {
+                name,
+                owner,
+                publication: publication.clone(),
+                comment: Arc::clone(&comment),
+            }));
+        }
+        Ok(slots)
     }
 
     /// Records the slot's connector, unless the publication is locked or the role does not own it.

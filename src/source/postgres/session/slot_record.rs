@@ -60,6 +60,9 @@ pub struct RecordedPosition {
 }
 
 impl SlotRecord {
+    /// The `system` with which an operator announces an upgrade, once nothing is pending.
+    pub(crate) const UPGRADE: &'static str = "upgrade";
+
     /// Returns the recorded position if the current statistics show no reads since the record.
     pub fn left_at(&self, current_reads: &SlotReads) -> Option<RecordedPosition> {
         let is_same_system = self.reads.system == current_reads.system;
@@ -238,10 +241,10 @@ pub async fn forget_slot_record(
 ///
 /// At shutdown, the last argument is the process id of the stream's walsender. The record is then
 /// written only if no other consumer is using the slot or has advanced it. Nothing is written if
-/// the role lacks the privilege, the server is a standby, or the publication lock times out.
+/// the server refuses the change, or the publication lock times out.
 ///
 /// # Errors
-/// Fails on any other server error.
+/// Fails on any other temporary error.
 pub async fn record_slot(
     database: &Database,
     options: &SourceOptions,

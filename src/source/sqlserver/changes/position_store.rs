@@ -6,31 +6,30 @@
 
 use async_trait::async_trait;
 
-use super::record_rows::{DETAILS, StoredRows};
+use super::record_rows::DETAILS;
 use super::{
     ChangeTableSession, LogPosition, ResumePoint, StoredPosition, access_findings, findings,
 };
+use crate::model::TableName;
 use crate::model::finding::Finding;
 use crate::source::changes::{PositionStore, Result, SideRecord, SourcePosition};
 
 #[async_trait]
 impl PositionStore for ChangeTableSession {
     async fn load(&mut self, results: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
-        let Some(stored) = self.stored_rows(DETAILS).await? else {
+        let table = &self.source.position_table;
+        let Some(stored) = self
+            .log
+            .stored_rows(table, &self.source.connector, DETAILS)
+            .await?
+        else {
             let user = self.log.user_name().await?;
-            let table = &self.source.position_table;
             results.push(findings::position_table_missing(table, &user));
             return Ok(None);
         };
+        let point = stored.resume_point();
         self.rows = stored.positions;
-        let Some(lsn) = self.newest_row() else {
-            return Ok(None);
-        };
-
-        let details = stored.record.unwrap_or_default();
-        let point = ResumePoint::from_details(&details, lsn)
-            .unwrap_or_else(|| ResumePoint::of_tables(lsn, self.rows.iter().map(|row| row.table)));
-        Ok(Some(SourcePosition::new(point)))
+        Ok(point.map(SourcePosition::new))
     }
 
     async fn check_writable(&self) -> Result<Option<Finding>> {
@@ -44,7 +43,8 @@ impl PositionStore for ChangeTableSession {
 
         // The details have no effect until a row has their LSN.
         let start: &ResumePoint = start.get()?;
-        self.write_text(DETAILS, &start.to_details()).await?;
+        self.write_text(&self.source.connector, DETAILS, &start.to_details())
+            .await?;
         self.add_missing_rows(start).await
     }
 
@@ -59,12 +59,13 @@ impl PositionStore for ChangeTableSession {
     }
 
     async fn read_record(&self, record: SideRecord) -> Result<Option<String>> {
-        let stored = self.stored_rows(record.name()).await?;
-        Ok(stored.and_then(|stored| stored.record))
+        self.read_record_in(&self.source.position_table, record)
+            .await
     }
 
     async fn write_record(&self, record: SideRecord, text: &str) -> Result<()> {
-        self.write_text(record.name(), text).await
+        self.write_text(&self.owner_of(record), record.name(), text)
+            .await
     }
 }
 
@@ -74,15 +75,39 @@ impl ChangeTableSession {
         self.rows.iter().map(|row| row.position).max()
     }
 
-    async fn stored_rows(&self, record: &str) -> Result<Option<StoredRows>> {
-        let table = &self.source.position_table;
-        let stored = self.log.stored_rows(table, &self.source.connector, record);
-        Ok(stored.await?)
+    /// Returns the other position table in which the connector has come furthest, and its position there.
+    pub(super) async fn find_former_table(&self) -> Result<Option<(TableName, ResumePoint)>> {
+        let mut found = Vec::new();
+        for table in self.log.position_tables().await? {
+            let stored = self
+                .log
+                .stored_rows(&table, &self.source.connector, DETAILS)
+                .await?;
+            found.extend(stored.and_then(|stored| Some((table, stored.resume_point()?))));
+        }
+        Ok(found.into_iter().max_by_key(|(_, point)| point.lsn))
     }
 
-    async fn write_text(&self, record: &str, text: &str) -> Result<()> {
+    pub(super) async fn read_record_in(
+        &self,
+        table: &TableName,
+        record: SideRecord,
+    ) -> Result<Option<String>> {
+        let stored = self
+            .log
+            .stored_rows(table, &self.owner_of(record), record.name())
+            .await?;
+        Ok(stored.and_then(|stored| stored.record))
+    }
+
+    fn owner_of(&self, record: SideRecord) -> String {
+        record
+            .shared_owner()
+            .unwrap_or_else(|| self.source.connector.clone())
+    }
+
+    async fn write_text(&self, connector: &str, record: &str, text: &str) -> Result<()> {
         let table = &self.source.position_table;
-        let connector = &self.source.connector;
         Ok(self
             .log
             .write_record(table, connector, record, text)

@@ -85,6 +85,18 @@ impl ChangeLog {
         Ok(Some(positions.collect()))
     }
 
+    /// Returns the position tables that the user may read.
+    pub(super) async fn position_tables(&self) -> Result<Vec<TableName>, SqlServerError> {
+        let sql = "SELECT s.name, t.name FROM sys.tables t JOIN sys.schemas s ON s.schema_id = t.schema_id WHERE (SELECT COUNT(*) FROM sys.columns c WHERE c.object_id = t.object_id AND c.name IN ('connector', 'table_id', 'commit_lsn')) = 3 AND HAS_PERMS_BY_NAME(QUOTENAME(s.name) + '.' + QUOTENAME(t.name), 'OBJECT', 'SELECT') = 1";
+        let response = self.session.query(READING, sql, &[]).await?;
+        let rows = response.into_iter().flatten().map(row_to_text).map(TextRow);
+        let tables = rows.map(|row| {
+            let [schema, name] = [0, 1].map(|index| row.text(index).unwrap_or_default().to_owned());
+            TableName { schema, name }
+        });
+        Ok(tables.collect())
+    }
+
     /// Returns the UTC time range of the events committed after a connector's stored position and
     /// before `until`. An unknown bound is `None`.
     ///

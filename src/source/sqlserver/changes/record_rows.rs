@@ -29,6 +29,19 @@ pub(super) struct StoredRows {
     pub(super) record: Option<String>,
 }
 
+impl StoredRows {
+    /// Returns the position, if the rows were read with their [`DETAILS`] and have one.
+    pub(super) fn resume_point(&self) -> Option<ResumePoint> {
+        let lsn = self.positions.iter().map(|row| row.position).max()?;
+        let tables = self.positions.iter().map(|row| row.table);
+        let details = self.record.as_deref().unwrap_or_default();
+        Some(
+            ResumePoint::from_details(details, lsn)
+                .unwrap_or_else(|| ResumePoint::of_tables(lsn, tables)),
+        )
+    }
+}
+
 /// Returns the start of the `connector` value of a record's rows. The hash is that of `HASHBYTES`
 /// for an `nvarchar`, so that an operator can find the rows.
 fn record_key(connector: &str, record: &str) -> String {

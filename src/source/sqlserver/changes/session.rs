@@ -16,7 +16,7 @@ use crate::model::finding::Finding;
 use crate::model::{CaptureView, scale_interval};
 use crate::source::changes::{
     Batch, Change, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result,
-    SourcePosition,
+    SideRecord, SourcePosition,
 };
 use crate::source::table::FetchSize;
 
@@ -31,6 +31,8 @@ pub(crate) struct ChangeTableSession {
     pub(super) rows: Vec<StoredPosition>,
     /// Whether the position belongs in the offsets topic.
     pub(super) uses_topic: bool,
+    /// Whether the last attempt to claim the connector has found a reader that differs.
+    is_rival_reading: bool,
     /// The range of the log that is being read.
     window: Option<ChangeWindow>,
     /// Present while the session reads for delivery.
@@ -59,6 +61,7 @@ impl ChangeTableSession {
             tables: CapturedTables::default(),
             rows: Vec::new(),
             uses_topic: false,
+            is_rival_reading: false,
             window: None,
             follower: None,
             measured: None,
@@ -159,6 +162,18 @@ impl ChangeSession for ChangeTableSession {
         self.parse_offset(offset).map(SourcePosition::new)
     }
 
+    async fn former_offset(&self) -> Result<Option<Value>> {
+        let former = self.find_former_table().await?;
+        Ok(former.map(|(_, point)| point.to_offset()))
+    }
+
+    async fn former_record(&self, record: SideRecord) -> Result<Option<String>> {
+        match self.find_former_table().await? {
+            Some((table, _)) => self.read_record_in(&table, record).await,
+            None => Ok(None),
+        }
+    }
+
     fn debezium_partition(&self) -> Option<Vec<(&'static str, String)>> {
         let is_respelled = self.database != self.source.options.database;
         is_respelled.then(|| vec![("database", self.database.clone())])
@@ -203,7 +218,18 @@ impl ChangeSession for ChangeTableSession {
     }
 
     async fn claim(&mut self) -> Result<bool> {
-        Ok(self.log.claim(&self.source.connector).await?)
+        if self.log.claim(&self.source.connector).await? {
+            self.show_identity().await?;
+            return Ok(true);
+        }
+        self.is_rival_reading = self.has_rival().await?;
+        Ok(false)
+    }
+
+    fn describe_rival(&self) -> Option<String> {
+        let description = "The instance that reads the change tables has the same name as this one, but other \
+            tables or another destination; unless the configuration is being changed, give each connector its own name.";
+        self.is_rival_reading.then(|| description.to_owned())
     }
 
     async fn is_claimed(&self) -> Result<bool> {

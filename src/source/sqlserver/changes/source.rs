@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use super::ChangeTableSession;
 use super::stored_tables::SourceTables;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{ErrorClass, TableName};
+use crate::model::{ConnectorIdentity, ErrorClass, TableName};
 use crate::source::SourceOrigin;
 use crate::source::changes::{ChangeSession, ChangeSource, EarlierRows, Result, StoredTables};
 use crate::source::poll::interface::PollSource;
@@ -20,6 +20,7 @@ pub(crate) struct ChangeTableSource {
     pub(crate) options: SqlServerOptions,
     /// The connector's name, which identifies its lock and its position.
     pub(crate) connector: String,
+    pub(crate) identity: ConnectorIdentity,
     pub(crate) position_table: TableName,
     /// Whether the position belongs in the offsets topic if that table does not exist.
     pub(crate) may_use_topic: bool,
@@ -32,6 +33,19 @@ pub(crate) struct ChangeTableSource {
 impl ChangeSource for ChangeTableSource {
     fn location(&self) -> String {
         self.options.location()
+    }
+
+    fn address(&self) -> String {
+        let instance = self.options.instance.as_deref().unwrap_or_default();
+        let port = self.options.port.unwrap_or_default();
+        format!("{}\\{instance}:{port}", self.location())
+    }
+
+    fn with_name(&self, name: &str, _topic_prefix: &str) -> Box<dyn ChangeSource> {
+        Box::new(Self {
+            connector: name.to_owned(),
+            ..self.clone()
+        })
     }
 
     fn origin(&self) -> SourceOrigin<'_> {

@@ -85,6 +85,11 @@ impl Source for Binlog {
         format!("{}.{table}", self.name())
     }
 
+    async fn replace_position_table(&self, setup: &mut Setup) {
+        setup.set("outboxd.position.table", &self.qualify("other_position"));
+        self.enable("outbox", setup).await;
+    }
+
     async fn execute(&self, sql: &str) {
         let sql = format!("BEGIN; {}; COMMIT", sql.trim_end().trim_end_matches(';'));
         self.database.execute(&sql).await;

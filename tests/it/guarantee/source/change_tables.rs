@@ -72,6 +72,10 @@ impl Source for ChangeTables {
         format!("dbo.{table}")
     }
 
+    async fn replace_position_table(&self, _: &mut Setup) {
+        self.mock.replace_position_table();
+    }
+
     async fn execute(&self, sql: &str) {
         self.mock.run(sql);
     }

@@ -103,6 +103,15 @@ impl Source for Wal {
         .await;
     }
 
+    async fn wait_until_cluster_is_recorded(&self) {
+        let sql =
+            r#"SELECT max(description) FROM pg_description WHERE description LIKE '%"cluster"%'"#;
+        eventually("the cluster is on record", async || {
+            self.database.query_text(sql).await
+        })
+        .await;
+    }
+
     /// Uses a new session, because its end reports the statistics from which audits learn of deleted
     /// rows. An idle session can delay them for longer than the tests' shortened timers wait.
     async fn execute(&self, sql: &str) {

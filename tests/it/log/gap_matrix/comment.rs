@@ -34,7 +34,8 @@ pub(super) async fn wait_for_checkpoint(database: &TestDatabase, position: u64) 
 /// Waits until outboxd has noticed a change to the publication, and stored any resulting gap.
 pub(crate) async fn wait_for_new_fingerprint(database: &TestDatabase, old: &Value) {
     eventually("outboxd notices the changed publication", async || {
-        (read(database).await?["checkpoint"]["fingerprint"] != *old).then_some(())
+        let stored = read(database).await?;
+        (stored["checkpoint"].get("fingerprint")? != old).then_some(())
     })
     .await;
 }

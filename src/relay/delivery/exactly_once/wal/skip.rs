@@ -58,7 +58,8 @@ impl Skip {
         position: &[u8],
         divergence: &mut Option<Divergence>,
     ) -> Result<Self, Failure> {
-        if own.system_id != origin.system.system_id || own.slot != origin.slot {
+        let is_same_slot = own.slot == origin.slot || origin.former_slots.contains(&own.slot);
+        if own.system_id != origin.system.system_id || !is_same_slot {
             tracing::warn!(
                 "The position in Kafka belongs to another database system or slot, and is ignored. Delivery \
                  starts at the slot's position. Connectors that share an offsets topic need different names."

@@ -35,6 +35,7 @@ fn origin(timeline: u32, wal_end: u64) -> WalOrigin {
             wal_end: Lsn::new(wal_end),
         },
         slot: "outbox".to_owned(),
+        former_slots: Vec::new(),
         start: Lsn::new(100),
     }
 }

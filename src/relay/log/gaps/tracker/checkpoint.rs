@@ -4,7 +4,7 @@ use super::{Occasion, Tracker};
 use crate::model::{Lsn, Xid};
 use crate::relay::ledger::Mark;
 use crate::relay::log::gaps::mark::mark_at;
-use crate::relay::log::gaps::store::Checkpoint;
+use crate::relay::log::gaps::store::{Checkpoint, FinalPosition};
 use crate::source::postgres::{Fingerprint, Observation, SlotRecord};
 
 /// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after
@@ -94,7 +94,14 @@ impl Tracker {
         if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {
             mark.xid_lsn = anchor.confirmed.offset();
         }
-        let (checkpoint, mut record) = self.checkpoint(mark)?;
+        let (mut checkpoint, mut record) = self.checkpoint(mark)?;
+        let reading = self.read_from.zip(self.timeline);
+        checkpoint.final_position = reading.map(|(read_from, timeline)| FinalPosition {
+            lsn: slot.confirmed.offset(),
+            read_from,
+            timeline,
+            server_start: now.server_start,
+        });
         record.reads = now.reads.clone();
         Some((checkpoint, record))
     }
@@ -112,6 +119,8 @@ impl Tracker {
             mark,
             tables: self.outboxes.known.clone(),
             timeline: self.timeline,
+            role: Some(self.settings.role),
+            final_position: None,
         };
         Some((checkpoint, record))
     }

@@ -6,7 +6,7 @@ use super::BinlogSession;
 use crate::source::mysql::binlog::columns::KnownTables;
 use crate::source::mysql::binlog::event::Event;
 use crate::source::mysql::binlog::resume::{LogServer, LogStream};
-use crate::source::mysql::binlog::server::{LogEnd, LogState, is_replica};
+use crate::source::mysql::binlog::server::{LogEnd, LogState, replication_channels};
 use crate::source::mysql::binlog::stream::{DumpRequest, EventStream};
 use crate::source::mysql::error::MySqlError;
 
@@ -30,7 +30,7 @@ impl LogServer for BinlogSession {
     }
 
     async fn is_replica(&self) -> Result<bool, MySqlError> {
-        is_replica(&self.connection).await
+        Ok(!replication_channels(&self.connection).await?.is_empty())
     }
 
     async fn dump(&self, request: DumpRequest) -> Result<EventStream, MySqlError> {

@@ -12,6 +12,7 @@ use crate::source::changes::{Batch, Change, ChangeContext, ChangeSession, Result
 use crate::source::mysql::binlog::columns::Outboxes;
 use crate::source::mysql::binlog::findings::Logging;
 use crate::source::mysql::binlog::position::BinlogPosition;
+use crate::source::mysql::binlog::primary::follow_primary;
 use crate::source::mysql::binlog::reader::BinlogReader;
 use crate::source::mysql::binlog::resume::{
     Located, LogServer, ensure_not_reset, interruption, to_findings,
@@ -92,6 +93,8 @@ impl BinlogSession {
             let was_stalled = due.elapsed() > scale_interval(CHECK_INTERVAL);
             Box::pin(ensure_not_reset(self, position, &logging.end, was_stalled)).await?;
             Box::pin(self.refresh_outboxes()).await?;
+            let standstill = Box::pin(follow_primary(&self.source.options, &logging)).await?;
+            *self.standstill.lock() = standstill;
 
             reading.next_check = Some(Instant::now() + scale_interval(CHECK_INTERVAL));
             let findings = logging.check(&self.outboxes());

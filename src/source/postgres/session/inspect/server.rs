@@ -27,7 +27,7 @@ pub struct ServerFacts {
 }
 
 /// The settings to read. Settings that the server version lacks are absent from the result.
-const SETTINGS: [&str; 9] = [
+const SETTINGS: [&str; 11] = [
     "output_plugin_libraries",
     "wal_level",
     "effective_wal_level",
@@ -37,6 +37,8 @@ const SETTINGS: [&str; 9] = [
     "max_slot_wal_keep_size",
     "idle_replication_slot_timeout",
     "synchronous_standby_names",
+    "synchronized_standby_slots",
+    "azure.extensions",
 ];
 
 impl ServerFacts {

@@ -1,0 +1,48 @@
+//! Recognises one cluster of brokers at different addresses (rule R17).
+//!
+//! An identity has a digest of the configured addresses. The publication's comment also says which
+//! cluster that digest has led to.
+
+use super::gaps::{Gaps, KnownCluster, Stored};
+use crate::config::PostgresSettings;
+use crate::model::{ErrorChain, short_digest};
+use crate::source::postgres::{PublicationFacts, Server};
+
+/// Returns a digest of the cluster and the routing, if the brokers identify themselves.
+pub(super) async fn resolve_destination(config: &PostgresSettings) -> Option<u32> {
+    let cluster = config.sink.cluster_id().await?;
+    let signature = config.destination_signature_in(&cluster);
+    Some(u32::from_be_bytes(short_digest(&signature)))
+}
+
+/// Returns whether the comment can have the cluster of this connector, but lacks it.
+pub(super) fn is_unrecorded(
+    publication: Option<&PublicationFacts>,
+    config: &PostgresSettings,
+) -> bool {
+    let comment = publication.and_then(|publication| publication.comment.as_deref());
+    let known = Stored::parse(comment, &config.source.slot).gaps.cluster;
+    publication.is_none_or(|publication| publication.may_alter)
+        && known.is_none_or(|known| known.configured != config.identity().destination())
+}
+
+/// Records the connector's cluster. After a failure, the next stream tries again.
+pub(super) async fn record(gaps: Gaps, config: PostgresSettings, server: Server) {
+    let Some(resolved) = resolve_destination(&config).await else {
+        return;
+    };
+    let cluster = KnownCluster {
+        configured: config.identity().destination(),
+        resolved,
+    };
+
+    let write = async {
+        let source = &config.source;
+        let database = gaps.servers().connect(source, Some(&server)).await?;
+        let change = |stored: &mut Stored| stored.gaps.cluster = Some(cluster);
+        Stored::update(&*database, source, change).await
+    };
+    if let Err(error) = write.await {
+        tracing::debug!(error = %ErrorChain(&error), "Could not record the cluster.");
+    }
+}

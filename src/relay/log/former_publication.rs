@@ -1,0 +1,121 @@
+//! The publication with which the slot was read before `publication.name` was changed.
+//!
+//! The server applies a publication as it was when each row was written. A new one therefore lacks
+//! the events that were already waiting, and the old one must be used until they have been sent.
+
+use super::gaps::Stored;
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::{Cause, advice, sql};
+use crate::source::postgres::{
+    Database, Pending, RecordedSlot, SlotSession, SourceError, SourceOptions, StreamFacts,
+    ignore_deferrable_error, publication_creation,
+};
+
+pub(crate) struct FormerPublication {
+    record: RecordedSlot,
+    /// Whether the new publication has every waiting event, if that could be determined.
+    is_covered: Option<bool>,
+}
+
+impl FormerPublication {
+    /// Returns the slot's other publication, unless the slot has been read with the configured one.
+    pub(crate) async fn find(
+        database: &dyn SlotSession,
+        config: &PostgresSettings,
+        stream: &StreamFacts,
+    ) -> Result<Option<Self>, SourceError> {
+        let source = &config.source;
+        if stream.slot.is_none() || Stored::from_facts(stream, &source.slot).has_checkpoint() {
+            return Ok(None);
+        }
+
+        let mut records = database.recorded_slots().await?.into_iter();
+        let is_former = |record: &RecordedSlot| {
+            record.name == source.slot && record.publication != source.publication
+        };
+        let Some(record) = records.find(is_former) else {
+            return Ok(None);
+        };
+
+        let is_covered = match &stream.publication {
+            None => Some(false),
+            Some(publication) if publication.older_than_slot == Some(true) => Some(true),
+            Some(_) => {
+                let session = Database::connect_to(source, database.server()).await?;
+                compare_pending(&session, stream, source, &record).await?
+            }
+        };
+        Ok(Some(Self { record, is_covered }))
+    }
+
+    /// Returns the refusal of a publication that lacks waiting events.
+    pub(crate) fn check(&self, stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
+        if self.is_covered != Some(false) {
+            return None;
+        }
+
+        let (old, new) = (&self.record.publication, &source.publication);
+        let message = format!(
+            "Replication slot {} has been read with publication {old}. Publication {new} cannot have the events \
+             that were written before it existed.",
+            source.slot
+        );
+        let switch = format!(
+            "run with publication.name={old} until `outboxd status FILE` shows no pending events, and only then switch to {new}"
+        );
+        let fix = match stream.publication {
+            Some(_) => advice(switch),
+            None => sql(format!(
+                "{}\n-- then {switch}",
+                publication_creation(source, &stream.tables)
+            )),
+        };
+        Some(Finding::error(message, fix).with_cause(Cause::TableNotCaptured))
+    }
+
+    /// Moves the slot's gaps and known outboxes to the configured publication.
+    pub(super) async fn hand_over(
+        &self,
+        database: &dyn SlotSession,
+        stream: &StreamFacts,
+        source: &SourceOptions,
+    ) -> Result<(), SourceError> {
+        let tables = Vec::from_iter(stream.tables.iter().map(|outbox| outbox.table.id));
+        let current = database.observe(source, &tables).await?.publication;
+        let current = current.filter(|_| self.is_covered == Some(true));
+
+        // Without a fingerprint, gap detection judges the publication by its age.
+        let mut state = Stored::parse(Some(&self.record.comment), &source.slot);
+        state.set_fingerprint(current.map(|publication| publication.fingerprint));
+        let update = Stored::update(database, source, |stored| stored.inherit(&state));
+        ignore_deferrable_error(update.await.map(drop))
+    }
+}
+
+/// Returns whether the configured publication yields as many waiting events as the former one.
+async fn compare_pending(
+    database: &Database,
+    stream: &StreamFacts,
+    source: &SourceOptions,
+    former: &RecordedSlot,
+) -> Result<Option<bool>, SourceError> {
+    const UNDEFINED_OBJECT: &str = "42704";
+    let mut former_source = source.clone();
+    former_source.publication = former.publication.clone();
+
+    // The former one comes first, because more events can arrive meanwhile.
+    let owed = match database.pending(stream, &former_source).await {
+        Ok(Pending::Rows(0)) => return Ok(Some(true)),
+        Err(error) if error.class().is_transient() => return Err(error),
+        owed => owed.ok(),
+    };
+    Ok(match (owed, database.pending(stream, source).await) {
+        // Before PostgreSQL 18, this is the result of a row that predates the publication.
+        (_, Err(error)) if error.sqlstate() == Some(UNDEFINED_OBJECT) => Some(false),
+        (Some(Pending::Rows(owed) | Pending::AtLeast(owed)), Ok(Pending::Rows(found))) => {
+            Some(found >= owed)
+        }
+        _ => None,
+    })
+}

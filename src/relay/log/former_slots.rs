@@ -1,0 +1,249 @@
+//! The slots that a connector has used under another `slot.name`.
+//!
+//! A new slot would begin after the events that wait in the old one. It is therefore copied from that
+//! one, together with its gaps and its known outboxes. The old slot is reported, and never dropped.
+
+use super::gaps::Stored;
+use super::slot_guard::recognise_destination;
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::{Cause, Lsn, SlotName, advice, format_size, sql};
+use crate::source::postgres::{
+    RecordedSlot, SlotFacts, SlotSession, SourceError, SourceOptions, StreamFacts,
+    ignore_deferrable_error, slot_mark,
+};
+
+/// A slot on record for a connector that resembles this one.
+struct FormerSlot {
+    record: RecordedSlot,
+    stored: Stored,
+    /// The slot or else its holding slot, if either exists.
+    existing: Option<(SlotName, SlotFacts)>,
+    /// Whether the same connector has read it, with the same publication and destination.
+    is_own: bool,
+}
+
+pub(crate) struct FormerSlots(Vec<FormerSlot>);
+
+impl FormerSlot {
+    fn facts(&self) -> Option<&SlotFacts> {
+        self.existing.as_ref().map(|(_, facts)| facts)
+    }
+
+    fn position(&self) -> Option<Lsn> {
+        self.facts()?.confirmed_flush_lsn
+    }
+
+    /// Returns the warning for a slot that nothing reads. `own` is the state of the configured one.
+    fn check_abandoned(&self, own: &Stored) -> Option<Finding> {
+        let (name, facts) = self.existing.as_ref().filter(|(_, facts)| !facts.active)?;
+        let retained = format_size(facts.retained_bytes().unwrap_or_default());
+        let fact = format!("Replication slot {name} has no reader, and retains {retained} of WAL.");
+        let drop_slot = format!("SELECT pg_drop_replication_slot('{name}');");
+
+        let finding = if own.gaps.continues.contains(&self.record.name.to_string()) {
+            let message = format!("{fact} This connector has continued from its position.");
+            Finding::warning(message, sql(drop_slot))
+        } else {
+            let RecordedSlot {
+                name,
+                owner,
+                publication,
+                ..
+            } = &self.record;
+            Finding::warning(
+                format!(
+                    "{fact} Connector {} has read it, and this one does not send the events that were waiting in it.",
+                    owner.name().unwrap_or_default()
+                ),
+                advice(format!(
+                    "to send them, run that connector with slot.name={name} and publication.name={publication} \
+                     until it has caught up; if the slot is then no longer needed: {drop_slot}"
+                )),
+            )
+        };
+        Some(finding.with_cause(Cause::SlotAbandoned))
+    }
+}
+
+impl FormerSlots {
+    /// Finds the other slots whose connector differs from this one in at most one of its name, its
+    /// tables and its destination.
+    pub(crate) async fn find(
+        database: &dyn SlotSession,
+        config: &PostgresSettings,
+    ) -> Result<Self, SourceError> {
+        Self::search(database, config, false).await
+    }
+
+    /// Like [`Self::find`], but asks the brokers whether another address leads to them too.
+    pub(crate) async fn find_for_start(
+        database: &dyn SlotSession,
+        config: &PostgresSettings,
+        stream: &StreamFacts,
+    ) -> Result<Self, SourceError> {
+        Self::search(database, config, stream.slot.is_none()).await
+    }
+
+    async fn search(
+        database: &dyn SlotSession,
+        config: &PostgresSettings,
+        asks_brokers: bool,
+    ) -> Result<Self, SourceError> {
+        let own = config.identity();
+        let mut slots = Vec::new();
+        for mut record in database.recorded_slots().await? {
+            let difference = own.compare(&record.owner);
+            if record.name == config.source.slot || difference.name && difference.tables {
+                continue;
+            }
+
+            let stored = Stored::parse(Some(&record.comment), &record.name);
+            if asks_brokers && !difference.rows {
+                recognise_destination(&mut record.owner, &stored, config).await;
+            }
+            let difference = own.compare(&record.owner);
+            if difference.destination && (difference.name || difference.tables) {
+                continue;
+            }
+
+            let existing = find_existing(database, &record.name).await?;
+            // A connector with another name that is still running has not been renamed.
+            let is_sibling = difference.name && existing.iter().any(|(_, facts)| facts.active);
+            slots.push(FormerSlot {
+                is_own: !difference.rows && !difference.destination && !is_sibling,
+                record,
+                stored,
+                existing,
+            });
+        }
+        Ok(Self(slots))
+    }
+
+    /// Returns the latest of the connector's own slots, if the configured one has yet to be created.
+    fn predecessor(&self, stream: &StreamFacts, source: &SourceOptions) -> Option<&FormerSlot> {
+        let is_new = Stored::from_facts(stream, &source.slot) == Stored::default();
+        // If only the note of a first start is left, its loss must open a gap.
+        let has_state = |slot: &&FormerSlot| {
+            slot.position().is_some() || is_new && slot.stored.gaps.first_start.is_some()
+        };
+        let candidates = self
+            .0
+            .iter()
+            .filter(|slot| slot.is_own && stream.slot.is_none());
+        candidates.filter(has_state).max_by_key(|slot| {
+            let renames = slot.stored.gaps.continues.len();
+            (slot.position().is_some(), renames, slot.position())
+        })
+    }
+
+    /// Returns whether `run` has to create the configured slot from a former one.
+    pub(crate) fn has_predecessor(&self, stream: &StreamFacts, source: &SourceOptions) -> bool {
+        self.predecessor(stream, source).is_some()
+    }
+
+    /// Says what will become of the predecessor, and reports the other slots that nothing reads.
+    pub(crate) fn findings(&self, stream: &StreamFacts, source: &SourceOptions) -> Vec<Finding> {
+        let own = Stored::from_facts(stream, &source.slot);
+        let predecessor = self.predecessor(stream, source);
+        let check = |slot: &FormerSlot| match predecessor {
+            Some(former) if former.record.name == slot.record.name => describe(former, source),
+            _ => slot.check_abandoned(&own),
+        };
+        self.0.iter().filter_map(check).collect()
+    }
+
+    /// Creates the configured slot, or its holding slot, from the predecessor. The session must have
+    /// claimed it. Returns whether anything has changed.
+    pub(super) async fn continue_from_predecessor(
+        &self,
+        database: &dyn SlotSession,
+        stream: &StreamFacts,
+        source: &SourceOptions,
+    ) -> Result<bool, SourceError> {
+        let holding_slot = source.slot.holding();
+        let former = self.predecessor(stream, source);
+        let Some(former) = former.filter(|former| !former.facts().is_some_and(SlotFacts::is_lost))
+        else {
+            return Ok(false);
+        };
+        if database.slot_facts(&holding_slot).await?.is_some() {
+            return Ok(false);
+        }
+
+        // The state comes first, because nothing leads back to it once the slot exists.
+        let mut state = former.stored.clone();
+        state.gaps.continues.push(former.record.name.to_string());
+        if former.facts().is_some_and(|facts| facts.active) {
+            state.forget_position();
+        }
+        match Stored::update(database, source, |stored| stored.inherit(&state)).await {
+            Err(error) if error.class().is_transient() => return Err(error),
+            result => ignore_deferrable_error(result.map(drop))?,
+        }
+
+        match &former.existing {
+            None => {}
+            Some((name, _)) if *name == former.record.name => copy(database, name, source).await?,
+            Some((name, _)) => database.copy_slot(name, &holding_slot).await?,
+        }
+        Ok(true)
+    }
+}
+
+async fn find_existing(
+    database: &dyn SlotSession,
+    slot: &SlotName,
+) -> Result<Option<(SlotName, SlotFacts)>, SourceError> {
+    for name in [slot.clone(), slot.holding()] {
+        let facts = database.slot_facts(&name).await?;
+        // A database that was built from a dump has the comment of another one.
+        if let Some(facts) = facts.filter(|facts| facts.database.as_ref() == Some(&facts.here)) {
+            return Ok(Some((name, facts)));
+        }
+    }
+    Ok(None)
+}
+
+fn describe(predecessor: &FormerSlot, source: &SourceOptions) -> Option<Finding> {
+    let (old, new) = (&predecessor.record.name, &source.slot);
+    let (_, facts) = predecessor.existing.as_ref()?;
+    if !facts.is_lost() {
+        return Some(Finding::ok(format!(
+            "This connector has used replication slot {old}; `run` will create {new} at its position."
+        )));
+    }
+
+    let finding = Finding::error(
+        format!(
+            "This connector has used replication slot {old}, which is lost. Slot {new} would leave out its events \
+             without a trace."
+        ),
+        advice(format!(
+            "set slot.name={old} again, and follow what `outboxd check FILE` then prints"
+        )),
+    );
+    Some(finding.with_cause(Cause::PositionLost))
+}
+
+/// Creates the configured slot, and marks it as used without clearing the position that it has inherited.
+async fn copy(
+    database: &dyn SlotSession,
+    former: &SlotName,
+    source: &SourceOptions,
+) -> Result<(), SourceError> {
+    let slot = &source.slot;
+    database.copy_slot(former, slot).await?;
+    tracing::info!("Created replication slot {slot} at the position of {former}, which is kept.");
+
+    if source.failover
+        && let Err(error) = database.enable_failover(source).await
+    {
+        tracing::warn!("Could not enable failover for replication slot {slot}: {error}.");
+    }
+
+    let comment = database.read_comment(source).await?.unwrap_or_default();
+    let marked = format!("{comment}; {}", slot_mark(slot));
+    let result = database.replace_comment(source, Some(&comment), &marked);
+    ignore_deferrable_error(result.await.map(drop))
+}

@@ -1,0 +1,244 @@
+//! Scenarios in which an operator changes the connector on purpose. The application deletes its rows at
+//! once, so only the log has the events.
+
+use super::deployment::{Deployment, OUTBOX, Rows, find_between};
+use super::relay::{Relay, Verdict};
+use super::source::{Loss, Source};
+use crate::support::missing_events::run_as_printed;
+
+/// Returns a stopped deployment with waiting events.
+async fn stopped_with_backlog(source: Box<dyn Source>) -> Deployment {
+    let mut deployment = Deployment::delivering(source).await;
+    deployment.stop().await;
+    deployment.write(OUTBOX, 3, Rows::Deleted).await;
+    deployment
+}
+
+async fn deliver_one_more(deployment: &mut Deployment) {
+    deployment.write(OUTBOX, 1, Rows::Deleted).await;
+    deployment.assert_delivered().await;
+}
+
+async fn wait_for_problem(deployment: &Deployment, cause: &str) -> String {
+    let find = |verdict: &Verdict| {
+        let mut problems = verdict.problems.iter();
+        Some(
+            problems
+                .find(|problem| problem.cause == cause)?
+                .detail
+                .clone(),
+        )
+    };
+    deployment.relay.wait_until(cause, find).await
+}
+
+async fn wait_until_resolved(deployment: &Deployment, cause: &str) {
+    let is_resolved = |verdict: &Verdict| (!verdict.has_cause(&[cause])).then_some(());
+    deployment
+        .relay
+        .wait_until("the problem has ended", is_resolved)
+        .await;
+}
+
+pub async fn slot_is_renamed(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    deployment.set("slot.name", &format!("{}_new", deployment.source.name()));
+    // This would otherwise create the slot, after the waiting events.
+    deployment.set("snapshot.mode", "no_data");
+    let setup = deployment.relay.setup.run_command("setup", &["--apply"]);
+    assert!(!setup.stdout.contains("pg_create_logical"), "{setup}");
+    deployment.start().await;
+    deliver_one_more(&mut deployment).await;
+
+    let message = wait_for_problem(&deployment, "slot_abandoned").await;
+    let call = find_between(&message, "SELECT ", ")").expect(&message);
+    deployment.source.execute(&format!("SELECT {call})")).await;
+    wait_until_resolved(&deployment, "slot_abandoned").await;
+    deliver_one_more(&mut deployment).await;
+}
+
+pub async fn publication_is_renamed(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    let old = deployment.source.name().to_owned();
+    let new = format!("{old}_new");
+    deployment.set("publication.name", &new);
+    let advice = format!("run with publication.name={old}");
+
+    let check = deployment.relay.setup.run_command("check", &[]);
+    check.assert_exit(3, &[&advice]);
+    deployment.source.execute(&check.suggested_sql()).await;
+    let sql = format!("ALTER PUBLICATION {new} OWNER TO {old}");
+    deployment.source.execute(&sql).await;
+
+    let (code, log) = deployment.relay.setup.run_until_exit();
+    assert!(code == 3 && log.contains(&advice), "{log}");
+
+    deployment.set("publication.name", &old);
+    deployment.start().await;
+    deliver_one_more(&mut deployment).await;
+    deployment.stop().await;
+
+    deployment.write(OUTBOX, 2, Rows::Deleted).await;
+    deployment.set("publication.name", &new);
+    deployment.start().await;
+    deliver_one_more(&mut deployment).await;
+}
+
+pub async fn connector_is_renamed(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    deployment.set("name", "renamed");
+    deployment.set("topic.prefix", &format!("{}_new", deployment.source.name()));
+    deployment.set("snapshot.mode", "no_data");
+    deployment.start().await;
+    deliver_one_more(&mut deployment).await;
+}
+
+/// Under Debezium, a new name is the usual remedy for a position that the log has lost.
+pub async fn connector_is_renamed_after_a_purge(source: Box<dyn Source>) {
+    let mut deployment = Deployment::delivering(source).await;
+    deployment.allow_duplicates();
+    deployment.stop().await;
+    deployment
+        .write_and_lose(OUTBOX, 2, Rows::Deleted, Loss::Purged)
+        .await;
+
+    // The second name inherits the gap.
+    for name in ["renamed", "renamed-again"] {
+        deployment.set("name", name);
+        deployment.start().await;
+        deployment.write(OUTBOX, 1, Rows::Kept).await;
+        deployment.assert_gap_is_open().await;
+        deployment.stop().await;
+    }
+}
+
+pub async fn offsets_topic_is_renamed(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    let topic = format!("{}-other", deployment.source.name());
+    deployment.set("offset.storage.topic", &topic);
+    deployment.set("snapshot.mode", "no_data");
+    deployment.start().await;
+    deliver_one_more(&mut deployment).await;
+}
+
+pub async fn position_table_is_renamed(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    let setup = &mut deployment.relay.setup;
+    deployment.source.replace_position_table(setup).await;
+    deployment.set("snapshot.mode", "no_data");
+    deployment.start().await;
+    deliver_one_more(&mut deployment).await;
+}
+
+pub async fn connector_is_renamed_and_readdressed(source: Box<dyn Source>) {
+    let mut deployment = Deployment::delivering(source).await;
+    deployment.source.wait_until_cluster_is_recorded().await;
+    deployment.stop().await;
+    deployment.write(OUTBOX, 3, Rows::Deleted).await;
+
+    deployment.set("name", "renamed");
+    let address = deployment.kafka.replace("127.0.0.1", "localhost");
+    assert_ne!(address, deployment.kafka);
+    deployment.relay.setup.set_kafka_address(&address);
+    deployment.start().await;
+    deliver_one_more(&mut deployment).await;
+}
+
+/// Starts a second process with a copy of the file and these options, and waits until it stands by.
+async fn start_standby(deployment: &Deployment, options: &[(&str, &str)]) -> Relay {
+    let mut setup = deployment.source.connector();
+    setup.connector = deployment.relay.setup.connector.clone();
+    setup.set_kafka_address(&deployment.kafka);
+    for (key, value) in options {
+        setup.set(key, value);
+    }
+
+    let mut standby = Relay::new(setup);
+    standby.spawn();
+    let stands_by = |verdict: &Verdict| verdict.has_cause(&["standby"]).then_some(());
+    standby.wait_until("it stands by", stands_by).await;
+    standby
+}
+
+pub async fn file_is_copied(source: Box<dyn Source>) {
+    let mut deployment = Deployment::delivering(source).await;
+    let differs = |verdict: &Verdict| Some(verdict.has_cause(&["replicas_differ"]));
+
+    let route = [("transforms.outbox.route.topic.replacement", "elsewhere")];
+    let mut copy = start_standby(&deployment, &route).await;
+    assert!(copy.wait_until("there is a verdict", differs).await);
+    copy.stop().await;
+
+    let replica = start_standby(&deployment, &[]).await;
+    assert!(!replica.wait_until("there is a verdict", differs).await);
+    deployment.write(OUTBOX, 3, Rows::Deleted).await;
+    std::mem::replace(&mut deployment.relay, replica)
+        .stop()
+        .await;
+    deliver_one_more(&mut deployment).await;
+}
+
+pub async fn another_connector_takes_over(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    deployment.set("name", "successor");
+    deployment.list(&[OUTBOX, "later_outbox"]);
+    deployment.relay.spawn();
+
+    let message = wait_for_problem(&deployment, "source_in_use").await;
+    let arguments = find_between(&message, "`outboxd setup ", "`").expect(&message);
+    deployment.list(&[OUTBOX]);
+    run_as_printed(&format!("setup {arguments}")).assert_exit(0, &[]);
+    deliver_one_more(&mut deployment).await;
+}
+
+pub async fn ddl_is_banned(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    let ban = "CREATE FUNCTION ban() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no DDL'; END$$;
+               CREATE EVENT TRIGGER ban ON ddl_command_start EXECUTE FUNCTION ban()";
+    deployment.source.execute(ban).await;
+
+    // The second process finds a slot that has been read beyond its record.
+    for _ in 0..2 {
+        deployment.start().await;
+        deployment.write(OUTBOX, 1, Rows::Deleted).await;
+        deployment.wait_for_last_event().await;
+        wait_for_problem(&deployment, "state_not_stored").await;
+        let is_quiet = |verdict: &Verdict| Some(verdict.is_quiet());
+        assert!(
+            deployment
+                .relay
+                .wait_until("there is a verdict", is_quiet)
+                .await
+        );
+        deployment.stop().await;
+    }
+
+    deployment.start().await;
+    deployment.source.execute("DROP EVENT TRIGGER ban").await;
+    wait_until_resolved(&deployment, "state_not_stored").await;
+    deployment.assert_delivered_without_page().await;
+}
+
+pub async fn role_is_rotated(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    let old = deployment.source.name().to_owned();
+    let sql = format!(
+        "CREATE ROLE {old}_2 LOGIN REPLICATION PASSWORD 'rotated'; GRANT SELECT ON {OUTBOX} TO {old}_2"
+    );
+    deployment.source.execute(&sql).await;
+    deployment.set("database.user", &format!("{old}_2"));
+    deployment.set("database.password", "rotated");
+
+    deployment.start().await;
+    deployment.wait_for_last_event().await;
+    wait_for_problem(&deployment, "state_not_stored").await;
+    deployment.stop().await;
+
+    deployment
+        .source
+        .execute(&format!("GRANT {old} TO {old}_2"))
+        .await;
+    deployment.start().await;
+    deployment.write(OUTBOX, 1, Rows::Deleted).await;
+    deployment.assert_delivered_without_page().await;
+}
