@@ -90,7 +90,8 @@ impl RecordStore for BrokerAccess {
     }
 
     async fn partition_counts(&self, _: Duration) -> Result<BTreeMap<String, usize>, BrokerError> {
-        unimplemented!("the simulation runs no audit")
+        // Only the search for other offsets topics asks, and there are none.
+        Ok(BTreeMap::new())
     }
 }
 
