@@ -47,6 +47,8 @@ pub(super) struct Record {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Promises {
     pub(super) has_key_order: bool,
+    /// Whether one queue receives all topics, so that a key's order spans them.
+    pub(super) has_one_queue: bool,
     pub(super) has_dead_letters: bool,
     /// Whether later events may pass one that was refused.
     pub(super) passes_refused: bool,
@@ -132,6 +134,8 @@ pub(super) struct Oracle {
     events: Vec<Event>,
     /// The tables that the connector's file does not list. Their events are owed once it does.
     unlisted_tables: BTreeSet<usize>,
+    /// See [`Self::on_unreceived`].
+    passable_topics: BTreeSet<String>,
 }
 
 impl Oracle {
@@ -140,6 +144,7 @@ impl Oracle {
             promises,
             events: Vec::new(),
             unlisted_tables: BTreeSet::new(),
+            passable_topics: BTreeSet::new(),
         }
     }
 
@@ -246,8 +251,10 @@ impl Oracle {
         let is_ahead = |other: &&Event| {
             let is_awaited = other.is_committed && !other.is_excused && !other.may_be_passed;
             // An event without a destination holds back its key in every topic.
-            let shares_topic =
-                [event.row.route.as_str(), INVALID_ROUTE].contains(&other.row.route.as_str());
+            let shares_queue =
+                self.promises.has_one_queue && !self.passable_topics.contains(&other.row.route);
+            let shares_topic = shares_queue
+                || [event.row.route.as_str(), INVALID_ROUTE].contains(&other.row.route.as_str());
             is_awaited && other.deliveries == 0 && other.row.key == event.row.key && shares_topic
         };
         let is_ordered = self.promises.has_key_order && !record.is_dead_letter;
@@ -258,6 +265,12 @@ impl Oracle {
             }),
             _ => Ok(number),
         }
+    }
+
+    /// Records that an event has no exchange or no queue. Events for other exchanges may now pass
+    /// those for this one.
+    pub(super) fn on_unreceived(&mut self, record: &Record) {
+        self.passable_topics.insert(record.topic.clone());
     }
 
     pub(super) fn on_refused(&mut self, record: &Record) {
@@ -372,6 +385,7 @@ mod tests {
 
     const PROMISES: Promises = Promises {
         has_key_order: true,
+        has_one_queue: false,
         has_dead_letters: true,
         passes_refused: false,
         has_no_duplicates: true,

@@ -129,6 +129,7 @@ fn promises(options: Options, faults: &BTreeSet<Fault>) -> Promises {
     let has_all_faults = |group: &Vec<Fault>| faults.iter().all(|fault| group.contains(fault));
     Promises {
         has_key_order: options.source != Source::Table(Instances::Any),
+        has_one_queue: options.sink == Sink::Queued && options.has_exchanges,
         has_dead_letters: options.has_dead_letters,
         passes_refused: options.is_polled() && options.on_refusal == OnRefusal::Skip,
         has_no_duplicates: is_exactly_once || harmless_faults(options).iter().any(has_all_faults),

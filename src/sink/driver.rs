@@ -88,6 +88,12 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
         None
     }
 
+    /// Returns the message that a record becomes, or why it cannot become one. Returns `None` if the
+    /// broker stores records as they are.
+    fn preview(&self, _: &OutgoingRecord<'_>) -> Option<Result<super::MessagePreview, String>> {
+        None
+    }
+
     /// Returns access to delivered records, or a clause that says why they cannot be read back.
     fn records(&self) -> Result<&dyn RecordStore, &'static str> {
         Err("it does not store records")

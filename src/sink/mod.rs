@@ -15,6 +15,7 @@ mod headers;
 pub(crate) mod kafka;
 pub(crate) mod null;
 mod offset_topic;
+mod preview;
 mod probe;
 mod producer;
 pub(crate) mod queued;
@@ -39,6 +40,7 @@ pub use kafka::{
     validate_setting,
 };
 pub(crate) use offset_topic::OffsetTopic;
+pub(crate) use preview::MessagePreview;
 pub(crate) use probe::{Silence, SinkProbe};
 pub(crate) use producer::SinkProducer;
 pub use records::{ConsumedRecord, TimeWindow};

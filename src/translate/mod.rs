@@ -340,7 +340,7 @@ impl EventTranslator {
             }
             headers = transformed_headers(transformed, &headers, &self.literals);
         }
-        if let Some(header) = self.state.selected_headers.displaced(arena) {
+        for header in self.state.selected_headers.displaced(arena) {
             headers.insert(0, header);
         }
         if !self.null_headers {

@@ -10,7 +10,7 @@ use super::record::Headers;
 use crate::convert::avro::{ColumnEncoder, Input};
 use crate::convert::{ConvertError, Converter, Encoder, Piece, Schema};
 use crate::model::{Header, Value};
-use crate::router::{MessageOptions, Selector};
+use crate::router::Selector;
 
 /// The prefixes of the headers that outboxd and Debezium add, and that `audit` and the sinks trust.
 const RESERVED_PREFIXES: [&str; 2] = ["__outboxd.", "__debezium."];
@@ -107,7 +107,7 @@ pub(crate) struct SelectedHeaders {
     names: String,
     headers: Vec<(Range<usize>, Piece<'static>)>,
     /// See [`Self::displaced`].
-    displaced: Option<(Range<usize>, Piece<'static>)>,
+    displaced: Vec<(Range<usize>, Piece<'static>)>,
 }
 
 impl SelectedHeaders {
@@ -116,7 +116,7 @@ impl SelectedHeaders {
             is_same_header,
             names: String::new(),
             headers: Vec::new(),
-            displaced: None,
+            displaced: Vec::new(),
         }
     }
 
@@ -126,7 +126,7 @@ impl SelectedHeaders {
         }
         self.names.clear();
         self.headers.clear();
-        self.displaced = None;
+        self.displaced.clear();
     }
 
     /// Adds a header, unless its value is NULL. Bytes that are not text bypass the converter.
@@ -162,21 +162,22 @@ impl SelectedHeaders {
         converter: &Converter,
         arena: &mut Vec<u8>,
     ) -> Result<(), TranslationFailure> {
-        const CORRELATION: &str = MessageOptions::CORRELATION_HEADER;
         let named = self.headers.len();
         for (name, text) in selector.headers(json)? {
+            let taken = || {
+                own.iter()
+                    .map(|(name, _)| *name)
+                    .chain(self.names().take(named))
+            };
             let is_reserved = RESERVED_PREFIXES.iter().any(|it| name.starts_with(it));
-            let is_taken = (own.iter().map(|(it, _)| *it))
-                .chain(self.names().take(named))
-                .any(|it| (self.is_same_header)(it, &name));
-            if !is_reserved && !is_taken {
-                self.add(&name, Some(text.as_bytes()), converter, arena)?;
-            } else if name != CORRELATION
-                && (self.is_same_header)(CORRELATION, &name)
-                && own.iter().any(|(it, _)| *it == CORRELATION)
-            {
-                self.add(&name, Some(text.as_bytes()), converter, arena)?;
-                self.displaced = self.headers.pop();
+            if is_reserved || taken().any(|other| other == name) {
+                continue;
+            }
+
+            let is_displaced = taken().any(|other| (self.is_same_header)(other, &name));
+            self.add(&name, Some(text.as_bytes()), converter, arena)?;
+            if is_displaced {
+                self.displaced.extend(self.headers.pop());
             }
         }
         Ok(())
@@ -197,11 +198,10 @@ impl SelectedHeaders {
         })
     }
 
-    /// Returns the member whose place as the correlation id is taken by one of the event's own
-    /// headers, such as a document's partition key. If it precedes that header, the sink sends it as
-    /// an ordinary one.
-    pub(super) fn displaced<'a>(&'a self, arena: &'a [u8]) -> Option<Header<'a>> {
-        self.displaced.as_ref().map(|(name, value)| Header {
+    /// Returns the members that would set the same property as one of the event's own headers. If they
+    /// precede that header, the sink sends them as ordinary ones.
+    pub(super) fn displaced<'a>(&'a self, arena: &'a [u8]) -> impl Iterator<Item = Header<'a>> {
+        self.displaced.iter().map(move |(name, value)| Header {
             name: self.name(name),
             value: value.bytes(arena),
         })

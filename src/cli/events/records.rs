@@ -13,7 +13,7 @@ use crate::cli::block_on;
 use crate::config::Settings;
 use crate::model::{Header, OutgoingRecord, ROUTING_KEY_HEADER, quantity};
 use crate::relay::{PeekedRecord, RecordDecoder, readable_text};
-use crate::sink::{DestinationLimit, SinkDriver};
+use crate::sink::{DestinationLimit, MessagePreview, SinkDriver};
 use crate::spelling::spell;
 
 /// Timeout for fetching partition counts from the brokers.
@@ -94,19 +94,8 @@ impl RecordFormatter {
         let mut limits = self.size_limits.borrow_mut();
         let limit = limits.entry(topic.clone());
         let limit = limit.or_insert_with(|| self.partition_counts.get(topic).and_then(|_| fetch()));
-        let headers = record.headers.iter().map(|(name, value)| Header {
-            name,
-            value: value.as_deref(),
-        });
-        let record = OutgoingRecord {
-            topic,
-            partition: record.partition,
-            timestamp: record.timestamp,
-            key: record.key.as_deref(),
-            value: record.value.as_deref(),
-            headers: &Vec::from_iter(headers),
-        };
-        let problem = sink.explain_size(&record, DestinationLimit::Untested(*limit));
+        let limit = DestinationLimit::Untested(*limit);
+        let problem = with_outgoing(record, |record| sink.explain_size(record, limit));
         problem.map(spell)
     }
 
@@ -122,7 +111,10 @@ impl RecordFormatter {
             Some(bytes) => abbreviate(bytes),
         };
         let [key, value] = self.decode(record);
-        let headers = shown_headers(record);
+        let (message, rejection) = preview_message(&*self.sink, record);
+        let properties = format_properties(&message);
+        let properties = properties.map_or(String::new(), |list| format!("   props   {list}\n"));
+        let headers = message.headers.iter();
         let headers = headers.map(|(name, value)| format!("{}={}", escape_line(name), text(value)));
         let address = match (routing_key(record), self.partition(record)) {
             (Some(key), _) => {
@@ -132,10 +124,10 @@ impl RecordFormatter {
             (None, Some(partition)) => format!("{}, partition {partition}", record.topic),
             (None, None) => format!("{}, partition any", record.topic),
         };
-        let problem = self.size_problem(record);
+        let problem = rejection.or_else(|| self.size_problem(record));
         let problem = problem.map_or(String::new(), |it| format!("   cannot be sent: {it}\n"));
         format!(
-            "{number}. {address}{suffix}\n   key     {}\n   headers {}\n   value   {}\n   time    {}\n{problem}",
+            "{number}. {address}{suffix}\n   key     {}\n{properties}   headers {}\n   value   {}\n   time    {}\n{problem}",
             text(&key),
             headers.collect::<Vec<_>>().join(", "),
             text(&value),
@@ -161,7 +153,10 @@ impl RecordFormatter {
             let exchange = Value::from(record.topic.as_str());
             [("exchange", exchange), ("routing_key", value(key))]
         });
-        let headers = shown_headers(record);
+        let (message, rejection) = preview_message(&*self.sink, record);
+        let properties = Value::from_iter(message.properties.iter().cloned());
+        let properties = (!message.properties.is_empty()).then_some(("properties", properties));
+        let headers = message.headers.iter();
         let headers = headers.map(|(name, bytes)| json!({ "name": name, "value": value(bytes) }));
         [
             ("topic", record.topic.as_str().into()),
@@ -173,6 +168,8 @@ impl RecordFormatter {
         ]
         .into_iter()
         .chain(address.into_iter().flatten())
+        .chain(properties)
+        .chain(rejection.map(|reason| ("rejected", reason.into())))
         .chain(self.size_problem(record).map(|it| ("too_large", it.into())))
         .map(|(name, value)| (name.to_owned(), value))
         .collect()
@@ -180,16 +177,54 @@ impl RecordFormatter {
 }
 
 /// Returns the routing key, if the sink has them.
-fn routing_key(record: &PeekedRecord) -> Option<&Option<Vec<u8>>> {
+pub(in crate::cli) fn routing_key(record: &PeekedRecord) -> Option<&Option<Vec<u8>>> {
     let mut headers = record.headers.iter();
     let (_, key) = headers.rfind(|(name, _)| name == ROUTING_KEY_HEADER)?;
     Some(key)
 }
 
-/// Returns the headers other than the one that carries the routing key.
-fn shown_headers(record: &PeekedRecord) -> impl Iterator<Item = &(String, Option<Vec<u8>>)> {
-    let headers = record.headers.iter();
-    headers.filter(|(name, _)| name != ROUTING_KEY_HEADER)
+fn with_outgoing<T>(record: &PeekedRecord, read: impl FnOnce(&OutgoingRecord<'_>) -> T) -> T {
+    let headers = record.headers.iter().map(|(name, value)| Header {
+        name,
+        value: value.as_deref(),
+    });
+    read(&OutgoingRecord {
+        topic: &record.topic,
+        partition: record.partition,
+        timestamp: record.timestamp,
+        key: record.key.as_deref(),
+        value: record.value.as_deref(),
+        headers: &Vec::from_iter(headers),
+    })
+}
+
+/// Returns the properties and headers that a consumer would receive. If the sink would reject the
+/// record, returns its own headers and the reason.
+pub(in crate::cli) fn preview_message(
+    sink: &dyn SinkDriver,
+    record: &PeekedRecord,
+) -> (MessagePreview, Option<String>) {
+    let rejection = match with_outgoing(record, |record| sink.preview(record)) {
+        Some(Ok(message)) => return (message, None),
+        Some(Err(reason)) => Some(reason),
+        None => None,
+    };
+
+    let mut message = MessagePreview::default();
+    let headers = record
+        .headers
+        .iter()
+        .filter(|(name, _)| name != ROUTING_KEY_HEADER);
+    message.headers.extend(headers.cloned());
+    (message, rejection)
+}
+
+/// Lists a message's properties on one line, if it has any.
+pub(in crate::cli) fn format_properties(message: &MessagePreview) -> Option<String> {
+    let properties = message.properties.iter();
+    let list =
+        Vec::from_iter(properties.map(|(name, value)| format!("{name}={}", escape_line(value))));
+    (!list.is_empty()).then(|| list.join(", "))
 }
 
 /// Returns the bytes as one line of text. If they are many, it has their start and their number.

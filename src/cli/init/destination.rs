@@ -136,7 +136,7 @@ mod tests {
             ("sb://shop.example/", "servicebus shop.example"),
             (
                 "AMQPS://app:S3cr3t@mq/shop",
-                "rabbitmq amqps://mq/shop app ${env:RABBITMQ_PASSWORD}",
+                "rabbitmq amqps://mq/shop app ${env:RABBITMQ_PASSWORD} wait",
             ),
             (STRING, &format!("servicebus {reference}")),
             (

@@ -379,10 +379,7 @@ mod tests {
         ] {
             for mode in [Mode::Poll, Mode::Log] {
                 let brokers = "amqps://app:S3cr3t@a,b/shop";
-                let mut draft = draft_for(brokers, url, (schema, "outbox"), mode);
-                draft
-                    .0
-                    .push(Setting::new("outboxd.rabbitmq.unroutable", "wait"));
+                let draft = draft_for(brokers, url, (schema, "outbox"), mode);
                 assert!(load(&draft).unwrap().sink.capabilities().has_routing_key);
                 let (text, _) = draft.render();
                 assert!(text.starts_with("# [guess] To which exchange"), "{text}");

@@ -2,12 +2,12 @@
 
 use std::ops::ControlFlow;
 
-use crate::cli::events::records::escape_line;
+use crate::cli::events::records::{escape_line, format_properties, preview_message, routing_key};
 use crate::config::PollConfig;
 use crate::infer::setting::Setting;
 use crate::infer::{DELIVERED_OPTION, DUE_OPTION, PENDING_OPTION};
-use crate::model::ROUTING_KEY_HEADER;
 use crate::relay::{self, PeekedRecord};
+use crate::sink::SinkDriver;
 use crate::source::DatabaseError;
 use crate::source::table::survey::{SEARCH_TIMEOUT, Surveyor, TableSurvey};
 
@@ -112,14 +112,14 @@ pub(super) async fn describe_first_message(config: PollConfig<'_>) -> String {
         ),
         Ok(None) => "No row is ready to be sent, and none has been delivered.\n".to_owned(),
         Ok(Some(Err(reason))) => format!("{title} cannot be sent: {reason}\n"),
-        Ok(Some(Ok(record))) => {
-            let has_routing_key = config.common.sink.capabilities().has_routing_key;
-            format!("{title}:\n{}", format_message(&record, has_routing_key))
-        }
+        Ok(Some(Ok(record))) => format!(
+            "{title}:\n{}",
+            format_message(&record, &*config.common.sink)
+        ),
     }
 }
 
-fn format_message(record: &PeekedRecord, has_routing_key: bool) -> String {
+fn format_message(record: &PeekedRecord, sink: &dyn SinkDriver) -> String {
     let text = |bytes: &Option<Vec<u8>>| {
         let Some(bytes) = bytes else {
             return "(null)".to_owned();
@@ -130,14 +130,14 @@ fn format_message(record: &PeekedRecord, has_routing_key: bool) -> String {
             None => escape_line(&text),
         }
     };
-    let (routing_keys, headers): (Vec<_>, Vec<_>) = (record.headers.iter())
-        .partition(|(name, _)| has_routing_key && name == ROUTING_KEY_HEADER);
-    let headers =
-        (headers.iter()).map(|(name, value)| format!("{}={}", escape_line(name), text(value)));
-    let mut parts = match has_routing_key {
+    let (message, rejection) = preview_message(sink, record);
+    let headers = message.headers.iter();
+    let headers = headers.map(|(name, value)| format!("{}={}", escape_line(name), text(value)));
+
+    let mut parts = match sink.capabilities().has_routing_key {
         false => vec![("topic", record.topic.clone())],
         true => {
-            let routing_key = routing_keys.last().and_then(|(_, value)| value.as_deref());
+            let routing_key = routing_key(record).and_then(Option::as_deref);
             let routing_key = String::from_utf8_lossy(routing_key.unwrap_or_default());
             let name =
                 |name: &str, empty: &str| escape_line(if name.is_empty() { empty } else { name });
@@ -147,11 +147,14 @@ fn format_message(record: &PeekedRecord, has_routing_key: bool) -> String {
             ]
         }
     };
+    parts.push(("key", text(&record.key)));
+    parts.extend(format_properties(&message).map(|list| ("properties", list)));
     parts.extend([
-        ("key", text(&record.key)),
         ("headers", Vec::from_iter(headers).join(", ")),
         ("value", text(&record.value)),
     ]);
+    parts.extend(rejection.map(|reason| ("rejected", reason)));
+
     let width = parts.iter().map(|(name, _)| name.len()).max();
     let width = width.unwrap_or_default() + 2;
     String::from_iter((parts.iter()).map(|(name, value)| format!("    {name:<width$}{value}\n")))

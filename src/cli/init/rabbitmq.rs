@@ -16,6 +16,8 @@ const TLS_PARAMETERS: [(&str, &str); 3] = [
     ("keyfile", "outboxd.rabbitmq.ssl.key.location"),
 ];
 
+const UNROUTABLE: &str = "An event that no queue receives waits for a binding, and outboxd is not ready meanwhile. If some events have no subscriber, or the exchange delays messages, use drop. dead-letter sends them to another exchange.";
+
 // No message quotes the URL, in which a misplaced password could be anywhere.
 const INVALID: &str = "--brokers requires a URL such as amqp://user:password@host:5672/vhost, or amqp://user:password@host1,host2 for a cluster; in the user and password, write / as %2F, ? as %3F and # as %23";
 const SERVICE_BUS: &str = "--brokers names Azure Service Bus, but amqp:// and amqps:// select RabbitMQ; use sb://NAMESPACE.servicebus.windows.net or a connection string";
@@ -89,6 +91,7 @@ impl RabbitMqConnection {
         let note =
             "The URL's parameters other than cacertfile, certfile and keyfile were left out.";
         settings.extend(self.has_other_parameters.then(|| Setting::note(note)));
+        settings.push(Setting::new("outboxd.rabbitmq.unroutable", "wait").explain(UNROUTABLE));
         settings
     }
 }
@@ -102,7 +105,9 @@ mod tests {
     /// Returns the options after the sink's type, followed by the password.
     fn split(url: &str) -> String {
         let url = RabbitMqConnection::parse(url, Some("default".to_owned())).unwrap();
-        let values = url.settings().into_iter().skip(1).filter_map(|it| it.value);
+        let mut settings = url.settings();
+        assert_eq!(settings.pop().unwrap().value.as_deref(), Some("wait"));
+        let values = settings.into_iter().skip(1).filter_map(|it| it.value);
         let password = url.password().map(|it| it.expose_secret().to_owned());
         let text = Vec::from_iter(values.chain(password)).join(" ");
         text.trim_end().replace("${env:RABBITMQ_PASSWORD}", "$")

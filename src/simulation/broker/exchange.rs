@@ -58,12 +58,16 @@ fn receive(
     match broker.admit(world, std::slice::from_ref(record)) {
         Err(Refusal::Transient) => Response::Nack,
         Err(refusal) => {
+            if refusal == Refusal::MissingTopic {
+                world.oracle().on_unreceived(record);
+            }
             is_closed.store(true, Ordering::Relaxed);
             Response::Closed(Some(refusal))
         }
         Ok(()) if is_before(broker.unbound_until.get(&record.key).copied()) => {
             world.on_effect("broker", Fault::MissingBinding);
             world.oracle().on_refused(record);
+            world.oracle().on_unreceived(record);
             Response::Returned
         }
         Ok(()) => {
@@ -86,6 +90,10 @@ impl Transport for Exchange {
         record: &OutgoingRecord<'_>,
     ) -> std::result::Result<HeldRecord, DeliveryFailure> {
         self.0.encode(record)
+    }
+
+    fn key_across_destinations(message: &HeldRecord) -> Option<&[u8]> {
+        (!message.record.is_dead_letter).then_some(&message.record.key)
     }
 
     fn timeout(&self) -> Duration {
@@ -125,7 +133,7 @@ impl Transport for Exchange {
         let is_missing = Some(Response::Closed(Some(Refusal::MissingTopic)));
         Err(match response {
             _ if channel.responses.contains(&is_missing) && response != Response::Ack => {
-                error(ErrorKind::Configuration, "does not exist; create it")
+                TransportError::missing(format!("exchange {exchange} does not exist; create it"))
             }
             Response::Nack => error(ErrorKind::Full, "has a full queue").for_one_message(),
             Response::Returned => error(ErrorKind::Unroutable, "has no queue").for_one_message(),

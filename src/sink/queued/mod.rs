@@ -7,10 +7,13 @@
 //! - `transport` is what a broker implements.
 //! - `pending` groups one destination's messages into batches, and `lanes` schedules them for a
 //!   broker that has none.
+//! - `held_routes` retries what such a broker has refused, and `key_order` orders a key across destinations.
 //! - `sender` sends them, with timeouts and backoff, and isolates a rejected message.
 //! - `health` and `probe` record and report errors.
 
 mod health;
+mod held_routes;
+mod key_order;
 mod lanes;
 mod pending;
 mod probe;
@@ -27,7 +30,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::mpsc::{Sender, channel};
+use tokio::sync::mpsc::channel;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 
@@ -37,6 +40,8 @@ use super::producer::drop_in_background;
 use super::{DeliveryFailure, Reports, SinkError, SinkProbe, SinkProducer};
 use crate::model::{OutgoingRecord, Sequence};
 use health::BrokerState;
+use held_routes::ProbeTurns;
+use key_order::{Destination, KeyOrder};
 use pending::PendingMessage;
 use probe::QueuedProbe;
 use sender::DestinationSender;
@@ -52,6 +57,8 @@ pub(crate) struct QueuedProducer<T: Transport> {
     reports: Arc<Reports>,
     health: Arc<BrokerState>,
     queues: HashMap<String, Queue<T::Message>>,
+    key_order: Arc<KeyOrder<T::Message>>,
+    probe_turns: ProbeTurns,
     capacity: Arc<Semaphore>,
     runtime: Handle,
     tasks: JoinSet<()>,
@@ -61,7 +68,7 @@ pub(crate) struct QueuedProducer<T: Transport> {
 
 /// A handle to the sender task of one destination.
 struct Queue<M> {
-    channel: Sender<PendingMessage<M>>,
+    destination: Arc<Destination<M>>,
     /// The maximum message size, or `usize::MAX` until it is known.
     max_message_bytes: Arc<AtomicUsize>,
 }
@@ -97,6 +104,8 @@ impl<T: Transport> QueuedProducer<T> {
             reports,
             health: Arc::default(),
             queues: HashMap::new(),
+            key_order: Arc::new(KeyOrder::new()),
+            probe_turns: ProbeTurns::default(),
             capacity: Arc::new(Semaphore::new(MAX_PENDING_MESSAGES)),
             runtime,
             tasks: JoinSet::new(),
@@ -112,12 +121,16 @@ impl<T: Transport> QueuedProducer<T> {
             transport: Arc::clone(&self.transport),
             health: Arc::clone(&self.health),
             reports: Arc::clone(&self.reports),
+            key_order: Arc::clone(&self.key_order),
             incoming,
             max_message_bytes: Arc::clone(&max_message_bytes),
         };
-        self.tasks.spawn_on(task.run(), &self.runtime);
+        self.tasks
+            .spawn_on(task.run(self.probe_turns.clone()), &self.runtime);
+
+        let name = destination.to_owned();
         Queue {
-            channel,
+            destination: Arc::new(Destination { name, channel }),
             max_message_bytes,
         }
     }
@@ -151,13 +164,22 @@ impl<T: Transport> SinkProducer for QueuedProducer<T> {
         if size > limit {
             return Err(T::size_rejection(record.topic, size, limit).into());
         }
+
+        let key = T::key_across_destinations(&message).map(Box::from);
         let pending = PendingMessage {
             sequence,
             message,
             _permit: Some(permit),
         };
+        if let Some(key) = key {
+            self.key_order
+                .push(key, Arc::clone(&queue.destination), pending);
+            return Ok(());
+        }
+
         // A sender task only exits after a permanent rejection, which is reported separately.
-        queue.channel.try_send(pending).map_err(|_| SinkError::Full)
+        let channel = &queue.destination.channel;
+        channel.try_send(pending).map_err(|_| SinkError::Full)
     }
 
     fn terminal_failure(&self) -> Option<DeliveryFailure> {

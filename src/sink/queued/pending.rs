@@ -4,6 +4,7 @@ use std::collections::{HashMap, VecDeque};
 
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::held_routes::ProbeTurns;
 use super::lanes::Lanes;
 use super::{Limits, Message};
 use crate::model::Sequence;
@@ -78,11 +79,11 @@ impl<M: Message> Batch<M> {
 impl<M: Message> PendingMessages<M> {
     const MAX_IN_FLIGHT_TRANSFERS: usize = 100;
 
-    pub(super) fn new() -> Self {
+    pub(super) fn new(turns: ProbeTurns) -> Self {
         Self {
             queue: VecDeque::new(),
             mode: BatchMode::Combined,
-            lanes: Lanes::new(),
+            lanes: Lanes::new(turns),
         }
     }
 
@@ -205,7 +206,7 @@ mod tests {
 
     /// Queues a message for each letter, which is its key. A capital is a large message.
     fn pending(keys: &str) -> PendingMessages<Letter> {
-        let mut pending = PendingMessages::new();
+        let mut pending = PendingMessages::new(ProbeTurns::default());
         for (number, key) in (0..).zip(keys.bytes()) {
             pending.push(PendingMessage {
                 sequence: Sequence(number),

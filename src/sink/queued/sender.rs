@@ -8,6 +8,8 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::health::BrokerState;
+use super::held_routes::ProbeTurns;
+use super::key_order::KeyOrder;
 use super::pending::{PendingMessage, PendingMessages, TransferGroup};
 use super::transport::Request;
 use super::{ErrorKind, Limits, MAX_BACKOFF, Message, Transport, TransportError};
@@ -23,6 +25,7 @@ pub(super) struct DestinationSender<T: Transport> {
     pub(super) transport: Arc<T>,
     pub(super) health: Arc<BrokerState>,
     pub(super) reports: Arc<Reports>,
+    pub(super) key_order: Arc<KeyOrder<T::Message>>,
     pub(super) incoming: Receiver<PendingMessage<T::Message>>,
     /// The maximum message size, once it is known.
     pub(super) max_message_bytes: Arc<AtomicUsize>,
@@ -38,12 +41,16 @@ struct Deadline {
 impl<T: Transport> DestinationSender<T> {
     /// Sends incoming messages until the channel closes or a message is permanently rejected.
     /// Messages after a rejected one must not be sent (rule R3).
-    pub(super) async fn run(mut self) {
-        let mut pending = PendingMessages::new();
+    pub(super) async fn run(mut self, turns: ProbeTurns) {
+        let mut pending = PendingMessages::new(turns);
         let mut link = None;
         let mut errors = 0;
         while self.wait_for_messages(&mut pending, &mut link).await && !self.reports.is_finished() {
-            let Err(error) = self.send(&mut pending, &mut link).await else {
+            let outcome = self.send(&mut pending, &mut link).await;
+            let is_missing = outcome.as_ref().is_err_and(|error| error.is_missing);
+            self.key_order.set_missing(&self.destination, is_missing);
+
+            let Err(error) = outcome else {
                 errors = 0;
                 self.health
                     .mark_responsive(&self.destination, pending.lanes.refusal());
@@ -63,8 +70,13 @@ impl<T: Transport> DestinationSender<T> {
         pending: &mut PendingMessages<T::Message>,
         slot: &mut Option<(T::Link, Limits)>,
     ) -> bool {
-        while !pending.has_ready() {
-            let received = match (pending.lanes.next_retry(), &mut *slot) {
+        loop {
+            pending.lanes.release_probe();
+            if pending.has_ready() {
+                break;
+            }
+
+            let received = match (pending.lanes.next_probe(), &mut *slot) {
                 (Some(retry_at), _) => tokio::select! {
                     biased;
                     received = self.incoming.recv() => received,
@@ -150,7 +162,7 @@ impl<T: Transport> DestinationSender<T> {
             };
             match outcome {
                 Ok(()) => {
-                    group.iter().for_each(|it| pending.lanes.finish(it));
+                    group.iter().for_each(|sent| self.finish(pending, sent));
                     self.report(group, &Ok(()));
                 }
                 Err(TransportError {
@@ -158,7 +170,7 @@ impl<T: Transport> DestinationSender<T> {
                     ..
                 }) => {
                     for omitted in group {
-                        pending.lanes.finish(&omitted);
+                        self.finish(pending, &omitted);
                         self.reports.put_unsent(omitted.sequence, reason);
                     }
                 }
@@ -166,13 +178,10 @@ impl<T: Transport> DestinationSender<T> {
                     group.into_iter().for_each(|it| pending.lanes.isolate(it));
                 }
                 Err(error) if has_lanes && error.is_for_one_message => {
-                    // A message that breaks its link would duplicate all that are sent with it.
-                    let is_alone = self.transport.is_broken(link);
+                    let breaks_link = self.transport.is_broken(link);
                     for refused in group {
-                        if error.kind == ErrorKind::Unroutable {
-                            self.reports.mark_unroutable(refused.sequence);
-                        }
-                        pending.lanes.park(refused, error.clone(), is_alone);
+                        self.on_refused(&refused, error.kind);
+                        pending.lanes.hold(refused, &error, breaks_link);
                     }
                 }
                 Err(error) if !error.kind.is_rejection() => {
@@ -201,6 +210,29 @@ impl<T: Transport> DestinationSender<T> {
             *slot = None;
         }
         first_error.map_or(Ok(()), Err)
+    }
+
+    /// Lets the messages follow that have waited for this one.
+    fn finish(
+        &self,
+        pending: &mut PendingMessages<T::Message>,
+        finished: &PendingMessage<T::Message>,
+    ) {
+        pending.lanes.finish(finished);
+        if let Some(key) = T::key_across_destinations(&finished.message) {
+            self.key_order.finish(key, &self.destination);
+        }
+    }
+
+    fn on_refused(&self, refused: &PendingMessage<T::Message>, refusal: ErrorKind) {
+        let is_unroutable = refusal == ErrorKind::Unroutable;
+        if is_unroutable {
+            self.reports.mark_unroutable(refused.sequence);
+        }
+        if let Some(key) = T::key_across_destinations(&refused.message) {
+            self.key_order
+                .on_refused(key, &self.destination, is_unroutable);
+        }
     }
 
     async fn start_transfer(

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::*;
-use crate::model::{Cause, Problem, UnsentReason};
+use crate::model::{Cause, Header, Problem, UnsentReason};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_MESSAGE_BYTES: usize = 100;
@@ -20,6 +20,7 @@ struct Event {
     number: u64,
     destination: String,
     key: Option<Vec<u8>>,
+    route: String,
     size: usize,
     is_invalid: bool,
 }
@@ -30,6 +31,7 @@ impl Event {
             number,
             destination: destination.to_string(),
             key: key.map(|key| vec![key]),
+            route: format!("{key:?}"),
             size: 10,
             is_invalid: false,
         }
@@ -39,7 +41,8 @@ impl Event {
         self.is_invalid || self.size > MAX_MESSAGE_BYTES
     }
 
-    /// Enqueues a record whose timestamp is the number, and whose partition marks it as invalid.
+    /// Enqueues a record whose timestamp is the number, whose header names the route, and whose
+    /// partition marks it as invalid.
     fn enqueue(&self, producer: &mut dyn SinkProducer) -> Result<(), SinkError> {
         let record = OutgoingRecord {
             topic: &self.destination,
@@ -47,7 +50,10 @@ impl Event {
             timestamp: Some(self.number as i64),
             key: self.key.as_deref(),
             value: Some(&vec![0; self.size]),
-            headers: &[],
+            headers: &[Header {
+                name: &self.route,
+                value: None,
+            }],
         };
         producer.enqueue(Sequence(self.number), &record)
     }
@@ -56,6 +62,10 @@ impl Event {
 impl Message for Event {
     fn ordering_key(&self) -> Option<&[u8]> {
         self.key.as_deref()
+    }
+
+    fn route(&self) -> &str {
+        &self.route
     }
 
     fn size(&self) -> usize {
@@ -92,6 +102,8 @@ struct Broker {
     missing_destination: Option<String>,
     /// A key whose messages get this error.
     refused_key: Option<(u8, ErrorKind)>,
+    /// Whether a full queue refuses every message, while another one stores it.
+    has_full_neighbour: bool,
     stored: Vec<Event>,
     /// The number of messages in each round.
     rounds: Vec<usize>,
@@ -110,6 +122,7 @@ impl Broker {
             catch_up: Duration::ZERO,
             missing_destination: None,
             refused_key: None,
+            has_full_neighbour: false,
             stored: Vec::new(),
             rounds: Vec::new(),
             faults: BTreeSet::new(),
@@ -127,7 +140,7 @@ impl Broker {
         let has_mixed_keys = batch.iter().any(|event| event.key != batch[0].key);
         let refusal = self
             .refused_key
-            .filter(|it| batch[0].key == Some(vec![it.0]));
+            .filter(|it| batch[0].key == Some(vec![it.0]) && batch[0].destination == "0");
         if let Some((_, kind)) = refusal {
             return Some(Err(kind));
         } else if self.draws(Fault::LostBeforeStoring) {
@@ -143,6 +156,9 @@ impl Broker {
             return Some(Err(ErrorKind::InvalidMessage));
         }
         self.stored.extend(batch.iter().copied().cloned());
+        if self.has_full_neighbour {
+            return Some(Err(ErrorKind::Full));
+        }
         if self.max_batch_messages == 1 && self.draws(Fault::Ambiguous) {
             return Some(Err(ErrorKind::Ambiguous));
         }
@@ -212,9 +228,14 @@ impl Transport for Scripted {
             number: record.timestamp.unwrap() as u64,
             destination: record.topic.to_owned(),
             key: record.key.map(<[u8]>::to_vec),
+            route: record.headers[0].name.to_owned(),
             size: record.value.unwrap().len(),
             is_invalid: record.partition.is_some(),
         })
+    }
+
+    fn key_across_destinations(event: &Event) -> Option<&[u8]> {
+        event.key.as_deref()
     }
 
     fn timeout(&self) -> Duration {
@@ -225,7 +246,7 @@ impl Transport for Scripted {
         self.delay().await;
         let mut broker = self.0.lock();
         if broker.missing_destination.as_deref() == Some(destination) {
-            return Err(error(ErrorKind::Configuration));
+            return Err(TransportError::missing("it does not exist"));
         } else if broker.draws(Fault::AttachFails) {
             return Err(error(ErrorKind::Unreachable));
         }
@@ -344,7 +365,7 @@ async fn deliver(transport: &Scripted, events: &[Event], rng: &mut Rng) {
 }
 
 fn is_same_key(first: &Event, second: &Event) -> bool {
-    first.key.is_some() && (&first.key, &first.destination) == (&second.key, &second.destination)
+    first.key.is_some() && first.key == second.key
 }
 
 /// Runs one seed, and returns what the broker stored and the faults that occurred.
@@ -364,6 +385,7 @@ async fn run(seed: u64) -> (Vec<u64>, BTreeSet<Fault>) {
     let events = (0..EVENTS).map(|number| Event {
         size: rng.usize(1..=MAX_MESSAGE_BYTES + 1),
         is_invalid: rng.u8(0..60) == 0,
+        route: rng.u8(0..3).to_string(),
         ..Event::new(number, rng.u8(0..2), rng.u8(0..=keys).checked_sub(1))
     });
     let events: Vec<Event> = events.collect();
@@ -482,6 +504,69 @@ async fn refused_message_holds_back_only_its_key() {
         assert_eq!(transport.stored_numbers(), [2, 3, 4, 5, 0, 1]);
         assert_eq!(probe.diagnose_delay("0", now, TIMEOUT).await, None);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_an_unroutable_message_is_passed_on_other_destinations() {
+    for (kind, passing) in [
+        (ErrorKind::Unroutable, vec![1]),
+        (ErrorKind::Full, Vec::new()),
+    ] {
+        let (transport, mut producer, _reports) = refuse_first_key(kind, &[0]);
+        Event::new(1, 1, Some(0)).enqueue(&mut *producer).unwrap();
+        sleep(TIMEOUT).await;
+        assert_eq!(transport.stored_numbers(), passing);
+
+        transport.0.lock().refused_key = None;
+        sleep(TIMEOUT).await;
+        assert_eq!(transport.stored_numbers().len(), 2);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_during_a_refusal_do_not_grow_with_the_backlog() {
+    const BACKLOG: u64 = 2000;
+    for (routes, max_copies) in [(1, 30), (BACKLOG, 300)] {
+        let transport = Scripted::new(Broker {
+            has_full_neighbour: true,
+            ..Broker::reliable()
+        });
+        let (mut producer, reports) = transport.open();
+        for number in 0..BACKLOG {
+            let event = Event {
+                route: (number % routes).to_string(),
+                ..Event::new(number, (number % routes % 4) as u8, None)
+            };
+            event.enqueue(&mut *producer).unwrap();
+        }
+
+        sleep(Duration::from_secs(60)).await;
+        let stored = transport.stored_numbers();
+        let copies = stored.len() - BTreeSet::from_iter(&stored).len();
+        assert!(
+            (1..=max_copies).contains(&copies),
+            "{copies} copies on {routes} routes"
+        );
+
+        transport.0.lock().has_full_neighbour = false;
+        sleep(Duration::from_secs(60)).await;
+        assert_eq!(take_reports(&reports).len() as u64, BACKLOG);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_with_a_working_queue_pass_on_a_held_route() {
+    let (transport, mut producer, _reports) = refuse_first_key(ErrorKind::Full, &[0]);
+    sleep(TIMEOUT).await;
+    for number in 1..=100 {
+        let event = Event {
+            route: Event::new(0, 0, Some(0)).route,
+            ..Event::new(number, 0, None)
+        };
+        event.enqueue(&mut *producer).unwrap();
+    }
+    sleep(TIMEOUT).await;
+    assert_eq!(transport.stored_numbers(), Vec::from_iter(1..=100));
 }
 
 #[tokio::test(start_paused = true)]

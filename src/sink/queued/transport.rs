@@ -29,6 +29,12 @@ pub(crate) trait Transport: Send + Sync + 'static {
     /// Returns a [rejection](Self::rejection) if no destination would accept the record.
     fn encode(&self, record: &OutgoingRecord<'_>) -> Result<Self::Message, DeliveryFailure>;
 
+    /// Returns the key within which order is kept across destinations, if a consumer can receive from
+    /// several in one queue.
+    fn key_across_destinations(_message: &Self::Message) -> Option<&[u8]> {
+        None
+    }
+
     /// Returns the time within which the batches that are in flight together must be confirmed.
     fn timeout(&self) -> Duration;
 
@@ -105,6 +111,11 @@ pub(crate) trait Message: Send + Sync + 'static {
     /// Returns the key within which order is kept. Messages without one may overtake each other.
     fn ordering_key(&self) -> Option<&[u8]>;
 
+    /// Returns what selects the queues behind the destination.
+    fn route(&self) -> &str {
+        ""
+    }
+
     /// Returns the size in bytes to which the [`Limits`] apply.
     fn size(&self) -> usize;
 }
@@ -129,6 +140,8 @@ pub(crate) struct TransportError {
     pub(crate) message: String,
     /// Whether the destination may still accept other messages.
     pub(super) is_for_one_message: bool,
+    /// Whether the destination does not exist.
+    pub(super) is_missing: bool,
 }
 
 /// The category of an error, which determines how it is handled. An unknown error must not be one
@@ -188,10 +201,19 @@ impl TransportError {
             cause,
             message,
             is_for_one_message: false,
+            is_missing: false,
         }
     }
 
-    /// Makes the error hold back only its message's key, if the destination has no atomic batches.
+    /// Creates the error for a destination that does not exist.
+    pub(crate) fn missing(message: impl Into<String>) -> Self {
+        Self {
+            is_missing: true,
+            ..Self::new(ErrorKind::Configuration, message)
+        }
+    }
+
+    /// Makes the error hold back only its message's key and route, if the destination has no atomic batches.
     pub(crate) fn for_one_message(self) -> Self {
         Self {
             is_for_one_message: true,

@@ -13,7 +13,8 @@ pub(super) const NOT_FOUND: u16 = 404;
 const PRECONDITION_FAILED: u16 = 406;
 const NOT_ALLOWED: u16 = 530;
 
-const POLICY_ADVICE: &str = ", or set outboxd.rabbitmq.unroutable to dead-letter or drop";
+const POLICY_ADVICE: &str = ", or set outboxd.rabbitmq.unroutable to dead-letter or drop; a delayed-message \
+    exchange returns every message although it delivers it, and needs drop";
 
 /// Returns the code and text with which RabbitMQ closed the channel or the connection.
 pub(super) fn reply(error: &lapin::Error) -> Option<(u16, &str)> {
@@ -132,9 +133,8 @@ pub(super) fn from_closure(error: &lapin::Error, exchange: &str, is_alone: bool)
     let blocked = |message| TransportError::new(ErrorKind::Configuration, message);
     let about_one_message = match reply(error) {
         Some((NOT_FOUND, text)) => {
-            return blocked(format!(
-                "{exchange} does not exist ({text}); create it, or set \
-                 outboxd.rabbitmq.declare=exchanges"
+            return TransportError::missing(format!(
+                "{exchange} does not exist ({text}); create it, with the type that its subscribers declare"
             ));
         }
         Some((ACCESS_REFUSED, text)) if text.contains("access to topic") => blocked(format!(

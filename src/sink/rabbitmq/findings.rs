@@ -96,7 +96,7 @@ fn check_exchange(exchange: &str, state: ExchangeState, is_declared: bool) -> Fi
         ExchangeState::Missing => Finding::wait(
             format!("Exchange {exchange} does not exist."),
             advice(
-                "create it and bind a queue, or set outboxd.rabbitmq.declare=exchanges; `run` will wait until it exists",
+                "create it with the type that its subscribers declare, and bind a queue; `run` will wait until it exists",
             ),
         ),
         ExchangeState::Hidden(reason) => Finding::unknown(

@@ -13,11 +13,9 @@ use super::Format;
 use super::connection::MAX_FRAME_BYTES;
 use super::error::short_string;
 use crate::clock;
-use crate::model::{
-    ERROR_HEADER_PREFIX, Header, MESSAGE_ID_HEADER, OutgoingRecord, ROUTING_KEY_HEADER,
-};
+use crate::model::{ERROR_HEADER_PREFIX, Header, OutgoingRecord, ROUTING_KEY_HEADER};
 use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
-use crate::sink::queued;
+use crate::sink::{MessagePreview, queued};
 
 const PERSISTENT: u8 = 2;
 /// The size of a header frame without properties.
@@ -44,6 +42,10 @@ pub(super) struct Content {
 impl queued::Message for Message {
     fn ordering_key(&self) -> Option<&[u8]> {
         self.key.as_deref()
+    }
+
+    fn route(&self) -> &str {
+        self.content.routing_key.as_str()
     }
 
     /// RabbitMQ's size limit applies to the body alone.
@@ -75,16 +77,8 @@ impl Message {
             }
             Format::Debezium(debezium) => {
                 for header in record.headers {
-                    let (text, target) = match header.name {
-                        MESSAGE_ID_HEADER => {
-                            (header.value.and_then(headers::text), HeaderTarget::Id)
-                        }
-                        _ => (
-                            header.value.map(String::from_utf8_lossy),
-                            HeaderTarget::Other,
-                        ),
-                    };
-                    builder.add(*header, text, target)?;
+                    let text = header.value.map(String::from_utf8_lossy);
+                    builder.add(*header, text, HeaderTarget::Other)?;
                 }
                 (debezium.delivery_mode, debezium.null_value.as_str())
             }
@@ -122,11 +116,11 @@ impl Builder {
         if header.name == ROUTING_KEY_HEADER {
             return self.set_routing_key(header.value.unwrap_or_default());
         }
-        if let Some(text) = &text
-            && self.set_property(target, text)?
-        {
-            return Ok(());
+        // Some consumers read only the header, so it stays.
+        if let Some(text) = &text {
+            self.set_property(target, text)?;
         }
+
         let name = match header.name {
             // RabbitMQ closes the channel unless these are arrays.
             name @ ("CC" | "BCC") => Err(format!(
@@ -145,8 +139,7 @@ impl Builder {
         Ok(())
     }
 
-    /// Returns whether the text has become a property.
-    fn set_property(&mut self, target: HeaderTarget, text: &str) -> Result<bool, String> {
+    fn set_property(&mut self, target: HeaderTarget, text: &str) -> Result<(), String> {
         type Setter = fn(BasicProperties, ShortString) -> BasicProperties;
         let (subject, set): (&str, Setter) = match target {
             HeaderTarget::Id => ("the message id", BasicProperties::with_message_id),
@@ -155,13 +148,12 @@ impl Builder {
                 ("the correlation id", BasicProperties::with_correlation_id)
             }
             HeaderTarget::ContentType => ("the content type", BasicProperties::with_content_type),
-            HeaderTarget::Other => return Ok(false),
+            HeaderTarget::Other => return Ok(()),
         };
-        let Some(value) = self.tolerate(short_string(subject, text))? else {
-            return Ok(false);
-        };
-        self.properties = set(std::mem::take(&mut self.properties), value);
-        Ok(true)
+        if let Some(value) = self.tolerate(short_string(subject, text))? {
+            self.properties = set(std::mem::take(&mut self.properties), value);
+        }
+        Ok(())
     }
 
     fn set_routing_key(&mut self, bytes: &[u8]) -> Result<(), String> {
@@ -223,6 +215,27 @@ impl Content {
 
     pub(super) fn headers(&self) -> impl Iterator<Item = (&ShortString, &AMQPValue)> {
         self.properties.headers().iter().flatten()
+    }
+
+    pub(super) fn preview(&self) -> MessagePreview {
+        let properties = [
+            ("message_id", self.properties.message_id()),
+            ("type", self.properties.kind()),
+            ("correlation_id", self.properties.correlation_id()),
+            ("content_type", self.properties.content_type()),
+        ];
+        let headers = self.headers().map(|(name, value)| {
+            let bytes = match value {
+                AMQPValue::LongString(text) => Some(text.as_bytes().to_vec()),
+                AMQPValue::ByteArray(bytes) => Some(bytes.as_slice().to_vec()),
+                _ => None,
+            };
+            (name.to_string(), bytes)
+        });
+        MessagePreview::new(
+            properties.map(|(name, value)| (name, value.as_ref().map(ToString::to_string))),
+            headers,
+        )
     }
 
     /// Returns the size of the frame with the properties and headers, which cannot be split.
@@ -342,7 +355,10 @@ pub(super) mod tests {
     fn plain_message_has_properties_and_unquoted_headers() {
         let content = encode(&HEADERS).unwrap();
         let mut headers = FieldTable::default();
-        headers.insert("tenant".into(), AMQPValue::LongString("north".into()));
+        for (name, value) in &HEADERS[..4] {
+            let value = AMQPValue::LongString(value.trim_matches('"').into());
+            headers.insert((*name).into(), value);
+        }
         let expected = BasicProperties::default()
             .with_message_id("7".into())
             .with_type("Placed".into())

@@ -33,12 +33,13 @@ pub(crate) use options::{
 
 use super::queued::QueuedProducer;
 use super::{
-    Capabilities, CheckScope, Endpoint, NoTransactions, RecordStore, Reports, SinkDriver,
-    SinkError, SinkProducer, TransactionalSink, headers,
+    Capabilities, CheckScope, Endpoint, MessagePreview, NoTransactions, RecordStore, Reports,
+    SinkDriver, SinkError, SinkProducer, TransactionalSink, headers,
 };
 use crate::model::finding::Finding;
-use crate::model::{HostPort, Naming};
+use crate::model::{HostPort, Naming, OutgoingRecord};
 use client::Client;
+use message::Message;
 
 pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     naming: Naming::RabbitMq,
@@ -97,6 +98,11 @@ impl SinkDriver for RabbitMq {
 
     async fn check(&self, scope: BoxFuture<'_, CheckScope>) -> Vec<Finding> {
         findings::check(&self.0, scope).await
+    }
+
+    fn preview(&self, record: &OutgoingRecord<'_>) -> Option<Result<MessagePreview, String>> {
+        let message = Message::from_record(record, &self.0.format);
+        Some(message.map(|message| message.content.preview()))
     }
 
     fn records(&self) -> Result<&dyn RecordStore, &'static str> {

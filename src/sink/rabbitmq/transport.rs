@@ -15,7 +15,7 @@ use super::round::Round;
 use super::{CAPABILITIES, Format, Unroutable, error};
 use crate::model::{Cause, OutgoingRecord, UnsentReason};
 use crate::sink::DeliveryFailure;
-use crate::sink::queued::{ErrorKind, Limits, Transport, TransportError};
+use crate::sink::queued::{self, ErrorKind, Limits, Transport, TransportError};
 
 /// The time after which an unused channel is closed, because a connection has only so many.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -172,6 +172,10 @@ impl Transport for Client {
     fn encode(&self, record: &OutgoingRecord<'_>) -> Result<Message, DeliveryFailure> {
         Message::from_record(record, &self.options.format)
             .map_err(|reason| Self::rejection(record.topic, reason, false))
+    }
+
+    fn key_across_destinations(message: &Message) -> Option<&[u8]> {
+        queued::Message::ordering_key(message).filter(|_| !message.content.is_dead_letter)
     }
 
     fn timeout(&self) -> Duration {

@@ -29,11 +29,11 @@ pub use settings::EntitySettings;
 use super::driver::CHECK_TIMEOUT;
 use super::queued::QueuedProducer;
 use super::{
-    Capabilities, CheckScope, Endpoint, NoTransactions, RecordStore, Reports, SinkDriver,
-    SinkError, SinkProducer, TransactionalSink,
+    Capabilities, CheckScope, Endpoint, MessagePreview, NoTransactions, RecordStore, Reports,
+    SinkDriver, SinkError, SinkProducer, TransactionalSink,
 };
-use crate::model::Naming;
 use crate::model::finding::Finding;
+use crate::model::{Naming, OutgoingRecord};
 use crate::token::Tokens;
 use namespace::NamespaceClient;
 
@@ -71,6 +71,10 @@ impl SinkDriver for ServiceBusOptions {
     fn open(&self, reports: Arc<Reports>) -> Result<Box<dyn SinkProducer>, SinkError> {
         let transport = NamespaceClient::new(self.clone());
         Ok(Box::new(QueuedProducer::open(transport, reports)?))
+    }
+
+    fn preview(&self, record: &OutgoingRecord<'_>) -> Option<Result<MessagePreview, String>> {
+        Some(properties::preview(record).map_err(|failure| failure.reason))
     }
 
     fn tokens(&self) -> Option<&Tokens> {

@@ -2,11 +2,12 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use fe2o3_amqp::types::messaging::{ApplicationProperties, Properties};
+use fe2o3_amqp::types::messaging::{ApplicationProperties, MessageId, Properties};
 use fe2o3_amqp::types::primitives::{Binary, SimpleValue, Symbol};
 
 use super::namespace::NamespaceClient;
 use crate::model::{ERROR_HEADER_PREFIX, OutgoingRecord};
+use crate::sink::MessagePreview;
 use crate::sink::failure::DeliveryFailure;
 use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
 use crate::sink::queued::Transport;
@@ -45,6 +46,32 @@ pub(super) fn from_record(
         builder.set_key(headers::text(key).map_or_else(|| STANDARD.encode(key), String::from))?;
     }
     builder.finish()
+}
+
+/// Returns a record's properties, with the names that Azure's libraries give them.
+///
+/// # Errors
+/// Fails like [`from_record`].
+pub(super) fn preview(record: &OutgoingRecord<'_>) -> Result<MessagePreview, DeliveryFailure> {
+    let (system, application) = from_record(record)?;
+    let id_text = |id| match id {
+        Some(MessageId::String(text)) => Some(text),
+        _ => None,
+    };
+    let properties = [
+        ("MessageId", id_text(system.message_id)),
+        ("Subject", system.subject),
+        ("CorrelationId", id_text(system.correlation_id)),
+        ("ContentType", system.content_type.map(|symbol| symbol.0)),
+        ("SessionId", system.group_id),
+    ];
+
+    let headers = application.0.into_iter().map(|(name, value)| match value {
+        SimpleValue::String(text) => (name, Some(text.into_bytes())),
+        SimpleValue::Binary(bytes) => (name, Some(bytes.into_vec())),
+        _ => (name, None),
+    });
+    Ok(MessagePreview::new(properties, headers))
 }
 
 struct PropertiesBuilder<'r> {

@@ -304,7 +304,7 @@ async fn document_headers_become_service_bus_properties() {
         ("correlation_id", json!("ORD-1")),
         (
             "application_properties",
-            json!({"attempt": "2", "correlationId": "c1"}),
+            json!({"ID": "x", "Type": "x", "attempt": "2", "correlationId": "c1"}),
         ),
     ] {
         assert_eq!(message[property], expected, "{property}");

@@ -141,7 +141,7 @@ async fn container_is_drafted_for_a_service_bus_queue() {
     command.args(["init", &database, "--topic=paid"]).arg(&file);
     command.args(["--brokers", &bus.connection_string]);
     let output = command.env("COSMOS_KEY", &cosmos.key).output().unwrap();
-    let lines = ["topic  chosen    paid", "topic    paid"];
+    let lines = ["topic  chosen    paid", "topic       paid"];
     CommandOutput::from_output(output).assert_exit(0, &lines);
     let text = std::fs::read_to_string(&file).unwrap();
     assert!(text.contains("=${env:SERVICEBUS_CONNECTION}"), "{text}");

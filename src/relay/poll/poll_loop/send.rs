@@ -129,7 +129,7 @@ impl PollLoop<'_, '_> {
         }
         let detail = format!(
             "no queue receives event {id} from {outbox}{address}; bind a queue, or change \
-             outboxd.rabbitmq.unroutable"
+             outboxd.rabbitmq.unroutable, which must be drop for a delayed-message exchange"
         );
         Ok(Problem::new(Cause::Unroutable, detail))
     }

@@ -1,6 +1,6 @@
 //! What a consumer receives: exchange, routing key, properties, headers and body.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::for_both_sources;
 use super::outbox::{EVENTS, Outbox, Source, number};
@@ -27,7 +27,7 @@ async fn row_decides_exchange_routing_key_properties_and_body(source: Source) {
     let outboxd = outbox.start().await;
     let rows = format!(
         r#"INSERT INTO outbox (id, event_id, aggregate_id, exchange, routing_key, payload, headers, correlation, trace) VALUES
-           (1, 'e-1', 'Zoë', 'events', 'order.größe', 'e30=', '{{"by": "Zoë", "empty": "", "none": null}}', 'c-1', '{TRACE}'),
+           (1, 'e-1', 'Zoë', 'events', 'order.größe', 'e30=', '{{"by": "Zoë", "empty": "", "none": null, "type": "App.Paid"}}', 'c-1', '{TRACE}'),
            (2, 'e-1', '', 'shop:Änderungen', '', 'AP/+', '{{"content-type": "application/octet-stream"}}', NULL, NULL),
            (3, NULL, NULL, '', 'events', '', NULL, NULL, NULL),
            (4, 'e-4', 'k', 'events', NULL, NULL, NULL, NULL, NULL)"#
@@ -57,13 +57,56 @@ async fn row_decides_exchange_routing_key_properties_and_body(source: Source) {
         "content_type": "application/json",
         "correlation_id": "c-1",
         "timestamp": null,
-        "headers": {"number": "1", "key": "Zoë", "by": "Zoë", "empty": "", "traceparent": TRACE},
+        "headers": {
+            "id": "e-1", "eventType": "Placed", "correlation-id": "c-1", "type": "App.Paid",
+            "number": "1", "key": "Zoë", "by": "Zoë", "empty": "", "traceparent": TRACE,
+        },
     });
     assert_eq!(properties, expected);
     let content_type = &messages[1].properties["content_type"];
     assert_eq!(content_type, "application/octet-stream");
 }
 for_both_sources!(row_decides_exchange_routing_key_properties_and_body);
+
+async fn key_keeps_its_order_across_exchanges(source: Source) {
+    let outbox = Outbox::new(source).await;
+    outbox.host.declare_destination(EVENTS);
+    for exchange in ["placed", "item", "paid"] {
+        outbox.host.declare_exchange(exchange, "fanout");
+        outbox.host.bind(exchange, "", EVENTS);
+    }
+    let outboxd = outbox.start().await;
+
+    let exchange = "(ARRAY['placed', 'item', 'item', 'paid'])[n % 4 + 1]";
+    let columns = [("exchange", exchange), ("aggregate_id", "n / 4")];
+    outbox.write(0..=199, &columns).await;
+    outbox.finish(outboxd).await;
+    assert_eq!(outbox.received(EVENTS), Vec::from_iter(0..=199));
+}
+for_both_sources!(key_keeps_its_order_across_exchanges);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn peek_shows_the_properties_and_headers_that_arrive() {
+    let outbox = Outbox::new(Source::Polling).await;
+    outbox.host.declare_destination(EVENTS);
+    outbox
+        .write(1..=1, &[("headers", r#"'{"type": "App.Paid"}'"#)])
+        .await;
+    let peek = outbox.setup.run_command("peek", &["--json"]);
+    let preview: Value = serde_json::from_str(&peek.stdout).unwrap();
+
+    outbox.finish(outbox.start().await).await;
+    let message = outbox.host.read(EVENTS).remove(0);
+    let headers = preview["headers"].as_array().unwrap().iter();
+    let headers = headers.map(|header| (header["name"].as_str().unwrap(), header["value"].clone()));
+    assert_eq!(Value::from_iter(headers), message.properties["headers"]);
+    for name in ["message_id", "type", "content_type"] {
+        assert_eq!(
+            preview["properties"][name], message.properties[name],
+            "{name}"
+        );
+    }
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn heartbeats_without_exchange_or_queue_block_no_event() {

@@ -1,0 +1,139 @@
+//! Keeps a key's messages in order across destinations, for a broker whose queues can receive from
+//! several (rule R3).
+//!
+//! A message waits here until no other destination has an earlier one with its key. Each destination
+//! keeps the order of the messages that it has been given.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::mpsc::Sender;
+
+use super::pending::PendingMessage;
+
+/// The input of a destination's sender.
+pub(super) struct Destination<M> {
+    pub(super) name: String,
+    pub(super) channel: Sender<PendingMessage<M>>,
+}
+
+pub(super) struct KeyOrder<M>(Mutex<State<M>>);
+
+struct State<M> {
+    keys: BTreeMap<Box<[u8]>, KeyMessages<M>>,
+    /// The destinations that do not exist, and therefore hold back no other.
+    missing: BTreeSet<String>,
+}
+
+/// The pending messages of one key.
+struct KeyMessages<M> {
+    started: Vec<Started<M>>,
+    waiting: VecDeque<(Arc<Destination<M>>, PendingMessage<M>)>,
+}
+
+/// The messages of one key that a destination has been given.
+struct Started<M> {
+    destination: Arc<Destination<M>>,
+    count: usize,
+    /// Whether no queue receives the first of them, so that they hold back no other destination.
+    is_unroutable: bool,
+}
+
+impl<M> KeyOrder<M> {
+    pub(super) fn new() -> Self {
+        Self(Mutex::new(State {
+            keys: BTreeMap::new(),
+            missing: BTreeSet::new(),
+        }))
+    }
+
+    /// Passes a message to its destination once it is its turn.
+    pub(super) fn push(
+        &self,
+        key: Box<[u8]>,
+        destination: Arc<Destination<M>>,
+        pending: PendingMessage<M>,
+    ) {
+        let State { keys, missing } = &mut *self.0.lock();
+        let messages = keys.entry(key).or_insert_with(|| KeyMessages {
+            started: Vec::new(),
+            waiting: VecDeque::new(),
+        });
+        messages.waiting.push_back((destination, pending));
+        messages.advance(missing);
+    }
+
+    /// Records that a message is no longer pending.
+    pub(super) fn finish(&self, key: &[u8], destination: &str) {
+        self.update(key, destination, |started| {
+            started.count -= 1;
+            started.is_unroutable = false;
+        });
+    }
+
+    /// Records why the destination has refused a key's first message.
+    pub(super) fn on_refused(&self, key: &[u8], destination: &str, is_unroutable: bool) {
+        self.update(key, destination, |started| {
+            started.is_unroutable = is_unroutable
+        });
+    }
+
+    pub(super) fn set_missing(&self, destination: &str, is_missing: bool) {
+        let State { keys, missing } = &mut *self.0.lock();
+        if !is_missing {
+            missing.remove(destination);
+        } else if missing.insert(destination.to_owned()) {
+            keys.values_mut()
+                .for_each(|messages| messages.advance(missing));
+        }
+    }
+
+    fn update(&self, key: &[u8], destination: &str, change: impl FnOnce(&mut Started<M>)) {
+        let State { keys, missing } = &mut *self.0.lock();
+        let Some(messages) = keys.get_mut(key) else {
+            return;
+        };
+
+        if let Some(started) = messages.started_at(destination) {
+            change(started);
+        }
+        messages.started.retain(|started| started.count > 0);
+        messages.advance(missing);
+
+        if messages.started.is_empty() {
+            keys.remove(key);
+        }
+    }
+}
+
+impl<M> KeyMessages<M> {
+    fn started_at(&mut self, destination: &str) -> Option<&mut Started<M>> {
+        let mut started = self.started.iter_mut();
+        started.find(|started| started.destination.name == destination)
+    }
+
+    /// Passes on the waiting messages that no other destination holds back.
+    fn advance(&mut self, missing: &BTreeSet<String>) {
+        while let Some((destination, pending)) = self.waiting.pop_front() {
+            let holds_back = |other: &Started<M>| {
+                let name = &other.destination.name;
+                *name != destination.name && !other.is_unroutable && !missing.contains(name)
+            };
+            if self.started.iter().any(holds_back) {
+                return self.waiting.push_front((destination, pending));
+            }
+
+            // A sender exits only after a permanent rejection, which ends the producer.
+            let _ = destination.channel.try_send(pending);
+            match self.started_at(&destination.name) {
+                Some(started) => started.count += 1,
+                None => self.started.push(Started {
+                    destination,
+                    count: 1,
+                    is_unroutable: false,
+                }),
+            }
+        }
+    }
+}
