@@ -172,8 +172,9 @@ groups:
             detected until a check succeeds.
           action: Read the reason on the status page, then run outboxd check FILE.
 
-      - alert: OutboxdFirstStartUnfinished
-        expr: outboxd_problem{cause=~"holding_slot_left|table_missing"} > 0
+      - alert: OutboxdNeedsAction
+        # The urgent problems that leave a connector ready, and have no alert of their own.
+        expr: outboxd_problem{cause=~"holding_slot_left|primary_moved|replicas_conflict|table_missing"} > 0
         labels: {severity: page}
         annotations:
           runbook_url: docs/runbooks/{{ $labels.runbook }}.md
@@ -181,23 +182,23 @@ groups:
           meaning: >-
             With table_missing, the connector has had no outbox for ten minutes, perhaps because a
             name is misspelt. With holding_slot_left, a second slot retains WAL, and may have the
-            only copy of some events.
+            only copy of some events. With primary_moved, the server receives no more events. With
+            replicas_conflict, a standby would send other events than the active instance.
           action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
 
       - alert: OutboxdNeedsAttention
         # The warnings that have no alert of their own.
-        expr: outboxd_problem{cause=~"exactly_once_fallback|log_growing|rows_rejected|table_at_risk|table_awaited"} > 0
+        expr: >-
+          outboxd_problem{cause=~"default_mark|exactly_once_fallback|log_growing|replicas_differ|rows_rejected"} > 0
+          or outboxd_problem{cause=~"server_read_only|slot_abandoned|state_not_stored|table_at_risk|table_awaited"} > 0
         for: 10m
         labels: {severity: warn}
         annotations:
           runbook_url: docs/runbooks/{{ $labels.runbook }}.md
           summary: Connector {{ $labels.connector }} reports {{ $labels.cause }}.
           meaning: >-
-            Delivery continues. With exactly_once_fallback, a crash can cause duplicates. With
-            log_growing, the slot retains more WAL than max_wal_size, without a limit. With
-            rows_rejected, polled rows are being retried and may block their keys. With
-            table_at_risk, the next row of one outbox table will stop delivery. With
-            table_awaited, the connector has no outbox yet.
+            Delivery continues, but something can later stop it, cause duplicates or fill the disk.
+            docs/reference/causes.md explains each cause.
           action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
 
       - alert: OutboxdLagHigh

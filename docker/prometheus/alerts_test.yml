@@ -76,7 +76,7 @@ tests:
       - expr: ALERTS{alertname="OutboxdSlotInactive",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
-  - name: "OutboxdFirstStartUnfinished does not fire, nor does any other page: a table is awaited"
+  - name: "OutboxdNeedsAction does not fire, nor does any other page: a table is awaited"
     interval: 1m
     input_series:
       - series: 'outboxd_slot_active{connector="claims"}'
@@ -91,16 +91,16 @@ tests:
       - expr: ALERTS{severity="page",connector="claims",alertstate="firing"}
         eval_time: 9m
         exp_samples: []
-  - name: "OutboxdFirstStartUnfinished fires"
+  - name: "OutboxdNeedsAction fires"
     interval: 1m
     input_series:
       - series: 'outboxd_problem{connector="claims",cause="table_missing"}'
         values: '0x10 1x10'
     promql_expr_test:
-      - expr: ALERTS{alertname="OutboxdFirstStartUnfinished",alertstate="firing"}
+      - expr: ALERTS{alertname="OutboxdNeedsAction",alertstate="firing"}
         eval_time: 11m
         exp_samples:
-          - labels: 'ALERTS{alertname="OutboxdFirstStartUnfinished",alertstate="firing",severity="page",connector="claims",cause="table_missing"}'
+          - labels: 'ALERTS{alertname="OutboxdNeedsAction",alertstate="firing",severity="page",connector="claims",cause="table_missing"}'
             value: 1
   - name: "OutboxdSlotInactive fires"
     interval: 1m

@@ -79,7 +79,13 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
         Cause::RowsStranded => table().set_stranded_rows(1, &Default::default(), false),
         Cause::CheckFailing => status.set_check_failure(Some("timed out")),
         Cause::TableAwaited => status.set_awaited_table(Some(problem.detail)),
+        Cause::DefaultMark => table().set_default_mark(true),
+        Cause::ReplicasDiffer => status.set_replica_difference(Some(problem.detail)),
+        Cause::PrimaryMoved | Cause::ServerReadOnly => status.set_standstill(Some(problem)),
         Cause::TableAtRisk
+        | Cause::ReplicasConflict
+        | Cause::SlotAbandoned
+        | Cause::StateNotStored
         | Cause::ExactlyOnceFallback
         | Cause::HoldingSlotLeft
         | Cause::TableMissing => {

@@ -197,7 +197,7 @@ async fn unresolved_gap_and_missing_event_fire_alerts() {
     let create = format!("SELECT pg_create_logical_replication_slot('{holding_slot}', 'pgoutput')");
     database.execute(&create).await;
     write_wal(&database).await;
-    wait_for_alerts(&prometheus, &["OutboxdFirstStartUnfinished"]).await;
+    wait_for_alerts(&prometheus, &["OutboxdNeedsAction"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
