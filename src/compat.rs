@@ -14,6 +14,7 @@ pub(crate) mod poll_interface;
 pub(crate) mod polling;
 pub(crate) mod postgres;
 mod reasons;
+pub(crate) mod records;
 pub(crate) mod relay;
 mod renamed;
 pub(crate) mod reports;

@@ -277,9 +277,16 @@ impl Table<'_> {
             !is_state && !is_row_key && !is_sent(field, settings)
         });
         let unsent: Vec<&str> = unsent.map(|field| field.name.as_str()).collect();
-        (!unsent.is_empty()).then(|| {
-            format!(
-                "Not sent: {}. To send a column as a header, set {HEADER_PREFIX}NAME=COLUMN.",
+
+        let properties = if settings
+            .iter()
+            .any(|setting| setting.key == MessageOptions::EXCHANGE)
+        {
+            " A header sets no expiry or priority: for those, write {COLUMN} in outboxd.rabbitmq.expiration, .priority, .reply.to or .content.encoding."
+        } else {
+            ""
+        };
+        (!unsent.is_empty()).then(|| { format!( "Not sent: {}. To send a column as a header, set {HEADER_PREFIX}NAME=COLUMN.{properties}",
                 unsent.join(", ")
             )
         })

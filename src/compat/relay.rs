@@ -73,7 +73,7 @@ pub async fn peek(
     config: &Config,
     on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
-    Ok(log::peek(&config.into(), on_event).await?)
+    Ok(log::peek(&config.into(), &mut |event| on_event(event.into())).await?)
 }
 
 /// Passes the pending changes to a callback, without storing a position.
@@ -86,7 +86,10 @@ pub async fn peek_changes(
 ) -> Result<(), RelayError> {
     let mut visit = |record, commit: Option<&SourcePosition>| {
         let point = commit.and_then(|commit| commit.get::<ResumePoint>().ok());
-        visit(record, point.map(|point| point.lsn).unwrap_or_default())
+        visit(
+            PeekedRecord::from_preview(record),
+            point.map(|point| point.lsn).unwrap_or_default(),
+        )
     };
     Ok(changes::peek_pending_changes(&SqlServerSettings::from(config), &mut visit).await?)
 }
@@ -238,7 +241,8 @@ impl Replay {
         limit: usize,
         on_record: &mut dyn FnMut(Result<PeekedRecord, String>),
     ) -> Result<(), RelayError> {
-        Ok(self.preview(limit, on_record).await?)
+        let mut visit = |record| on_record(PeekedRecord::from_preview(record));
+        Ok(self.preview(limit, &mut visit).await?)
     }
 
     /// Sends the events and waits for their acknowledgement.

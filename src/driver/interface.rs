@@ -14,7 +14,7 @@ use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    Failure, Guarantee, PeekedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
+    Failure, Guarantee, OwnedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
     StoredGaps,
 };
 
@@ -107,7 +107,7 @@ pub(crate) struct Wording {
 
 /// A callback for a record, or the reason that its event cannot be sent, and its log position.
 pub(crate) type PeekVisitor<'v> =
-    dyn FnMut(&Result<PeekedRecord, String>, Option<&dyn Display>) -> ControlFlow<()> + 'v;
+    dyn FnMut(&Result<OwnedRecord, String>, Option<&dyn Display>) -> ControlFlow<()> + 'v;
 
 /// The events that `outboxd skip` names. The source validates and parses them.
 pub(crate) struct SkipTarget {

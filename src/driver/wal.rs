@@ -21,8 +21,8 @@ use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    self, Failure, Guarantee, PeekedEvent, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
-    StoredGaps,
+    self, Failure, Guarantee, PendingEvent, ProcessMode, RunContext, RunFailure, Stop,
+    StoredEvents, StoredGaps,
 };
 
 pub(super) struct WalDriver<'c>(pub(super) &'c PostgresSettings);
@@ -63,7 +63,7 @@ impl SourceDriver for WalDriver<'_> {
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
-        let mut on_event = |event: PeekedEvent| visit(&event.record, Some(&event.lsn));
+        let mut on_event = |event: PendingEvent| visit(&event.record, Some(&event.lsn));
         relay::log::peek(self.0, &mut on_event).await
     }
 

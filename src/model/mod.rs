@@ -27,6 +27,7 @@ mod outbox;
 mod partitioner;
 mod pattern_list;
 mod problem;
+mod properties;
 mod quantity;
 mod rate_limit;
 mod record;
@@ -50,6 +51,7 @@ mod uuid_text;
 mod worker_record;
 
 pub use crate::compat::finding::{Finding, Severity};
+pub use crate::compat::records::OutgoingRecord;
 pub(crate) use address::{HostPort, parse_endpoint, split_scheme};
 pub(crate) use avro::{
     AvroConverter, AvroConverters, ClientIdentity, Framing, RegisteredSchema, RegistryApi,
@@ -88,10 +90,11 @@ pub use outbox::Outbox;
 pub(crate) use partitioner::Partitioner;
 pub use pattern_list::{NameFilter, PatternList, PatternListError};
 pub(crate) use problem::{Cause, Problem, ProblemSeverity};
+pub(crate) use properties::{Properties, Property};
 pub(crate) use quantity::{format_age, quantity};
 pub(crate) use rate_limit::{RateLimit, RepeatLimiter};
-pub(crate) use record::{ERROR_HEADER_PREFIX, MESSAGE_ID_HEADER, ROUTING_KEY_HEADER};
-pub use record::{Header, OutgoingRecord, Sequence};
+pub(crate) use record::{ERROR_HEADER_PREFIX, Record};
+pub use record::{Header, Sequence};
 pub(crate) use registration::{
     HIDDEN_VALUE, SubmittedConfig, TargetState, registered_argument, registered_name,
 };

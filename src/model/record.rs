@@ -2,10 +2,8 @@
 
 use std::fmt;
 
-/// The header that, if present, replaces the `id` header as the broker's message ID.
-pub(crate) const MESSAGE_ID_HEADER: &str = "__outboxd.message.id";
-/// The header that carries a RabbitMQ routing key. If it is absent or null, the key is empty.
-pub(crate) const ROUTING_KEY_HEADER: &str = "__outboxd.routing.key";
+use super::Properties;
+
 /// The start of the names of the headers in which a dead letter describes its error.
 pub(crate) const ERROR_HEADER_PREFIX: &str = "__outboxd.error.";
 
@@ -24,40 +22,52 @@ pub struct Header<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// A fully serialised record, exactly as the broker will store it.
+/// A serialised event. Kafka stores it as it is, and the other sinks encode it as a message.
 #[derive(Clone, Copy)]
-pub struct OutgoingRecord<'a> {
-    /// A topic name that Kafka accepts.
-    pub topic: &'a str,
+pub(crate) struct Record<'a> {
+    /// The topic, queue or exchange.
+    pub(crate) topic: &'a str,
     /// An explicit partition; `None` if the key determines it.
-    pub partition: Option<i32>,
+    pub(crate) partition: Option<i32>,
     /// Milliseconds since the Unix epoch; `None` to use the time at which the record is enqueued.
-    pub timestamp: Option<i64>,
+    pub(crate) timestamp: Option<i64>,
     /// Key bytes, or a null key.
-    pub key: Option<&'a [u8]>,
+    pub(crate) key: Option<&'a [u8]>,
     /// Value bytes, or a null value (tombstone).
-    pub value: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
     /// Headers, in the order in which they are sent.
-    pub headers: &'a [Header<'a>],
+    pub(crate) headers: &'a [Header<'a>],
+    pub(crate) properties: &'a Properties,
 }
 
-impl OutgoingRecord<'_> {
-    /// Returns the record's size in a queue, in bytes: topic, key, value, header names and values.
-    pub fn size(&self) -> usize {
+impl Record<'_> {
+    /// The base for a record that has only some parts.
+    pub(crate) const EMPTY: Self = Self {
+        topic: "",
+        partition: None,
+        timestamp: None,
+        key: None,
+        value: None,
+        headers: &[],
+        properties: Properties::NONE,
+    };
+
+    /// Returns the record's size in a queue, in bytes: topic, key, value, headers and properties.
+    pub(crate) fn size(&self) -> usize {
         let bytes = |value: Option<&[u8]>| value.map_or(0, <[u8]>::len);
         let headers: usize = self
             .headers
             .iter()
             .map(|header| header.name.len() + bytes(header.value))
             .sum();
-        self.topic.len() + bytes(self.key) + bytes(self.value) + headers
+        self.topic.len() + bytes(self.key) + bytes(self.value) + headers + self.properties.size()
     }
 }
 
 /// Shows sizes only, because payloads must never be logged.
-impl fmt::Debug for OutgoingRecord<'_> {
+impl fmt::Debug for Record<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("OutgoingRecord")
+        f.debug_struct("Record")
             .field("topic", &self.topic)
             .field("headers", &self.headers.len())
             .field("size", &self.size())

@@ -24,7 +24,7 @@ pub(super) mod unsent;
 
 pub(crate) use decoder::{Comparison, RecordDecoder};
 pub(super) use neutral_text::to_neutral_text;
-pub use preview::PeekedRecord;
+pub(crate) use preview::OwnedRecord;
 pub(super) use sender::EventSender;
 
 use crate::model::RelationId;

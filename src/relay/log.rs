@@ -41,7 +41,7 @@ pub(crate) use coverage::streamed_tables;
 pub(crate) use former_publication::FormerPublication;
 pub(crate) use former_slots::FormerSlots;
 pub(crate) use holding_slot::has_unfinished_start;
-pub use peek::PeekedEvent;
+pub(crate) use peek::PendingEvent;
 pub(crate) use peek::peek;
 pub(super) use peek::peek_copy;
 pub(crate) use skip::skip;

@@ -59,13 +59,15 @@ pub(crate) use delivery::exactly_once::Guarantee;
 pub use error::{EventError, SkipError};
 pub(crate) use error::{Failure, PreflightError, RunFailure};
 // For the released `RelayError`.
+pub use crate::compat::records::{PeekedEvent, PeekedRecord};
 pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
-pub use event::PeekedRecord;
+pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapList, Progress, StoredGaps};
 pub(crate) use ledger::Gap;
+pub(crate) use log::PendingEvent;
+pub use log::SkipRequest;
 pub(crate) use log::{Handover, Rollback, check_slot_owner, find_slot_owner, streamed_tables};
-pub use log::{PeekedEvent, SkipRequest};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{

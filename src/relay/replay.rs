@@ -27,7 +27,7 @@ use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowFilter, RowScan, ScanProgress, ScanSender};
 use crate::relay::event::translation::build_translator;
-use crate::relay::event::{EventSender, PeekedRecord};
+use crate::relay::event::{EventSender, OwnedRecord};
 use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::source::SourceOrigin;
@@ -172,7 +172,7 @@ impl Replay {
     pub(crate) async fn preview(
         mut self,
         limit: usize,
-        on_record: &mut dyn FnMut(Result<PeekedRecord, String>),
+        on_record: &mut dyn FnMut(Result<OwnedRecord, String>),
     ) -> Result<(), Failure> {
         let rows = RowScan::new(
             &*self.reader,
@@ -187,8 +187,7 @@ impl Replay {
             let event = row.event()?;
             let position = Position::outside_wal();
             let (translator, location) = (&mut self.translator, EventLocation::Replay);
-            if let Some(record) = PeekedRecord::from_event(translator, &event, position, location)?
-            {
+            if let Some(record) = OwnedRecord::from_event(translator, &event, position, location)? {
                 on_record(record);
                 count += 1;
             }

@@ -29,7 +29,7 @@ pub(crate) use comparison::{Aspect, Difference};
 pub(crate) use destinations::{check_destinations, peek_delivered_row};
 
 use super::error::Failure;
-use super::event::PeekedRecord;
+use super::event::OwnedRecord;
 use super::poll::peek_pending_rows;
 use super::replay::StoredEvents;
 use crate::model::{Relation, WorkerRecord};
@@ -57,7 +57,7 @@ pub(crate) struct WorkerHistory {
     /// What could not be read, as sentences.
     pub(crate) unread: Vec<String>,
     /// The messages of the first pending rows, if no table has a delivered row.
-    pub(crate) pending: Vec<Result<PeekedRecord, String>>,
+    pub(crate) pending: Vec<Result<OwnedRecord, String>>,
 }
 
 /// The delivered rows of one table, and the records that were found for them.
@@ -68,7 +68,7 @@ pub(crate) struct TableHistory {
     /// The rows whose record was found, newest first.
     pub(crate) records: Vec<WorkerRecord>,
     /// The messages that the connector makes of the newest sampled rows.
-    pub(crate) previews: Vec<Result<PeekedRecord, String>>,
+    pub(crate) previews: Vec<Result<OwnedRecord, String>>,
     /// The number of sampled rows that outboxd has evidently sent itself.
     pub(crate) own: usize,
     /// Whether every record has the `id` header, so that outboxd may have sent them all.
@@ -118,7 +118,7 @@ pub(crate) async fn find_worker_records(
     let is_missing = |topic: &String| topics.as_ref().is_some_and(|it| !it.contains_key(topic));
     let missing_topics = configured.into_iter().filter(is_missing).collect();
     let store = config.sink.records().ok();
-    let place = |message: &PeekedRecord, count| predict_partition(store?, message, count);
+    let place = |message: &OwnedRecord, count| predict_partition(store?, message, count);
     let compare = |sample| {
         let differences = Differences::new(config.router.message());
         TableHistory::new(sample, &mut pairing, topics.as_ref(), &place, differences)
@@ -134,9 +134,9 @@ pub(crate) async fn find_worker_records(
 }
 
 /// A function that returns a message's partition among so many, unless the choice is random.
-type Placement<'p> = dyn Fn(&PeekedRecord, u32) -> Option<i32> + 'p;
+type Placement<'p> = dyn Fn(&OwnedRecord, u32) -> Option<i32> + 'p;
 
-fn predict_partition(store: &dyn RecordStore, message: &PeekedRecord, count: u32) -> Option<i32> {
+fn predict_partition(store: &dyn RecordStore, message: &OwnedRecord, count: u32) -> Option<i32> {
     let partition = match store.fixed_partition() {
         _ if message.partition.is_some() => return message.partition,
         Some(FixedPartition::Partition(partition)) => return Some(*partition),

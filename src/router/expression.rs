@@ -85,7 +85,8 @@ impl Expression {
     /// # Errors
     /// Fails if the text is malformed. Only the database can validate SQL.
     pub(crate) fn parse(option: &'static str, text: &str) -> Result<Self, ExpressionError> {
-        let is_name = option == MessageOptions::TOPIC || ADDRESS_OPTIONS.contains(&option);
+        let is_name = [MessageOptions::TOPIC, MessageOptions::EXCHANGE].contains(&option)
+            || MessageOptions::property(option).is_some();
         let form = match option {
             _ if syntax::is_sql(text) => Form::Sql,
             _ if is_name => Form::Parts(syntax::topic(option, text)?),

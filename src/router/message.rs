@@ -2,7 +2,7 @@
 
 use super::{Expression, ID_HEADER, Selector, TopicTemplate, TraceOptions};
 use crate::model::name_adjustment::NameAdjustments;
-use crate::model::{KeySource, Naming};
+use crate::model::{KeySource, Naming, Property};
 
 /// The message options. `None` leaves that part of the record to the event router.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -88,10 +88,27 @@ impl MessageOptions {
     pub(crate) const PREFIX: &str = "outboxd.message.";
     /// The header that sinks with a correlation id take it from.
     pub(crate) const CORRELATION_HEADER: &str = "correlation-id";
+    /// The options that fill a property, each of which is also the name of its computed column.
+    pub(crate) const PROPERTIES: [(&str, Property); 5] = [
+        (Self::ROUTING_KEY, Property::RoutingKey),
+        ("outboxd.rabbitmq.expiration", Property::Expiration),
+        ("outboxd.rabbitmq.priority", Property::Priority),
+        ("outboxd.rabbitmq.reply.to", Property::ReplyTo),
+        (
+            "outboxd.rabbitmq.content.encoding",
+            Property::ContentEncoding,
+        ),
+    ];
+
+    /// Returns the property that an option fills.
+    pub(crate) fn property(key: &str) -> Option<Property> {
+        let mut properties = Self::PROPERTIES.into_iter();
+        properties.find_map(|(option, property)| (option == key).then_some(property))
+    }
 
     /// Returns whether the key is one of the options.
     pub(crate) fn is_option(key: &str) -> bool {
-        key.starts_with(Self::PREFIX) || [Self::EXCHANGE, Self::ROUTING_KEY].contains(&key)
+        key.starts_with(Self::PREFIX) || key == Self::EXCHANGE || Self::property(key).is_some()
     }
 
     /// Returns the option that states the topic, which is also the name of its computed column.

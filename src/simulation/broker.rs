@@ -30,7 +30,7 @@ use super::options::{DEAD_LETTER_TOPIC, Sink};
 use super::oracle::{EventNumber, Record};
 use super::process::{Peer, Process};
 use super::world::{World, delay, millis};
-use crate::model::OutgoingRecord;
+use crate::model;
 use crate::sink::queued::QueuedProducer;
 use crate::sink::{
     Capabilities, Endpoint, NoTransactions, OffsetTopic, PositionTopic, RecordStore, Reports,
@@ -142,7 +142,7 @@ impl Broker {
 }
 
 /// Copies a record. A position has no ID.
-fn copy_record(record: &OutgoingRecord<'_>) -> Record {
+fn copy_record(record: &model::Record<'_>) -> Record {
     let is_dead_letter = record.topic == DEAD_LETTER_TOPIC;
     let name = match is_dead_letter {
         true => "__outboxd.error.event.id",

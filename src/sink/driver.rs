@@ -16,7 +16,7 @@ use super::{
     TransactionalSink,
 };
 use crate::model::finding::Finding;
-use crate::model::{Naming, OutgoingRecord, TopicName};
+use crate::model::{Naming, Record, TopicName};
 use crate::token::Tokens;
 
 /// The timeout for each request of [`SinkDriver::check`].
@@ -84,13 +84,13 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
 
     /// Returns the record's size, the limit that it exceeds, and how to raise that limit. Returns
     /// `None` if the record may fit, or if the sink's own rejection says all that.
-    fn explain_size(&self, _: &OutgoingRecord<'_>, _: DestinationLimit) -> Option<String> {
+    fn explain_size(&self, _: &Record<'_>, _: DestinationLimit) -> Option<String> {
         None
     }
 
     /// Returns the message that a record becomes, or why it cannot become one. Returns `None` if the
     /// broker stores records as they are.
-    fn preview(&self, _: &OutgoingRecord<'_>) -> Option<Result<super::MessagePreview, String>> {
+    fn preview(&self, _: &Record<'_>) -> Option<Result<super::MessagePreview, String>> {
         None
     }
 

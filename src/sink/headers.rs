@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use crate::model::{ERROR_HEADER_PREFIX, Header, MESSAGE_ID_HEADER, OutgoingRecord};
+use crate::model::{ERROR_HEADER_PREFIX, Header, Property, Record};
 
 /// The content type of a message whose headers name none.
 pub(super) const JSON_CONTENT_TYPE: &str = "application/json";
@@ -12,7 +12,7 @@ pub(super) const JSON_CONTENT_TYPE: &str = "application/json";
 const MAX_DISPLAY_CHARS: usize = 80;
 
 /// The message property that a record header maps to.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum HeaderTarget {
     Id,
     Type,
@@ -23,7 +23,7 @@ pub(super) enum HeaderTarget {
 
 /// Returns each header with its value as text, if it is text, and the property that it sets.
 pub(super) fn map_headers<'r>(
-    record: &OutgoingRecord<'r>,
+    record: &Record<'r>,
 ) -> Vec<(Header<'r>, Option<Cow<'r, str>>, HeaderTarget)> {
     let mut headers: Vec<_> = (record.headers.iter())
         .map(|header| (*header, header.value.and_then(text), HeaderTarget::Other))
@@ -33,11 +33,15 @@ pub(super) fn map_headers<'r>(
     for (index, (header, text, _)) in headers.iter().enumerate() {
         let target = classify_header(header.name);
         if let (Some(source), Some(_)) = (sources.get_mut(target as usize), text) {
-            *source = (*source).max(Some((header.name == MESSAGE_ID_HEADER, index, target)));
+            *source = Some((index, target));
         }
     }
-    for (_, index, target) in sources.into_iter().flatten() {
-        if let Some(header) = headers.get_mut(index) {
+
+    let has_own_id = record.properties.get(Property::MessageId).is_some();
+    for (index, target) in sources.into_iter().flatten() {
+        if let Some(header) = headers.get_mut(index)
+            && !(has_own_id && target == HeaderTarget::Id)
+        {
             header.2 = target;
         }
     }
@@ -59,9 +63,6 @@ fn classify_header(name: &str) -> HeaderTarget {
         ("correlationid", HeaderTarget::Correlation),
         ("contenttype", HeaderTarget::ContentType),
     ];
-    if name == MESSAGE_ID_HEADER {
-        return HeaderTarget::Id;
-    }
     let letters = name.bytes().filter(|it| !matches!(it, b'-' | b'_'));
     let letters = letters.map(|it| it.to_ascii_lowercase());
     let found = NAMES.iter().find(|it| letters.clone().eq(it.0.bytes()));
@@ -70,7 +71,7 @@ fn classify_header(name: &str) -> HeaderTarget {
 
 /// Returns whether the record is a dead letter. That must be deliverable, so what exceeds a limit is
 /// omitted from it.
-pub(super) fn is_dead_letter(record: &OutgoingRecord<'_>) -> bool {
+pub(super) fn is_dead_letter(record: &Record<'_>) -> bool {
     let mut names = record.headers.iter().map(|header| header.name);
     names.any(|name| name.starts_with(ERROR_HEADER_PREFIX))
 }

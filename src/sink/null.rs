@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Capabilities, DeliveryReport, Endpoint, Reports, SinkDriver, SinkError, SinkProducer};
-use crate::model::{OutgoingRecord, Sequence};
+use crate::model::{Record, Sequence};
 
 pub(crate) const CAPABILITIES: Capabilities = Capabilities::basic("the null sink");
 
@@ -35,7 +35,7 @@ impl SinkDriver for Null {
 struct NullProducer(Arc<Reports>);
 
 impl SinkProducer for NullProducer {
-    fn enqueue(&mut self, sequence: Sequence, _: &OutgoingRecord<'_>) -> Result<(), SinkError> {
+    fn enqueue(&mut self, sequence: Sequence, _: &Record<'_>) -> Result<(), SinkError> {
         self.0.put(DeliveryReport::delivered(sequence));
         Ok(())
     }

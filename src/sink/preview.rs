@@ -1,7 +1,6 @@
 //! A message as its consumer sees it, for the commands that show events without sending them.
 
 /// The parts of a message that a sink does not take over from the record as they are.
-#[derive(Default)]
 pub(crate) struct MessagePreview {
     /// The properties that are set, with the broker's names.
     pub(crate) properties: Vec<(&'static str, String)>,

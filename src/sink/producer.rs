@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 
 use super::{DeliveryFailure, SinkError, SinkProbe};
-use crate::model::{OutgoingRecord, Sequence};
+use crate::model::{Record, Sequence};
 
 /// An open sink, which retries transient errors itself and reports each record once.
 ///
@@ -18,8 +18,7 @@ pub(crate) trait SinkProducer: Send + Sync {
     /// # Errors
     /// Returns [`SinkError::Full`] if the record must be retried later. After any other error, no
     /// further records may be enqueued.
-    fn enqueue(&mut self, sequence: Sequence, record: &OutgoingRecord<'_>)
-    -> Result<(), SinkError>;
+    fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError>;
 
     /// Allows the sink to keep the following records until [`Self::send_gathered`] is called, so that
     /// it can send them in larger batches.

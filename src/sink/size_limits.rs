@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{DeliveryFailure, DestinationLimit, SinkDriver, SinkProducer};
-use crate::model::OutgoingRecord;
+use crate::model::Record;
 
 /// The time for which a limit is trusted. It is short because an operator can raise the limit.
 const LIFETIME: Duration = Duration::from_secs(2);
@@ -48,7 +48,7 @@ impl SizeLimits {
     pub(crate) fn explain(
         &self,
         sink: &dyn SinkDriver,
-        record: &OutgoingRecord<'_>,
+        record: &Record<'_>,
         failure: DeliveryFailure,
     ) -> DeliveryFailure {
         if failure.size_limited_topic() != Some(record.topic) {
@@ -67,7 +67,7 @@ impl SizeLimits {
     }
 
     /// Returns the failure for a record whose value alone exceeds the limit of its topic.
-    pub(crate) fn check(&self, record: &OutgoingRecord<'_>) -> Option<DeliveryFailure> {
+    pub(crate) fn check(&self, record: &Record<'_>) -> Option<DeliveryFailure> {
         let size = record.value?.len();
         let limit = self.0.iter().find(|limit| {
             size > limit.bytes
@@ -104,13 +104,10 @@ mod tests {
             size_limited_topic: Some("small".to_owned()),
         };
         let is_rejected = |limits: &SizeLimits, topic, value: &[u8]| {
-            let record = OutgoingRecord {
+            let record = Record {
                 topic,
-                partition: None,
-                timestamp: None,
-                key: None,
                 value: Some(value),
-                headers: &[],
+                ..Record::EMPTY
             };
             limits.check(&record).is_some()
         };

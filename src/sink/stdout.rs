@@ -4,7 +4,7 @@ use std::io::Write;
 use std::sync::Arc;
 
 use super::{Capabilities, DeliveryReport, Endpoint, Reports, SinkDriver, SinkError, SinkProducer};
-use crate::model::{OutgoingRecord, Sequence};
+use crate::model::{Record, Sequence};
 
 pub(crate) const CAPABILITIES: Capabilities = Capabilities::basic("standard output");
 
@@ -50,11 +50,7 @@ impl StdoutSink {
 }
 
 impl SinkProducer for StdoutSink {
-    fn enqueue(
-        &mut self,
-        sequence: Sequence,
-        record: &OutgoingRecord<'_>,
-    ) -> Result<(), SinkError> {
+    fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         self.line.clear();
         write_record(record, &mut self.line);
         let mut stdout = std::io::stdout().lock();
@@ -67,7 +63,7 @@ impl SinkProducer for StdoutSink {
 
 /// Formats a record as `topic  key=…  headers=[name:value, …]  value=…`. Control characters are
 /// escaped so that the record stays on one line.
-fn write_record(record: &OutgoingRecord<'_>, line: &mut Vec<u8>) {
+fn write_record(record: &Record<'_>, line: &mut Vec<u8>) {
     line.extend_from_slice(record.topic.as_bytes());
     line.extend_from_slice(b"  key=");
     write_bytes(record.key, line);
@@ -106,10 +102,8 @@ mod tests {
 
     #[test]
     fn record_is_printed_on_one_line() {
-        let record = OutgoingRecord {
+        let record = Record {
             topic: "claims.claim.events",
-            partition: None,
-            timestamp: None,
             key: Some(b"CLM-1"),
             value: Some("{\"by\":\n\"Zoë\"}".as_bytes()),
             headers: &[
@@ -122,6 +116,7 @@ mod tests {
                     value: None,
                 },
             ],
+            ..Record::EMPTY
         };
         let mut line = Vec::new();
         write_record(&record, &mut line);

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use crate::model::{Column, ColumnType, Relation, Row, TableFacts, Value};
+use crate::model::{Column, ColumnType, Property, Relation, Row, TableFacts, Value};
 use crate::router::{Expression, MessageOptions, Plan, SelectorError};
 
 /// The computed columns of one table.
@@ -17,8 +17,8 @@ pub(super) struct ComputedColumns {
     expressions: Vec<Expression>,
     /// The name and the column index of each header that has its own option.
     pub(super) headers: Vec<(String, usize)>,
-    /// The column index of the routing key, if that is computed.
-    pub(super) routing_key: Option<usize>,
+    /// The column index of each property that is computed.
+    pub(super) properties: Vec<(Property, usize)>,
 }
 
 impl ComputedColumns {
@@ -47,13 +47,15 @@ impl ComputedColumns {
                 .position(|it| Some(&it.name) == column.as_ref())?;
             Some((name.clone(), width + index))
         });
+        let properties = computed
+            .clone()
+            .zip(width..)
+            .filter_map(|(column, index)| Some((MessageOptions::property(&column.name)?, index)));
         (!message.computed.is_empty()).then(|| Self {
             inputs,
             width,
             headers: headers.collect(),
-            routing_key: (message.computed.iter())
-                .position(|it| it.name == MessageOptions::ROUTING_KEY)
-                .map(|index| width + index),
+            properties: properties.collect(),
             expressions: (message.computed.iter())
                 .map(|it| it.expression.bind(used.clone(), &it.name))
                 .collect(),
@@ -91,7 +93,11 @@ impl ComputedColumns {
 
     /// Returns the routing key, if that is computed and its values suit it.
     pub(super) fn raw_routing_key(&self, row: &Row<'_>) -> Option<Vec<u8>> {
-        let (expression, mut key) = (self.expression(self.routing_key?)?, Vec::new());
+        let mut properties = self.properties.iter();
+        let (_, index) = properties.find(|(property, _)| *property == Property::RoutingKey)?;
+        let expression = self.expression(*index)?;
+
+        let mut key = Vec::new();
         let is_present = expression.write(&self.inputs, row, &mut key).ok()?;
         is_present.then_some(key)
     }

@@ -17,7 +17,8 @@ use crate::convert::{
 };
 use crate::model::{JsonPath, MatchError, NameFilter, Outbox, TopicName};
 use crate::router::{
-    self, Chain, MissingColumn, Place, Router, Selector, SelectorError, TransformRecord,
+    self, Chain, MessageOptions, MissingColumn, Place, Router, Selector, SelectorError,
+    TransformRecord,
 };
 
 /// A logical decoding message whose content is an event encoded as a JSON object.
@@ -65,7 +66,7 @@ impl MessageOutbox {
         let mut event = self.decode(message).ok()?;
         let computed = &self.router.message().computed;
         event.add_computed(computed, message).ok()?;
-        event.routing_key().map(Vec::from)
+        event.property(MessageOptions::ROUTING_KEY).map(Vec::from)
     }
 
     /// Encodes the parts of a message's record, appending any converted bytes to `arena`.
@@ -179,10 +180,11 @@ impl MessageOutbox {
                 arena,
             )?
         };
-        let routing_key = event.routing_key().map_or(Piece::Null, |key| {
-            arena.extend_from_slice(key.as_bytes());
-            Piece::Arena(arena.len() - key.len()..arena.len())
-        });
+        for column in &self.router.message().computed {
+            if let Some(property) = MessageOptions::property(&column.name) {
+                state.properties.set(property, event.property(&column.name));
+            }
+        }
         Ok(EncodedRecord {
             topic: transform_result.as_ref().map_or(topic, |transform_result| {
                 Arc::clone(&transform_result.topic)
@@ -192,7 +194,6 @@ impl MessageOutbox {
             key,
             value,
             headers,
-            routing_key,
             has_context: false,
             transform_result,
         })

@@ -8,9 +8,7 @@ use openssl::sha::Sha256;
 
 use super::{Event, EventTranslator};
 use crate::model::finding::Finding;
-use crate::model::{
-    Header, MESSAGE_ID_HEADER, Outbox, RateLimit, Relation, TopicName, TypeOid, advice,
-};
+use crate::model::{Header, Outbox, RateLimit, Relation, TopicName, TypeOid, advice};
 use crate::router::{ID_HEADER, MessageId};
 
 /// At least this many IDs are remembered, and at most twice as many, which takes about 2 MB.
@@ -38,18 +36,11 @@ impl MessageIds {
         }
     }
 
-    /// Returns the header with the current event's message ID. If the event ID is the message ID,
+    /// Returns the current event's message ID. If the event ID is the message ID,
     /// returns `None`, and warns if another event recently had the same.
-    pub(super) fn header(
-        &mut self,
-        topic: &TopicName,
-        headers: &[Header<'_>],
-    ) -> Option<Header<'_>> {
+    pub(super) fn current(&mut self, topic: &TopicName, headers: &[Header<'_>]) -> Option<&[u8]> {
         if self.source == MessageId::Digest {
-            return Some(Header {
-                name: MESSAGE_ID_HEADER,
-                value: Some(&self.digest),
-            });
+            return Some(&self.digest);
         }
         let id = headers.iter().find(|it| it.name == ID_HEADER)?.value?;
         if self.recent.is_conflict((topic, id), &self.digest)

@@ -33,8 +33,8 @@ use smallvec::SmallVec;
 
 use crate::convert::{self, Expansion, Schema};
 use crate::model::{
-    AvroConverters, Header, NameFilter, ROUTING_KEY_HEADER, RelationId, TableName, TableSelection,
-    TopicName, TypeNames,
+    AvroConverters, Header, NameFilter, Property, RelationId, TableName, TableSelection, TopicName,
+    TypeNames,
 };
 use crate::router::{self, Chain, Router, RoutingKey};
 use avro::{AvroSerializers, Form};
@@ -106,8 +106,6 @@ pub(crate) struct EventTranslator {
     topic_override: Option<Arc<TopicName>>,
     /// The source of routing keys, if the sink has them.
     routing_key: Option<RoutingKey>,
-    /// The current event's topic, if that is its routing key and no transform has copied it.
-    routed_topic: Option<Arc<TopicName>>,
     /// The message IDs, if the sink has them.
     message_ids: Option<Box<MessageIds>>,
     /// The trace headers, if the connector is configured for tracing.
@@ -173,7 +171,6 @@ impl EventTranslator {
             trace: TraceHeaders::new(&config.router, &config.chain, &config.topic_prefix)
                 .map(Box::new),
             routing_key: config.router.message().routing_key.clone(),
-            routed_topic: None,
             router: Router::with_settings(config.router),
             converters: config.converters,
             expansion: config.expansion,
@@ -192,6 +189,7 @@ impl EventTranslator {
             null_values: config.null_values,
             state: TranslationState {
                 names: Default::default(),
+                properties: Default::default(),
                 expansion_warnings: Default::default(),
                 selected_headers: SelectedHeaders::new(config.is_same_header),
                 avro: AvroSerializers::new(&config.avro),
@@ -259,6 +257,7 @@ impl EventTranslator {
                 *buffer = Vec::new();
             }
         }
+        self.state.properties.clear();
         self.set_digest(event);
         if self.is_tracing() {
             self.read_trace(event);
@@ -358,27 +357,23 @@ impl EventTranslator {
             return Ok(None);
         }
         let key = encoded_record.key.bytes(arena);
-        if let Some(source) = &self.routing_key {
-            let routing_key = match (source, &self.last_transform) {
-                (RoutingKey::Constant(text), _) => Some(text.as_bytes()),
-                (RoutingKey::Computed, _) => encoded_record.routing_key.bytes(arena),
-                (RoutingKey::RecordKey, _) => key,
-                (RoutingKey::Topic, Some(result)) => Some(result.routed_topic.as_bytes()),
-                (RoutingKey::Topic, None) => {
-                    let topic = self.routed_topic.insert(Arc::clone(&encoded_record.topic));
-                    Some(topic.as_str().as_bytes())
-                }
-            };
-            headers.push(Header {
-                name: ROUTING_KEY_HEADER,
-                value: Some(routing_key.unwrap_or_default()),
-            });
+
+        let properties = &mut self.state.properties;
+        let routing_key = match (&self.routing_key, &self.last_transform) {
+            (None | Some(RoutingKey::Computed), _) => None,
+            (Some(RoutingKey::Constant(text)), _) => Some(text.as_bytes()),
+            (Some(RoutingKey::RecordKey), _) => key,
+            (Some(RoutingKey::Topic), Some(result)) => Some(result.routed_topic.as_bytes()),
+            (Some(RoutingKey::Topic), None) => Some(encoded_record.topic.as_str().as_bytes()),
+        };
+        if routing_key.is_some() {
+            properties.set(Property::RoutingKey, routing_key);
         }
+
         let topic_override = self.topic_override.as_ref().map(Arc::clone);
         let topic = topic_override.unwrap_or(encoded_record.topic);
         if let Some(ids) = &mut self.message_ids {
-            let id = ids.header(&topic, &headers);
-            headers.extend(id);
+            properties.set(Property::MessageId, ids.current(&topic, &headers));
         }
         Ok(Some(TranslatedRecord {
             topic,
@@ -387,6 +382,7 @@ impl EventTranslator {
             key,
             value,
             headers,
+            properties,
             trace: self.trace.as_ref().map(|trace| &trace.current),
         }))
     }

@@ -13,7 +13,7 @@ use crate::convert::{
     Column, ConvertError, Converter, Data, Encoder, Expansion, Kind, Piece, Schema,
 };
 use crate::model::RateLimit;
-use crate::model::{Outbox, Row, SchemaMetadata, TableName, Value};
+use crate::model::{Outbox, Properties, Row, SchemaMetadata, TableName, Value};
 
 /// The way in which a table's record values are written.
 pub(crate) enum Payload {
@@ -62,6 +62,8 @@ pub(crate) struct TranslationState {
     pub(crate) names: EnvelopeNames,
     pub(crate) expansion_warnings: RateLimit,
     pub(crate) selected_headers: SelectedHeaders,
+    /// The properties of the current event.
+    pub(crate) properties: Properties,
     pub(crate) avro: AvroSerializers,
 }
 

@@ -11,9 +11,7 @@ use super::problem::TranslationFailure;
 use super::selected::column_text;
 use super::transform::{HeaderValue, OLD_KEY_HEADER, TransformResult, TransformedHeader};
 use crate::convert::{Converter, Piece};
-use crate::model::{
-    Header, OutgoingRecord, ROUTING_KEY_HEADER, RelationId, Row, RowDefect, TopicName, Value,
-};
+use crate::model::{Header, Properties, Record, RelationId, Row, RowDefect, TopicName, Value};
 use crate::router::{EventTrace, Router, SelectorError};
 
 /// A row that represents an event if its table is an outbox.
@@ -33,25 +31,21 @@ pub(crate) struct TranslatedRecord<'a> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) headers: SmallVec<[Header<'a>; 12]>,
+    pub(crate) properties: &'a Properties,
     /// The event's trace, if the connector is configured for tracing.
     pub(crate) trace: Option<&'a EventTrace>,
 }
 
 impl TranslatedRecord<'_> {
-    /// Returns the routing key, if the sink has them.
-    pub(crate) fn routing_key(&self) -> Option<&[u8]> {
-        let mut headers = self.headers.iter();
-        headers.rfind(|it| it.name == ROUTING_KEY_HEADER)?.value
-    }
-
-    pub(crate) fn record(&self) -> OutgoingRecord<'_> {
-        OutgoingRecord {
+    pub(crate) fn record(&self) -> Record<'_> {
+        Record {
             topic: self.topic.as_str(),
             partition: self.partition,
             timestamp: self.timestamp,
             key: self.key,
             value: self.value,
             headers: &self.headers,
+            properties: self.properties,
         }
     }
 }
@@ -67,8 +61,6 @@ pub(crate) struct EncodedRecord<'a> {
     pub(crate) key: Piece<'a>,
     pub(crate) value: Piece<'a>,
     pub(crate) headers: Headers<'a>,
-    /// The routing key, if it is computed.
-    pub(crate) routing_key: Piece<'a>,
     /// Whether the context headers precede these headers.
     pub(crate) has_context: bool,
     pub(crate) transform_result: Option<Arc<TransformResult>>,
@@ -179,10 +171,15 @@ pub(crate) fn encode<'a, 'r: 'a>(
         let json = column_text(value_at(*index))?;
         selected.select((selector, json), &headers, header_converter, arena)?;
     }
-    let routing_key = match table.computed.as_ref().and_then(|it| it.routing_key) {
-        Some(index) => column_text(value_at(index))?.map_or(Piece::Null, Piece::Borrowed),
-        None => Piece::Null,
-    };
+    for (property, index) in table
+        .computed
+        .iter()
+        .flat_map(|columns| &columns.properties)
+    {
+        state
+            .properties
+            .set(*property, column_text(value_at(*index))?);
+    }
     let (partition, timestamp) = (table.partition(row)?, table.timestamp(row)?);
     let routing = routing.topic;
     let transform_result = match &mut table.transforms {
@@ -208,7 +205,6 @@ pub(crate) fn encode<'a, 'r: 'a>(
         key,
         value,
         headers,
-        routing_key,
         has_context: true,
         transform_result,
     })

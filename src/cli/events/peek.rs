@@ -13,7 +13,7 @@ use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_data, print_error, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError};
-use crate::relay::PeekedRecord;
+use crate::relay::OwnedRecord;
 use crate::spelling::spell;
 
 /// `outboxd peek`
@@ -44,7 +44,7 @@ impl PeekArgs {
     async fn print_events(&self, config: &Connector) -> Result<Exit, CommandError> {
         let formatter = RecordFormatter::new(config).await;
         let mut number = 0;
-        let mut on_record = |record: &Result<PeekedRecord, String>, lsn: Option<&dyn Display>| {
+        let mut on_record = |record: &Result<OwnedRecord, String>, lsn: Option<&dyn Display>| {
             number += 1;
             match self.json {
                 true => print_data(&record_to_json(record, lsn, &formatter)),
@@ -67,7 +67,7 @@ impl PeekArgs {
 /// Formats a record as text. `lsn` is `None` for polled rows, which have no log position.
 fn format_record(
     number: usize,
-    record: &Result<PeekedRecord, String>,
+    record: &Result<OwnedRecord, String>,
     lsn: Option<&dyn Display>,
     formatter: &RecordFormatter,
 ) -> String {
@@ -81,7 +81,7 @@ fn format_record(
 }
 
 fn record_to_json(
-    record: &Result<PeekedRecord, String>,
+    record: &Result<OwnedRecord, String>,
     lsn: Option<&dyn Display>,
     formatter: &RecordFormatter,
 ) -> Value {

@@ -11,8 +11,8 @@ use serde_json::{Map, Value, json};
 
 use crate::cli::block_on;
 use crate::config::Settings;
-use crate::model::{Header, OutgoingRecord, ROUTING_KEY_HEADER, quantity};
-use crate::relay::{PeekedRecord, RecordDecoder, readable_text};
+use crate::model::quantity;
+use crate::relay::{OwnedRecord, RecordDecoder, readable_text};
 use crate::sink::{DestinationLimit, MessagePreview, SinkDriver};
 use crate::spelling::spell;
 
@@ -58,7 +58,7 @@ impl RecordFormatter {
     }
 
     /// Returns the key and value, as JSON text if they are Avro.
-    fn decode(&self, record: &PeekedRecord) -> [Option<Vec<u8>>; 2] {
+    fn decode(&self, record: &OwnedRecord) -> [Option<Vec<u8>>; 2] {
         let parts = [record.key.as_deref(), record.value.as_deref()];
         let headers = || (record.headers.iter()).map(|(name, it)| (name.as_str(), it.as_deref()));
         let parts = self.decoder.borrow_mut().decode_for_display(parts, headers);
@@ -66,7 +66,7 @@ impl RecordFormatter {
     }
 
     /// Returns the partition that the record would be sent to, if known.
-    fn partition(&self, record: &PeekedRecord) -> Option<i64> {
+    fn partition(&self, record: &OwnedRecord) -> Option<i64> {
         if let Some(partition) = record.partition {
             return Some(partition.into());
         }
@@ -83,7 +83,7 @@ impl RecordFormatter {
     }
 
     /// Returns why the record is too large to be sent, if it is.
-    fn size_problem(&self, record: &PeekedRecord) -> Option<String> {
+    fn size_problem(&self, record: &OwnedRecord) -> Option<String> {
         let (sink, topic) = (&self.sink, &record.topic);
         // Records arrive in a callback, on a thread that cannot wait for a future.
         let fetch = || {
@@ -95,7 +95,7 @@ impl RecordFormatter {
         let limit = limits.entry(topic.clone());
         let limit = limit.or_insert_with(|| self.partition_counts.get(topic).and_then(|_| fetch()));
         let limit = DestinationLimit::Untested(*limit);
-        let problem = with_outgoing(record, |record| sink.explain_size(record, limit));
+        let problem = record.with_record(|record| sink.explain_size(record, limit));
         problem.map(spell)
     }
 
@@ -103,7 +103,7 @@ impl RecordFormatter {
     pub(in crate::cli) fn format_record(
         &self,
         number: usize,
-        record: &PeekedRecord,
+        record: &OwnedRecord,
         suffix: &str,
     ) -> String {
         let text = |bytes: &Option<Vec<u8>>| match bytes {
@@ -116,9 +116,9 @@ impl RecordFormatter {
         let properties = properties.map_or(String::new(), |list| format!("   props   {list}\n"));
         let headers = message.headers.iter();
         let headers = headers.map(|(name, value)| format!("{}={}", escape_line(name), text(value)));
-        let address = match (routing_key(record), self.partition(record)) {
+        let address = match (self.routing_key(record), self.partition(record)) {
             (Some(key), _) => {
-                let key = abbreviate(key.as_deref().unwrap_or_default());
+                let key = abbreviate(key);
                 format!("exchange \"{}\", routing key \"{key}\"", record.topic)
             }
             (None, Some(partition)) => format!("{}, partition {partition}", record.topic),
@@ -140,7 +140,7 @@ impl RecordFormatter {
     }
 
     /// Converts a record to JSON. Bytes that are not valid UTF-8 become a `{"base64": ...}` object.
-    pub(in crate::cli) fn record_to_json(&self, record: &PeekedRecord) -> Map<String, Value> {
+    pub(in crate::cli) fn record_to_json(&self, record: &OwnedRecord) -> Map<String, Value> {
         let value = |bytes: &Option<Vec<u8>>| match bytes.as_deref().map(std::str::from_utf8) {
             None => Value::Null,
             Some(Ok(text)) => text.into(),
@@ -149,9 +149,12 @@ impl RecordFormatter {
             }
         };
         let [key, body] = self.decode(record);
-        let address = routing_key(record).map(|key| {
+        let address = self.routing_key(record).map(|key| {
             let exchange = Value::from(record.topic.as_str());
-            [("exchange", exchange), ("routing_key", value(key))]
+            [
+                ("exchange", exchange),
+                ("routing_key", value(&Some(key.to_vec()))),
+            ]
         });
         let (message, rejection) = preview_message(&*self.sink, record);
         let properties = Value::from_iter(message.properties.iter().cloned());
@@ -174,48 +177,30 @@ impl RecordFormatter {
         .map(|(name, value)| (name.to_owned(), value))
         .collect()
     }
-}
 
-/// Returns the routing key, if the sink has them.
-pub(in crate::cli) fn routing_key(record: &PeekedRecord) -> Option<&Option<Vec<u8>>> {
-    let mut headers = record.headers.iter();
-    let (_, key) = headers.rfind(|(name, _)| name == ROUTING_KEY_HEADER)?;
-    Some(key)
-}
-
-fn with_outgoing<T>(record: &PeekedRecord, read: impl FnOnce(&OutgoingRecord<'_>) -> T) -> T {
-    let headers = record.headers.iter().map(|(name, value)| Header {
-        name,
-        value: value.as_deref(),
-    });
-    read(&OutgoingRecord {
-        topic: &record.topic,
-        partition: record.partition,
-        timestamp: record.timestamp,
-        key: record.key.as_deref(),
-        value: record.value.as_deref(),
-        headers: &Vec::from_iter(headers),
-    })
+    /// Returns the routing key, if the sink has them.
+    fn routing_key<'r>(&self, record: &'r OwnedRecord) -> Option<&'r [u8]> {
+        let has_routing_key = self.sink.capabilities().has_routing_key;
+        has_routing_key.then(|| record.properties.routing_key())
+    }
 }
 
 /// Returns the properties and headers that a consumer would receive. If the sink would reject the
 /// record, returns its own headers and the reason.
 pub(in crate::cli) fn preview_message(
     sink: &dyn SinkDriver,
-    record: &PeekedRecord,
+    record: &OwnedRecord,
 ) -> (MessagePreview, Option<String>) {
-    let rejection = match with_outgoing(record, |record| sink.preview(record)) {
+    let rejection = match record.with_record(|record| sink.preview(record)) {
         Some(Ok(message)) => return (message, None),
         Some(Err(reason)) => Some(reason),
         None => None,
     };
 
-    let mut message = MessagePreview::default();
-    let headers = record
-        .headers
-        .iter()
-        .filter(|(name, _)| name != ROUTING_KEY_HEADER);
-    message.headers.extend(headers.cloned());
+    let message = MessagePreview {
+        properties: Vec::new(),
+        headers: record.headers.clone(),
+    };
     (message, rejection)
 }
 

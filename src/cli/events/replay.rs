@@ -15,7 +15,7 @@ use crate::cli::{
 use crate::config::Connector;
 use crate::driver;
 use crate::model::{Naming, TopicName, quantity};
-use crate::relay::{self, EventError, Failure, PeekedRecord};
+use crate::relay::{self, EventError, Failure, OwnedRecord};
 
 /// `outboxd replay`
 #[derive(Debug, Args)]
@@ -101,7 +101,7 @@ impl ReplayArgs {
         print_order_note(&replay);
         let formatter = RecordFormatter::new(config).await;
         let mut number = 0;
-        let mut on_record = |record: Result<PeekedRecord, String>| {
+        let mut on_record = |record: Result<OwnedRecord, String>| {
             number += 1;
             match record {
                 Ok(record) => print_data(&formatter.format_record(number, &record, "")),

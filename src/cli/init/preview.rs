@@ -2,11 +2,11 @@
 
 use std::ops::ControlFlow;
 
-use crate::cli::events::records::{escape_line, format_properties, preview_message, routing_key};
+use crate::cli::events::records::{escape_line, format_properties, preview_message};
 use crate::config::PollConfig;
 use crate::infer::setting::Setting;
 use crate::infer::{DELIVERED_OPTION, DUE_OPTION, PENDING_OPTION};
-use crate::relay::{self, PeekedRecord};
+use crate::relay::{self, OwnedRecord};
 use crate::sink::SinkDriver;
 use crate::source::DatabaseError;
 use crate::source::table::survey::{SEARCH_TIMEOUT, Surveyor, TableSurvey};
@@ -119,7 +119,7 @@ pub(super) async fn describe_first_message(config: PollConfig<'_>) -> String {
     }
 }
 
-fn format_message(record: &PeekedRecord, sink: &dyn SinkDriver) -> String {
+fn format_message(record: &OwnedRecord, sink: &dyn SinkDriver) -> String {
     let text = |bytes: &Option<Vec<u8>>| {
         let Some(bytes) = bytes else {
             return "(null)".to_owned();
@@ -137,8 +137,7 @@ fn format_message(record: &PeekedRecord, sink: &dyn SinkDriver) -> String {
     let mut parts = match sink.capabilities().has_routing_key {
         false => vec![("topic", record.topic.clone())],
         true => {
-            let routing_key = routing_key(record).and_then(Option::as_deref);
-            let routing_key = String::from_utf8_lossy(routing_key.unwrap_or_default());
+            let routing_key = String::from_utf8_lossy(record.properties.routing_key());
             let name =
                 |name: &str, empty: &str| escape_line(if name.is_empty() { empty } else { name });
             vec![

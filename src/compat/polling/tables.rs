@@ -157,5 +157,6 @@ pub async fn peek_polled(
     config: PolledConfig<'_>,
     on_record: &mut dyn FnMut(Result<PeekedRecord, String>) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
-    Ok(peek_pending_rows(config.to_current(&config.common.into()), on_record).await?)
+    let mut visit = |record| on_record(PeekedRecord::from_preview(record));
+    Ok(peek_pending_rows(config.to_current(&config.common.into()), &mut visit).await?)
 }

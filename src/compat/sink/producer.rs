@@ -60,9 +60,11 @@ impl Sink {
         record: &OutgoingRecord<'_>,
     ) -> Result<(), SinkError> {
         match self {
-            Self::Kafka(sink) => sink.0.enqueue(sequence, record),
-            Self::ServiceBus(sink) => sink.0.enqueue(sequence, record),
-            Self::Stdout(sink) => sink.enqueue(sequence, record),
+            Self::Kafka(sink) => sink.0.enqueue(sequence, &record.to_record()),
+            Self::ServiceBus(sink) => {
+                record.with_message_id(|record| sink.0.enqueue(sequence, record))
+            }
+            Self::Stdout(sink) => sink.enqueue(sequence, &record.to_record()),
             Self::Null(reports) => {
                 reports.put(DeliveryReport::delivered(sequence));
                 Ok(())

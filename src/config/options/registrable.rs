@@ -93,6 +93,8 @@ const ALLOWED: [(Section, &str); 6] = [
          outboxd.topic.map outboxd.kafka.preset outboxd.kafka.partitioner
          outboxd.rabbitmq.url outboxd.rabbitmq.username outboxd.rabbitmq.password
          outboxd.rabbitmq.exchange outboxd.rabbitmq.routing.key outboxd.rabbitmq.unroutable
+         outboxd.rabbitmq.expiration outboxd.rabbitmq.priority outboxd.rabbitmq.reply.to
+         outboxd.rabbitmq.content.encoding
          outboxd.rabbitmq.declare outboxd.rabbitmq.ssl.key.password outboxd.rabbitmq.timeout.ms
          outboxd.servicebus.connection.string
          outboxd.servicebus.entity outboxd.servicebus.message.id outboxd.servicebus.timeout.ms

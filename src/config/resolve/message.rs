@@ -3,7 +3,7 @@
 use super::ConfigReader;
 use super::naming::naming;
 use crate::config::raw::RawConfig;
-use crate::model::{Computation, DatabaseKind, Formula, Predicate};
+use crate::model::{Computation, DatabaseKind, Formula, Predicate, Property};
 use crate::router::{
     ComputedColumn, Expression, ID_HEADER, MessageKey, MessageOptions, RoutingKey, Selector,
     TopicTemplate, TraceOptions,
@@ -45,7 +45,7 @@ pub(super) fn options(
     if let Some(expression) = topic.iter().flatten().find_map(TopicTemplate::computed) {
         parts.compute(expression.option, expression.clone());
     }
-    parts.resolve_routing_key();
+    parts.resolve_properties();
     let key = match parts.reader.text(MessageOptions::KEY) {
         Some("none") => Some(MessageKey::None),
         _ => parts
@@ -88,7 +88,7 @@ fn topic(reader: &mut ConfigReader<'_>) -> Option<Option<TopicTemplate>> {
         reader.warning(MessageOptions::TOPIC, message, "remove this option");
     }
     let parse = |text: &str| TopicTemplate::parse_option(option, text, naming);
-    parse_name(reader, option, parse).map(Some)
+    parse_name(reader, option, &name_fix("a name"), parse).map(Some)
 }
 
 fn name_fix(what: &str) -> String {
@@ -102,10 +102,11 @@ fn name_fix(what: &str) -> String {
 fn parse_name<T, E: std::fmt::Display>(
     reader: &mut ConfigReader<'_>,
     option: &str,
+    fix: &str,
     parse: impl FnOnce(&str) -> Result<T, E>,
 ) -> Option<T> {
     match reader.text(option) {
-        Some(_) => reader.parse_with(option, &name_fix("a name"), parse),
+        Some(_) => reader.parse_with(option, fix, parse),
         None => parse("").ok(),
     }
 }
@@ -144,38 +145,39 @@ impl Parts<'_, '_> {
         Some(Selector::column(option, option))
     }
 
-    fn resolve_routing_key(&mut self) {
-        const OPTION: &str = MessageOptions::ROUTING_KEY;
-        const MAX_BYTES: usize = 255;
+    fn resolve_properties(&mut self) {
         let Some(default) = super::sinks::selected(self.reader).default_routing_key else {
             return;
         };
         self.message.routing_key = Some(default(self.reader));
-        if self.reader.configured_value(OPTION).is_none() {
-            return;
-        }
-        let parse = |text: &str| {
-            let expression = Expression::parse(OPTION, text).map_err(|it| it.to_string())?;
-            match expression
-                .as_constant()
-                .is_some_and(|it| it.len() > MAX_BYTES)
-            {
-                true => Err(format!(
-                    "a routing key must be at most {MAX_BYTES} bytes long"
-                )),
-                false => Ok(expression),
+
+        for (option, property) in MessageOptions::PROPERTIES {
+            let Some(expression) = self.property(option, property) else {
+                continue;
+            };
+            if property == Property::RoutingKey {
+                if let Some(key) = expression.as_constant() {
+                    self.message.routing_key = Some(RoutingKey::Constant(key.to_owned()));
+                    continue;
+                }
+                self.message.routing_key = Some(RoutingKey::Computed);
             }
-        };
-        let Some(expression) = parse_name(self.reader, OPTION, parse) else {
-            self.is_valid = false;
-            return;
-        };
-        let constant = expression.as_constant().map(str::to_owned);
-        if constant.is_none() {
-            self.compute(OPTION, expression);
+            self.compute(option, expression);
         }
-        let routing_key = constant.map_or(RoutingKey::Computed, RoutingKey::Constant);
-        self.message.routing_key = Some(routing_key);
+    }
+
+    fn property(&mut self, option: &'static str, property: Property) -> Option<Expression> {
+        self.reader.configured_value(option)?;
+        let fix = "specify a value, in which {column} stands for a column's value";
+        let expression = parse_name(self.reader, option, fix, |text| {
+            let expression = Expression::parse(option, text).map_err(|error| error.to_string())?;
+            if let Some(constant) = expression.as_constant().filter(|text| !text.is_empty()) {
+                property.validate(constant.as_bytes())?;
+            }
+            Ok::<_, String>(expression)
+        });
+        self.is_valid &= expression.is_some();
+        expression
     }
 
     /// Commands identify an event by a column, so any other id changes only the header.

@@ -11,7 +11,7 @@ use super::read_error;
 use super::rows::{AuditedRow, Output, for_all_rows};
 use super::search::Search;
 use super::verdict::Assumptions;
-use crate::model::OutgoingRecord;
+use crate::model::Record;
 use crate::relay::error::Failure;
 use crate::relay::event::Comparison;
 use crate::relay::replay::{Replay, StoredEvents};
@@ -89,7 +89,7 @@ impl ContentMatches {
         Ok(matches)
     }
 
-    fn add_row(&mut self, record: &OutgoingRecord<'_>, earliest: Option<i64>) {
+    fn add_row(&mut self, record: &Record<'_>, earliest: Option<i64>) {
         let twins = (self.contents).entry(content(record.topic, record.key, record.value));
         let twins = twins.or_insert(Twins {
             rows: 0,
@@ -114,7 +114,7 @@ impl ContentMatches {
         }
     }
 
-    fn twins(&self, record: &OutgoingRecord<'_>) -> Option<&Twins> {
+    fn twins(&self, record: &Record<'_>) -> Option<&Twins> {
         (self.contents).get(&content(record.topic, record.key, record.value))
     }
 
@@ -132,7 +132,7 @@ impl ContentMatches {
     }
 
     /// Returns whether a record without an id may be that of a row that is not proven.
-    pub(super) fn casts_doubt(&self, record: &OutgoingRecord<'_>, earliest: Option<i64>) -> bool {
+    pub(super) fn casts_doubt(&self, record: &Record<'_>, earliest: Option<i64>) -> bool {
         let twins = self.twins(record);
         let newest = self.unexplained.get(record.topic).copied();
         twins.is_some_and(|it| it.records > 0 || it.has_earlier_record)
@@ -146,13 +146,10 @@ mod tests {
 
     #[test]
     fn record_without_id_casts_doubt_unless_it_is_explained_or_older() {
-        let row = |value: &'static str| OutgoingRecord {
+        let row = |value: &'static str| Record {
             topic: "t",
-            partition: None,
-            timestamp: None,
-            key: None,
             value: Some(value.as_bytes()),
-            headers: &[],
+            ..Record::EMPTY
         };
         // The rows `a` and `b` were written at time 100 or later.
         for (topic, value, time, are_expected, expected) in [

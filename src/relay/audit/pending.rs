@@ -17,7 +17,7 @@ use crate::relay::changes::ChangeConfig;
 use crate::relay::changes::PositionSnapshot;
 use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
-use crate::relay::log::{PeekedEvent, peek_copy};
+use crate::relay::log::{PendingEvent, peek_copy};
 use crate::relay::poll::PolledOutboxes;
 use crate::relay::replay::{Replay, StoredEvents};
 use crate::source::poll::{Backlog, DeadSelection};
@@ -128,7 +128,7 @@ async fn read_slot(
     ledger: &mut Ledger,
 ) -> Result<(), Failure> {
     let mut remaining = ledger.absent_count();
-    let mut on_event = |event: PeekedEvent| {
+    let mut on_event = |event: PendingEvent| {
         let id = event.id.as_bytes();
         let content = event.record.ok().map(|record| {
             Digest::new(

@@ -10,7 +10,7 @@ use std::hash::{BuildHasher, Hash};
 use foldhash::quality::FixedState;
 
 use crate::config::{ContextHeaders, Settings};
-use crate::model::OutgoingRecord;
+use crate::model::Record;
 use crate::relay::delivery::DEAD_LETTER_ID;
 use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdHash, decode_id};
@@ -34,7 +34,7 @@ impl Digest {
     }
 
     /// Returns the digest of the record that a row produces.
-    pub(in crate::relay) fn of_row(id: &[u8], record: &OutgoingRecord<'_>) -> Self {
+    pub(in crate::relay) fn of_row(id: &[u8], record: &Record<'_>) -> Self {
         Self::new(id, record.topic, record.key, record.value)
     }
 

@@ -9,7 +9,7 @@ use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
 use crate::clock;
 use crate::convert;
-use crate::model::{OutgoingRecord, Relation, TypeOid, Value};
+use crate::model::{Record, Relation, TypeOid, Value};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::ids::IdHash;
 use crate::relay::event::scan::RowScan;
@@ -34,7 +34,7 @@ pub(super) struct AuditedRow<'r> {
 }
 
 pub(super) enum Output<'r> {
-    Record(OutgoingRecord<'r>),
+    Record(Record<'r>),
     /// The configuration drops the event.
     Excluded,
     /// The event cannot be sent, for this reason.
@@ -174,7 +174,7 @@ fn visit_event<T>(
 fn with_record<T>(
     translator: &mut EventTranslator,
     event: &Event<'_>,
-    visit: impl FnOnce(Option<OutgoingRecord<'_>>) -> T,
+    visit: impl FnOnce(Option<Record<'_>>) -> T,
 ) -> Result<Result<T, TranslationFailure>, Failure> {
     let has_two_texts = translator.has_two_texts();
     loop {
@@ -185,7 +185,7 @@ fn with_record<T>(
                 let record = translated.record();
                 let neutral = record.value.filter(|_| has_two_texts).map(to_neutral_text);
                 let value = neutral.as_deref().or(record.value);
-                return Ok(Ok(visit(Some(OutgoingRecord { value, ..record }))));
+                return Ok(Ok(visit(Some(Record { value, ..record }))));
             }
             Err(TranslationFailure::Unresolved(schema)) => schema,
             Err(error) => return Ok(Err(error)),

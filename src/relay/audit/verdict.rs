@@ -8,7 +8,7 @@ use super::ledger::NearMatch;
 use super::limits::Limits;
 use super::proof::{Digest, is_uuid};
 use super::rows::{AuditedRow, Output};
-use crate::model::{OutgoingRecord, Partitioner};
+use crate::model::{Partitioner, Record};
 use crate::relay::event::ids::IdSet;
 use crate::sink::{FixedPartition, TopicState};
 use crate::translate::avro::readable_text;
@@ -184,7 +184,7 @@ impl Judge<'_> {
 }
 
 fn may_have_expired(
-    record: &OutgoingRecord<'_>,
+    record: &Record<'_>,
     earliest_time: Option<i64>,
     topic: &TopicState,
     fixed: Option<&FixedPartition>,
@@ -199,7 +199,7 @@ fn may_have_expired(
 
 /// Returns the record's partition, provided that the topic's partition count has not changed.
 fn partition(
-    record: &OutgoingRecord<'_>,
+    record: &Record<'_>,
     topic: &TopicState,
     fixed: Option<&FixedPartition>,
     partitioner: Partitioner,
@@ -243,13 +243,10 @@ mod tests {
             (Some(1), None, true),
             (None, Some(50), true),
         ] {
-            let record = OutgoingRecord {
+            let record = Record {
                 topic: "t",
                 partition,
-                timestamp: None,
-                key: None,
-                value: None,
-                headers: &[],
+                ..Record::EMPTY
             };
             let result = may_have_expired(&record, time, &topic, None, Partitioner::Java);
             assert_eq!(result, expected, "{partition:?} {time:?}");

@@ -7,12 +7,12 @@ use super::preflight::{Preflight, ensure_readable};
 use super::scan::{Entry, scan, scan_snapshot};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::PeekedRecord;
+use crate::relay::event::OwnedRecord;
 use crate::source::changes::SourcePosition;
 use crate::translate::{Event, EventTranslator, Position};
 
 type Visitor<'v> =
-    dyn FnMut(Result<PeekedRecord, String>, Option<&SourcePosition>) -> ControlFlow<()> + 'v;
+    dyn FnMut(Result<OwnedRecord, String>, Option<&SourcePosition>) -> ControlFlow<()> + 'v;
 
 /// Invokes the callback for each pending event, with its record (or the reason it cannot be sent)
 /// and its transaction's position, until the callback returns `Break`. The rows of a snapshot that
@@ -31,8 +31,7 @@ pub(crate) async fn peek_pending_changes(
                     commit: Option<&SourcePosition>|
      -> Result<_, Failure> {
         let location = commit.map_or(EventLocation::Snapshot, |_| EventLocation::ChangeTable);
-        let record =
-            PeekedRecord::from_event(translator, event, Position::outside_wal(), location)?;
+        let record = OwnedRecord::from_event(translator, event, Position::outside_wal(), location)?;
         Ok(record.map_or(ControlFlow::Continue(()), |it| visit(it, commit)))
     };
     let (after, is_snapshot_due) = (preflight.log_start(), preflight.is_snapshot_due());

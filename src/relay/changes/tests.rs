@@ -20,7 +20,7 @@ use crate::config::{self, Environment, Settings};
 use crate::model::finding::Severity;
 use crate::relay::delivery::testing::{ManualSink, TestRun, wait_for};
 use crate::relay::error::{Failure, RunFailure};
-use crate::relay::event::PeekedRecord;
+use crate::relay::event::OwnedRecord;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::source::changes::{ChangeSource, SourcePosition};
 use crate::source::memory::changes::{LogState, MemoryLog, Offset, position, side_record};
@@ -231,7 +231,7 @@ async fn inspection_commands_see_the_pending_events_and_store_nothing() {
     let connector = TestConnector::new(&[&["a"], &["b", "c"]]);
     connector.change(|log| log.stored = Some(1));
     let mut peeked = Vec::new();
-    let mut visit = |record: Result<PeekedRecord, String>, commit: Option<&SourcePosition>| {
+    let mut visit = |record: Result<OwnedRecord, String>, commit: Option<&SourcePosition>| {
         let payload = String::from_utf8(record.unwrap().value.unwrap()).unwrap();
         peeked.push(format!("{payload} at {}", commit.unwrap()));
         ControlFlow::Continue(())

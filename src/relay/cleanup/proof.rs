@@ -103,7 +103,7 @@ fn hash(value: impl Hash) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::OutgoingRecord;
+    use crate::model::Record;
 
     fn event(key: &str, value: &str, headers: &[(&str, &str)]) -> Fingerprint {
         let headers = headers
@@ -113,13 +113,12 @@ mod tests {
     }
 
     fn digest(key: &str, value: &str) -> Digest {
-        let record = OutgoingRecord {
+        let record = Record {
             topic: "topic",
-            partition: None,
             key: Some(key.as_bytes()),
             value: Some(value.as_bytes()),
-            timestamp: None,
             headers: Default::default(),
+            ..Record::EMPTY
         };
         Digest::of_row(b"id", &record)
     }

@@ -1,7 +1,7 @@
 //! Records for the dead-letter topic.
 
 use crate::model::{
-    ERROR_HEADER_PREFIX, Header, Lsn, Outbox, OutgoingRecord, ROUTING_KEY_HEADER, TopicName,
+    ERROR_HEADER_PREFIX, Header, Lsn, Outbox, Properties, Property, Record, TopicName,
 };
 use crate::relay::error::EventError;
 
@@ -13,8 +13,8 @@ pub(crate) struct DeadLetter {
     value: Option<Vec<u8>>,
     /// The headers of the original record.
     headers: Vec<OwnedHeader>,
-    /// The event's routing key, which is kept when its headers are dropped.
-    routing_key: Option<Vec<u8>>,
+    /// The event's properties, which are kept when its headers are dropped.
+    properties: Properties,
     /// The headers that describe the error.
     error_headers: Vec<OwnedHeader>,
     /// The parts that were dropped to reduce the size.
@@ -30,9 +30,9 @@ impl DeadLetter {
     /// The length to which error headers are truncated when nothing else is left to drop.
     const TRUNCATED_LEN: usize = 200;
 
-    pub(crate) fn from_record(record: &OutgoingRecord<'_>) -> Self {
+    pub(crate) fn from_record(record: &Record<'_>) -> Self {
         let headers = record.headers.iter().copied();
-        let mut dead_letter = Self::from_raw(record.key, record.value, headers);
+        let mut dead_letter = Self::from_raw(record.key, record.value, headers, record.properties);
         dead_letter.add_error_header("topic", record.topic);
         dead_letter
     }
@@ -41,17 +41,22 @@ impl DeadLetter {
         key: Option<&[u8]>,
         value: Option<&[u8]>,
         headers: impl Iterator<Item = Header<'h>>,
+        properties: &Properties,
     ) -> Self {
-        let (routing_keys, headers): (Vec<OwnedHeader>, _) = headers
-            .map(|header| (header.name.to_owned(), to_owned_bytes(header.value)))
-            .partition(|(name, _)| name == ROUTING_KEY_HEADER);
-        let routing_key = routing_keys.into_iter().last().and_then(|(_, key)| key);
+        // A property can be the reason why the event was rejected, and a dead letter must not expire.
+        let mut kept = Properties::default();
+        for (property, value) in properties.iter() {
+            if property != Property::Expiration && property.validate(value).is_ok() {
+                kept.set(property, Some(value));
+            }
+        }
+
+        let headers = headers.map(|header| (header.name.to_owned(), to_owned_bytes(header.value)));
         Self {
             key: to_owned_bytes(key),
             value: to_owned_bytes(value),
-            headers,
-            // The routing key can be the reason why the event was rejected.
-            routing_key: routing_key.filter(|key| is_routing_key(key)),
+            headers: headers.collect(),
+            properties: kept,
             error_headers: Vec::new(),
             dropped_parts: Vec::new(),
         }
@@ -139,16 +144,11 @@ impl DeadLetter {
     /// Returns the headers in the borrowed form that a record requires.
     pub(crate) fn headers(&self) -> Vec<Header<'_>> {
         let headers = self.headers.iter().chain(&self.error_headers);
-        let routing_key = self.routing_key.as_deref().map(|key| Header {
-            name: ROUTING_KEY_HEADER,
-            value: Some(key),
-        });
         headers
             .map(|(name, value)| Header {
                 name,
                 value: value.as_deref(),
             })
-            .chain(routing_key)
             .collect()
     }
 
@@ -157,20 +157,16 @@ impl DeadLetter {
         &'a self,
         topic: &'a TopicName,
         headers: &'a [Header<'a>],
-    ) -> OutgoingRecord<'a> {
-        OutgoingRecord {
+    ) -> Record<'a> {
+        Record {
             topic: topic.as_str(),
-            partition: None,
-            timestamp: None,
             key: self.key.as_deref(),
             value: self.value.as_deref(),
             headers,
+            properties: &self.properties,
+            ..Record::EMPTY
         }
     }
-}
-
-fn is_routing_key(bytes: &[u8]) -> bool {
-    u8::try_from(bytes.len()).is_ok() && std::str::from_utf8(bytes).is_ok()
 }
 
 fn to_owned_bytes(bytes: Option<&[u8]>) -> Option<Vec<u8>> {
@@ -189,30 +185,31 @@ mod tests {
     }
 
     #[test]
-    fn valid_routing_key_outlasts_the_other_headers() {
+    fn valid_routing_key_is_kept_but_no_expiry() {
         for (key, is_kept) in [(&b"a.b"[..], true), (&[b'k'; 256], false), (b"\xff", false)] {
             let value = Some(key);
-            let headers = ["h", ROUTING_KEY_HEADER].map(|name| Header { name, value });
-            let mut dead_letter = DeadLetter::from_raw(None, None, headers.into_iter());
+            let mut properties = Properties::only(Property::RoutingKey, value);
+            properties.set(Property::Expiration, Some(b"1000"));
+            let headers = [Header { name: "h", value }].into_iter();
+            let mut dead_letter = DeadLetter::from_raw(None, None, headers, &properties);
             assert!(dead_letter.drop_largest());
-            let headers = dead_letter.headers();
-            let kept = headers.iter().find(|it| it.name == ROUTING_KEY_HEADER);
-            assert_eq!(kept.and_then(|it| it.value), value.filter(|_| is_kept));
+
+            let expected = Properties::only(Property::RoutingKey, value.filter(|_| is_kept));
+            assert_eq!(dead_letter.properties, expected);
         }
     }
 
     #[test]
     fn drops_largest_part_first_then_truncates_error_headers() {
-        let record = OutgoingRecord {
+        let record = Record {
             topic: "t",
-            partition: None,
-            timestamp: None,
             key: Some(&[b'k'; 30]),
             value: Some(&[b'v'; 40]),
             headers: &[Header {
                 name: "h",
                 value: Some(&[b'h'; 20]),
             }],
+            ..Record::EMPTY
         };
         let mut dead_letter = DeadLetter::from_record(&record);
         dead_letter.add_error_header("reason", &"\u{e9}".repeat(150));

@@ -30,7 +30,7 @@ pub(crate) use writer::{Writer, namesake_warning};
 
 use super::Delivery;
 use super::lifecycle::OpenSink;
-use crate::model::{Cause, ErrorClass, OutgoingRecord, Sequence};
+use crate::model::{Cause, ErrorClass, Record, Sequence};
 use crate::relay::error::Failure;
 use crate::sink::{
     DeliveryFailure, DeliveryReport, Reports, SinkDriver, SinkError, SinkProducer, StoredValue,
@@ -107,11 +107,7 @@ struct SinkClient<'c> {
 }
 
 impl Client for SinkClient<'_> {
-    fn enqueue(
-        &mut self,
-        sequence: Sequence,
-        record: &OutgoingRecord<'_>,
-    ) -> Result<(), SinkError> {
+    fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         self.sink.enqueue(sequence, record)
     }
 
@@ -128,13 +124,12 @@ impl Client for SinkClient<'_> {
     }
 
     fn enqueue_position(&mut self) -> Result<(), SinkError> {
-        let record = OutgoingRecord {
+        let record = Record {
             topic: &self.guarantee.topic.name,
             partition: Some(self.stored.partition),
-            timestamp: None,
             key: Some(&self.guarantee.topic.key),
             value: Some(self.sealed),
-            headers: &[],
+            ..Record::EMPTY
         };
         self.sink.enqueue(POSITION, &record)
     }
@@ -184,7 +179,7 @@ impl ExactlyOnce {
         &mut self,
         (sink, reports): (&mut dyn SinkProducer, &Reports),
         sequence: Sequence,
-        record: &OutgoingRecord<'_>,
+        record: &Record<'_>,
         is_suspect: bool,
     ) -> Result<(), SinkError> {
         let (transactions, mut client) = self.split(sink, reports);

@@ -59,7 +59,7 @@ mod tests {
     use super::super::testing::ManualSink;
     use super::super::tests::LIMITS;
     use super::*;
-    use crate::model::{Header, OutgoingRecord, Timestamp};
+    use crate::model::{Header, Record, Timestamp};
     use crate::ops::{ConnectorInfo, Monitor};
     use crate::sink::SinkDriver;
 
@@ -70,16 +70,14 @@ mod tests {
         let status = Monitor::new("2").connector(ConnectorInfo::named("test"));
         let mut delivery = Delivery::open(&driver, &LIMITS, status).await.unwrap();
         delivery.begin_rows(Timestamp(0)).unwrap();
-        let record = OutgoingRecord {
+        let record = Record {
             topic: "t",
-            partition: None,
-            timestamp: None,
-            key: None,
             value: None,
             headers: &[Header {
                 name: "id",
                 value: Some(b"1"),
             }],
+            ..Record::EMPTY
         };
         for _ in 0..records {
             delivery.gather(true);

@@ -9,7 +9,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::config::{self, Settings};
-use crate::model::{ErrorChain, Header, OutgoingRecord, RepeatLimiter, Sequence};
+use crate::model::{ErrorChain, Header, Record, RepeatLimiter, Sequence};
 use crate::relay::error::Failure;
 use crate::sink::{Reports, SinkDriver, SinkError, SinkProducer};
 use crate::source::HeartbeatTarget;
@@ -129,13 +129,14 @@ impl HeartbeatTask {
             }
         };
         let headers: Vec<Header<'_>> = heartbeat.headers().collect();
-        let record = OutgoingRecord {
+        let record = Record {
             topic: heartbeat.topic.as_str(),
             partition: heartbeat.partition,
-            timestamp: None,
             key: key.as_deref(),
             value: value.as_deref(),
             headers: &headers,
+            timestamp: None,
+            properties: &heartbeat.properties,
         };
         // A missing topic must not delay the next statement indefinitely.
         let delivery_result = timeout(DELIVERY_TIMEOUT, producer.deliver(&record)).await;
@@ -162,7 +163,7 @@ impl HeartbeatProducer {
     }
 
     /// Sends the record and waits until it is acknowledged.
-    async fn deliver(&mut self, record: &OutgoingRecord<'_>) -> Result<(), SinkError> {
+    async fn deliver(&mut self, record: &Record<'_>) -> Result<(), SinkError> {
         let mut is_sent = false;
         let mut reports = Vec::new();
         loop {

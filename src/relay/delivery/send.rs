@@ -2,7 +2,7 @@
 
 use super::{DeferredRecord, Delivery, RowPosition};
 use crate::clock;
-use crate::model::{ErrorClass, OutgoingRecord};
+use crate::model::{ErrorClass, Record};
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{DeliveryFailure, SinkError};
@@ -39,7 +39,7 @@ impl Delivery {
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub(crate) fn try_send(&mut self, record: &OutgoingRecord<'_>) -> Result<bool, Failure> {
+    pub(crate) fn try_send(&mut self, record: &Record<'_>) -> Result<bool, Failure> {
         let is_enqueued = !self.is_isolating() && self.try_enqueue(record.size(), record)?;
         if is_enqueued {
             self.on_sent();
@@ -54,7 +54,7 @@ impl Delivery {
     /// records are then unaffected, and another record can be sent in place of this one.
     pub(crate) async fn send(
         &mut self,
-        record: &OutgoingRecord<'_>,
+        record: &Record<'_>,
         waiter: &mut impl WaitStrategy,
     ) -> Result<Sent, Failure> {
         let size = record.size();
@@ -89,7 +89,7 @@ impl Delivery {
     pub(super) fn try_enqueue(
         &mut self,
         size: usize,
-        record: &OutgoingRecord<'_>,
+        record: &Record<'_>,
     ) -> Result<bool, Failure> {
         if self.pending.is_none()
             && let Some(failure) = self.size_limits.check(record)
@@ -148,7 +148,7 @@ impl Delivery {
     }
 
     #[cold]
-    fn unsendable(&self, record: &OutgoingRecord<'_>, failure: DeliveryFailure) -> Failure {
+    fn unsendable(&self, record: &Record<'_>, failure: DeliveryFailure) -> Failure {
         Failure::Unsendable(self.size_limits.explain(&*self.options, record, failure))
     }
 

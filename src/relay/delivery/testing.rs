@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::model::{OutgoingRecord, Sequence};
+use crate::model::{Record, Sequence};
 use crate::ops::{ConnectorInfo, ConnectorStatus, Monitor};
 use crate::relay::error::RunFailure;
 use crate::relay::stop::Stop;
@@ -89,11 +89,7 @@ impl ManualProducer {
 }
 
 impl SinkProducer for ManualProducer {
-    fn enqueue(
-        &mut self,
-        sequence: Sequence,
-        record: &OutgoingRecord<'_>,
-    ) -> Result<(), SinkError> {
+    fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         let id = record.headers.iter().find(|header| header.name == "id");
         let id = String::from_utf8_lossy(id.and_then(|header| header.value).unwrap());
         match &mut self.gathered {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::*;
-use crate::model::{Begin, Cause, Lsn, OutgoingRecord, Problem, Timestamp, Xid};
+use crate::model::{Begin, Cause, Lsn, Problem, Record, Timestamp, Xid};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::sink::KafkaOptions;
 use crate::source::postgres::SystemIdentity;
@@ -17,13 +17,11 @@ pub(super) const LIMITS: DeliveryOptions = DeliveryOptions {
     ready_max_unacknowledged: Duration::from_secs(1),
 };
 
-const RECORD: OutgoingRecord<'static> = OutgoingRecord {
+const RECORD: Record<'static> = Record {
     topic: "t",
-    partition: None,
-    timestamp: None,
     key: Some(b"k"),
     value: Some(b"v"),
-    headers: &[],
+    ..Record::EMPTY
 };
 
 /// Returns options for an unreachable broker, so that only the test can acknowledge records.

@@ -1,7 +1,7 @@
 //! Record previews, for commands that show an event instead of sending it.
 
 use super::unsent;
-use crate::model::{OutgoingRecord, SchemaSelection};
+use crate::model::{Header, Properties, Record, SchemaSelection};
 use crate::registry::{Access, RegistryClient};
 use crate::relay::error::{EventLocation, Failure};
 use crate::translate::avro::{AvroSerializers, UnresolvedSchema};
@@ -9,20 +9,21 @@ use crate::translate::{Event, EventTranslator, Position, TranslationFailure};
 
 /// A record that would be sent.
 #[derive(Clone, PartialEq, Eq)]
-pub struct PeekedRecord {
+pub(crate) struct OwnedRecord {
     /// The destination topic.
-    pub topic: String,
+    pub(crate) topic: String,
     /// The partition, if the event specifies one.
-    pub partition: Option<i32>,
+    pub(crate) partition: Option<i32>,
     /// Milliseconds since the Unix epoch, if the event specifies a timestamp.
-    pub timestamp: Option<i64>,
-    pub key: Option<Vec<u8>>,
-    pub value: Option<Vec<u8>>,
+    pub(crate) timestamp: Option<i64>,
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
     /// The headers in order.
-    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
+    pub(crate) properties: Properties,
 }
 
-impl PeekedRecord {
+impl OwnedRecord {
     /// Returns the record that would be sent for an event, or the reason it cannot be sent. Returns
     /// `None` if the event is skipped. Avro is in the readable form if it has no schema ID yet.
     ///
@@ -53,7 +54,7 @@ impl PeekedRecord {
         }
     }
 
-    pub(crate) fn from_record(record: &OutgoingRecord<'_>) -> Self {
+    pub(crate) fn from_record(record: &Record<'_>) -> Self {
         let to_owned_bytes = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
         let headers = record.headers.iter();
         Self {
@@ -65,7 +66,25 @@ impl PeekedRecord {
             headers: headers
                 .map(|header| (header.name.to_owned(), to_owned_bytes(header.value)))
                 .collect(),
+            properties: record.properties.clone(),
         }
+    }
+
+    /// Passes the record to `read` in the form that sinks take.
+    pub(crate) fn with_record<T>(&self, read: impl FnOnce(&Record<'_>) -> T) -> T {
+        let headers = self.headers.iter().map(|(name, value)| Header {
+            name,
+            value: value.as_deref(),
+        });
+        read(&Record {
+            topic: &self.topic,
+            partition: self.partition,
+            timestamp: self.timestamp,
+            key: self.key.as_deref(),
+            value: self.value.as_deref(),
+            headers: &Vec::from_iter(headers),
+            properties: &self.properties,
+        })
     }
 }
 
@@ -98,7 +117,7 @@ fn look_up(avro: &mut AvroSerializers, schema: UnresolvedSchema) {
 }
 
 /// Omits the payload.
-impl std::fmt::Debug for PeekedRecord {
+impl std::fmt::Debug for OwnedRecord {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "a record for {}", self.topic)
     }

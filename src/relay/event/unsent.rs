@@ -1,6 +1,6 @@
 //! Errors and dead letters for events that cannot be sent.
 
-use crate::model::{Header, ROUTING_KEY_HEADER};
+use crate::model::{Properties, Property};
 use crate::relay::delivery::dead_letter::DeadLetter;
 use crate::relay::error::{EventError, EventLocation, EventRejection, Failure};
 use crate::translate::avro::UnresolvedSchema;
@@ -86,12 +86,13 @@ pub(crate) fn build_dead_letter(
     };
     let mut dead_letter = from_record.unwrap_or_else(|| {
         let routing_key = translator.raw_routing_key(event);
-        let routing_key = routing_key.as_deref().map(|key| Header {
-            name: ROUTING_KEY_HEADER,
-            value: Some(key),
-        });
-        let headers = translator.trace_headers().chain(routing_key);
-        DeadLetter::from_raw(key.as_deref(), value.as_deref(), headers)
+        let properties = Properties::only(Property::RoutingKey, routing_key.as_deref());
+        DeadLetter::from_raw(
+            key.as_deref(),
+            value.as_deref(),
+            translator.trace_headers(),
+            &properties,
+        )
     });
     dead_letter.add_error_details(position.commit_lsn(), error);
     Ok(dead_letter)

@@ -14,7 +14,7 @@ use super::relations::SessionCatalog;
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, Lsn};
 use crate::relay::error::Failure;
-use crate::relay::event::{PeekedRecord, translation};
+use crate::relay::event::{OwnedRecord, translation};
 use crate::relay::run_id::new_run_id;
 use crate::source::postgres::walmsg::{self, WalMessage};
 use crate::source::postgres::{
@@ -28,15 +28,15 @@ const KEEPALIVE_REQUEST_DELAY: Duration = Duration::from_millis(100);
 
 /// A pending event and the record that it would produce.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PeekedEvent {
+pub(crate) struct PendingEvent {
     /// The commit position of its transaction.
-    pub lsn: Lsn,
+    pub(crate) lsn: Lsn,
     /// The WAL position of the change itself.
-    pub at: Lsn,
+    pub(crate) at: Lsn,
     /// The event id as stored in the database.
-    pub id: String,
+    pub(crate) id: String,
     /// The record, or the error at which `run` would stop.
-    pub record: Result<PeekedRecord, String>,
+    pub(crate) record: Result<OwnedRecord, String>,
 }
 
 /// Invokes the callback for each pending event of the slot, in order, until it returns `Break`.
@@ -47,7 +47,7 @@ pub struct PeekedEvent {
 /// Fails if the slot does not exist or the database cannot be read.
 pub(crate) async fn peek(
     config: &PostgresSettings,
-    on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
+    on_event: &mut dyn FnMut(PendingEvent) -> ControlFlow<()>,
 ) -> Result<(), Failure> {
     let source = &config.source;
     let database = Database::connect(source).await?;
@@ -69,7 +69,7 @@ pub(in crate::relay) async fn peek_copy(
     database: Database,
     copy: SlotCopy,
     end: Lsn,
-    on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
+    on_event: &mut dyn FnMut(PendingEvent) -> ControlFlow<()>,
 ) -> Result<(), Failure> {
     let source = &config.source;
     let mut translator = translation::translator(config, &new_run_id().to_string())?;
@@ -103,7 +103,7 @@ impl SlotReader<'_> {
         end: Lsn,
         mut stream: ReplicationStream,
         mut inbound: Inbound,
-        on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
+        on_event: &mut dyn FnMut(PendingEvent) -> ControlFlow<()>,
     ) -> Result<(), Failure> {
         stream.send(ConfirmedLsn::NONE, true).await?;
         loop {

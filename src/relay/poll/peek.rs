@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use super::PolledOutboxes;
 use crate::config::{OnRefusal, PollConfig};
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::{PeekedRecord, event_from_row};
+use crate::relay::event::{OwnedRecord, event_from_row};
 use crate::source::poll::{Batch, Cursor, ReadRequest, RowSet, Share};
 use crate::source::table::FetchSize;
 use crate::translate::Position;
@@ -21,7 +21,7 @@ const PAGE_SIZE: usize = 50;
 /// Fails if the tables cannot be polled or read.
 pub(crate) async fn peek_pending_rows(
     config: PollConfig<'_>,
-    visit: &mut dyn FnMut(Result<PeekedRecord, String>) -> ControlFlow<()>,
+    visit: &mut dyn FnMut(Result<OwnedRecord, String>) -> ControlFlow<()>,
 ) -> Result<(), Failure> {
     let PolledOutboxes {
         session,
@@ -66,7 +66,7 @@ pub(crate) async fn peek_pending_rows(
                     Some(failing) => Some(Err(failing.to_finding(table).to_string())),
                     None => {
                         let location = EventLocation::Table;
-                        PeekedRecord::from_event(&mut translator, &event, position, location)?
+                        OwnedRecord::from_event(&mut translator, &event, position, location)?
                     }
                 };
                 if record.is_some_and(|record| visit(record).is_break()) {

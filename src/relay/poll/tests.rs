@@ -194,7 +194,7 @@ async fn peek_shows_each_pending_row_once_and_marks_none() {
         TestConnector::new(&["value.converter=org.apache.kafka.connect.storage.StringConverter"]);
     let ids = connector.insert_many(120);
     let mut payloads = Vec::new();
-    let mut collect_payload = |record: Result<crate::relay::event::PeekedRecord, String>| {
+    let mut collect_payload = |record: Result<crate::relay::event::OwnedRecord, String>| {
         payloads.push(String::from_utf8(record.unwrap().value.unwrap()).unwrap());
         match payloads.len() > ids.len() {
             true => ControlFlow::Break(()),

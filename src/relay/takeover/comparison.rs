@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{fresh, json};
 use crate::model::TRACEPARENT_HEADER;
-use crate::relay::event::PeekedRecord;
+use crate::relay::event::OwnedRecord;
 use crate::router::{Expression, MessageOptions};
 
 /// A way in which a message differs from the worker's record.
@@ -62,9 +62,9 @@ impl<'m> Differences<'m> {
     pub(super) fn add(
         &mut self,
         id: &str,
-        message: Option<&Result<PeekedRecord, String>>,
+        message: Option<&Result<OwnedRecord, String>>,
         partition: Option<i32>,
-        record: &PeekedRecord,
+        record: &OwnedRecord,
     ) {
         let options = self.options;
         let is_fresh = |column: &str, worker: &[u8], own: &[u8]| {
@@ -142,7 +142,7 @@ impl<'m> Differences<'m> {
     }
 }
 
-fn header_values<'r>(record: &'r PeekedRecord, name: &str) -> Vec<Option<&'r [u8]>> {
+fn header_values<'r>(record: &'r OwnedRecord, name: &str) -> Vec<Option<&'r [u8]>> {
     let headers = record.headers.iter().filter(|(other, _)| other == name);
     headers.map(|(_, value)| value.as_deref()).collect()
 }

@@ -14,7 +14,7 @@ use crate::model::finding::Finding;
 use crate::model::{TableName, advice, list_names};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::{PeekedRecord, event_from_row};
+use crate::relay::event::{OwnedRecord, event_from_row};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::table::FetchSize;
 use crate::translate::Position;
@@ -39,7 +39,7 @@ enum Rows {
 async fn visit_messages(
     config: PollConfig<'_>,
     (which, limit): (Rows, usize),
-    visit: &mut dyn FnMut(&TableName, Result<PeekedRecord, String>),
+    visit: &mut dyn FnMut(&TableName, Result<OwnedRecord, String>),
 ) -> Result<(), Failure> {
     let mut replay = Replay::open(&StoredEvents::Polled(config), &Selection::default()).await?;
     let (reader, translator) = (&*replay.reader, &mut replay.translator);
@@ -62,7 +62,7 @@ async fn visit_messages(
                 (count, bytes) = (count + 1, bytes + row.size());
                 let event = event_from_row(table.relation.id, row)?;
                 let (position, location) = (Position::outside_wal(), EventLocation::Table);
-                let message = PeekedRecord::from_event(translator, &event, position, location)?;
+                let message = OwnedRecord::from_event(translator, &event, position, location)?;
                 message.into_iter().for_each(|it| visit(table.name(), it));
             }
         }
@@ -78,7 +78,7 @@ async fn visit_messages(
 /// Fails if the tables cannot be read.
 pub(crate) async fn peek_delivered_row(
     config: PollConfig<'_>,
-) -> Result<Option<Result<PeekedRecord, String>>, Failure> {
+) -> Result<Option<Result<OwnedRecord, String>>, Failure> {
     let mut newest = None;
     let mut keep_first = |_: &TableName, message| {
         newest.get_or_insert(message);
@@ -106,7 +106,7 @@ pub(crate) async fn check_destinations(
         return None;
     }
     let (mut tables, mut topics, mut rows) = (BTreeSet::new(), BTreeSet::new(), 0);
-    let mut collect = |table: &TableName, message: Result<PeekedRecord, String>| {
+    let mut collect = |table: &TableName, message: Result<OwnedRecord, String>| {
         if let Some(record) = message.ok().filter(|it| !exists(&it.topic)) {
             tables.insert(table.to_string());
             topics.insert(record.topic);

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::json::{self, Node, hash};
 use crate::convert::parse_written_time;
 use crate::model::{Relation, TypeOid, bytea};
-use crate::relay::event::PeekedRecord;
+use crate::relay::event::OwnedRecord;
 
 /// The limits on the tokens and documents that are kept of one row.
 const MAX_ROW_TOKENS: usize = 64;
@@ -162,7 +162,7 @@ impl RowPrint {
 }
 
 impl RecordPrint {
-    pub(super) fn new(record: &PeekedRecord) -> Self {
+    pub(super) fn new(record: &OwnedRecord) -> Self {
         let mut print = Self::default();
         if let Some(value) = &record.value {
             let digests = [Some(hash(value.as_slice())), print.add(value, 0)];

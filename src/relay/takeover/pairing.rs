@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use super::fingerprint::{RecordPrint, RowPrint};
 use super::json::hash;
 use crate::config::ContextHeaders;
-use crate::relay::event::PeekedRecord;
+use crate::relay::event::OwnedRecord;
 use crate::relay::event::ids::decode_id;
 use crate::router::ID_HEADER;
 
@@ -80,12 +80,12 @@ struct Slot {
 struct Candidate {
     /// Of equal records, the original is the first one that is not older than the row.
     rank: (Grade, bool, Reverse<Option<i64>>),
-    record: PeekedRecord,
+    record: OwnedRecord,
 }
 
 /// The result for one row.
 pub(super) enum Outcome {
-    Found(PeekedRecord),
+    Found(OwnedRecord),
     /// outboxd has sent the row's record.
     Own,
     /// A record equals the connector's message, but could be that of an identical row.
@@ -153,7 +153,7 @@ impl Pairing {
 
     /// Credits a record to at most one row, and returns whether there was one. Of equally good
     /// records, the one that was added first is kept.
-    pub(super) fn add_record(&mut self, record: PeekedRecord) -> bool {
+    pub(super) fn add_record(&mut self, record: OwnedRecord) -> bool {
         self.contents
             .entry(content(&record))
             .and_modify(|it| *it = true);
@@ -290,7 +290,7 @@ impl Slot {
         Some(self.best.as_ref()?.rank.0)
     }
 
-    fn record(&self) -> Option<&PeekedRecord> {
+    fn record(&self) -> Option<&OwnedRecord> {
         Some(&self.best.as_ref()?.record)
     }
 
@@ -341,11 +341,11 @@ fn is_own_header(name: &str) -> bool {
 }
 
 /// Returns a hash of the topic, key and value.
-pub(super) fn content(record: &PeekedRecord) -> u64 {
+pub(super) fn content(record: &OwnedRecord) -> u64 {
     hash((&record.topic, &record.key, &record.value))
 }
 
-pub(super) fn size(record: &PeekedRecord) -> usize {
+pub(super) fn size(record: &OwnedRecord) -> usize {
     let length = |bytes: &Option<Vec<u8>>| bytes.as_ref().map_or(0, Vec::len);
     let headers = record.headers.iter();
     let headers: usize = headers.map(|(name, it)| name.len() + length(it)).sum();

@@ -12,7 +12,7 @@ use super::pairing::{Outcome, Pairing, Wanted, content, size};
 use crate::model::{Column, Relation};
 use crate::relay::audit::unix_millis;
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::{PeekedRecord, event_from_row};
+use crate::relay::event::{OwnedRecord, event_from_row};
 use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
 use crate::source::table::survey::ColumnKind;
 use crate::source::table::{FetchSize, RowSelection, TableReader};
@@ -44,7 +44,7 @@ pub(super) struct SampledRow {
     pub(super) id: String,
     pub(super) values: Vec<Option<String>>,
     /// The connector's message or the reason that it cannot be sent, unless the row is dropped.
-    pub(super) message: Option<Result<PeekedRecord, String>>,
+    pub(super) message: Option<Result<OwnedRecord, String>>,
 }
 
 /// The rows with one value in a column, such as an event type, or with one topic.
@@ -185,7 +185,7 @@ impl TableSample {
                 let event = event_from_row(table.relation.id, &row)?;
                 let id = translator.identify(&event).map(|(id, _)| id);
                 let (position, location) = (Position::outside_wal(), EventLocation::Table);
-                let message = PeekedRecord::from_event(translator, &event, position, location)?;
+                let message = OwnedRecord::from_event(translator, &event, position, location)?;
                 let values = (0..table.relation.columns.len()).map(|index| {
                     let text = row.get(index).ok().flatten();
                     text.map(str::to_owned)
@@ -203,7 +203,7 @@ impl TableSample {
         &mut self,
         id: String,
         values: Vec<Option<String>>,
-        message: Option<Result<PeekedRecord, String>>,
+        message: Option<Result<OwnedRecord, String>>,
         pairing: &mut Pairing,
     ) {
         let text = |index: &usize| values.get(*index)?.as_deref();

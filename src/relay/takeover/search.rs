@@ -15,7 +15,7 @@ use super::sample::{SCANNED_ROWS, TableSample};
 use super::topics::{is_internal, rank};
 use crate::config::Settings;
 use crate::model::{Partitioner, format_size, list_names, quantity};
-use crate::relay::event::PeekedRecord;
+use crate::relay::event::OwnedRecord;
 use crate::sink::{
     BrokerError, ConsumedRecord, ReadLimits, RecordStore, Span, TimeWindow, TopicReader,
 };
@@ -306,13 +306,14 @@ impl Search<'_> {
 fn visit((pairing, topics): &mut Visit, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
     let own = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
     let headers = record.headers();
-    let record = PeekedRecord {
+    let record = OwnedRecord {
         topic: record.topic().to_owned(),
         partition: Some(record.partition()),
         timestamp: record.timestamp(),
         key: own(record.key()),
         value: own(record.value()),
         headers: (headers.map(|(name, it)| (name.to_owned(), own(it)))).collect(),
+        properties: Default::default(),
     };
     let seen = topics.entry(record.topic.clone()).or_default();
     seen.records += 1;

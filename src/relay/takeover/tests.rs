@@ -2,7 +2,7 @@
 
 use super::pairing::Pairing;
 use super::sample::TableSample;
-use super::{Aspect, Differences, PeekedRecord, TableHistory};
+use super::{Aspect, Differences, OwnedRecord, TableHistory};
 use crate::model::{Column, Relation, RelationId, TableName, TypeOid};
 use crate::router::MessageOptions;
 
@@ -27,7 +27,7 @@ fn relation() -> Relation {
 }
 
 /// Parses `topic|key|value|name=value|…`.
-fn record(text: &str) -> PeekedRecord {
+fn record(text: &str) -> OwnedRecord {
     let mut parts = text.split('|');
     let mut next = || parts.next().filter(|it| !it.is_empty());
     let (topic, key, value) = (next(), next(), next());
@@ -35,13 +35,14 @@ fn record(text: &str) -> PeekedRecord {
         let (name, value) = text.split_once('=').unwrap();
         (name.to_owned(), Some(value.into()))
     };
-    PeekedRecord {
+    OwnedRecord {
         topic: topic.unwrap().to_owned(),
         partition: Some(0),
         timestamp: None,
         key: key.map(Into::into),
         value: value.map(Into::into),
         headers: parts.map(header).collect(),
+        properties: Default::default(),
     }
 }
 
@@ -52,7 +53,7 @@ fn compare(rows: &[impl AsRef<str>], records: &[impl AsRef<str>]) -> TableHistor
     compare_records(rows, records.collect())
 }
 
-fn compare_records(rows: &[impl AsRef<str>], records: Vec<PeekedRecord>) -> TableHistory {
+fn compare_records(rows: &[impl AsRef<str>], records: Vec<OwnedRecord>) -> TableHistory {
     let mut pairing = Pairing::default();
     let mut sample = TableSample::new(relation(), None, 1);
     for row in rows {

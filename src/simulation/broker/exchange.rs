@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 use super::meter::HeldRecord;
 use super::queue::Queue;
 use super::{Broker, BrokerAccess, Refusal, is_before};
-use crate::model::OutgoingRecord;
+use crate::model;
 use crate::simulation::fault::Fault;
 use crate::simulation::oracle::Record;
 use crate::simulation::world::World;
@@ -87,7 +87,7 @@ impl Transport for Exchange {
 
     fn encode(
         &self,
-        record: &OutgoingRecord<'_>,
+        record: &model::Record<'_>,
     ) -> std::result::Result<HeldRecord, DeliveryFailure> {
         self.0.encode(record)
     }

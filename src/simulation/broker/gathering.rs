@@ -6,7 +6,7 @@ use async_trait::async_trait;
 
 use super::BrokerAccess;
 use super::client::Client;
-use crate::model::{OutgoingRecord, Sequence};
+use crate::model::{Record, Sequence};
 use crate::simulation::fault::Fault;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::options::Source;
@@ -24,11 +24,7 @@ impl WatchedProducer {
 
 #[async_trait]
 impl SinkProducer for WatchedProducer {
-    fn enqueue(
-        &mut self,
-        sequence: Sequence,
-        record: &OutgoingRecord<'_>,
-    ) -> Result<(), SinkError> {
+    fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         self.0.enqueue(sequence, record)
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use crate::model::OutgoingRecord;
+use crate::model;
 use crate::simulation::oracle::Record;
 use crate::simulation::world::World;
 
@@ -20,7 +20,7 @@ pub(super) struct HeldRecord {
 }
 
 impl Meter {
-    pub(super) fn hold(&self, world: &World, outgoing: &OutgoingRecord<'_>) -> HeldRecord {
+    pub(super) fn hold(&self, world: &World, outgoing: &model::Record<'_>) -> HeldRecord {
         let record = super::copy_record(outgoing);
         let bytes = record.topic.len() + record.id.len() + record.key.len() + record.value.len();
         let share = if record.id.is_empty() {

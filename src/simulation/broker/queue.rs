@@ -7,7 +7,7 @@ use tokio::task::JoinHandle;
 
 use super::meter::{HeldRecord, Meter};
 use super::{Broker, BrokerAccess, Refusal};
-use crate::model::OutgoingRecord;
+use crate::model;
 use crate::simulation::oracle::Record;
 use crate::simulation::world::World;
 use crate::sink::DeliveryFailure;
@@ -58,7 +58,7 @@ impl Transport for Queue {
 
     fn encode(
         &self,
-        record: &OutgoingRecord<'_>,
+        record: &model::Record<'_>,
     ) -> std::result::Result<HeldRecord, DeliveryFailure> {
         Ok(self.meter.hold(self.access.world(), record))
     }

@@ -12,7 +12,7 @@ use super::read::KafkaReader;
 use super::transactions::KafkaTransactions;
 use super::{FixedPartition, KafkaOptions, OrderedProducer, findings, inspect, settings, size};
 use crate::model::finding::Finding;
-use crate::model::{HostPort, OutgoingRecord, Partitioner};
+use crate::model::{HostPort, Partitioner, Record};
 use crate::sink::{
     BrokerError, Capabilities, CheckScope, DeliveryFailure, DestinationLimit, Endpoint,
     NoTransactions, OffsetTopic, PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver,
@@ -88,7 +88,7 @@ impl SinkDriver for KafkaOptions {
         super::fetch_record_size_limit(self, topic).await
     }
 
-    fn explain_size(&self, record: &OutgoingRecord<'_>, limit: DestinationLimit) -> Option<String> {
+    fn explain_size(&self, record: &Record<'_>, limit: DestinationLimit) -> Option<String> {
         size::explain(self, record, limit)
     }
 

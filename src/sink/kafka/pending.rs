@@ -7,7 +7,7 @@ use rdkafka::producer::BaseRecord;
 
 use super::client::KafkaRecord;
 use super::partitions::OrderedPartitioner;
-use crate::model::OutgoingRecord;
+use crate::model::Record;
 use crate::sink::SinkError;
 
 const MAX_GATHERED_BYTES: usize = 2048;
@@ -55,7 +55,7 @@ impl PendingRecords {
 
     /// Returns whether a record may be gathered. A large one would gain nothing from it, and a
     /// rejection of its size or partition must be returned synchronously.
-    pub(super) fn can_gather(&self, record: &OutgoingRecord<'_>) -> bool {
+    pub(super) fn can_gather(&self, record: &Record<'_>) -> bool {
         record.partition.is_none() && record.size() <= MAX_GATHERED_BYTES.min(self.max_value_bytes)
     }
 

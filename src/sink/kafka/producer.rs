@@ -10,7 +10,7 @@ use super::client::{KafkaClient, KafkaRecord};
 use super::context::{from_opaque, to_opaque};
 use super::pending::PendingRecords;
 use super::{FixedPartition, partition_of};
-use crate::model::{OutgoingRecord, Sequence};
+use crate::model::{Record, Sequence};
 use crate::sink::producer::drop_in_background;
 use crate::sink::{DeliveryFailure, DeliveryReport, Reports, SinkError, SinkProbe, SinkProducer};
 
@@ -77,11 +77,7 @@ impl<C: KafkaClient> OrderedProducer<C> {
 
 #[async_trait]
 impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
-    fn enqueue(
-        &mut self,
-        sequence: Sequence,
-        record: &OutgoingRecord<'_>,
-    ) -> Result<(), SinkError> {
+    fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         let should_gather = self.is_gathering && self.pending.can_gather(record);
         if self.is_gathering && !should_gather {
             self.release_pending();
@@ -184,7 +180,7 @@ impl<C: KafkaClient> Drop for OrderedProducer<C> {
 
 fn to_kafka_record<'r>(
     sequence: Sequence,
-    record: &OutgoingRecord<'r>,
+    record: &Record<'r>,
     partition: Option<i32>,
 ) -> KafkaRecord<'r> {
     let mut headers = OwnedHeaders::new_with_capacity(record.headers.len());
@@ -304,13 +300,10 @@ mod tests {
 
     #[test]
     fn gathered_records_do_not_follow_one_that_has_failed() {
-        let record = OutgoingRecord {
+        let record = Record {
             topic: "t",
-            partition: None,
-            timestamp: None,
             key: Some(b"k"),
-            value: None,
-            headers: &[],
+            ..Record::EMPTY
         };
 
         for (has_failed, expected) in [(false, &[0, 1, 2][..]), (true, &[0, 1])] {

@@ -10,7 +10,7 @@ use rdkafka::producer::Partitioner;
 use super::access::KafkaAuth;
 pub(crate) use super::client::{KafkaClient, KafkaRecord, Rejection};
 pub(crate) use super::context::DeliveryContext;
-use crate::model::{Header, OutgoingRecord};
+use crate::model::{Header, Record};
 use crate::sink::{DeliveryFailure, Reports};
 
 /// An error of the simulated client or broker, which is classified like a real one's.
@@ -72,22 +72,20 @@ impl DeliveryContext {
 }
 
 /// Calls `read` with what the client has been given.
-pub(crate) fn read_record<T>(
-    record: &KafkaRecord<'_>,
-    read: impl FnOnce(&OutgoingRecord<'_>) -> T,
-) -> T {
+pub(crate) fn read_record<T>(record: &KafkaRecord<'_>, read: impl FnOnce(&Record<'_>) -> T) -> T {
     let headers = record.headers.iter().flat_map(Headers::iter);
     let headers = headers.map(|header| Header {
         name: header.key,
         value: header.value,
     });
 
-    read(&OutgoingRecord {
+    read(&Record {
         topic: record.topic,
         partition: record.partition,
         timestamp: record.timestamp,
         key: record.key,
         value: record.payload,
         headers: &Vec::from_iter(headers),
+        ..Record::EMPTY
     })
 }

@@ -1,7 +1,7 @@
 //! Explains which size limit a record exceeds, and how to raise it.
 
 use super::{KafkaOptions, settings};
-use crate::model::{HostPort, OutgoingRecord};
+use crate::model::{HostPort, Record};
 use crate::sink::DestinationLimit;
 
 /// The most that librdkafka adds to a record (`RD_KAFKAP_MESSAGE_V2_MAX_OVERHEAD`).
@@ -13,7 +13,7 @@ const MEGABYTE: usize = 1_000_000;
 /// See [`SinkDriver::explain_size`](crate::sink::SinkDriver::explain_size).
 pub(super) fn explain(
     options: &KafkaOptions,
-    record: &OutgoingRecord<'_>,
+    record: &Record<'_>,
     topic_limit: DestinationLimit,
 ) -> Option<String> {
     let size = wire_size(record);
@@ -51,7 +51,7 @@ pub(super) fn explain(
 }
 
 /// Returns the size that the client compares with its limit (`rd_kafka_msg_max_wire_size`).
-fn wire_size(record: &OutgoingRecord<'_>) -> usize {
+fn wire_size(record: &Record<'_>) -> usize {
     let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     // A length is a zigzag varint.
     let with_prefix = |bytes: usize| bytes + (bytes * 2).max(1).ilog2() as usize / 7 + 1;
@@ -77,17 +77,16 @@ mod tests {
         }
     }
 
-    fn record(value: &[u8]) -> OutgoingRecord<'_> {
-        OutgoingRecord {
+    fn record(value: &[u8]) -> Record<'_> {
+        Record {
             topic: "claims",
-            partition: None,
-            timestamp: None,
             key: Some(b"key"),
             value: Some(value),
             headers: &[Header {
                 name: "id",
                 value: Some(&[0; 100]),
             }],
+            ..Record::EMPTY
         }
     }
 

@@ -15,7 +15,7 @@ use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use super::client::KafkaClient;
 use super::transactions::KafkaTransactions;
 use super::*;
-use crate::model::{ErrorClass, Header, OutgoingRecord, Sequence};
+use crate::model::{ErrorClass, Header, Record, Sequence};
 use crate::sink::{
     DeliveryFailure, DeliveryReport, PositionTopic, Reports, RetryDelay, SinkDriver, SinkError,
     SinkProducer, TransactionControl, TransactionOptions,
@@ -23,13 +23,10 @@ use crate::sink::{
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-const RECORD: OutgoingRecord<'static> = OutgoingRecord {
+const RECORD: Record<'static> = Record {
     topic: "t",
-    partition: None,
-    timestamp: None,
     key: Some(b"k"),
-    value: None,
-    headers: &[],
+    ..Record::EMPTY
 };
 
 struct Fixture {
@@ -82,7 +79,7 @@ impl Fixture {
     fn enqueue_value(&mut self, sequence: u64, value: &[u8]) -> Result<(), SinkError> {
         let value = Some(value);
         self.sink
-            .enqueue(Sequence(sequence), &OutgoingRecord { value, ..RECORD })
+            .enqueue(Sequence(sequence), &Record { value, ..RECORD })
     }
 
     async fn wait_for_failure(&mut self) -> DeliveryFailure {
@@ -231,7 +228,7 @@ async fn gathered_records_are_not_sent_after_a_failure() {
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_record_that_the_client_refuses_is_reported_as_failed() {
     let mut fixture = Fixture::new(|_| {});
-    let misplaced = OutgoingRecord {
+    let misplaced = Record {
         partition: Some(5),
         ..RECORD
     };
@@ -268,7 +265,7 @@ async fn record_keeps_its_parts_and_its_own_partition_overrides_the_fixed_one() 
     fixture.sink = OrderedProducer::open(&fixture.options, None, reports).unwrap();
 
     for (sequence, partition) in (0..).zip([None, None, Some(2), Some(2)]) {
-        let record = OutgoingRecord {
+        let record = Record {
             topic: "wide",
             partition,
             timestamp: Some(5),
@@ -278,6 +275,7 @@ async fn record_keeps_its_parts_and_its_own_partition_overrides_the_fixed_one() 
                 name: "id",
                 value: Some(b"7"),
             }],
+            ..Record::EMPTY
         };
         fixture.sink.enqueue(Sequence(sequence), &record).unwrap();
     }
@@ -599,13 +597,10 @@ async fn keys_go_to_the_partitions_that_librdkafka_selects() {
             .create()
             .unwrap();
         for (sequence, key) in (0..).zip(&keys) {
-            let record = OutgoingRecord {
+            let record = Record {
                 topic: "ours",
-                partition: None,
-                timestamp: None,
                 key: Some(key.as_bytes()),
-                value: None,
-                headers: &[],
+                ..Record::EMPTY
             };
             while fixture.sink.enqueue(Sequence(sequence), &record).is_err() {
                 fixture.collect_reports().await;

@@ -38,7 +38,7 @@ pub(crate) use transport::{ErrorKind, Limits, Message, Transport, TransportError
 
 use super::producer::drop_in_background;
 use super::{DeliveryFailure, Reports, SinkError, SinkProbe, SinkProducer};
-use crate::model::{OutgoingRecord, Sequence};
+use crate::model::{Record, Sequence};
 use health::BrokerState;
 use held_routes::ProbeTurns;
 use key_order::{Destination, KeyOrder};
@@ -138,11 +138,7 @@ impl<T: Transport> QueuedProducer<T> {
 
 #[async_trait]
 impl<T: Transport> SinkProducer for QueuedProducer<T> {
-    fn enqueue(
-        &mut self,
-        sequence: Sequence,
-        record: &OutgoingRecord<'_>,
-    ) -> Result<(), SinkError> {
+    fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         if self.reports.is_finished() {
             return Err(SinkError::Full);
         }

@@ -44,7 +44,7 @@ impl Event {
     /// Enqueues a record whose timestamp is the number, whose header names the route, and whose
     /// partition marks it as invalid.
     fn enqueue(&self, producer: &mut dyn SinkProducer) -> Result<(), SinkError> {
-        let record = OutgoingRecord {
+        let record = Record {
             topic: &self.destination,
             partition: self.is_invalid.then_some(0),
             timestamp: Some(self.number as i64),
@@ -54,6 +54,7 @@ impl Event {
                 name: &self.route,
                 value: None,
             }],
+            ..Record::EMPTY
         };
         producer.enqueue(Sequence(self.number), &record)
     }
@@ -223,7 +224,7 @@ impl Transport for Scripted {
     const NAME: &'static str = "The broker";
     const SIZE_HINT: &'static str = "";
 
-    fn encode(&self, record: &OutgoingRecord<'_>) -> Result<Event, DeliveryFailure> {
+    fn encode(&self, record: &Record<'_>) -> Result<Event, DeliveryFailure> {
         Ok(Event {
             number: record.timestamp.unwrap() as u64,
             destination: record.topic.to_owned(),

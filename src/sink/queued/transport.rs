@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Cause, ErrorClass, OutgoingRecord, Problem, UnsentReason};
+use crate::model::{Cause, ErrorClass, Problem, Record, UnsentReason};
 use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 
 /// A broker's client, which encodes records and sends each batch once. It never retries.
@@ -27,7 +27,7 @@ pub(crate) trait Transport: Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns a [rejection](Self::rejection) if no destination would accept the record.
-    fn encode(&self, record: &OutgoingRecord<'_>) -> Result<Self::Message, DeliveryFailure>;
+    fn encode(&self, record: &Record<'_>) -> Result<Self::Message, DeliveryFailure>;
 
     /// Returns the key within which order is kept across destinations, if a consumer can receive from
     /// several in one queue.

@@ -13,7 +13,7 @@ use super::Format;
 use super::connection::MAX_FRAME_BYTES;
 use super::error::short_string;
 use crate::clock;
-use crate::model::{ERROR_HEADER_PREFIX, Header, OutgoingRecord, ROUTING_KEY_HEADER};
+use crate::model::{ERROR_HEADER_PREFIX, Header, Property, Record};
 use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
 use crate::sink::{MessagePreview, queued};
 
@@ -34,6 +34,8 @@ pub(super) struct Content {
     /// Whether the routing key is the event's key, which errors must not show.
     is_routed_by_key: bool,
     pub(super) properties: BasicProperties,
+    /// Kept apart, because a dead letter must not expire, and the client cannot remove a property.
+    expiration: Option<ShortString>,
     pub(super) body: Bytes,
     /// A dead letter must be deliverable, so what exceeds a limit is omitted from it.
     pub(super) is_dead_letter: bool,
@@ -59,10 +61,7 @@ impl Message {
     ///
     /// # Errors
     /// Returns the reason why no exchange would accept it.
-    pub(super) fn from_record(
-        record: &OutgoingRecord<'_>,
-        format: &Format,
-    ) -> Result<Self, String> {
+    pub(super) fn from_record(record: &Record<'_>, format: &Format) -> Result<Self, String> {
         let mut builder = Builder {
             is_dead_letter: headers::is_dead_letter(record),
             ..Builder::default()
@@ -83,11 +82,16 @@ impl Message {
                 (debezium.delivery_mode, debezium.null_value.as_str())
             }
         };
+        for (property, value) in record.properties.iter() {
+            builder.add_property(property, value)?;
+        }
+
         let properties = builder.properties.with_delivery_mode(delivery_mode);
         let content = Arc::new(Content {
             is_routed_by_key: record.key == Some(builder.routing_key.as_str().as_bytes()),
             routing_key: builder.routing_key,
             properties: properties.with_headers(builder.headers),
+            expiration: builder.expiration,
             body: Bytes::copy_from_slice(record.value.unwrap_or(null_value.as_bytes())),
             is_dead_letter: builder.is_dead_letter,
         });
@@ -103,6 +107,7 @@ struct Builder {
     is_dead_letter: bool,
     routing_key: ShortString,
     properties: BasicProperties,
+    expiration: Option<ShortString>,
     headers: FieldTable,
 }
 
@@ -113,9 +118,6 @@ impl Builder {
         text: Option<Cow<'_, str>>,
         target: HeaderTarget,
     ) -> Result<(), String> {
-        if header.name == ROUTING_KEY_HEADER {
-            return self.set_routing_key(header.value.unwrap_or_default());
-        }
         // Some consumers read only the header, so it stays.
         if let Some(text) = &text {
             self.set_property(target, text)?;
@@ -156,15 +158,20 @@ impl Builder {
         Ok(())
     }
 
-    fn set_routing_key(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let text = std::str::from_utf8(bytes).map_err(|_| "the routing key is not text".to_owned());
-        match self.tolerate(text.and_then(|text| short_string("the routing key", text)))? {
-            Some(key) => self.routing_key = key,
-            None => {
-                let (name, value) = error_header("routing.key", bytes);
-                self.headers.insert(name, value);
+    fn add_property(&mut self, property: Property, value: &[u8]) -> Result<(), String> {
+        let text = short_string("a property", property.validate(value)?)?;
+        let mut properties = std::mem::take(&mut self.properties);
+        match property {
+            Property::RoutingKey => self.routing_key = text,
+            Property::Expiration => self.expiration = Some(text),
+            Property::MessageId => properties = properties.with_message_id(text),
+            Property::ReplyTo => properties = properties.with_reply_to(text),
+            Property::ContentEncoding => properties = properties.with_content_encoding(text),
+            Property::Priority => {
+                properties = properties.with_priority(text.as_str().parse().unwrap_or_default())
             }
         }
+        self.properties = properties;
         Ok(())
     }
 
@@ -217,13 +224,32 @@ impl Content {
         self.properties.headers().iter().flatten()
     }
 
-    pub(super) fn preview(&self) -> MessagePreview {
-        let properties = [
+    /// Returns the properties to publish, with the headers.
+    pub(super) fn to_properties(&self) -> BasicProperties {
+        let properties = self.properties.clone();
+        match &self.expiration {
+            Some(millis) => properties.with_expiration(millis.clone()),
+            None => properties,
+        }
+    }
+
+    fn text_properties(&self) -> [(&'static str, &Option<ShortString>); 7] {
+        [
             ("message_id", self.properties.message_id()),
             ("type", self.properties.kind()),
             ("correlation_id", self.properties.correlation_id()),
             ("content_type", self.properties.content_type()),
-        ];
+            ("content_encoding", self.properties.content_encoding()),
+            ("reply_to", self.properties.reply_to()),
+            ("expiration", &self.expiration),
+        ]
+    }
+
+    pub(super) fn preview(&self) -> MessagePreview {
+        let texts = self.text_properties().into_iter();
+        let texts = texts.map(|(name, value)| (name, value.as_ref().map(ToString::to_string)));
+        let priority = self.properties.priority().map(|number| number.to_string());
+
         let headers = self.headers().map(|(name, value)| {
             let bytes = match value {
                 AMQPValue::LongString(text) => Some(text.as_bytes().to_vec()),
@@ -232,25 +258,21 @@ impl Content {
             };
             (name.to_string(), bytes)
         });
-        MessagePreview::new(
-            properties.map(|(name, value)| (name, value.as_ref().map(ToString::to_string))),
-            headers,
-        )
+        MessagePreview::new(texts.chain([("priority", priority)]), headers)
     }
 
     /// Returns the size of the frame with the properties and headers, which cannot be split.
     fn frame_bytes(&self) -> usize {
-        let it = &self.properties;
-        let texts = [
-            it.message_id(),
-            it.kind(),
-            it.correlation_id(),
-            it.content_type(),
-        ];
-        let texts: usize = texts.into_iter().flatten().map(|it| 1 + it.len()).sum();
+        let texts = self
+            .text_properties()
+            .into_iter()
+            .flat_map(|(_, text)| text);
+        let texts: usize = texts.map(|text| 1 + text.len()).sum();
         let headers = 4 + self.headers().map(header_bytes).sum::<usize>();
-        let (delivery_mode, timestamp) = (1, it.timestamp().map_or(0, |_| 8));
-        EMPTY_FRAME_BYTES + texts + headers + delivery_mode + timestamp
+        let delivery_mode = 1;
+        let priority = self.properties.priority().map_or(0, |_| 1);
+        let timestamp = self.properties.timestamp().map_or(0, |_| 8);
+        EMPTY_FRAME_BYTES + texts + headers + delivery_mode + priority + timestamp
     }
 
     /// Checks the size of the header frame, because RabbitMQ closes the whole connection if it is too
@@ -282,6 +304,7 @@ impl Content {
     pub(super) fn to_dead_letter(&self, exchange: &str) -> Self {
         let mut letter = self.clone();
         letter.is_dead_letter = true;
+        letter.expiration = None;
         letter.edit_headers(|headers| {
             let reason = "no queue is bound to its exchange with its routing key";
             headers.extend([
@@ -303,6 +326,7 @@ impl Content {
 #[cfg(test)]
 pub(super) mod tests {
     use super::*;
+    use crate::model::Properties;
     use crate::sink::rabbitmq::DebeziumFormat;
 
     const REASON: (&str, &str) = ("__outboxd.error.reason", "r");
@@ -311,29 +335,40 @@ pub(super) mod tests {
         format: &Format,
         value: Option<&str>,
         headers: &[(&str, &str)],
+        mapped: &[(Property, &str)],
     ) -> Result<Arc<Content>, String> {
+        let mut properties = Properties::default();
+        for (property, value) in mapped {
+            properties.set(*property, Some(value.as_bytes()));
+        }
         let headers = Vec::from_iter(headers.iter().map(|(name, value)| Header {
             name,
             value: Some(value.as_bytes()),
         }));
-        let record = OutgoingRecord {
+        let record = Record {
             topic: "orders",
-            partition: None,
             timestamp: Some(1_800_000_000_999),
             key: Some(b"k"),
             value: value.map(str::as_bytes),
             headers: &headers,
+            partition: None,
+            properties: &properties,
         };
         Message::from_record(&record, format).map(|it| it.content)
     }
 
     fn encode(headers: &[(&str, &str)]) -> Result<Arc<Content>, String> {
-        encode_as(&Format::Plain, Some("{}"), headers)
+        encode_as(&Format::Plain, Some("{}"), headers, &[])
     }
 
     pub(in crate::sink::rabbitmq) fn content(routing_key: &str, body: &str) -> Arc<Content> {
-        let headers = [(ROUTING_KEY_HEADER, routing_key)];
-        encode_as(&Format::Plain, Some(body), &headers).unwrap()
+        encode_as(
+            &Format::Plain,
+            Some(body),
+            &[],
+            &[(Property::RoutingKey, routing_key)],
+        )
+        .unwrap()
     }
 
     fn header_texts(content: &Content) -> Vec<String> {
@@ -343,19 +378,52 @@ pub(super) mod tests {
         content.headers().map(text).collect()
     }
 
-    const HEADERS: [(&str, &str); 5] = [
+    const HEADERS: [(&str, &str); 4] = [
         ("id", "\"7\""),
         ("eventType", "\"Placed\""),
         ("correlation-id", "c"),
         ("tenant", "\"north\""),
-        (ROUTING_KEY_HEADER, "\"eu\""),
     ];
+
+    const MAPPED: [(Property, &str); 4] = [
+        (Property::Expiration, "60000"),
+        (Property::Priority, "9"),
+        (Property::ReplyTo, "replies"),
+        (Property::ContentEncoding, "utf-8"),
+    ];
+
+    #[test]
+    fn only_a_mapped_expiry_applies_and_never_to_a_dead_letter() {
+        let expiration = |content: &Content| content.to_properties().expiration().clone();
+        let content = encode_as(&Format::Plain, None, &[], &MAPPED).unwrap();
+        assert_eq!(expiration(&content), Some("60000".into()));
+        assert_eq!(expiration(&content.to_dead_letter("orders")), None);
+        assert_eq!(expiration(&encode(&[("expiration", "1")]).unwrap()), None);
+    }
+
+    #[test]
+    fn invalid_property_is_rejected() {
+        use Property::*;
+        let (longest, long) = ("x".repeat(255), "x".repeat(256));
+        for (property, valid, invalid) in [
+            (RoutingKey, &*longest, &*long),
+            (ReplyTo, "ab", "a\0b"),
+            (Expiration, "0", "-1"),
+            (Expiration, "315360000000", "315360000001"),
+            (Priority, "255", "256"),
+            (Priority, "0", "high"),
+        ] {
+            let is_sent =
+                |value| encode_as(&Format::Plain, None, &[], &[(property, value)]).is_ok();
+            assert!(is_sent(valid) && !is_sent(invalid), "{invalid}");
+        }
+    }
 
     #[test]
     fn plain_message_has_properties_and_unquoted_headers() {
         let content = encode(&HEADERS).unwrap();
         let mut headers = FieldTable::default();
-        for (name, value) in &HEADERS[..4] {
+        for (name, value) in &HEADERS {
             let value = AMQPValue::LongString(value.trim_matches('"').into());
             headers.insert((*name).into(), value);
         }
@@ -368,7 +436,6 @@ pub(super) mod tests {
             .with_delivery_mode(2)
             .with_headers(headers);
         assert_eq!(content.properties, expected);
-        assert_eq!(content.routing_key.as_str(), "\"eu\"");
     }
 
     #[test]
@@ -378,7 +445,7 @@ pub(super) mod tests {
             delivery_mode: 1,
             declared_queue: None,
         });
-        let content = encode_as(&format, None, &HEADERS).unwrap();
+        let content = encode_as(&format, None, &HEADERS, &[]).unwrap();
         assert_eq!(
             header_texts(&content).join(" "),
             r#"correlation-id=c eventType="Placed" id="7" tenant="north""#
@@ -392,13 +459,7 @@ pub(super) mod tests {
     #[test]
     fn what_amqp_cannot_carry_is_rejected_except_for_dead_letters() {
         let (longest, long) = ("x".repeat(255), "x".repeat(256));
-        for name in [
-            ROUTING_KEY_HEADER,
-            "id",
-            "type",
-            "correlationId",
-            "contentType",
-        ] {
+        for name in ["id", "type", "correlationId", "contentType"] {
             assert!(encode(&[(name, &longest)]).is_ok(), "{name}");
             for value in [long.as_str(), "a\0b"] {
                 assert!(encode(&[(name, value)]).is_err(), "{name}");
@@ -421,12 +482,14 @@ pub(super) mod tests {
 
     #[test]
     fn frame_size_matches_the_encoding() {
-        let mut content = Content::clone(&encode(&HEADERS).unwrap());
+        let mut content =
+            Content::clone(&encode_as(&Format::Plain, None, &HEADERS, &MAPPED).unwrap());
         content.edit_headers(|headers| {
             headers.insert("null".into(), AMQPValue::Void);
             headers.insert("binary".into(), AMQPValue::ByteArray(vec![255].into()));
         });
-        let generate = lapin::protocol::basic::gen_properties(&content.properties);
+        let properties = content.to_properties();
+        let generate = lapin::protocol::basic::gen_properties(&properties);
         let encoded: Vec<u8> = generate(Vec::new().into()).unwrap().into_inner().0;
         // The frame adds 8 bytes, and the class, weight and body size 12.
         assert_eq!(content.frame_bytes(), encoded.len() + 20);

@@ -37,7 +37,7 @@ use super::{
     SinkDriver, SinkError, SinkProducer, TransactionalSink, headers,
 };
 use crate::model::finding::Finding;
-use crate::model::{HostPort, Naming, OutgoingRecord};
+use crate::model::{HostPort, Naming, Record};
 use client::Client;
 use message::Message;
 
@@ -100,7 +100,7 @@ impl SinkDriver for RabbitMq {
         findings::check(&self.0, scope).await
     }
 
-    fn preview(&self, record: &OutgoingRecord<'_>) -> Option<Result<MessagePreview, String>> {
+    fn preview(&self, record: &Record<'_>) -> Option<Result<MessagePreview, String>> {
         let message = Message::from_record(record, &self.0.format);
         Some(message.map(|message| message.content.preview()))
     }

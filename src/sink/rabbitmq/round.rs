@@ -55,7 +55,7 @@ impl Round {
                 mandatory: true,
                 immediate: false,
             };
-            let (key, properties) = (content.routing_key.clone(), content.properties.clone());
+            let (key, properties) = (content.routing_key.clone(), content.to_properties());
             let written = channel.basic_publish(exchange, key, options, &content.body, properties);
             let confirmation = match written.await {
                 Ok(confirm) => confirm.await,

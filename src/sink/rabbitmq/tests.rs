@@ -5,7 +5,7 @@ mod mock;
 use std::time::Duration;
 
 use super::*;
-use crate::model::{Header, OutgoingRecord, TopicName, UnsentReason};
+use crate::model::{Header, Record, TopicName, UnsentReason};
 use crate::sink::queued::{ErrorKind, Message, Transport};
 
 type Outcome = Result<(), ErrorKind>;
@@ -15,13 +15,11 @@ const DIVERTED: Outcome = Err(ErrorKind::Omitted(UnsentReason::DeadLetter));
 const UNROUTABLE: Outcome = Err(ErrorKind::Unroutable);
 const MISSING: Outcome = Err(ErrorKind::Configuration);
 
-const EVENT: OutgoingRecord<'static> = OutgoingRecord {
+const EVENT: Record<'static> = Record {
     topic: "unbound",
-    partition: None,
-    timestamp: None,
     key: Some(b"key"),
     value: Some(b"body"),
-    headers: &[],
+    ..Record::EMPTY
 };
 
 fn dead_letters_in(exchange: &str) -> Unroutable {
@@ -48,7 +46,7 @@ async fn connect(unroutable: Unroutable) -> Client {
 }
 
 /// Sends records to one exchange in one round, and returns their outcomes.
-async fn send(client: &Client, records: &[OutgoingRecord<'_>]) -> Vec<Outcome> {
+async fn send(client: &Client, records: &[Record<'_>]) -> Vec<Outcome> {
     let (mut link, limits) = client.attach(records[0].topic).await.unwrap();
     assert_eq!(limits.max_batch_messages, 1);
 
@@ -86,7 +84,7 @@ async fn event_passes_only_if_it_is_stored_or_the_policy_omits_it() {
             ("unbound", if_unbound),
             ("missing", if_missing),
         ] {
-            let outcomes = send(&client, &[OutgoingRecord { topic, ..EVENT }]).await;
+            let outcomes = send(&client, &[Record { topic, ..EVENT }]).await;
             assert_eq!(outcomes, [expected], "{topic} with {policy:?}");
         }
     }
@@ -94,7 +92,7 @@ async fn event_passes_only_if_it_is_stored_or_the_policy_omits_it() {
 
 #[tokio::test]
 async fn unroutable_dead_letter_is_neither_dropped_nor_diverted() {
-    let letter = OutgoingRecord {
+    let letter = Record {
         headers: &[Header {
             name: "__outboxd.error.reason",
             value: Some(b"too large"),
@@ -110,7 +108,7 @@ async fn unroutable_dead_letter_is_neither_dropped_nor_diverted() {
 
 #[tokio::test]
 async fn each_message_of_a_round_has_its_own_outcome() {
-    let routed = OutgoingRecord {
+    let routed = Record {
         value: Some(b"routed"),
         ..EVENT
     };

@@ -13,7 +13,7 @@ use super::connection::Connection;
 use super::message::{Content, Message};
 use super::round::Round;
 use super::{CAPABILITIES, Format, Unroutable, error};
-use crate::model::{Cause, OutgoingRecord, UnsentReason};
+use crate::model::{Cause, Record, UnsentReason};
 use crate::sink::DeliveryFailure;
 use crate::sink::queued::{self, ErrorKind, Limits, Transport, TransportError};
 
@@ -169,7 +169,7 @@ impl Transport for Client {
     const SIZE_HINT: &'static str =
         "; raise max_message_size in rabbitmq.conf, after which outboxd needs a restart";
 
-    fn encode(&self, record: &OutgoingRecord<'_>) -> Result<Message, DeliveryFailure> {
+    fn encode(&self, record: &Record<'_>) -> Result<Message, DeliveryFailure> {
         Message::from_record(record, &self.options.format)
             .map_err(|reason| Self::rejection(record.topic, reason, false))
     }

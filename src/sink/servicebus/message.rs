@@ -5,7 +5,7 @@ use serde::Serialize;
 use serde_amqp::{serialized_size, to_vec};
 
 use super::properties;
-use crate::model::OutgoingRecord;
+use crate::model::Record;
 use crate::sink::{DeliveryFailure, queued};
 
 /// The format code of a transfer whose data sections are messages (in Microsoft's clients,
@@ -26,7 +26,7 @@ impl AmqpMessage {
     ///
     /// # Errors
     /// Returns an error if the record exceeds a limit that applies to all queues and topics.
-    pub(super) fn from_record(record: &OutgoingRecord<'_>) -> Result<Self, DeliveryFailure> {
+    pub(super) fn from_record(record: &Record<'_>) -> Result<Self, DeliveryFailure> {
         let (properties, application_properties) = properties::from_record(record)?;
         // Sessions use the group ID and partitioning uses the partition key. The two must be equal.
         let annotations = properties.group_id.clone().map(|key| {
@@ -127,9 +127,17 @@ mod tests {
     use fe2o3_amqp::types::primitives::SimpleValue;
 
     use super::*;
-    use crate::model::{Header as RecordHeader, MESSAGE_ID_HEADER};
+    use crate::model::{Header as RecordHeader, Properties, Property};
 
     fn build_message(key: &[u8], headers: &[(&str, &str)]) -> Result<AmqpMessage, DeliveryFailure> {
+        build_with_id(None, key, headers)
+    }
+
+    fn build_with_id(
+        id: Option<&[u8]>,
+        key: &[u8],
+        headers: &[(&str, &str)],
+    ) -> Result<AmqpMessage, DeliveryFailure> {
         let headers: Vec<RecordHeader<'_>> = headers
             .iter()
             .map(|(name, value)| RecordHeader {
@@ -137,13 +145,13 @@ mod tests {
                 value: Some(value.as_bytes()),
             })
             .collect();
-        AmqpMessage::from_record(&OutgoingRecord {
+        AmqpMessage::from_record(&Record {
             topic: "claims",
-            partition: None,
-            timestamp: None,
             key: Some(key),
             value: Some(b"{}"),
             headers: &headers,
+            properties: &Properties::only(Property::MessageId, id),
+            ..Record::EMPTY
         })
     }
 
@@ -202,10 +210,9 @@ mod tests {
             ("id", "7"),
             ("eventType", "Paid"),
             ("type", "order"),
-            (MESSAGE_ID_HEADER, "digest"),
             ("ID", "8"),
         ];
-        let message = build_message(b"k", &headers).unwrap();
+        let message = build_with_id(Some(b"digest"), b"k", &headers).unwrap();
         let properties = message.message.properties.clone().unwrap();
         assert_eq!(properties.subject.as_deref(), Some("order"));
         assert_eq!(properties.message_id, Some("digest".to_owned().into()));

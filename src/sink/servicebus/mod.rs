@@ -33,7 +33,7 @@ use super::{
     SinkDriver, SinkError, SinkProducer, TransactionalSink,
 };
 use crate::model::finding::Finding;
-use crate::model::{Naming, OutgoingRecord};
+use crate::model::{Naming, Record};
 use crate::token::Tokens;
 use namespace::NamespaceClient;
 
@@ -73,7 +73,7 @@ impl SinkDriver for ServiceBusOptions {
         Ok(Box::new(QueuedProducer::open(transport, reports)?))
     }
 
-    fn preview(&self, record: &OutgoingRecord<'_>) -> Option<Result<MessagePreview, String>> {
+    fn preview(&self, record: &Record<'_>) -> Option<Result<MessagePreview, String>> {
         Some(properties::preview(record).map_err(|failure| failure.reason))
     }
 

@@ -6,7 +6,7 @@ use fe2o3_amqp::types::messaging::{ApplicationProperties, MessageId, Properties}
 use fe2o3_amqp::types::primitives::{Binary, SimpleValue, Symbol};
 
 use super::namespace::NamespaceClient;
-use crate::model::{ERROR_HEADER_PREFIX, OutgoingRecord};
+use crate::model::{ERROR_HEADER_PREFIX, Property, Record};
 use crate::sink::MessagePreview;
 use crate::sink::failure::DeliveryFailure;
 use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
@@ -25,7 +25,7 @@ const MAX_TOTAL_BYTES: usize = 64 * 1024;
 /// # Errors
 /// Fails if the record exceeds a limit that applies to all queues and topics.
 pub(super) fn from_record(
-    record: &OutgoingRecord<'_>,
+    record: &Record<'_>,
 ) -> Result<(Properties, ApplicationProperties), DeliveryFailure> {
     let mut builder = PropertiesBuilder {
         entity: record.topic,
@@ -42,6 +42,13 @@ pub(super) fn from_record(
         };
         builder.add_header(header.name, target, value)?;
     }
+    if let Some(id) = record.properties.get(Property::MessageId) {
+        builder.add_header(
+            "id",
+            HeaderTarget::Id,
+            String::from_utf8_lossy(id).into_owned().into(),
+        )?;
+    }
     if let Some(key) = record.key {
         builder.set_key(headers::text(key).map_or_else(|| STANDARD.encode(key), String::from))?;
     }
@@ -52,7 +59,7 @@ pub(super) fn from_record(
 ///
 /// # Errors
 /// Fails like [`from_record`].
-pub(super) fn preview(record: &OutgoingRecord<'_>) -> Result<MessagePreview, DeliveryFailure> {
+pub(super) fn preview(record: &Record<'_>) -> Result<MessagePreview, DeliveryFailure> {
     let (system, application) = from_record(record)?;
     let id_text = |id| match id {
         Some(MessageId::String(text)) => Some(text),

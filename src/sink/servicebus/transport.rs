@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use super::error;
 use super::message::{AmqpMessage, BATCH_FORMAT, build_batch};
 use super::namespace::{Link, NamespaceClient};
-use crate::model::OutgoingRecord;
+use crate::model::Record;
 use crate::sink::DeliveryFailure;
 use crate::sink::queued::{Limits, Transport, TransportError};
 
@@ -33,7 +33,7 @@ impl Transport for NamespaceClient {
     const SIZE_HINT: &'static str = "; this limit belongs to the queue or topic, and only the Premium tier can raise it \
          (MaxMessageSizeInKilobytes), after which outboxd needs a restart";
 
-    fn encode(&self, record: &OutgoingRecord<'_>) -> Result<AmqpMessage, DeliveryFailure> {
+    fn encode(&self, record: &Record<'_>) -> Result<AmqpMessage, DeliveryFailure> {
         AmqpMessage::from_record(record)
     }
 

@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use super::{DecodedEvent, EventMessage};
 use crate::convert::{self, ConvertError, Data, Field};
 use crate::model::{Column, JsonPath, Row, TypeOid, Value};
-use crate::router::{ComputedColumn, MessageOptions, Selector};
+use crate::router::{ComputedColumn, Selector};
 use crate::translate::problem::TranslationFailure;
 
 impl DecodedEvent {
-    /// Returns the computed routing key, unless it is NULL.
-    pub(super) fn routing_key(&self) -> Option<&str> {
-        match self.get(MessageOptions::ROUTING_KEY)? {
-            (_, Data::Text(key)) => Some(key),
+    /// Returns the result of a property's option, unless it is NULL.
+    pub(super) fn property(&self, option: &str) -> Option<&[u8]> {
+        match self.get(option)? {
+            (_, Data::Text(text)) => Some(text.as_bytes()),
             _ => None,
         }
     }

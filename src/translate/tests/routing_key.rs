@@ -22,15 +22,8 @@ fn addressed(exchange: &str, routing_key: &str) -> TranslatorConfig<'static> {
         ..config.router.message().clone()
     };
     config.router.set_message(message);
-    // Neither the converters nor the transforms apply to a routing key.
+    // The converters do not apply to a routing key.
     (config.converters.key, config.converters.header) = (JSON, JSON);
-    let drop_header = Step {
-        action: Action::DropHeaders([ROUTING_KEY_HEADER.to_owned()].into()),
-        condition: None,
-    };
-    let mut chain = Chain::new(Vec::new(), None, vec![drop_header]);
-    chain.set_naming(Naming::RabbitMq);
-    config.chain = Arc::new(chain);
     config
 }
 
@@ -38,7 +31,7 @@ fn addressed(exchange: &str, routing_key: &str) -> TranslatorConfig<'static> {
 fn address(translator: &mut EventTranslator, event: &Event<'_>) -> Option<String> {
     let record = translator.translate(event, Position::outside_wal()).ok()?;
     let record = record.unwrap();
-    let key = String::from_utf8_lossy(record.routing_key().unwrap());
+    let key = String::from_utf8_lossy(record.properties.routing_key());
     Some(format!("{}|{key}", record.topic))
 }
 
@@ -62,8 +55,7 @@ fn null_is_the_empty_name_unless_it_is_only_a_part() {
 
 #[test]
 fn logical_message_has_the_same_address_as_a_row() {
-    let mut config = addressed("{content|lower}", "{kind}.{id}");
-    config.chain = Arc::default();
+    let config = addressed("{content|lower}", "{kind}.{id}");
     let message = Event::Message(EventMessage {
         prefix: "outbox",
         content: br#"{"id":7,"kind":"paid"}"#,

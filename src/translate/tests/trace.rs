@@ -125,12 +125,13 @@ fn message_id_digest_does_not_depend_on_the_context() {
     message.id = Some(MessageId::Digest);
     config.router.set_message(message);
     let translator = &mut translator(config);
-    let untraced = headers(translator, "");
-    assert!(untraced.contains("__outboxd.message.id="), "{untraced}");
-    assert_eq!(
-        headers(translator, "$"),
-        format!("traceparent=$,{untraced}")
-    );
+    let [untraced, traced] = ["", PARENT].map(|content| {
+        let event = row(Some(content));
+        let record = translator.translate(&event, Position::outside_wal());
+        record.unwrap().unwrap().properties.clone()
+    });
+    assert!(untraced.get(Property::MessageId).is_some());
+    assert_eq!(traced, untraced);
 }
 
 fn translator_with(change: impl FnOnce(&mut MessageOptions)) -> EventTranslator {

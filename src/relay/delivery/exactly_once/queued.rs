@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use crate::model::{Header, OutgoingRecord, Sequence};
+use crate::model::{Header, Record, Sequence};
 
 /// The number of headers that need no allocation: the ID and Debezium's context, and a few more.
 const USUAL_HEADERS: usize = 8;
@@ -25,7 +25,7 @@ pub(super) struct QueuedRecord {
 }
 
 impl QueuedRecord {
-    pub(super) fn new(sequence: Sequence, record: &OutgoingRecord<'_>) -> Self {
+    pub(super) fn new(sequence: Sequence, record: &Record<'_>) -> Self {
         let names = record.headers.iter().map(|header| header.name.len());
         let text_size = record.topic.len() + names.sum::<usize>();
         let mut text = String::with_capacity(text_size);
@@ -57,7 +57,7 @@ impl QueuedRecord {
     }
 
     /// Passes the record to `send`.
-    pub(super) fn with_record<T>(&self, send: impl FnOnce(&OutgoingRecord<'_>) -> T) -> T {
+    pub(super) fn with_record<T>(&self, send: impl FnOnce(&Record<'_>) -> T) -> T {
         let text = |range: &Range<usize>| self.text.get(range.clone()).unwrap_or_default();
         let bytes = |range: &Option<Range<usize>>| self.bytes.get(range.clone()?);
         let headers = self.headers.iter().map(|(name, value)| Header {
@@ -65,13 +65,14 @@ impl QueuedRecord {
             value: bytes(value),
         });
         let headers: SmallVec<[Header<'_>; USUAL_HEADERS]> = headers.collect();
-        send(&OutgoingRecord {
+        send(&Record {
             topic: text(&self.topic),
             partition: self.partition,
             timestamp: self.timestamp,
             key: bytes(&self.key),
             value: bytes(&self.value),
             headers: &headers,
+            ..Record::EMPTY
         })
     }
 }
@@ -89,13 +90,14 @@ mod tests {
             header("empty", Some(b"")),
         ];
         for (key, value) in [(None, Some(&b""[..])), (Some(&b"key"[..]), None)] {
-            let record = OutgoingRecord {
+            let record = Record {
                 topic: "orders",
                 partition: Some(2),
                 timestamp: Some(5),
                 key,
                 value,
                 headers: &headers,
+                ..Record::EMPTY
             };
             QueuedRecord::new(Sequence(0), &record).with_record(|copy| {
                 assert_eq!(copy.topic, "orders");

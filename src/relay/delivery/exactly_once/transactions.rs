@@ -20,7 +20,7 @@ use foldhash::HashSet;
 use super::limit::{SizeLimit, Usage};
 use super::queued::QueuedRecord;
 use crate::clock;
-use crate::model::{ErrorClass, OutgoingRecord, Sequence};
+use crate::model::{ErrorClass, Record, Sequence};
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{DeliveryFailure, DeliveryReport, SinkError};
 
@@ -34,8 +34,7 @@ const BACKLOG_BYTES: usize = 1 << 20;
 /// The producer, as the state machine needs it.
 pub(super) trait Client {
     /// Adds a record to the open transaction.
-    fn enqueue(&mut self, sequence: Sequence, record: &OutgoingRecord<'_>)
-    -> Result<(), SinkError>;
+    fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError>;
 
     /// Returns whether the last position must be replaced even if no record follows.
     fn is_position_outdated(&self) -> bool;
@@ -137,7 +136,7 @@ impl Transactions {
         &mut self,
         client: &mut impl Client,
         sequence: Sequence,
-        record: &OutgoingRecord<'_>,
+        record: &Record<'_>,
         is_suspect: bool,
     ) -> Result<(), SinkError> {
         let bytes = record.size();

@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 use crate::clock;
 use crate::config::{self, Settings};
 use crate::convert::{self, Data, Piece, Schema};
-use crate::model::{Header, ROUTING_KEY_HEADER, RecordMetadata, TopicName};
+use crate::model::{Header, Properties, Property, RecordMetadata, TopicName};
 use crate::relay::delivery::schemas::request_schema;
 use crate::relay::error::{Failure, HeartbeatError};
 use crate::router::{
@@ -20,6 +20,7 @@ use crate::translate::write_part;
 pub(super) struct HeartbeatRecord {
     pub(super) topic: Arc<TopicName>,
     pub(super) partition: Option<i32>,
+    pub(super) properties: Properties,
     key: Data,
     key_schema: Schema,
     value_schema: Schema,
@@ -69,14 +70,14 @@ impl HeartbeatRecord {
             }
         }
         let routing_key = match &config.router.message().routing_key {
-            Some(RoutingKey::Constant(key)) => Some(key.clone()),
-            Some(RoutingKey::Topic) => Some(routed_topic),
+            Some(RoutingKey::Constant(key)) => Some(key.as_bytes()),
+            Some(RoutingKey::Topic) => Some(routed_topic.as_bytes()),
             Some(RoutingKey::Computed | RoutingKey::RecordKey) | None => None,
         };
-        headers.extend(routing_key.map(|key| (ROUTING_KEY_HEADER.to_owned(), Some(key.into()))));
         Ok(Some(Self {
             topic: Arc::new(chain.destination(record.topic)?),
             partition: heartbeat.partition,
+            properties: Properties::only(Property::RoutingKey, routing_key),
             key: convert::heartbeat::key_of(&config.topic_prefix),
             key_schema: convert::heartbeat::key().with_metadata(metadata.key.as_ref()),
             value_schema: convert::heartbeat::value().with_metadata(metadata.value.as_ref()),

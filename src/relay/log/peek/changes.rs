@@ -1,9 +1,9 @@
 //! Turns pgoutput messages into the records that they would produce.
 
-use super::PeekedEvent;
+use super::PendingEvent;
 use crate::model::{Relation, TableSelection};
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::PeekedRecord;
+use crate::relay::event::OwnedRecord;
 use crate::relay::log::events;
 use crate::relay::log::relations::{Catalog, apply_relation};
 use crate::source::postgres::pgoutput::{self, Message};
@@ -25,7 +25,7 @@ impl ChangeReader<'_> {
         &mut self,
         data: XLogData<'_>,
         catalog: &impl Catalog,
-    ) -> Result<Option<PeekedEvent>, Failure> {
+    ) -> Result<Option<PendingEvent>, Failure> {
         match pgoutput::decode(data.data).map_err(SourceError::from)? {
             Message::Begin(begin) => self.transaction = Some(Position { begin, sequence: 0 }),
             Message::Commit(_) => self.transaction = None,
@@ -48,7 +48,7 @@ impl ChangeReader<'_> {
                     && let Some(record) = self.build_record(&event, position, catalog).await?
                 {
                     let identity = self.translator.identify(&event);
-                    return Ok(Some(PeekedEvent {
+                    return Ok(Some(PendingEvent {
                         id: identity.map(|(id, _)| id).unwrap_or_default(),
                         lsn: position.commit_lsn(),
                         at: data.start,
@@ -75,7 +75,7 @@ impl ChangeReader<'_> {
         event: &Event<'_>,
         position: Position,
         catalog: &impl Catalog,
-    ) -> Result<Option<Result<PeekedRecord, String>>, Failure> {
+    ) -> Result<Option<Result<OwnedRecord, String>>, Failure> {
         if let Event::Message(message) = event
             && !self.translator.accepts_prefix(message.prefix)?
         {
@@ -85,6 +85,6 @@ impl ChangeReader<'_> {
             self.handle_relation(&relation, catalog).await?;
         }
         let location = EventLocation::from_position(position);
-        PeekedRecord::from_event(&mut self.translator, event, position, location)
+        OwnedRecord::from_event(&mut self.translator, event, position, location)
     }
 }

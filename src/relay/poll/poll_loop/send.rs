@@ -120,7 +120,8 @@ impl PollLoop<'_, '_> {
         if let Ok(Some(record)) = self.translator.translate(&event, Position::outside_wal()) {
             address = format!(" on exchange {:?}", record.topic.as_str());
             // A record key must not be shown.
-            if let Some(key) = record.routing_key().filter(|it| Some(*it) != record.key) {
+            let key = record.properties.routing_key();
+            if Some(key) != record.key {
                 address += &format!(" with routing key {:?}", String::from_utf8_lossy(key));
             }
         }

@@ -45,7 +45,7 @@ impl Model {
 }
 
 impl Client for Model {
-    fn enqueue(&mut self, sequence: Sequence, _: &OutgoingRecord<'_>) -> Result<(), SinkError> {
+    fn enqueue(&mut self, sequence: Sequence, _: &Record<'_>) -> Result<(), SinkError> {
         self.add(sequence, Entry::Record(sequence.0))
     }
 
@@ -146,17 +146,14 @@ impl Harness {
                 1
             }
         ];
-        let record = OutgoingRecord {
+        let record = Record {
             topic: if kind == Kind::NewTopic {
                 &new_topic
             } else {
                 "known"
             },
-            partition: None,
-            timestamp: None,
-            key: None,
             value: Some(&value),
-            headers: &[],
+            ..Record::EMPTY
         };
         let (model, is_suspect) = (&mut self.model, kind == Kind::Suspect);
         let outcome = self
