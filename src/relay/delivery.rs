@@ -56,7 +56,7 @@ use crate::clock;
 use crate::config::DeliveryOptions;
 use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, RateLimit, Sequence};
 use crate::ops::ConnectorStatus;
-use crate::sink::{DeliveryReport, Reports, SinkDriver, SinkProducer, SizeLimits};
+use crate::sink::{DeliveryReport, ProbeSchedule, Reports, SinkDriver, SinkProducer, SizeLimits};
 use crate::translate::avro::SchemaCache;
 use ack::AckWindow;
 use batches::Batches;
@@ -94,6 +94,7 @@ pub(super) struct Delivery {
     exactly_once: Option<Box<ExactlyOnce>>,
     size_limits: SizeLimits,
     reports: Arc<Reports>,
+    probe_schedule: ProbeSchedule,
     window: AckWindow<Checkpoint>,
     resume: ResumeHistory,
     /// A record waiting to be retried because the sink's queue was full.
@@ -220,6 +221,11 @@ impl Delivery {
             Some(Cause::BrokerUnavailable | Cause::BrokerThrottling)
         );
         !are_brokers_silent && self.sink.is_topic_unavailable(topic)
+    }
+
+    /// Returns the producer, for questions about its behaviour.
+    pub(super) fn sink(&self) -> &dyn SinkProducer {
+        &*self.sink
     }
 
     /// Returns for each record in flight, oldest first, whether the broker has acknowledged it.

@@ -68,6 +68,10 @@ pub(super) struct Broker {
     pub(super) missing_until: BTreeMap<String, Instant>,
     /// The time at which a queue is bound for each key that has none. Only exchanges have bindings.
     pub(super) unbound_until: BTreeMap<Vec<u8>, Instant>,
+    /// Whether an exchange's queue refuses the keys that start with `full`.
+    pub(super) has_full_queue: bool,
+    /// The IDs of the events that it has refused. Each attempt would leave a copy in any other queue.
+    pub(super) refused_ids: Vec<String>,
     pub(super) has_raised_limit: bool,
     /// What consumers can read, in order.
     pub(super) stored: Vec<(EventNumber, Record)>,

@@ -6,6 +6,7 @@ mod contract;
 mod deletion;
 mod first_start;
 mod gaps;
+mod held_routes;
 mod missing_bindings;
 mod missing_topics;
 mod outages;

@@ -17,6 +17,7 @@ pub(crate) mod null;
 mod offset_topic;
 mod preview;
 mod probe;
+mod probe_schedule;
 mod producer;
 pub(crate) mod queued;
 pub(crate) mod rabbitmq;
@@ -42,12 +43,14 @@ pub use kafka::{
 pub(crate) use offset_topic::OffsetTopic;
 pub(crate) use preview::MessagePreview;
 pub(crate) use probe::{Silence, SinkProbe};
+pub(crate) use probe_schedule::ProbeSchedule;
 pub(crate) use producer::SinkProducer;
 pub use records::{ConsumedRecord, TimeWindow};
 pub(crate) use records::{
     Offsets, PartitionState, ReadLimits, RecordSource, RecordStore, Span, StoredRecord,
     TopicReader, TopicState, Visitor,
 };
+pub(crate) use reports::RouteRefusal;
 pub use reports::{DeliveryReport, Reports};
 pub use servicebus::{
     EntitySettings, EntityState, ServiceBusCredential, ServiceBusOptions,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::{DeliveryFailure, SinkError, SinkProbe};
+use super::{DeliveryFailure, ProbeSchedule, SinkError, SinkProbe};
 use crate::model::{Record, Sequence};
 
 /// An open sink, which retries transient errors itself and reports each record once.
@@ -42,6 +42,20 @@ pub(crate) trait SinkProducer: Send + Sync {
     fn is_topic_unavailable(&self, _topic: &str) -> bool {
         false
     }
+
+    /// Returns whether a record waits for the earlier ones with its key in all topics, except for those
+    /// that rule R3 lets it pass.
+    fn orders_across_topics(&self) -> bool {
+        false
+    }
+
+    /// Returns whether such a producer lets other topics pass this one, because it does not exist.
+    fn is_topic_bypassed(&self, _topic: &str) -> bool {
+        false
+    }
+
+    /// Continues the retries of earlier producers. Called before the first record.
+    fn set_probe_schedule(&mut self, _schedule: ProbeSchedule) {}
 
     /// Returns the size above which a topic rejects any value, if that is known. May query the
     /// brokers for a few seconds.

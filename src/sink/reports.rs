@@ -1,6 +1,6 @@
 //! Delivery reports and producer status, shared between a sink and the relay.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -30,6 +30,15 @@ impl DeliveryReport {
     }
 }
 
+/// The reason why a producer holds the records of one exchange and routing key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RouteRefusal {
+    /// No queue receives them.
+    Unroutable,
+    /// One of their queues is full or down, or the routing key is forbidden.
+    Unavailable,
+}
+
 /// The channel from a broker client to the relay for delivery reports, terminal failures and
 /// connection errors.
 ///
@@ -55,8 +64,9 @@ struct ReportState {
     pending: Vec<DeliveryReport>,
     /// The records that are reported as delivered, although their destination does not have them.
     unsent: Vec<(Sequence, UnsentReason)>,
-    /// The records that wait for a queue to receive them.
-    unroutable: BTreeSet<Sequence>,
+    /// The records whose route is held.
+    held: BTreeMap<Sequence, RouteRefusal>,
+    is_withdrawing: bool,
     failure: Option<TerminalFailure>,
     connection_error: Option<String>,
     cluster_id: Option<String>,
@@ -85,7 +95,7 @@ impl Reports {
             }
             Err(failure) => self.record_failure(&mut state, failure.clone()),
         }
-        state.unroutable.remove(&report.sequence);
+        state.held.remove(&report.sequence);
         state.pending.push(report);
     }
 
@@ -100,14 +110,23 @@ impl Reports {
         std::mem::take(&mut self.state().unsent)
     }
 
-    /// Records that no queue has received the record, and that the sink is retrying it.
-    pub(crate) fn mark_unroutable(&self, sequence: Sequence) {
-        self.state().unroutable.insert(sequence);
+    /// Records that the sink holds the record until its route accepts it.
+    pub(crate) fn mark_held(&self, sequence: Sequence, refusal: RouteRefusal) {
+        self.state().held.insert(sequence, refusal);
     }
 
-    /// Returns whether the record is marked as unroutable, and has not been reported since.
-    pub(crate) fn is_unroutable(&self, sequence: Sequence) -> bool {
-        self.state().unroutable.contains(&sequence)
+    /// Returns why the record was held, unless it has been reported since.
+    pub(crate) fn held(&self, sequence: Sequence) -> Option<RouteRefusal> {
+        self.state().held.get(&sequence).copied()
+    }
+
+    /// Ends the probes of held routes, so that none is in flight when the producer is closed.
+    pub(crate) fn start_withdrawal(&self) {
+        self.state().is_withdrawing = true;
+    }
+
+    pub(super) fn is_withdrawing(&self) -> bool {
+        self.state().is_withdrawing
     }
 
     /// Flags that the client reported an error that may be fatal, and wakes the relay.
@@ -284,10 +303,10 @@ mod tests {
     #[test]
     fn report_ends_the_mark_of_an_unroutable_record() {
         let reports = Reports::default();
-        reports.mark_unroutable(Sequence(1));
-        reports.mark_unroutable(Sequence(2));
+        reports.mark_held(Sequence(1), RouteRefusal::Unroutable);
+        reports.mark_held(Sequence(2), RouteRefusal::Unroutable);
         reports.put_unsent(Sequence(1), UnsentReason::Unroutable);
-        let marks = [1, 2].map(|it| reports.is_unroutable(Sequence(it)));
+        let marks = [1, 2].map(|it| reports.held(Sequence(it)).is_some());
         assert_eq!(marks, [false, true]);
         let unsent = [(Sequence(1), UnsentReason::Unroutable)];
         assert_eq!(reports.take_unsent(), unsent);

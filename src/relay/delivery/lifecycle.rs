@@ -19,7 +19,9 @@ use crate::config::DeliveryOptions;
 use crate::model::{Confirmed, Problem, RateLimit};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
-use crate::sink::{DeliveryFailure, Reports, SinkDriver, SinkError, SinkProducer, SizeLimits};
+use crate::sink::{
+    DeliveryFailure, ProbeSchedule, Reports, SinkDriver, SinkError, SinkProducer, SizeLimits,
+};
 use crate::translate::avro::SchemaCache;
 
 /// A producer that has not sent anything yet.
@@ -60,6 +62,7 @@ pub(super) struct Inheritance {
     /// The known schema IDs, which let delivery resume while the registry is unavailable.
     pub(super) schemas: SchemaCache,
     pub(super) isolation: Isolation,
+    probe_schedule: ProbeSchedule,
 }
 
 impl Delivery {
@@ -81,7 +84,7 @@ impl Delivery {
 
     pub(super) fn new(
         OpenSink {
-            sink,
+            mut sink,
             reports,
             exactly_once,
         }: OpenSink,
@@ -93,8 +96,10 @@ impl Delivery {
             history,
             schemas,
             isolation,
+            probe_schedule,
         }: Inheritance,
     ) -> Self {
+        sink.set_probe_schedule(probe_schedule.clone());
         let broker_health = BrokerHealth::new(limits.ready_max_unacknowledged, reason);
         let window = AckWindow::new(window_limits(limits, exactly_once.is_some()));
         let mut broker_watch = JoinSet::new();
@@ -108,6 +113,7 @@ impl Delivery {
             exactly_once,
             size_limits: SizeLimits::default(),
             reports,
+            probe_schedule,
             window,
             resume: history.unwrap_or_else(|| ResumeHistory::new(limits.resume_transactions)),
             pending: None,
@@ -174,6 +180,7 @@ impl Delivery {
             history: Some(replace(&mut self.resume, ResumeHistory::new(0))),
             schemas: take(&mut self.schemas),
             isolation: take(&mut self.isolation),
+            probe_schedule: self.probe_schedule.clone(),
         }
     }
 

@@ -14,7 +14,7 @@ use crate::config::DeliveryOptions;
 use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
-use crate::sink::{SinkDriver, SinkError};
+use crate::sink::{RouteRefusal, SinkDriver, SinkError};
 
 /// The owner of the current [`Delivery`] and of the state that its replacement inherits.
 pub(crate) struct Producer {
@@ -46,8 +46,8 @@ pub(crate) struct DeliveryOutcome {
     pub(crate) acknowledgements: Vec<bool>,
     /// The records that the broker may have rejected, as indexes among those in flight.
     pub(crate) suspect_indexes: Range<usize>,
-    /// The records that no queue has received, likewise.
-    pub(crate) unroutable_indexes: Vec<usize>,
+    /// The records on held routes, likewise.
+    pub(crate) held_indexes: Vec<(usize, RouteRefusal)>,
 }
 
 impl DeliveryOutcome {
@@ -57,7 +57,7 @@ impl DeliveryOutcome {
             in_flight: delivery.in_flight(),
             acknowledgements: delivery.acknowledgements(),
             suspect_indexes: 0..0,
-            unroutable_indexes: delivery.unroutable_indexes(),
+            held_indexes: delivery.held_indexes(),
         }
     }
 }
@@ -263,11 +263,12 @@ impl Producer {
     }
 
     /// Closes the delivery once acknowledgements have stopped arriving, to withdraw the records for
-    /// a topic that does not accept them.
+    /// a topic or route that does not accept them.
     pub(crate) async fn withdraw(&mut self) -> Option<DeliveryOutcome> {
         const QUIET_PERIOD: Duration = Duration::from_millis(250);
         let delivery = self.delivery.as_mut()?;
         delivery.on_disconnected();
+        delivery.reports.start_withdrawal();
         let mut acknowledgements = Vec::new();
         // A failed record is read and sent again, and its error is reported then.
         while delivery.collect().is_ok() && acknowledgements != delivery.acknowledgements() {

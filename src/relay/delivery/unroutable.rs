@@ -1,8 +1,9 @@
-//! Records that the broker returns because no queue receives them.
+//! Records that no queue receives, or whose route the sink holds for another reason.
 
 use super::Delivery;
 use crate::clock;
 use crate::model::{Sequence, UnsentReason};
+use crate::sink::RouteRefusal;
 
 impl Delivery {
     /// Accounts for the records that the sink has dropped or dead-lettered (rule R18). Must be
@@ -36,17 +37,21 @@ impl Delivery {
         self.unsent_count
     }
 
-    /// Returns whether the oldest record in flight waits for a queue to receive it.
-    pub(crate) fn is_oldest_unroutable(&self) -> bool {
+    /// Returns whether the oldest record in flight waits on a held route.
+    pub(crate) fn is_oldest_held(&self) -> bool {
         let oldest = self.window.oldest_unacknowledged();
-        oldest.is_some_and(|oldest| self.reports.is_unroutable(oldest))
+        oldest.is_some_and(|oldest| self.reports.held(oldest).is_some())
     }
 
-    /// Returns the records that wait for a queue to receive them, as indexes among those in flight.
-    pub(super) fn unroutable_indexes(&self) -> Vec<usize> {
-        let oldest = self.window.oldest_unacknowledged().map_or(0, |it| it.0);
+    /// Returns the records on held routes, as indexes among those in flight.
+    pub(super) fn held_indexes(&self) -> Vec<(usize, RouteRefusal)> {
+        let oldest = self
+            .window
+            .oldest_unacknowledged()
+            .map_or(0, |oldest| oldest.0);
         let records = (0..self.in_flight()).zip(oldest..);
-        let marked = records.filter(|(_, number)| self.reports.is_unroutable(Sequence(*number)));
-        marked.map(|(index, _)| index).collect()
+        records
+            .filter_map(|(index, number)| Some((index, self.reports.held(Sequence(number))?)))
+            .collect()
     }
 }

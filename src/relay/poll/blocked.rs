@@ -1,21 +1,21 @@
-//! Rejected and dead rows, and the keys that they block.
+//! Rejected, dead and withdrawn rows, and the keys that they block.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
+use super::held_topics::HeldTopics;
 use super::retry_scan::{RetryScan, ScanStep};
 use crate::clock;
 use crate::model::{Cause, ExponentialBackoff, Problem, scale_limit};
+use crate::sink::RouteRefusal;
 use crate::source::poll::{HeldRows, OnRefusal, RowId};
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
 /// The time after its due date within which a retry fails again, if its row still exists.
 const RETRY_DURATION: Duration = Duration::from_secs(30);
-/// The number of rows that are retried together. Rows after them wait for these attempts.
+/// The number of rejected rows that are retried together. Rows after them wait for these attempts.
 const MAX_RELEASED_ROWS: usize = 10;
-/// The number of times that the backoff of an unroutable row doubles. Its retries delay no other row.
-const MAX_UNROUTABLE_DOUBLINGS: u32 = 3;
 
 /// Returns the number of dead keys that are kept in memory.
 pub(super) fn max_dead_keys() -> usize {
@@ -31,6 +31,12 @@ fn max_rejected_rows() -> usize {
 fn backoff(retries: u32) -> Duration {
     let delays = ExponentialBackoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
     delays.after(retries).peek()
+}
+
+/// Returns the delay before a withdrawn row returns to the producer, which decides when it is sent.
+fn withdrawal_backoff(retries: u32) -> Duration {
+    const MAX_DOUBLINGS: u32 = 3;
+    backoff(retries.min(MAX_DOUBLINGS))
 }
 
 /// The time of a retry, and a number that makes it unique.
@@ -52,6 +58,10 @@ pub(super) struct BlockedRows {
     /// keys of the rows that were rejected since the last read.
     waiting_keys: HashSet<String>,
     scan: Option<RetryScan>,
+    /// Whether any of the rows was rejected, rather than withdrawn. A scan cannot tell which.
+    has_rejections: bool,
+    /// Whether any of the rows blocks its key, likewise.
+    has_blocked_keys: bool,
     /// Keys of dead rows.
     dead_keys: HashSet<String>,
     /// Whether `dead_keys` is incomplete, because there are too many to keep in memory.
@@ -71,8 +81,8 @@ struct RejectedRow {
     slot: Option<RetrySlot>,
     /// Whether the row was rejected since the scan's last round started.
     is_recent: bool,
-    /// Whether the broker accepts the row, but has no queue for it.
-    is_unroutable: bool,
+    /// Whether the row only waits for its route.
+    is_withdrawn: bool,
 }
 
 impl BlockedRows {
@@ -84,6 +94,8 @@ impl BlockedRows {
             last_slot: 0,
             waiting_keys: HashSet::new(),
             scan: None,
+            has_rejections: false,
+            has_blocked_keys: false,
             dead_keys: HashSet::new(),
             has_unlisted_dead_keys: false,
             stuck_letter: None,
@@ -104,6 +116,22 @@ impl BlockedRows {
     /// Records a rejection and schedules a retry with exponential backoff.
     pub(super) fn on_rejected(&mut self, row: &RowId, key: Option<String>, now: Instant) {
         let key = key.filter(|_| self.blocks_keys());
+        self.block(row, key, false, now);
+    }
+
+    fn block(&mut self, row: &RowId, key: Option<String>, is_withdrawn: bool, now: Instant) {
+        if self.scan.is_none() && self.rejected.is_empty() {
+            self.has_rejections = false;
+            self.has_blocked_keys = false;
+        }
+        self.has_rejections |= !is_withdrawn;
+        self.has_blocked_keys |= key.is_some();
+
+        let backoff = if is_withdrawn {
+            withdrawal_backoff
+        } else {
+            backoff
+        };
         self.unschedule(row);
         self.waiting_keys.extend(key.clone());
         self.last_slot += 1;
@@ -112,7 +140,7 @@ impl BlockedRows {
             rejected.slot = has_schedule.then(|| (now + backoff(rejected.rejections), number));
             (rejected.key, rejected.is_recent) = (key, true);
             rejected.rejections += 1;
-            rejected.is_unroutable = false;
+            rejected.is_withdrawn = is_withdrawn;
             rejected.slot
         });
         match (slot, &mut self.scan) {
@@ -129,20 +157,28 @@ impl BlockedRows {
     /// Schedules a retry for a row whose dead letter has nowhere to go, and reports the reason
     /// until then.
     pub(super) fn on_letter_stuck(&mut self, row: &RowId, key: Option<String>, reason: Problem) {
-        let now = clock::now();
-        self.on_rejected(row, key, now);
-        let slot = self.rejected.get(row).and_then(|it| it.slot);
-        let until = slot.map_or(now, |(due, _)| due) + RETRY_DURATION;
-        self.stuck_letter = Some((row.clone(), reason, until));
+        self.on_rejected(row, key, clock::now());
+        self.report_until_retry(row, reason);
     }
 
-    /// Schedules a retry for a row that no queue receives, and reports the reason until then.
-    pub(super) fn on_unroutable(&mut self, row: &RowId, key: Option<String>, reason: Problem) {
-        self.on_letter_stuck(row, key, reason);
-        if let Some(rejected) = self.rejected.get_mut(row) {
-            rejected.rejections = rejected.rejections.min(MAX_UNROUTABLE_DOUBLINGS);
-            rejected.is_unroutable = true;
-        }
+    /// Schedules a retry for a row whose route is held, and reports the reason until then.
+    pub(super) fn on_withdrawn(
+        &mut self,
+        row: &RowId,
+        key: Option<String>,
+        refusal: RouteRefusal,
+        reason: Problem,
+    ) {
+        // An outage is no refusal of the row, so no option lets later rows pass it.
+        let key = key.filter(|_| self.blocks_keys() || refusal == RouteRefusal::Unavailable);
+        self.block(row, key, true, clock::now());
+        self.report_until_retry(row, reason);
+    }
+
+    fn report_until_retry(&mut self, row: &RowId, reason: Problem) {
+        let slot = self.rejected.get(row).and_then(|rejected| rejected.slot);
+        let until = slot.map_or_else(clock::now, |(due, _)| due) + RETRY_DURATION;
+        self.stuck_letter = Some((row.clone(), reason, until));
     }
 
     /// Counts a rejection that the row caused, and returns the number so far. A row beyond the limit
@@ -191,11 +227,17 @@ impl BlockedRows {
     }
 
     /// Returns the rows that a read must exclude, apart from [`Self::rows`] and [`Self::keys`].
-    pub(super) fn held<'r>(&'r self, routes: Vec<&'r str>) -> HeldRows<'r> {
+    pub(super) fn held<'r>(&'r self, topics: &'r HeldTopics) -> HeldRows<'r> {
+        let up_to = self.scan.as_ref().and_then(RetryScan::position);
+        let routes = topics.routes();
+        let are_bypassed = !routes.is_empty() && topics.are_bypassed();
         HeldRows {
             routes,
-            up_to: self.scan.as_ref().and_then(RetryScan::position),
-            blocks_keys: self.blocks_keys(),
+            up_to,
+            blocks_keys: match up_to {
+                Some(_) => self.blocks_keys() || self.has_blocked_keys,
+                None => self.blocks_keys() && !are_bypassed,
+            },
             has_dead_keys: self.has_unlisted_dead_keys,
         }
     }
@@ -203,6 +245,11 @@ impl BlockedRows {
     /// Returns whether the next read is for a scan's retries rather than for new rows.
     pub(super) fn is_retrying(&self) -> bool {
         self.scan.as_ref().is_some_and(RetryScan::is_retrying)
+    }
+
+    /// Returns whether those retries must be sent one at a time.
+    pub(super) fn is_isolating(&self) -> bool {
+        self.is_retrying() && self.has_rejections
     }
 
     /// Records the result of a read, before its rows are sent.
@@ -215,7 +262,7 @@ impl BlockedRows {
 
     /// Returns whether the row may have been rejected before.
     pub(super) fn was_rejected(&self, row: &RowId) -> bool {
-        self.is_retrying() || self.rejected.get(row).is_some_and(|it| !it.is_unroutable)
+        self.is_isolating() || self.rejected.get(row).is_some_and(|row| !row.is_withdrawn)
     }
 
     /// Records that the row was delivered.
@@ -231,9 +278,19 @@ impl BlockedRows {
         if self.scan.is_some() {
             return self.advance_scan(now, may_retry);
         }
-        let due = self.schedule.range(..=(now, u64::MAX));
-        let due = due.take(if may_retry { MAX_RELEASED_ROWS } else { 0 });
-        let due: Vec<RowId> = due.map(|(_, row)| row.clone()).collect();
+        if !may_retry {
+            return false;
+        }
+
+        let mut due = Vec::new();
+        let mut rejected_rows = 0;
+        for (_, row) in self.schedule.range(..=(now, u64::MAX)) {
+            due.push(row.clone());
+            rejected_rows += usize::from(self.was_rejected(row));
+            if rejected_rows == MAX_RELEASED_ROWS {
+                break;
+            }
+        }
         due.iter().for_each(|row| self.unschedule(row));
         !due.is_empty()
     }
@@ -320,7 +377,12 @@ mod tests {
         let mut blocked = BlockedRows::new(OnRefusal::Hold);
         for _ in 0..10 {
             let reason = Problem::new(Cause::Unroutable, "no queue");
-            blocked.on_unroutable(&row(1), Some("a".to_owned()), reason);
+            blocked.on_withdrawn(
+                &row(1),
+                Some("a".to_owned()),
+                RouteRefusal::Unroutable,
+                reason,
+            );
         }
         assert!(blocked.is_blocked(&row(2), Some("a")) && !blocked.is_blocked(&row(3), Some("b")));
         assert_eq!(blocked.problem("t").unwrap().cause, Cause::Unroutable);
@@ -375,14 +437,14 @@ mod tests {
             (max_rejected_rows(), 200)
         );
         assert_eq!(blocked.rows().count() + blocked.keys().count(), 0);
-        assert_eq!(blocked.held(Vec::new()).up_to, Some(&row(199)));
+        assert_eq!(blocked.held(&HeldTopics::default()).up_to, Some(&row(199)));
 
         // A round without rejections ends the scan.
         assert!(blocked.release(now + MAX_BACKOFF, true) && blocked.is_retrying());
         blocked.on_read(false, false);
         assert!(blocked.release(now + MAX_BACKOFF, false) && blocked.problem("t").is_some());
         assert!(blocked.release(now + MAX_BACKOFF * 2, true) && blocked.problem("t").is_none());
-        assert!(blocked.rejected.is_empty() && blocked.held(Vec::new()).is_empty());
+        assert!(blocked.rejected.is_empty() && blocked.held(&HeldTopics::default()).is_empty());
     }
 
     #[test]

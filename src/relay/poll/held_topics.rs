@@ -25,6 +25,8 @@ struct HeldTopic {
     /// The values of the route column that are known to lead to the topic.
     routes: BTreeSet<String>,
     trial: Trial,
+    /// Whether later rows with the same keys may go to other topics meanwhile.
+    is_bypassed: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -56,7 +58,13 @@ impl HeldTopics {
     }
 
     /// Holds the topic's rows. A topic that is already held keeps its reason unless one is given.
-    pub(super) fn hold(&mut self, topic: &str, reason: Option<Problem>, now: Instant) {
+    pub(super) fn hold(
+        &mut self,
+        topic: &str,
+        reason: Option<Problem>,
+        is_bypassed: bool,
+        now: Instant,
+    ) {
         let held = self.topics.entry(topic.to_owned()).or_insert(HeldTopic {
             reason: Problem::new(
                 Cause::DestinationUnavailable,
@@ -64,12 +72,19 @@ impl HeldTopics {
             ),
             routes: BTreeSet::new(),
             trial: Trial::Wanted,
+            is_bypassed,
         });
+        held.is_bypassed = is_bypassed;
         held.trial = Trial::NotBefore(now + scale_interval(TRIAL_INTERVAL));
         // A new producer inherits the rejection that ended the last, which is not this topic's fault.
         if let Some(reason) = reason.filter(|it| it.cause != Cause::EventRejected) {
             held.reason = reason;
         }
+    }
+
+    /// Returns whether no held topic holds back the other rows with its keys.
+    pub(super) fn are_bypassed(&self) -> bool {
+        self.topics.values().all(|held| held.is_bypassed)
     }
 
     /// Returns why the first topic is held.
@@ -160,7 +175,7 @@ mod tests {
         let [first, second] = [1, 2].map(|key| RowId::from_bytes(&[key]));
         let mut topics = HeldTopics::default();
         let reason = Some(Problem::new(Cause::DestinationUnavailable, "it is full"));
-        topics.hold("full", reason.clone(), now);
+        topics.hold("full", reason.clone(), false, now);
         assert!(topics.admit("other", "b", table, &first));
         assert!(!topics.admit("full", "a", table, &first));
         assert_eq!(topics.routes(), ["a"]);

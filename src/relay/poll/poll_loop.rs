@@ -34,7 +34,7 @@ use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
 use crate::translate::EventTranslator;
 use action::{Action, MAX_LOCK_TIME, REORDERING_DELAY, State, next_action};
-use send::{must_withdraw_unroutable, topic_to_hold};
+use send::{must_withdraw_held, topic_to_hold};
 
 pub(super) use action::{Marking, Timers};
 
@@ -43,8 +43,8 @@ pub(super) enum LoopExit {
     Stopped,
     /// The tables must be inspected again.
     CatalogChanged,
-    /// Unroutable records, or those for a topic that is now held, must be withdrawn from the producer.
-    TopicHeld,
+    /// The records for a held topic or route must be withdrawn from the producer.
+    Withdrawal,
     /// This instance has claimed all tables, and must fence other producers before it reads.
     Claimed,
 }
@@ -82,7 +82,7 @@ impl PollLoop<'_, '_> {
             self.delivery.tick();
             self.collect()?;
             if self.hold_topic(self.is_out_of_capacity()) {
-                return Ok(LoopExit::TopicHeld);
+                return Ok(LoopExit::Withdrawal);
             }
             let activity = Activity::of(self.tables, started);
             if started >= self.catalog.next_check(activity) && !self.marking.holds_locks() {
@@ -126,7 +126,7 @@ impl PollLoop<'_, '_> {
             match self.mark_and_send(should_mark, next).await {
                 Err(Failure::Overdue) if self.stop.is_requested() => break,
                 Err(Failure::Sink(SinkError::Full)) if self.hold_topic(true) => {
-                    return Ok(LoopExit::TopicHeld);
+                    return Ok(LoopExit::Withdrawal);
                 }
                 outcome => outcome?,
             }
@@ -151,18 +151,23 @@ impl PollLoop<'_, '_> {
             !table.is_readable() && self.unmarked.has_rows(table.id())
                 || self.delivery.capacity_for(table.fetch_size.rows()) == 0
         };
-        (!self.held_topics.is_empty() || self.delivery.is_oldest_unroutable())
+        (!self.held_topics.is_empty() || self.delivery.is_oldest_held())
             && (self.marking.holds_locks() || self.tables.iter().any(lacks_capacity))
     }
 
     /// Holds the topic of the oldest record if it does not accept events. Returns whether the
-    /// records in flight must be withdrawn, for that reason or because the oldest is unroutable.
+    /// records in flight must be withdrawn, for that reason or because its route is held.
     fn hold_topic(&mut self, is_in_the_way: bool) -> bool {
         let Some(topic) = topic_to_hold(self.delivery, self.held_topics, is_in_the_way) else {
-            return must_withdraw_unroutable(self.delivery, is_in_the_way);
+            return must_withdraw_held(self.delivery, is_in_the_way);
         };
-        self.held_topics
-            .hold(&topic, self.delivery.stall_reason(), clock::now());
+        let is_bypassed = self.delivery.sink().is_topic_bypassed(&topic);
+        self.held_topics.hold(
+            &topic,
+            self.delivery.stall_reason(),
+            is_bypassed,
+            clock::now(),
+        );
         true
     }
 

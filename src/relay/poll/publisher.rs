@@ -96,6 +96,7 @@ impl<'c> Publisher<'c> {
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
         }
+        self.tables.unmarked.is_order_kept_by_sink = delivery.sink().orders_across_topics();
         let stall_reason = delivery.stall_reason();
         let mut health = DeliveryHealth::start_stream(status, None, self.problem(stall_reason));
         let initial_marking = Marking::new(self.config.polling.sharing());
@@ -123,7 +124,7 @@ impl<'c> Publisher<'c> {
             };
             match poll_loop.run().await {
                 Ok(LoopExit::Stopped) => return Ok(()),
-                Ok(LoopExit::TopicHeld) => {
+                Ok(LoopExit::Withdrawal) => {
                     let outcome = self.producer.withdraw().await;
                     self.on_producer_closed(outcome);
                     marking = marking.after_withdrawal();
@@ -230,7 +231,7 @@ impl<'c> Publisher<'c> {
         };
         let PolledTables { list, unmarked, .. } = &mut self.tables;
         unmarked.set_acknowledgements(&outcome.acknowledgements);
-        unmarked.set_unroutable(&outcome.unroutable_indexes);
+        unmarked.set_withdrawn(&outcome.held_indexes);
         unmarked.abandon_sent(outcome.suspect_indexes);
         // A row has another position when it is read again.
         self.producer.forget_suspects();

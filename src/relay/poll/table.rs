@@ -11,6 +11,7 @@ use super::backoff::PollBackoff;
 use super::blocked::{BlockedRows, max_dead_keys};
 use super::change_log::ChangeLog;
 use super::doubts::{DefaultMark, StoppedRow};
+use super::held_topics::HeldTopics;
 use super::marking::MarkOutcome;
 use super::refused_marks::{LOCK_GRACE_PERIOD, SentRow};
 use super::retention::Retention;
@@ -249,14 +250,14 @@ impl PolledTable {
         session: &dyn PollSession,
         limit: usize,
         (in_flight, mut blocked_keys): (&RowSet, Vec<&str>),
-        held_routes: Vec<&str>,
+        held_topics: &HeldTopics,
     ) -> Result<Vec<PolledRow>, Failure> {
         if self.hold_for_other_share(session).await? {
             return Ok(Vec::new());
         }
 
         let limit = self.limit_read(limit);
-        let held = self.blocked.held(held_routes);
+        let held = self.blocked.held(held_topics);
         // Such rows can be released at any time, and must not be overtaken then.
         if !held.is_empty() {
             self.cursor.rewind();
@@ -288,7 +289,7 @@ impl PolledTable {
         if self.stopped_row.is_reported() || self.hold.is_some() {
             // The rows after the first would probably be discarded.
             1
-        } else if self.blocked.is_retrying() || self.mapping.failing_rows().is_full() {
+        } else if self.blocked.is_isolating() || self.mapping.failing_rows().is_full() {
             limit.min(SLICE_ROWS)
         } else {
             limit

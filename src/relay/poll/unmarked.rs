@@ -8,6 +8,7 @@ use foldhash::fast::FixedState;
 
 use super::refused_marks::{RefusedMarks, SentRow};
 use crate::model::RelationId;
+use crate::sink::RouteRefusal;
 use crate::source::poll::{RowHandle, RowId, RowSet};
 
 /// The unmarked rows of all tables.
@@ -17,6 +18,9 @@ pub(super) struct UnmarkedRows {
     /// tracking.
     sent: VecDeque<Option<(RelationId, SentRow)>>,
     tables: BTreeMap<RelationId, TableRows>,
+    /// Whether a row is acknowledged ahead of another with its key only where rule R3 allows that. It is
+    /// then marked, or it would be repeated with each retry of the other.
+    pub(super) is_order_kept_by_sink: bool,
 }
 
 #[derive(Debug, Default)]
@@ -28,8 +32,8 @@ struct TableRows {
     refused: RefusedMarks,
     /// Rows that were in flight when the broker rejected one. They are resent one at a time.
     suspects: RowSet,
-    /// Rows that were withdrawn because no queue receives them, until they are read again.
-    unroutable: RowSet,
+    /// Rows that were withdrawn from a held route, until they are read again.
+    withdrawn: HashMap<RowId, RouteRefusal>,
     /// The key hashes that [`UnmarkedRows::remember_key`] was given.
     keys: HashMap<RowId, u64>,
 }
@@ -120,7 +124,7 @@ impl UnmarkedRows {
             let key =
                 (entry.as_ref()).and_then(|(table, row)| Some(hash_key(*table, row.key.as_ref()?)));
             if !is_acknowledged || key.is_some_and(|key| waiting_keys.contains(&key)) {
-                waiting_keys.extend(key);
+                waiting_keys.extend(key.filter(|_| !self.is_order_kept_by_sink));
             } else if let Some((table, row)) = entry.take() {
                 self.tables.entry(table).or_default().delivered.push(row);
             }
@@ -153,28 +157,31 @@ impl UnmarkedRows {
         table.keys.retain(|row, _| table.unmarked.contains(row));
     }
 
-    /// Remembers the rows of the records in flight with these indexes, which no queue receives, in
+    /// Remembers the rows of the records in flight with these indexes, whose routes are held, in
     /// place of earlier such rows.
-    pub(super) fn set_unroutable(&mut self, indexes: &[usize]) {
+    pub(super) fn set_withdrawn(&mut self, indexes: &[(usize, RouteRefusal)]) {
         for table in self.tables.values_mut() {
-            table.unroutable = RowSet::default();
+            table.withdrawn.clear();
         }
-        for index in indexes {
+        for (index, refusal) in indexes {
             if let Some(Some((table, row))) = self.sent.get(*index) {
                 let table = self.tables.entry(*table).or_default();
-                table.unroutable.insert(row.handle.id());
+                table.withdrawn.insert(row.handle.id().clone(), *refusal);
             }
         }
     }
 
-    /// Returns whether the row was withdrawn because no queue receives it. This is true only once.
-    pub(super) fn take_unroutable(&mut self, table: RelationId, row: &RowId) -> bool {
-        let rows = &mut self.table(table).unroutable;
-        let is_unroutable = rows.len() > 0 && rows.contains(row);
-        if is_unroutable {
-            rows.remove(row);
+    /// Returns the reason if the row was withdrawn from a held route, and forgets it.
+    pub(super) fn take_withdrawn(
+        &mut self,
+        table: RelationId,
+        row: &RowId,
+    ) -> Option<RouteRefusal> {
+        let rows = &mut self.table(table).withdrawn;
+        if rows.is_empty() {
+            return None;
         }
-        is_unroutable
+        rows.remove(row)
     }
 
     /// Discards the unacknowledged rows of a closed producer, so that they are read again. The
@@ -252,9 +259,9 @@ mod tests {
         let (mut unmarked, table) = (UnmarkedRows::default(), RelationId(1));
         (1..=4).for_each(|id| unmarked.on_sent(table, sent(id, None)));
         unmarked.set_acknowledgements(&[false, true, false]);
-        unmarked.set_unroutable(&[0]);
+        unmarked.set_withdrawn(&[(0, RouteRefusal::Unroutable)]);
         unmarked.abandon_sent(0..0);
-        let marks = [2, 2, 3, 4].map(|id| unmarked.take_unroutable(table, row(id).id()));
+        let marks = [2, 2, 3, 4].map(|id| unmarked.take_withdrawn(table, row(id).id()).is_some());
         assert_eq!(marks, [true, false, false, false]);
     }
 

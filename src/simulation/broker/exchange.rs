@@ -70,6 +70,10 @@ fn receive(
             world.oracle().on_unreceived(record);
             Response::Returned
         }
+        Ok(()) if broker.has_full_queue && record.key.starts_with(b"full") => {
+            broker.refused_ids.push(record.id.clone());
+            Response::Nack
+        }
         Ok(()) => {
             broker.store(world, record);
             Response::Ack
@@ -83,6 +87,7 @@ impl Transport for Exchange {
     type Receipt = (usize, String);
 
     const NAME: &'static str = "the simulated exchange";
+    const HAS_SHARED_QUEUES: bool = true;
     const SIZE_HINT: &'static str = Queue::SIZE_HINT;
 
     fn encode(
@@ -90,10 +95,6 @@ impl Transport for Exchange {
         record: &model::Record<'_>,
     ) -> std::result::Result<HeldRecord, DeliveryFailure> {
         self.0.encode(record)
-    }
-
-    fn key_across_destinations(message: &HeldRecord) -> Option<&[u8]> {
-        (!message.record.is_dead_letter).then_some(&message.record.key)
     }
 
     fn timeout(&self) -> Duration {

@@ -42,6 +42,16 @@ impl Message for HeldRecord {
         Some(&self.record.key)
     }
 
+    fn is_dead_letter(&self) -> bool {
+        self.record.is_dead_letter
+    }
+
+    /// A key such as `eu:7` has the routing key `eu`.
+    fn route(&self) -> &str {
+        let key = std::str::from_utf8(&self.record.key).unwrap();
+        key.split_once(':').map_or("", |(route, _)| route)
+    }
+
     fn size(&self) -> usize {
         self.record.value.len()
     }

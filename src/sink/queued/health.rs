@@ -72,10 +72,9 @@ impl BrokerState {
 
     /// Returns whether the destination rejects all events until an operator or a consumer acts.
     pub(super) fn is_unavailable(&self, destination: &str) -> bool {
-        use ErrorKind::{Configuration, Full};
         let state = self.0.lock();
         let error = state.destinations.get(destination).and_then(Option::as_ref);
-        error.is_some_and(|error| matches!(error.kind, Configuration | Full))
+        error.is_some_and(TransportError::blocks_destination)
     }
 
     /// Returns the first configuration, connectivity or routing error of any destination.

@@ -7,52 +7,36 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::pending::PendingMessage;
-use super::{ErrorKind, MAX_BACKOFF, Message};
+use super::{MAX_BACKOFF, Message};
 use crate::model::ExponentialBackoff;
+use crate::sink::probe_schedule::Pause;
+use crate::sink::{ProbeSchedule, Reports, RouteRefusal};
 
 /// The delay after a route's first refusal.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-/// The shortest time between two failing probes of a producer. A routing key can contain an ID, so
-/// there can be as many routes as messages.
-const PROBE_INTERVAL: Duration = Duration::from_millis(250);
-
-/// Gives a producer's destinations their turns to probe.
-#[derive(Clone, Default)]
-pub(super) struct ProbeTurns(Arc<Mutex<Option<Instant>>>);
-
-impl ProbeTurns {
-    fn reserve(&self, now: Instant) -> Instant {
-        let mut next = self.0.lock();
-        let turn = next.map_or(now, |next| next.max(now));
-        *next = Some(turn + PROBE_INTERVAL);
-        turn
-    }
-}
 
 /// The held routes of one destination.
 pub(super) struct HeldRoutes<M> {
+    destination: String,
     routes: HashMap<Box<str>, HeldRoute<M>>,
     /// The paused routes, by the end of their backoff.
-    schedule: BTreeSet<(Instant, Box<str>)>,
-    turns: ProbeTurns,
+    paused: BTreeSet<(Instant, Box<str>)>,
+    schedule: ProbeSchedule,
     /// The time from which this destination may send its next probe.
     turn: Option<Instant>,
+    reports: Arc<Reports>,
 }
 
-/// A route is either paused, or has a message on its way whose outcome releases the next ones.
+/// A route is either paused, or has a message in flight whose outcome releases the next ones.
 struct HeldRoute<M> {
     refused: VecDeque<PendingMessage<M>>,
     untried: VecDeque<PendingMessage<M>>,
+    refusal: RouteRefusal,
     is_paused: bool,
-    pauses: u32,
-    /// Whether a new message may try at once, because the attempt leaves no copy.
-    admits_new: bool,
-    /// Whether a refusal breaks the link, which would duplicate all messages that are sent with it.
-    breaks_link: bool,
+    last_pause: Pause,
 }
 
 /// A message that a route has released.
@@ -62,19 +46,30 @@ pub(super) enum Released<M> {
 }
 
 impl<M: Message> HeldRoutes<M> {
-    pub(super) fn new(turns: ProbeTurns) -> Self {
+    pub(super) fn new(destination: &str, schedule: ProbeSchedule, reports: Arc<Reports>) -> Self {
         Self {
+            destination: destination.to_owned(),
             routes: HashMap::new(),
-            schedule: BTreeSet::new(),
-            turns,
+            paused: BTreeSet::new(),
+            schedule,
             turn: None,
+            reports,
         }
     }
 
-    /// Returns a message that has not been sent yet, unless its route keeps it.
+    /// Returns a message that has not been sent yet, unless its route keeps it. An unroutable route
+    /// keeps none, because an attempt leaves no copy, and an exchange can route by headers.
     pub(super) fn admit(&mut self, pending: PendingMessage<M>) -> Option<PendingMessage<M>> {
-        match self.routes.get_mut(pending.message.route()) {
-            Some(route) if !route.admits_new => {
+        let name = pending.message.route();
+        if !self.routes.contains_key(name)
+            && let Some(inherited) = self.schedule.pause(&self.destination, name)
+        {
+            self.pause(name, inherited, RouteRefusal::Unavailable);
+        }
+
+        match self.routes.get_mut(name) {
+            Some(route) if route.refusal == RouteRefusal::Unavailable => {
+                self.reports.mark_held(pending.sequence, route.refusal);
                 route.untried.push_back(pending);
                 None
             }
@@ -86,48 +81,63 @@ impl<M: Message> HeldRoutes<M> {
     pub(super) fn hold(
         &mut self,
         pending: PendingMessage<M>,
-        refusal: ErrorKind,
+        refusal: RouteRefusal,
         breaks_link: bool,
     ) {
-        let name = Box::<str>::from(pending.message.route());
-        let route = self
-            .routes
-            .entry(name.clone())
-            .or_insert_with(|| HeldRoute {
-                refused: VecDeque::new(),
-                untried: VecDeque::new(),
-                is_paused: false,
-                pauses: 0,
-                admits_new: false,
-                breaks_link,
-            });
-        route.refused.push_back(pending);
-        route.admits_new = refusal == ErrorKind::Unroutable;
-        route.breaks_link = breaks_link;
+        self.reports.mark_held(pending.sequence, refusal);
 
-        if !route.is_paused {
-            let backoff = ExponentialBackoff::new(FIRST_BACKOFF, MAX_BACKOFF).after(route.pauses);
-            let delay = backoff.with_jitter(fastrand::Rng::new()).next_delay();
-            self.schedule.insert((Instant::now() + delay, name));
-            route.is_paused = true;
-            route.pauses = route.pauses.saturating_add(1);
-        }
+        let name = pending.message.route();
+        let earlier_pauses = match self.routes.get_mut(name) {
+            Some(route) if route.is_paused => return route.refused.push_back(pending),
+            Some(route) => route.last_pause.count,
+            None => 0,
+        };
+
+        let backoff = ExponentialBackoff::new(FIRST_BACKOFF, MAX_BACKOFF).after(earlier_pauses);
+        let pause = Pause {
+            end: Instant::now() + backoff.with_jitter(fastrand::Rng::new()).next_delay(),
+            count: earlier_pauses.saturating_add(1),
+            breaks_link,
+        };
+        self.pause(name, pause, refusal).refused.push_back(pending);
+    }
+
+    fn pause(&mut self, name: &str, pause: Pause, refusal: RouteRefusal) -> &mut HeldRoute<M> {
+        let lasting = (refusal == RouteRefusal::Unavailable).then_some(pause);
+        self.schedule.set_pause(&self.destination, name, lasting);
+        self.paused.insert((pause.end, name.into()));
+
+        let messages = self
+            .routes
+            .remove(name)
+            .map(|route| (route.refused, route.untried));
+        let (refused, untried) = messages.unwrap_or_default();
+        self.routes.entry(name.into()).or_insert(HeldRoute {
+            refused,
+            untried,
+            refusal,
+            is_paused: true,
+            last_pause: pause,
+        })
     }
 
     /// Returns the time at which [`Self::take_probe`] has to be called again.
     pub(super) fn next_probe(&self) -> Option<Instant> {
-        let (due, _) = self.schedule.first()?;
+        let (due, _) = self
+            .paused
+            .first()
+            .filter(|_| !self.reports.is_withdrawing())?;
         Some(self.turn.map_or(*due, |turn| turn.max(*due)))
     }
 
     /// Returns a message for a route whose backoff has ended, if it is this destination's turn.
     pub(super) fn take_probe(&mut self) -> Option<Released<M>> {
-        let now = Instant::now();
-        self.schedule.first().filter(|(due, _)| *due <= now)?;
-        self.turn.get_or_insert_with(|| self.turns.reserve(now));
-        self.turn.take_if(|turn| *turn <= now)?;
+        self.next_probe().filter(|due| *due <= Instant::now())?;
+        self.turn
+            .get_or_insert_with(|| self.schedule.reserve_turn());
+        self.turn.take_if(|turn| *turn <= Instant::now())?;
 
-        let (_, name) = self.schedule.pop_first()?;
+        let (_, name) = self.paused.pop_first()?;
         let route = self.routes.get_mut(&name)?;
         route.is_paused = false;
 
@@ -136,10 +146,11 @@ impl<M: Message> HeldRoutes<M> {
             .untried
             .pop_front()
             .or_else(|| route.refused.pop_front())?;
-        Some(match route.breaks_link {
-            true => Released::Alone(probe),
-            false => Released::WithOthers(probe),
-        })
+        if route.last_pause.breaks_link {
+            Some(Released::Alone(probe))
+        } else {
+            Some(Released::WithOthers(probe))
+        }
     }
 
     /// Records that the broker has taken a message, and returns those that may follow it.
@@ -147,8 +158,8 @@ impl<M: Message> HeldRoutes<M> {
         let Some(route) = self.routes.get_mut(name) else {
             return Vec::new();
         };
-        if was_refused {
-            route.pauses = 0;
+        if was_refused || route.refused.is_empty() {
+            route.last_pause.count = 0;
         }
 
         let mut released = Vec::new();
@@ -161,6 +172,7 @@ impl<M: Message> HeldRoutes<M> {
 
         if route.refused.is_empty() && route.untried.is_empty() {
             self.routes.remove(name);
+            self.schedule.set_pause(&self.destination, name, None);
         }
         released
     }

@@ -79,6 +79,10 @@ impl<M> KeyOrder<M> {
         });
     }
 
+    pub(super) fn is_missing(&self, destination: &str) -> bool {
+        self.0.lock().missing.contains(destination)
+    }
+
     pub(super) fn set_missing(&self, destination: &str, is_missing: bool) {
         let State { keys, missing } = &mut *self.0.lock();
         if !is_missing {

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use tokio::time::Instant;
 
-use super::held_routes::{HeldRoutes, ProbeTurns, Released};
+use super::held_routes::{HeldRoutes, Released};
 use super::pending::PendingMessage;
-use super::{Message, TransportError};
+use super::{ErrorKind, Message, TransportError};
 use crate::model::Sequence;
+use crate::sink::RouteRefusal;
 
 /// The most messages in flight together: half of what can be pending, so that the next round fills
 /// meanwhile.
@@ -33,11 +34,11 @@ pub(super) struct Lanes<M> {
 }
 
 impl<M: Message> Lanes<M> {
-    pub(super) fn new(turns: ProbeTurns) -> Self {
+    pub(super) fn new(held: HeldRoutes<M>) -> Self {
         Self {
             ready: VecDeque::new(),
             suspects: VecDeque::new(),
-            held: HeldRoutes::new(turns),
+            held,
             followers: HashMap::new(),
             refusals: BTreeMap::new(),
         }
@@ -72,14 +73,14 @@ impl<M: Message> Lanes<M> {
         }
     }
 
-    /// Removes the messages that can be in flight together. Each must then be finished, requeued,
-    /// isolated or held.
-    pub(super) fn take_round(&mut self) -> Vec<PendingMessage<M>> {
+    /// Removes up to `limit` messages that can be in flight together. Each must then be finished,
+    /// requeued, isolated or held.
+    pub(super) fn take_round(&mut self, limit: usize) -> Vec<PendingMessage<M>> {
         if let Some(suspect) = self.suspects.pop_front() {
             return vec![suspect];
         }
         let (mut round, mut bytes) = (Vec::new(), 0);
-        while round.len() < MAX_ROUND_MESSAGES
+        while round.len() < limit.min(MAX_ROUND_MESSAGES)
             && bytes < MAX_ROUND_BYTES
             && let Some(next) = self.ready.pop_front()
         {
@@ -122,7 +123,11 @@ impl<M: Message> Lanes<M> {
         breaks_link: bool,
     ) {
         self.refusals.insert(pending.sequence, error.clone());
-        self.held.hold(pending, error.kind, breaks_link);
+        let refusal = match error.kind {
+            ErrorKind::Unroutable => RouteRefusal::Unroutable,
+            _ => RouteRefusal::Unavailable,
+        };
+        self.held.hold(pending, refusal, breaks_link);
     }
 
     /// Returns why the oldest of the refused messages is still pending.

@@ -37,10 +37,9 @@ use tokio::task::JoinSet;
 pub(crate) use transport::{ErrorKind, Limits, Message, Transport, TransportError};
 
 use super::producer::drop_in_background;
-use super::{DeliveryFailure, Reports, SinkError, SinkProbe, SinkProducer};
+use super::{DeliveryFailure, ProbeSchedule, Reports, SinkError, SinkProbe, SinkProducer};
 use crate::model::{Record, Sequence};
 use health::BrokerState;
-use held_routes::ProbeTurns;
 use key_order::{Destination, KeyOrder};
 use pending::PendingMessage;
 use probe::QueuedProbe;
@@ -58,7 +57,7 @@ pub(crate) struct QueuedProducer<T: Transport> {
     health: Arc<BrokerState>,
     queues: HashMap<String, Queue<T::Message>>,
     key_order: Arc<KeyOrder<T::Message>>,
-    probe_turns: ProbeTurns,
+    probe_schedule: ProbeSchedule,
     capacity: Arc<Semaphore>,
     runtime: Handle,
     tasks: JoinSet<()>,
@@ -105,7 +104,7 @@ impl<T: Transport> QueuedProducer<T> {
             health: Arc::default(),
             queues: HashMap::new(),
             key_order: Arc::new(KeyOrder::new()),
-            probe_turns: ProbeTurns::default(),
+            probe_schedule: ProbeSchedule::default(),
             capacity: Arc::new(Semaphore::new(MAX_PENDING_MESSAGES)),
             runtime,
             tasks: JoinSet::new(),
@@ -126,7 +125,7 @@ impl<T: Transport> QueuedProducer<T> {
             max_message_bytes: Arc::clone(&max_message_bytes),
         };
         self.tasks
-            .spawn_on(task.run(self.probe_turns.clone()), &self.runtime);
+            .spawn_on(task.run(self.probe_schedule.clone()), &self.runtime);
 
         let name = destination.to_owned();
         Queue {
@@ -184,6 +183,18 @@ impl<T: Transport> SinkProducer for QueuedProducer<T> {
 
     fn is_topic_unavailable(&self, topic: &str) -> bool {
         self.health.is_unavailable(topic)
+    }
+
+    fn orders_across_topics(&self) -> bool {
+        T::HAS_SHARED_QUEUES
+    }
+
+    fn is_topic_bypassed(&self, topic: &str) -> bool {
+        self.key_order.is_missing(topic)
+    }
+
+    fn set_probe_schedule(&mut self, schedule: ProbeSchedule) {
+        self.probe_schedule = schedule;
     }
 
     async fn size_limit(&self, topic: &str) -> Option<usize> {

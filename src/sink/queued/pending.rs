@@ -4,7 +4,7 @@ use std::collections::{HashMap, VecDeque};
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::held_routes::ProbeTurns;
+use super::held_routes::HeldRoutes;
 use super::lanes::Lanes;
 use super::{Limits, Message};
 use crate::model::Sequence;
@@ -30,6 +30,8 @@ pub(super) struct PendingMessages<M> {
     mode: BatchMode,
     /// Takes over the messages if the destination turns out to have no atomic batches.
     pub(super) lanes: Lanes<M>,
+    /// Whether the whole destination is unavailable, so that one message is sent at a time.
+    pub(super) is_probing: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,11 +81,12 @@ impl<M: Message> Batch<M> {
 impl<M: Message> PendingMessages<M> {
     const MAX_IN_FLIGHT_TRANSFERS: usize = 100;
 
-    pub(super) fn new(turns: ProbeTurns) -> Self {
+    pub(super) fn new(held: HeldRoutes<M>) -> Self {
         Self {
             queue: VecDeque::new(),
             mode: BatchMode::Combined,
-            lanes: Lanes::new(turns),
+            lanes: Lanes::new(held),
+            is_probing: false,
         }
     }
 
@@ -108,22 +111,25 @@ impl<M: Message> PendingMessages<M> {
         }
         match self.mode {
             BatchMode::Unbatched => {
-                Vec::from_iter(self.lanes.take_round().into_iter().map(|it| vec![it]))
+                let limit = if self.is_probing { 1 } else { usize::MAX };
+                let round = self.lanes.take_round(limit).into_iter();
+                round.map(|message| vec![message]).collect()
             }
+            _ if self.is_probing => self.take_first(),
             BatchMode::Combined => vec![self.take_combined(limits)],
             BatchMode::Individual(remaining) => {
                 self.mode = match remaining {
                     0 | 1 => BatchMode::ByKey,
                     _ => BatchMode::Individual(remaining - 1),
                 };
-                self.queue
-                    .pop_front()
-                    .map(|message| vec![message])
-                    .into_iter()
-                    .collect()
+                self.take_first()
             }
             BatchMode::ByKey => self.take_groups_by_key(limits),
         }
+    }
+
+    fn take_first(&mut self) -> Vec<TransferGroup<M>> {
+        Vec::from_iter(self.queue.pop_front().map(|message| vec![message]))
     }
 
     /// Removes the oldest messages that fit into one transfer.
@@ -206,7 +212,8 @@ mod tests {
 
     /// Queues a message for each letter, which is its key. A capital is a large message.
     fn pending(keys: &str) -> PendingMessages<Letter> {
-        let mut pending = PendingMessages::new(ProbeTurns::default());
+        let mut pending =
+            PendingMessages::new(HeldRoutes::new("", Default::default(), Default::default()));
         for (number, key) in (0..).zip(keys.bytes()) {
             pending.push(PendingMessage {
                 sequence: Sequence(number),
@@ -247,6 +254,19 @@ mod tests {
         );
         assert_eq!(sequences(&pending.take_transfers(max_bytes)), [[4]]);
         assert!(!pending.has_ready());
+    }
+
+    #[test]
+    fn unavailable_destination_is_probed_with_its_first_message() {
+        for max_batch_messages in [1, 250] {
+            let mut pending = pending("abc");
+            pending.is_probing = true;
+            let limits = Limits {
+                max_batch_messages,
+                ..LARGE_LIMIT
+            };
+            assert_eq!(sequences(&pending.take_transfers(limits)), [[0]]);
+        }
     }
 
     #[test]

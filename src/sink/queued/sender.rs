@@ -8,13 +8,13 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::health::BrokerState;
-use super::held_routes::ProbeTurns;
+use super::held_routes::HeldRoutes;
 use super::key_order::KeyOrder;
 use super::pending::{PendingMessage, PendingMessages, TransferGroup};
 use super::transport::Request;
 use super::{ErrorKind, Limits, MAX_BACKOFF, Message, Transport, TransportError};
 use crate::model::ExponentialBackoff;
-use crate::sink::{DeliveryFailure, DeliveryReport, Reports};
+use crate::sink::{DeliveryFailure, DeliveryReport, ProbeSchedule, Reports};
 
 /// The interval at which a wait looks for a pause, so that a request has the full timeout after one.
 const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -41,14 +41,22 @@ struct Deadline {
 impl<T: Transport> DestinationSender<T> {
     /// Sends incoming messages until the channel closes or a message is permanently rejected.
     /// Messages after a rejected one must not be sent (rule R3).
-    pub(super) async fn run(mut self, turns: ProbeTurns) {
-        let mut pending = PendingMessages::new(turns);
+    pub(super) async fn run(mut self, schedule: ProbeSchedule) {
+        let held = HeldRoutes::new(
+            &self.destination,
+            schedule.clone(),
+            Arc::clone(&self.reports),
+        );
+        let mut pending = PendingMessages::new(held);
         let mut link = None;
         let mut errors = 0;
         while self.wait_for_messages(&mut pending, &mut link).await && !self.reports.is_finished() {
             let outcome = self.send(&mut pending, &mut link).await;
             let is_missing = outcome.as_ref().is_err_and(|error| error.is_missing);
             self.key_order.set_missing(&self.destination, is_missing);
+            pending.is_probing = outcome
+                .as_ref()
+                .is_err_and(TransportError::blocks_destination);
 
             let Err(error) = outcome else {
                 errors = 0;
@@ -61,6 +69,9 @@ impl<T: Transport> DestinationSender<T> {
             errors += 1;
             self.health.mark_blocked(&self.destination, error);
             sleep(delay).await;
+            if pending.is_probing {
+                sleep_until(schedule.reserve_turn()).await;
+            }
         }
     }
 
@@ -226,9 +237,6 @@ impl<T: Transport> DestinationSender<T> {
 
     fn on_refused(&self, refused: &PendingMessage<T::Message>, refusal: ErrorKind) {
         let is_unroutable = refusal == ErrorKind::Unroutable;
-        if is_unroutable {
-            self.reports.mark_unroutable(refused.sequence);
-        }
         if let Some(key) = T::key_across_destinations(&refused.message) {
             self.key_order
                 .on_refused(key, &self.destination, is_unroutable);

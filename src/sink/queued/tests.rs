@@ -222,6 +222,7 @@ impl Transport for Scripted {
     type Receipt = Option<Result<(), ErrorKind>>;
 
     const NAME: &'static str = "The broker";
+    const HAS_SHARED_QUEUES: bool = true;
     const SIZE_HINT: &'static str = "";
 
     fn encode(&self, record: &Record<'_>) -> Result<Event, DeliveryFailure> {
@@ -233,10 +234,6 @@ impl Transport for Scripted {
             size: record.value.unwrap().len(),
             is_invalid: record.partition.is_some(),
         })
-    }
-
-    fn key_across_destinations(event: &Event) -> Option<&[u8]> {
-        event.key.as_deref()
     }
 
     fn timeout(&self) -> Duration {
@@ -498,7 +495,7 @@ async fn refused_message_holds_back_only_its_key() {
         let (probe, now) = (producer.probe().unwrap(), Instant::now().into_std());
         let diagnosis = probe.diagnose_delay("0", now, TIMEOUT).await;
         assert_eq!(diagnosis, Some(error(kind).to_problem()));
-        assert_eq!(producer.is_topic_unavailable("0"), kind == ErrorKind::Full);
+        assert!(!producer.is_topic_unavailable("0"));
 
         transport.0.lock().refused_key = None;
         sleep(TIMEOUT).await;

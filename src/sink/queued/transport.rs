@@ -22,6 +22,8 @@ pub(crate) trait Transport: Send + Sync + 'static {
     const NAME: &'static str;
     /// The remedy for an oversized message, starting with `"; "`.
     const SIZE_HINT: &'static str;
+    /// Whether one queue can receive from several destinations, so that a key's order spans them.
+    const HAS_SHARED_QUEUES: bool = false;
 
     /// Converts a record to a message.
     ///
@@ -29,10 +31,11 @@ pub(crate) trait Transport: Send + Sync + 'static {
     /// Returns a [rejection](Self::rejection) if no destination would accept the record.
     fn encode(&self, record: &Record<'_>) -> Result<Self::Message, DeliveryFailure>;
 
-    /// Returns the key within which order is kept across destinations, if a consumer can receive from
-    /// several in one queue.
-    fn key_across_destinations(_message: &Self::Message) -> Option<&[u8]> {
-        None
+    /// Returns the key within which order is kept across destinations. Not meant to be overridden.
+    fn key_across_destinations(message: &Self::Message) -> Option<&[u8]> {
+        message
+            .ordering_key()
+            .filter(|_| Self::HAS_SHARED_QUEUES && !message.is_dead_letter())
     }
 
     /// Returns the time within which the batches that are in flight together must be confirmed.
@@ -110,6 +113,11 @@ impl<T, F: Future<Output = Result<T, TransportError>> + Send> Request<T> for F {
 pub(crate) trait Message: Send + Sync + 'static {
     /// Returns the key within which order is kept. Messages without one may overtake each other.
     fn ordering_key(&self) -> Option<&[u8]>;
+
+    /// Returns whether the message replaces a rejected event. It then waits for no other destination.
+    fn is_dead_letter(&self) -> bool {
+        false
+    }
 
     /// Returns what selects the queues behind the destination.
     fn route(&self) -> &str {
@@ -224,6 +232,11 @@ impl TransportError {
     /// Replaces the cause that the kind implies. This changes only how the error is reported.
     pub(crate) fn with_cause(self, cause: Cause) -> Self {
         Self { cause, ..self }
+    }
+
+    /// Returns whether the destination refuses all messages until an operator or a consumer acts.
+    pub(super) fn blocks_destination(&self) -> bool {
+        !self.is_for_one_message && matches!(self.kind, ErrorKind::Configuration | ErrorKind::Full)
     }
 
     pub(crate) fn to_problem(&self) -> Problem {

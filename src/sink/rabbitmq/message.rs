@@ -46,6 +46,10 @@ impl queued::Message for Message {
         self.key.as_deref()
     }
 
+    fn is_dead_letter(&self) -> bool {
+        self.content.is_dead_letter
+    }
+
     fn route(&self) -> &str {
         self.content.routing_key.as_str()
     }

@@ -15,7 +15,7 @@ use super::round::Round;
 use super::{CAPABILITIES, Format, Unroutable, error};
 use crate::model::{Cause, Record, UnsentReason};
 use crate::sink::DeliveryFailure;
-use crate::sink::queued::{self, ErrorKind, Limits, Transport, TransportError};
+use crate::sink::queued::{ErrorKind, Limits, Transport, TransportError};
 
 /// The time after which an unused channel is closed, because a connection has only so many.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -166,16 +166,13 @@ impl Transport for Client {
     type Receipt = usize;
 
     const NAME: &'static str = CAPABILITIES.name;
+    const HAS_SHARED_QUEUES: bool = true;
     const SIZE_HINT: &'static str =
         "; raise max_message_size in rabbitmq.conf, after which outboxd needs a restart";
 
     fn encode(&self, record: &Record<'_>) -> Result<Message, DeliveryFailure> {
         Message::from_record(record, &self.options.format)
             .map_err(|reason| Self::rejection(record.topic, reason, false))
-    }
-
-    fn key_across_destinations(message: &Message) -> Option<&[u8]> {
-        queued::Message::ordering_key(message).filter(|_| !message.content.is_dead_letter)
     }
 
     fn timeout(&self) -> Duration {

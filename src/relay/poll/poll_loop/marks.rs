@@ -125,7 +125,7 @@ impl PollLoop<'_, '_> {
         let limit = self.delivery.capacity_for(table.fetch_size.rows());
         // Rows that are being marked count as in flight, since the read may not see their mark.
         let unmarked = self.unmarked.exclusions(table.id());
-        let read = table.read(self.session, limit, unmarked, self.held_topics.routes());
+        let read = table.read(self.session, limit, unmarked, self.held_topics);
         let read = self.health.watch_stall(self.session.stall_timeout(), read);
         let rows = self.delivery.commit_during(read).await??;
         if table.share.locks_rows() {

@@ -17,7 +17,7 @@ use crate::relay::event::{EventSender, event_from_row};
 use crate::relay::poll::first_delivery::FirstDelivery;
 use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
-use crate::sink::SinkError;
+use crate::sink::{RouteRefusal, SinkError};
 use crate::source::poll::PolledRow;
 use crate::translate::{Position, TranslationFailure};
 
@@ -69,9 +69,11 @@ impl PollLoop<'_, '_> {
             if is_key_held || table.blocked.is_blocked(row.id(), key.as_deref()) {
                 continue;
             }
-            if self.unmarked.take_unroutable(table.id(), row.id()) {
-                let reason = self.describe_unroutable(table, row)?;
-                (table.blocked).on_unroutable(row.id(), key.map(String::from), reason);
+            if let Some(refusal) = self.unmarked.take_withdrawn(table.id(), row.id()) {
+                let reason = self.describe_refusal(table, row, refusal)?;
+                table
+                    .blocked
+                    .on_withdrawn(row.id(), key.map(String::from), refusal, reason);
                 continue;
             }
             let admission = self.admit(table, row)?;
@@ -83,7 +85,8 @@ impl PollLoop<'_, '_> {
             }
             if admission.is_some() {
                 table.on_rows_held();
-                held_keys.extend(key.filter(|_| table.blocked.blocks_keys()));
+                let blocks_keys = table.blocked.blocks_keys() && !self.held_topics.are_bypassed();
+                held_keys.extend(key.filter(|_| blocks_keys));
             }
         }
         self.delivery.send_gathered();
@@ -108,11 +111,12 @@ impl PollLoop<'_, '_> {
         })
     }
 
-    /// Says where a row that no queue receives was sent.
-    fn describe_unroutable(
+    /// Names a withdrawn row and its route.
+    fn describe_refusal(
         &mut self,
         table: &PolledTable,
         row: &PolledRow,
+        refusal: RouteRefusal,
     ) -> Result<Problem, Failure> {
         let event = event_from_row(table.id(), &row.values)?;
         let (id, outbox) = self.translator.try_identify(&event)?;
@@ -125,6 +129,15 @@ impl PollLoop<'_, '_> {
                 address += &format!(" with routing key {:?}", String::from_utf8_lossy(key));
             }
         }
+
+        if refusal == RouteRefusal::Unavailable {
+            let detail = format!(
+                "the broker refuses event {id} from {outbox}{address}; check whether a queue is full or has \
+                 lost its leader, and whether the user's topic permissions allow the routing key"
+            );
+            return Ok(Problem::new(Cause::DestinationUnavailable, detail));
+        }
+
         if let PoisonPolicy::DeadLetter(topic) = self.poison {
             address += &format!(", or its dead letter on exchange {:?}", topic.as_str());
         }
@@ -336,16 +349,15 @@ pub(super) fn topic_to_hold(
     (is_overdue && delivery.is_topic_unavailable(topic)).then(|| topic.to_owned())
 }
 
-/// Returns whether the oldest record must be withdrawn because no queue receives it. Its row is
+/// Returns whether the oldest record must be withdrawn because its route is held. Its row is
 /// blocked when it is read again, so that it holds back only its own key.
-pub(super) fn must_withdraw_unroutable(delivery: &Delivery, is_in_the_way: bool) -> bool {
+pub(super) fn must_withdraw_held(delivery: &Delivery, is_in_the_way: bool) -> bool {
     let limit = match is_in_the_way {
         true => MIN_TRIAL_TIME,
         false => MAX_WAIT_TIME,
     };
     let oldest = delivery.oldest_record();
-    oldest.is_some_and(|(_, since)| clock::elapsed(since) >= limit)
-        && delivery.is_oldest_unroutable()
+    oldest.is_some_and(|(_, since)| clock::elapsed(since) >= limit) && delivery.is_oldest_held()
 }
 
 /// A wait strategy that gives up with [`SinkError::Full`] if it waits for a record that can be
@@ -359,7 +371,7 @@ impl<W: WaitStrategy> WaitStrategy for TopicWait<'_, W> {
     async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure> {
         self.wait.wait(delivery).await?;
         let is_held = topic_to_hold(delivery, self.held_topics, true).is_some();
-        match is_held || must_withdraw_unroutable(delivery, true) {
+        match is_held || must_withdraw_held(delivery, true) {
             true => Err(SinkError::Full.into()),
             false => Ok(()),
         }

@@ -41,8 +41,9 @@ impl Database {
         cursor: &mut Cursor,
         request: ReadRequest<'_>,
     ) -> Result<Batch, SqlServerError> {
-        let keeps_order =
-            request.held.blocks_keys && !share.locks_rows() && mapping.has_shared_keys();
+        // The flag is also off while a missing exchange may be passed, which a locked row may not.
+        let blocks_keys = request.held.blocks_keys || !request.held.routes.is_empty();
+        let keeps_order = blocks_keys && !share.locks_rows() && mapping.has_shared_keys();
         let mut locked: Vec<LockedRow> = Vec::new();
         loop {
             let mut blocked_keys = request.blocked_keys.clone();

@@ -28,8 +28,8 @@ async fn missing_or_forbidden_exchange_delays_no_other(source: Source) {
 
     host.set_permissions(NOTHING, ".*");
     outbox.finish(outboxd).await;
-    assert_eq!(outbox.received_after_wait(EVENTS), [1, 3, 5]);
-    assert_eq!(outbox.received_after_wait("invoices"), [2, 4]);
+    assert_eq!(outbox.received(EVENTS), [1, 3, 5]);
+    assert_eq!(outbox.received("invoices"), [2, 4]);
     assert_eq!(host.read(DEAD), []);
 }
 for_both_sources!(missing_or_forbidden_exchange_delays_no_other);

@@ -41,6 +41,34 @@ async fn full_queues_neither_lose_nor_reorder_a_hot_key() {
     assert_eq!(outbox.received("quorum"), Vec::from_iter(101..=136));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn polling_passes_a_full_queue_of_the_same_exchange() {
+    let mut outbox = Outbox::new(Source::Polling).await;
+    outbox.setup.set("outboxd.rabbitmq.exchange", EVENTS);
+    outbox.setup.set("max.queue.size", "50");
+    let host = &outbox.host;
+    host.declare_exchange(EVENTS, "direct");
+    host.declare_queue(EVENTS, &json!({}));
+    host.declare_queue(
+        "full",
+        &json!({"x-max-length": 1, "x-overflow": "reject-publish"}),
+    );
+    host.bind(EVENTS, "bound", EVENTS);
+    host.bind(EVENTS, "full", "full");
+
+    outbox.write(1..=3, &[("routing_key", "'full'")]).await;
+    outbox.write(4..=203, &[("aggregate_id", "n")]).await;
+    let outboxd = outbox.start().await;
+    let are_others_marked = async || (outbox.pending_numbers().await == [2, 3]).then_some(());
+    eventually("only the refused rows are pending", are_others_marked).await;
+    wait_for_reason(&outboxd, &["destination_unavailable", "full"]).await;
+
+    host.wait_for("full", 3).await;
+    outbox.finish(outboxd).await;
+    assert_eq!(outbox.received("full"), [1, 2, 3]);
+    assert_eq!(outbox.received(EVENTS), Vec::from_iter(4..=203));
+}
+
 /// Writes bad events with even numbers, each between two good ones. The first is one byte too
 /// large, and the second exceeds the frame size, as in rabbitmq/rabbitmq-java-client#362.
 async fn write_bad_between_good(outbox: &Outbox) {

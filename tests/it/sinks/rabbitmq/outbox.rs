@@ -135,16 +135,6 @@ impl Outbox {
         numbers
     }
 
-    /// Like [`Self::received`], after a destination has refused events. Polling withdraws their rows
-    /// by closing the connection, so it can repeat those in flight. The WAL must repeat none.
-    #[track_caller]
-    pub(super) fn received_after_wait(&self, queue: &str) -> Vec<usize> {
-        match self.source {
-            Source::Wal => self.received(queue),
-            Source::Polling => self.received_distinct(queue),
-        }
-    }
-
     /// Like [`Self::received`], without duplicates.
     #[track_caller]
     pub(super) fn received_distinct(&self, queue: &str) -> Vec<usize> {

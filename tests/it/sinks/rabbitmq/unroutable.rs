@@ -100,8 +100,8 @@ async fn only_returned_events_are_dead_lettered_once_that_is_routable(source: So
     let counted = outboxd.unsent_events("dead_letter").await;
     assert_eq!(counted, unroutable.len() as f64);
     outbox.finish(outboxd).await;
-    assert_eq!(outbox.received_after_wait(EVENTS), routable);
-    assert_eq!(outbox.received_after_wait(DEAD), unroutable);
+    assert_eq!(outbox.received(EVENTS), routable);
+    assert_eq!(outbox.received(DEAD), unroutable);
     for letter in outbox.host.read(DEAD) {
         assert_eq!(
             (&*letter.routing_key, letter.body_text()),
