@@ -2,6 +2,7 @@
 
 mod access;
 mod commands;
+mod consumers;
 mod faults;
 mod limits;
 mod messages;
