@@ -56,10 +56,12 @@ impl GapAudit {
 
     /// Returns whether every event of the gap is proven to be delivered.
     pub(crate) fn is_complete(&self) -> bool {
-        let counts = &self.audit.counts;
-        self.doubt.is_none()
-            && self.omitted_rows.is_none()
-            && counts.missing + counts.unknown_rows() == 0
+        self.doubt.is_none() && self.omitted_rows.is_none() && self.unproven_rows() == 0
+    }
+
+    /// Returns the number of rows whose events are missing, or may be.
+    pub(super) fn unproven_rows(&self) -> u64 {
+        self.audit.counts.missing + self.audit.counts.unknown_rows()
     }
 
     /// Returns the limit that the audit has reached, if any.

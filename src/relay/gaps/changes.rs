@@ -1,7 +1,8 @@
 //! The gaps of a change log, whose ledger is stored beside its position.
 //!
 //! Rows do not show the transaction that wrote them, so a gap's rows are selected by their creation
-//! time. Whether any of them has been deleted is known only if the server keeps a record of that.
+//! time, and the older ones are checked before it closes. Whether any row has been deleted is known
+//! only if the server keeps a record of that.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -50,7 +51,32 @@ fn routing(config: &dyn ChangeConfig) -> u32 {
     routing_hash(config.settings(), config.change_source().origin().tables)
 }
 
+/// Audits the rows of a gap's period, and doubts the result if an older row has no record. That row can
+/// be backdated, but it is not sent, because it can also be one that `snapshot.mode=no_data` left out.
 async fn audit_rows(
+    config: &dyn ChangeConfig,
+    gap: &Gap,
+    skipped: &[Skipped],
+    limits: Option<Limits>,
+    on_missing: &mut dyn FnMut(MissingEvent),
+) -> Result<GapAudit, Failure> {
+    let start = gap.since.time;
+    let mut result = Box::pin(audit_since(start, config, gap, skipped, limits, on_missing)).await?;
+    if start.is_none() || result.doubt.is_some() || result.omission().is_some() {
+        return Ok(result);
+    }
+
+    let whole = Box::pin(audit_since(None, config, gap, skipped, limits, &mut drop)).await?;
+    if whole.unproven_rows() > result.unproven_rows() || whole.omission().is_some() {
+        let reason = "rows with an earlier creation time are not known to be delivered; if the application can \
+                      backdate that time, check them with `outboxd audit FILE --all`";
+        result.doubt = Some(reason.to_owned());
+    }
+    Ok(result)
+}
+
+async fn audit_since(
+    start: Option<i64>,
     config: &dyn ChangeConfig,
     gap: &Gap,
     skipped: &[Skipped],
@@ -75,7 +101,7 @@ async fn audit_rows(
         rows.tables.clear();
     }
     for table in &mut rows.tables {
-        let condition = written_since(table, gap.since.time);
+        let condition = written_since(table, start);
         table.selection.conditions.extend(condition);
     }
 

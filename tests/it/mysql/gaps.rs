@@ -1,6 +1,6 @@
 //! The commands that pass a stop and repair its gap, and the proof that no row was deleted.
 
-use crate::support::mysql::{Outbox, Server, insert_sql};
+use crate::support::mysql::{OUTBOX_DDL, Outbox, Server, insert_sql};
 use crate::support::outboxd::CommandOutput;
 
 /// Runs the `skip` that a message suggests.
@@ -51,7 +51,11 @@ pub(super) async fn open_gap(outbox: &Outbox, id: u64) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn audit_closes_a_gap_only_if_the_server_shows_that_no_row_was_removed() {
-    let mut outbox = Outbox::on(&Server::dedicated().start()).await;
+    let ddl = OUTBOX_DDL.replace(
+        "payload json",
+        "payload json, created_at datetime DEFAULT CURRENT_TIMESTAMP",
+    );
+    let mut outbox = Outbox::with_table(&Server::dedicated().start(), &ddl).await;
     let account = "CREATE USER relay IDENTIFIED BY 'secret'; GRANT SELECT ON outbox TO relay; \
         GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO relay";
     outbox.execute(account).await;
@@ -75,6 +79,18 @@ async fn audit_closes_a_gap_only_if_the_server_shows_that_no_row_was_removed() {
     outbox.execute(&instrument("YES")).await;
     send_missing(&outbox, &gap).assert_exit(0, &[]);
 
+    // A backdated row lies outside the gap's period.
+    let gap = open_gap(&outbox, 3).await;
+    outbox
+        .execute("UPDATE outbox SET created_at = now() - INTERVAL 2 DAY WHERE id = 3")
+        .await;
+    send_missing(&outbox, &gap).assert_exit(1, &["backdate", "--all"]);
+    outbox
+        .setup
+        .run_command("audit", &["--all", "--send"])
+        .assert_exit(0, &[]);
+    send_missing(&outbox, &gap).assert_exit(0, &[]);
+
     // The rename makes the server forget the delete.
     let gap = open_gap(&outbox, 2).await;
     for removal in [
@@ -84,5 +100,5 @@ async fn audit_closes_a_gap_only_if_the_server_shows_that_no_row_was_removed() {
         outbox.execute(removal).await;
         send_missing(&outbox, &gap).assert_exit(1, &["gaps close"]);
     }
-    assert_eq!(outbox.delivered_ids(), [1]);
+    assert_eq!(outbox.delivered_ids(), [1, 3]);
 }
