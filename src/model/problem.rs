@@ -182,9 +182,9 @@ causes! {
     ReplicasDiffer: "replicas_differ", Warn, Some("two-relays");
     /// The server is read-only and does not replicate, so it receives no events.
     ServerReadOnly: "server_read_only", Warn, Some("failover");
-    /// A replication slot that the connector has used under another `slot.name` retains WAL.
+    /// A replication slot that the connector may have used under another `slot.name` retains WAL.
     SlotAbandoned: "slot_abandoned", Warn, Some("decommission");
-    /// The connector can no longer store its position record and its gaps in the publication's comment.
+    /// The connector cannot store its position record and its gaps in the publication's comment.
     StateNotStored: "state_not_stored", Warn, None;
     /// Exactly-once delivery was requested, but events are delivered at least once.
     ExactlyOnceFallback: "exactly_once_fallback", Warn, Some("exactly-once");

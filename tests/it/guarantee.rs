@@ -151,6 +151,11 @@ cells! {
         binlog: cannot "There is no slot.",
         change_tables: cannot "There is no slot.",
     }
+    planned::slot_is_renamed_without_a_record {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: cannot "There is no slot.",
+        change_tables: cannot "There is no slot.",
+    }
     planned::publication_is_renamed {
         wal: runs Wal::new(Publication::OfOutboxes),
         binlog: cannot "There is no publication.",

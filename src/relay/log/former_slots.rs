@@ -8,6 +8,7 @@ use super::slot_guard::recognise_destination;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, SlotName, advice, format_size, sql};
+use crate::source::postgres::findings::idle_slot;
 use crate::source::postgres::{
     RecordedSlot, SlotFacts, SlotSession, SourceError, SourceOptions, StreamFacts,
     ignore_deferrable_error, slot_mark,
@@ -23,7 +24,11 @@ struct FormerSlot {
     is_own: bool,
 }
 
-pub(crate) struct FormerSlots(Vec<FormerSlot>);
+pub(crate) struct FormerSlots {
+    recorded: Vec<FormerSlot>,
+    /// The other slots that have neither a reader nor a record.
+    unrecorded: Vec<SlotName>,
+}
 
 impl FormerSlot {
     fn facts(&self) -> Option<&SlotFacts> {
@@ -90,9 +95,19 @@ impl FormerSlots {
         config: &PostgresSettings,
         asks_brokers: bool,
     ) -> Result<Self, SourceError> {
+        let records = database.recorded_slots().await?;
+        let mut unrecorded = database.idle_slots().await?;
+        for known in records
+            .iter()
+            .map(|record| &record.name)
+            .chain([&config.source.slot])
+        {
+            unrecorded.retain(|slot| slot != known && *slot != known.holding());
+        }
+
         let own = config.identity();
         let mut slots = Vec::new();
-        for mut record in database.recorded_slots().await? {
+        for mut record in records {
             let difference = own.compare(&record.owner);
             if record.name == config.source.slot || difference.name && difference.tables {
                 continue;
@@ -117,7 +132,10 @@ impl FormerSlots {
                 existing,
             });
         }
-        Ok(Self(slots))
+        Ok(Self {
+            recorded: slots,
+            unrecorded,
+        })
     }
 
     /// Returns the latest of the connector's own slots, if the configured one has yet to be created.
@@ -128,7 +146,7 @@ impl FormerSlots {
             slot.position().is_some() || is_new && slot.stored.gaps.first_start.is_some()
         };
         let candidates = self
-            .0
+            .recorded
             .iter()
             .filter(|slot| slot.is_own && stream.slot.is_none());
         candidates.filter(has_state).max_by_key(|slot| {
@@ -150,7 +168,21 @@ impl FormerSlots {
             Some(former) if former.record.name == slot.record.name => describe(former, source),
             _ => slot.check_abandoned(&own),
         };
-        self.0.iter().filter_map(check).collect()
+        let mut findings = Vec::from_iter(self.recorded.iter().filter_map(check));
+
+        // A role that cannot alter the publication leaves no record, so any of these slots may be its own.
+        if stream
+            .publication
+            .as_ref()
+            .is_some_and(|publication| !publication.may_alter)
+        {
+            findings.extend(
+                self.unrecorded
+                    .iter()
+                    .map(|slot| idle_slot(slot, &format!("slot.name={slot}"))),
+            );
+        }
+        findings
     }
 
     /// Creates the configured slot, or its holding slot, from the predecessor. The session must have

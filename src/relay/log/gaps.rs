@@ -139,11 +139,11 @@ impl Gaps {
             Some(period.view(&self.0.config, routing, is_stored))
         }));
         // A publication that does not exist yet will belong to the role that creates it.
-        let is_stored = !ledger.is_read_only() && ledger.write_failure.is_none();
+        let is_stored = ledger.write_failure.is_none();
         let failure = ledger.write_failure.iter().map(|reason| {
             format!(
                 "The connector's state cannot be stored in the comment of publication {}: {reason}. Delivery \
-                 continues, but a restart forgets new gaps.",
+                 continues, but a restart forgets new gaps, and does not notice a new slot.name or table list.",
                 self.source().publication
             )
         });

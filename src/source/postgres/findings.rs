@@ -3,7 +3,7 @@
 use postgres_protocol::escape::escape_identifier;
 
 use crate::model::finding::Finding;
-use crate::model::{ErrorChain, ErrorClass, advice, sql};
+use crate::model::{Cause, ErrorChain, ErrorClass, SlotName, advice, sql};
 use crate::source::postgres::{ServerFacts, SourceError, SourceOptions};
 
 /// The oldest major version that is tested.
@@ -70,4 +70,18 @@ pub(crate) fn check_version(server: &ServerFacts) -> Finding {
             advice("upgrade the server"),
         )
     }
+}
+
+/// Returns the warning for a slot that the connector may have read with an earlier setting.
+pub(crate) fn idle_slot(slot: &SlotName, setting: &str) -> Finding {
+    let finding = Finding::warning(
+        format!(
+            "Replication slot {slot} has no reader, and retains WAL. This connector does not send the events that wait in it."
+        ),
+        advice(format!(
+            "if they are this connector's, run it with {setting} until it has caught up; if the slot is then no \
+             longer needed: SELECT pg_drop_replication_slot('{slot}');"
+        )),
+    );
+    finding.with_cause(Cause::SlotAbandoned)
 }

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::connect::login::wait_for_shutdown;
 use super::database::SETUP_TIMEOUT;
-use super::findings::{check_version, diagnose_login};
+use super::findings::{check_version, diagnose_login, idle_slot};
 use super::lock_wait::lock_waits;
 use super::queue::MatchedTables;
 use super::settings::TEXT_FORMAT;
@@ -158,6 +158,15 @@ impl Database {
             coordination::check(self, lease_table.as_ref(), polling.instances, count).await?;
         let can_coordinate = results.iter().all(|it| it.severity < Severity::Wait);
         findings.extend(results);
+
+        // A role that only polls may be unable to see the slots, which must not stop delivery.
+        if self
+            .idle_slots()
+            .await
+            .is_ok_and(|slots| slots.contains(&options.slot))
+        {
+            findings.push(idle_slot(&options.slot, "outboxd.source.mode=log"));
+        }
 
         let settings = PollSettings {
             polling,

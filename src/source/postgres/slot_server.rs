@@ -212,6 +212,7 @@ slot_session! {
         fn claim_slot(slot: &SlotName) -> ();
         fn slot_owner(options: &SourceOptions) -> SlotOwner;
         fn recorded_slots() -> Vec<RecordedSlot>;
+        fn idle_slots() -> Vec<SlotName>;
         fn record_slot_owner(options: &SourceOptions, owner: &ConnectorIdentity, may_replace: bool) -> ();
         fn slot_history(options: &SourceOptions, stream: &StreamFacts) -> SlotHistory;
         fn stand_by(options: &SourceOptions) -> ();

@@ -57,6 +57,29 @@ pub async fn slot_is_renamed(source: Box<dyn Source>) {
     deliver_one_more(&mut deployment).await;
 }
 
+/// A role that does not own its publication, as is usual with Debezium, cannot record its slot.
+pub async fn slot_is_renamed_without_a_record(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    let old = deployment.source.name().to_owned();
+    let sql = format!(
+        "ALTER PUBLICATION {old} OWNER TO CURRENT_USER; COMMENT ON PUBLICATION {old} IS NULL"
+    );
+    deployment.source.execute(&sql).await;
+    deployment.set("slot.name", &format!("{old}_new"));
+    deployment.set("snapshot.mode", "no_data");
+    deployment.relay.spawn();
+    wait_for_problem(&deployment, "state_not_stored").await;
+    let message = wait_for_problem(&deployment, "slot_abandoned").await;
+    deployment.stop().await;
+
+    deployment.set(
+        "slot.name",
+        find_between(&message, "slot.name=", " ").expect(&message),
+    );
+    deployment.start().await;
+    deployment.wait_for_last_event().await;
+}
+
 pub async fn publication_is_renamed(source: Box<dyn Source>) {
     let mut deployment = stopped_with_backlog(source).await;
     let old = deployment.source.name().to_owned();

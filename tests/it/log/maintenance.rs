@@ -205,3 +205,22 @@ async fn upgrade_with_a_preserved_slot_does_not_page() {
 async fn upgrade_with_a_new_slot_does_not_page() {
     upgrade(false).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn switch_to_polling_names_the_slot_that_it_leaves() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    assert_eq!(setup.start().await.stop().await, 0);
+    database.wait_until_slot_is_free().await;
+
+    setup.use_polling();
+    setup.set("slot.name", &database.name);
+    setup.set("outboxd.poll.keep.days", "0");
+    let drop_slot = format!("SELECT pg_drop_replication_slot('{}');", database.name);
+    setup
+        .run_command("check", &[])
+        .assert_exit(0, &[&drop_slot]);
+
+    database.execute(&drop_slot).await;
+    assert!(!setup.run_command("check", &[]).stdout.contains(&drop_slot));
+}

@@ -22,7 +22,7 @@ pub(super) struct OpenGaps {
     pub(super) unstored: Vec<Gap>,
     /// The unverified period that the role could not store.
     pub(super) unverified: Option<Gap>,
-    /// The reason why a comment that has been kept up to date no longer is.
+    /// The reason why the comment cannot be written.
     pub(super) write_failure: Option<String>,
     /// The highest id that this process has given to a gap.
     last_id: u64,
@@ -53,7 +53,7 @@ impl OpenGaps {
 
     /// Takes over the comment as it is now, and returns its previous content.
     pub(super) fn load(&mut self, stored: Stored, may_alter: bool) -> Stored {
-        if !may_alter && stored.has_checkpoint() {
+        if !may_alter {
             let reason = "the role does not own the publication; make it the owner, or a member of the owner";
             self.write_failure = Some(reason.to_owned());
         } else if self.is_read_only() {

@@ -499,6 +499,11 @@ impl SlotSession for CatalogSession {
         self.query(|state| state.owner = Some(owner.clone())).await
     }
 
+    /// Every simulated slot is on record.
+    async fn idle_slots(&self) -> Result<Vec<SlotName>> {
+        Ok(Vec::new())
+    }
+
     async fn recorded_slots(&self) -> Result<Vec<RecordedSlot>> {
         self.query(|state| state.recorded_slots()).await
     }

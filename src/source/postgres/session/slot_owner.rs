@@ -145,6 +145,19 @@ impl Database {
         Ok(slots)
     }
 
+    /// Returns this database's `pgoutput` slots that have no reader.
+    pub(crate) async fn idle_slots(&self) -> Result<Vec<SlotName>, SourceError> {
+        let sql = "SELECT slot_name::text FROM pg_catalog.pg_replication_slots
+                   WHERE NOT active AND plugin = 'pgoutput' AND database = pg_catalog.current_database() ORDER BY 1";
+        let rows = self
+            .query("looking for slots without a reader", sql, &[])
+            .await?;
+        Ok(rows
+            .iter()
+            .filter_map(|row| SlotName::new(row.get::<_, &str>(0)).ok())
+            .collect())
+    }
+
     /// Records the slot's connector, unless the publication is locked or the role does not own it.
     pub(crate) async fn record_slot_owner(
         &self,
