@@ -16,7 +16,7 @@ use crate::source::poll::{ColumnProperties, Keep, QueueColumns, QueueOptions, Ta
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 
 pub(crate) use row_reader::RowReader;
-pub(crate) use statistics::ROW_COUNTERS;
+pub(crate) use statistics::{ROW_COUNTERS, looks_emptied};
 
 /// A connection to the tables behind a binlog.
 pub(crate) struct SourceTables {

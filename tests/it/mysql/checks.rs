@@ -95,6 +95,19 @@ async fn first_start_reports_what_it_would_pass_over() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn first_start_reports_events_that_have_no_rows() {
+    let mut outbox = Outbox::new().await;
+    outbox.setup.set("snapshot.mode", "initial");
+    assert!(!check(&outbox).stdout.contains("other brokers"));
+
+    insert(&outbox, [1]).await;
+    outbox
+        .execute("DELETE FROM outbox; ANALYZE TABLE outbox")
+        .await;
+    check(&outbox).assert_exit(0, &["other brokers"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unreachable_server_is_awaited() {
     let mut outbox = Outbox::new().await;
     outbox.setup.set("database.port", &free_port().to_string());

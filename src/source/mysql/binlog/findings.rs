@@ -11,6 +11,7 @@ use crate::model::{Cause, TableName, UnmatchedEntry, advice, sql};
 use crate::source::changes::ChangeContext;
 use crate::source::mysql::connection::{Connection, Server, quote_table};
 use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::stored_tables::looks_emptied;
 
 const USE_POLLING: &str = "poll the table instead, with outboxd.source.mode=poll";
 const NEWEST_TESTED_VERSION: u16 = 9;
@@ -307,6 +308,27 @@ pub(super) fn no_position_to_recover() -> Finding {
             "check name, topic.prefix and offset.storage.topic; for a first start, set snapshot.mode=initial",
         ),
     )
+}
+
+/// Reports an outbox whose earlier events are only in the binlog. A position in another Kafka cluster
+/// cannot be found, so this may not be the connector's first start.
+pub(super) async fn check_deleted_rows(
+    connection: &Connection,
+    tables: &[TableName],
+) -> Result<Option<Finding>, MySqlError> {
+    for table in tables {
+        if looks_emptied(connection, table).await? {
+            return Ok(Some(Finding::warning(
+                format!(
+                    "This connector has no stored position, so the events whose rows were deleted from {table} are not sent."
+                ),
+                advice(
+                    "if it has run before with other brokers or another offsets topic, run it with those until it has caught up",
+                ),
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Reports the rows that a start without a snapshot passes over. A deleted position looks like a

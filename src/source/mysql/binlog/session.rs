@@ -206,6 +206,10 @@ impl ChangeSession for BinlogSession {
     ) -> Result<Continuity> {
         let stored = stored.map(SourcePosition::get).transpose()?;
         let mode = self.source.start;
+        if stored.is_none() {
+            let finding = findings::check_deleted_rows(&self.connection, &self.outboxes()).await?;
+            self.warnings.lock().extend(finding);
+        }
 
         Ok(
             match Start::select(stored, mode, !self.invisible.is_empty()) {

@@ -26,6 +26,8 @@ struct CatalogEntry {
     /// In Unix seconds.
     created: Option<u32>,
     has_had_rows: bool,
+    /// Whether the estimated number of rows is 0.
+    looks_empty: bool,
 }
 
 /// A table's entry in [`ROW_COUNTERS`].
@@ -37,6 +39,12 @@ struct RowCounts {
 
 pub(super) async fn read_size(connection: &Connection, table: &TableName) -> Result<u64> {
     Ok(CatalogEntry::read(connection, table).await?.bytes)
+}
+
+/// Returns whether the statistics suggest that the table keeps no rows. It does not read the table.
+pub(crate) async fn looks_emptied(connection: &Connection, table: &TableName) -> Result<bool> {
+    let entry = CatalogEntry::read(connection, table).await?;
+    Ok(entry.has_had_rows && entry.looks_empty)
 }
 
 pub(super) async fn read_deletions(
@@ -100,7 +108,7 @@ impl CatalogEntry {
         // By default, MySQL answers with statistics that are up to a day old.
         let sql = format!(
             "SET SESSION autocommit = 1 /*!80003 , information_schema_stats_expiry = 0 */; \
-             SELECT data_length, UNIX_TIMESTAMP(create_time), auto_increment > 1 OR update_time IS NOT NULL \
+             SELECT data_length, UNIX_TIMESTAMP(create_time), auto_increment > 1 OR update_time IS NOT NULL, table_rows \
              FROM information_schema.tables WHERE table_schema = {} AND table_name = {}",
             literal(&table.schema),
             literal(&table.name)
@@ -113,6 +121,7 @@ impl CatalogEntry {
             bytes: row.parse(0).unwrap_or_default(),
             created: row.parse(1),
             has_had_rows: row.text(2) == Some("1"),
+            looks_empty: row.text(3) == Some("0"),
         })
     }
 }
