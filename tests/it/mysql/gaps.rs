@@ -89,7 +89,7 @@ async fn audit_closes_a_gap_only_if_the_server_shows_that_no_row_was_removed() {
         .setup
         .run_command("audit", &["--all", "--send"])
         .assert_exit(0, &[]);
-    send_missing(&outbox, &gap).assert_exit(0, &[]);
+    list_gaps(&outbox).assert_exit(0, &["No gap is open"]);
 
     // The rename makes the server forget the delete.
     let gap = open_gap(&outbox, 2).await;
