@@ -278,18 +278,20 @@ impl Table<'_> {
         });
         let unsent: Vec<&str> = unsent.map(|field| field.name.as_str()).collect();
 
-        let properties = if settings
-            .iter()
-            .any(|setting| setting.key == MessageOptions::EXCHANGE)
-        {
-            " A header sets no expiry or priority: for those, write {COLUMN} in outboxd.rabbitmq.expiration, .priority, .reply.to or .content.encoding."
-        } else {
-            ""
-        };
-        (!unsent.is_empty()).then(|| { format!( "Not sent: {}. To send a column as a header, set {HEADER_PREFIX}NAME=COLUMN.{properties}",
-                unsent.join(", ")
-            )
-        })
+        if unsent.is_empty() {
+            return None;
+        }
+
+        let columns = unsent.join(", ");
+        let mut note = format!(
+            "Not sent: {columns}. To send a column as a header, set {HEADER_PREFIX}NAME=COLUMN."
+        );
+        let is_exchange = |setting: &Setting| setting.key == MessageOptions::EXCHANGE;
+        if settings.iter().any(is_exchange) {
+            note += " A header sets no expiry or priority: for those, write {COLUMN} in \
+                     outboxd.rabbitmq.expiration, .priority, .reply.to or .content.encoding.";
+        }
+        Some(note)
     }
 }
 

@@ -43,6 +43,7 @@ pub use crate::compat::polling::{
     FoundTable, PolledConfig, PolledDatabase, PolledSource, PolledTables, look_at_polled_tables,
     of_polled_database, peek_polled,
 };
+pub use crate::compat::records::{PeekedEvent, PeekedRecord};
 pub use crate::compat::relay::{
     check_change_tables, check_cleanup, peek, peek_changes, run, run_all, skip,
 };
@@ -59,7 +60,6 @@ pub(crate) use delivery::exactly_once::Guarantee;
 pub use error::{EventError, SkipError};
 pub(crate) use error::{Failure, PreflightError, RunFailure};
 // For the released `RelayError`.
-pub use crate::compat::records::{PeekedEvent, PeekedRecord};
 pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;

@@ -46,7 +46,8 @@ SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput'{failover});
 /// Returns the statement that announces the upgrade to gap detection, and that moves the slot past the
 /// transactions without events. `pg_upgrade` refuses a slot that has any, even outboxd's last comment.
 fn preparation_sql(source: &SourceOptions, checked: &str) -> String {
-    let (slot, name) = (&source.slot, source.publication.as_str());
+    let slot = &source.slot;
+    let name = source.publication.as_str();
     wrap_in_do_block(&format!(
         r"DECLARE wal_end pg_lsn;
 BEGIN

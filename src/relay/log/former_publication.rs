@@ -55,7 +55,8 @@ impl FormerPublication {
             return None;
         }
 
-        let (old, new) = (&self.record.publication, &source.publication);
+        let old = &self.record.publication;
+        let new = &source.publication;
         let message = format!(
             "Replication slot {} has been read with publication {old}. Publication {new} cannot have the events \
              that were written before it existed.",

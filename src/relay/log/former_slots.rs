@@ -238,7 +238,8 @@ async fn find_existing(
 }
 
 fn describe(predecessor: &FormerSlot, source: &SourceOptions) -> Option<Finding> {
-    let (old, new) = (&predecessor.record.name, &source.slot);
+    let old = &predecessor.record.name;
+    let new = &source.slot;
     let (_, facts) = predecessor.existing.as_ref()?;
     if !facts.is_lost() {
         return Some(Finding::ok(format!(

@@ -17,7 +17,8 @@ pub(crate) async fn find_slot_owner(
     database: &dyn SlotSession,
     config: &PostgresSettings,
 ) -> Result<SlotOwner, SourceError> {
-    let (source, own) = (&config.source, config.identity());
+    let source = &config.source;
+    let own = config.identity();
     let mut owner = database.slot_owner(source).await?;
     owner.is_recorded_exactly = owner
         .recorded

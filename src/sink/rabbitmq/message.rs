@@ -479,6 +479,11 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn routing_key_keeps_its_quotes() {
+        assert_eq!(content("\"eu\"", "").routing_key.as_str(), "\"eu\"");
+    }
+
+    #[test]
     fn routing_key_is_not_shown_if_it_is_the_key() {
         assert_eq!(content("a", "").describe_routing_key(), "routing key \"a\"");
         assert!(!content("k", "").describe_routing_key().contains("\"k\""));
