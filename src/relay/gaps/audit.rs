@@ -60,7 +60,7 @@ impl GapAudit {
     }
 
     /// Returns the number of rows whose events are missing, or may be.
-    pub(super) fn unproven_rows(&self) -> u64 {
+    fn unproven_rows(&self) -> u64 {
         self.audit.counts.missing + self.audit.counts.unknown_rows()
     }
 

@@ -4,6 +4,7 @@
 //! time, and the older ones are checked before it closes. Whether any row has been deleted is known
 //! only if the server keeps a record of that.
 
+use std::collections::HashSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -61,13 +62,24 @@ async fn audit_rows(
     on_missing: &mut dyn FnMut(MissingEvent),
 ) -> Result<GapAudit, Failure> {
     let start = gap.since.time;
-    let mut result = Box::pin(audit_since(start, config, gap, skipped, limits, on_missing)).await?;
+    let mut reported = HashSet::new();
+    let report = &mut |event: MissingEvent| {
+        reported.insert((event.table.clone(), event.id.clone()));
+        on_missing(event);
+    };
+    let mut result = Box::pin(audit_since(start, config, gap, skipped, limits, report)).await?;
     if start.is_none() || result.doubt.is_some() || result.omission().is_some() {
         return Ok(result);
     }
 
-    let whole = Box::pin(audit_since(None, config, gap, skipped, limits, &mut drop)).await?;
-    if whole.unproven_rows() > result.unproven_rows() || whole.omission().is_some() {
+    // Counts would not do, because the reported events may be sent meanwhile.
+    let mut has_older_loss = false;
+    let compare = &mut |event: MissingEvent| {
+        has_older_loss |= !reported.contains(&(event.table, event.id));
+    };
+    let whole = Box::pin(audit_since(None, config, gap, skipped, limits, compare)).await?;
+    let has_older_unknown = whole.audit.counts.unknown_rows() > result.audit.counts.unknown_rows();
+    if has_older_loss || has_older_unknown || whole.omission().is_some() {
         let reason = "rows with an earlier creation time are not known to be delivered; if the application can \
                       backdate that time, check them with `outboxd audit FILE --all`";
         result.doubt = Some(reason.to_owned());

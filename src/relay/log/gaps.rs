@@ -143,7 +143,8 @@ impl Gaps {
         let failure = ledger.write_failure.iter().map(|reason| {
             format!(
                 "The connector's state cannot be stored in the comment of publication {}: {reason}. Delivery \
-                 continues, but a restart forgets new gaps, and does not notice a new slot.name or table list.",
+                 continues, but a restart forgets new gaps, and does not notice a new slot.name, a new table list \
+                 or a lost holding slot.",
                 self.source().publication
             )
         });
