@@ -36,11 +36,14 @@ pub(super) async fn check_database(
         // The fixes of other findings would alter the other connector's publication.
         return (findings, Vec::new());
     }
-    if let Ok(Some(former)) = FormerPublication::find(&database, config, &facts.stream).await
-        && let Some(refusal) = former.check(&facts.stream, source)
-    {
+    let former = FormerPublication::find(&database, config, &facts.stream).await;
+    match former.map(|former| former?.check(&facts.stream, source)) {
         // Their fixes would give up the events that only the former publication has.
-        return (vec![refusal], Vec::new());
+        Ok(Some(refusal)) => return (vec![refusal], Vec::new()),
+        result => findings.extend(or_unknown(
+            result,
+            "the slot was read with another publication",
+        )),
     }
     findings.extend(log::findings::check_start(
         &facts,
@@ -48,13 +51,9 @@ pub(super) async fn check_database(
         config,
         SlotUse::Unknown,
     ));
-    match FormerSlots::find_for_start(&database, config, &facts.stream).await {
-        Ok(former) => findings.extend(former.findings(&facts.stream, source)),
-        Err(error) => findings.extend(or_unknown(
-            Err::<Option<Finding>, _>(error),
-            "the connector has used another slot",
-        )),
-    }
+    let former = FormerSlots::find_for_start(&database, config, &facts.stream).await;
+    let former = former.map(|former| former.findings(&facts.stream, source));
+    findings.extend(or_unknown(former, "the connector has used another slot"));
     let history = database.slot_history(source, &facts.stream).await;
     let history = history.map(|it| log::findings::check_slot_history(it, &facts.stream, config));
     findings.extend(or_unknown(history, "the slot was recreated"));

@@ -6,50 +6,61 @@
 use super::gaps::Stored;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, advice, sql};
+use crate::model::{Cause, Xid, advice, sql};
 use crate::source::postgres::{
-    Database, Pending, RecordedSlot, SlotSession, SourceError, SourceOptions, StreamFacts,
-    ignore_deferrable_error, publication_creation,
+    Database, Observation, Pending, RecordedSlot, SlotSession, SourceError, SourceOptions,
+    StreamFacts, ignore_deferrable_error, publication_creation,
 };
 
 pub(crate) struct FormerPublication {
     record: RecordedSlot,
-    /// Whether the new publication has every waiting event, if that could be determined.
+    /// Whether the new publication is shown to have every waiting event. `None` leaves that to gap detection.
     is_covered: Option<bool>,
 }
 
 impl FormerPublication {
-    /// Returns the slot's other publication, unless the slot has been read with the configured one.
+    /// Returns the publication with which the slot was last read, unless that is the configured one.
     pub(crate) async fn find(
         database: &dyn SlotSession,
         config: &PostgresSettings,
         stream: &StreamFacts,
     ) -> Result<Option<Self>, SourceError> {
         let source = &config.source;
-        if stream.slot.is_none() || Stored::from_facts(stream, &source.slot).has_checkpoint() {
+        let Some(slot) = &stream.slot else {
             return Ok(None);
-        }
-
-        let mut records = database.recorded_slots().await?.into_iter();
-        let is_former = |record: &RecordedSlot| {
-            record.name == source.slot && record.publication != source.publication
         };
-        let Some(record) = records.find(is_former) else {
+
+        let mut latest = Stored::from_facts(stream, &source.slot);
+        let mut former = None;
+        for record in database.recorded_slots().await? {
+            let stored = Stored::parse(Some(&record.comment), &source.slot);
+            let is_other = record.name == source.slot && record.publication != source.publication;
+            if is_other && (!latest.has_checkpoint() || stored.is_ahead_of(&latest)) {
+                latest = stored;
+                former = Some(record);
+            }
+        }
+        let Some(record) = former else {
             return Ok(None);
         };
 
         let is_covered = match &stream.publication {
             None => Some(false),
-            Some(publication) if publication.older_than_slot == Some(true) => Some(true),
-            Some(_) => {
+            Some(_) if slot.active || slot.is_lost() => None,
+            Some(publication) => {
                 let session = Database::connect_to(source, database.server()).await?;
-                compare_pending(&session, stream, source, &record).await?
+                match compare_pending(&session, stream, source, &record).await? {
+                    Some(is_covered) => Some(is_covered),
+                    None if predates_slot(&observe(database, stream, source).await?) => Some(true),
+                    // Only an owner can record the change. Another role would be refused at every start.
+                    None => publication.may_alter.then_some(false),
+                }
             }
         };
         Ok(Some(Self { record, is_covered }))
     }
 
-    /// Returns the refusal of a publication that lacks waiting events.
+    /// Returns the refusal of a publication that may lack waiting events.
     pub(crate) fn check(&self, stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
         if self.is_covered != Some(false) {
             return None;
@@ -59,7 +70,7 @@ impl FormerPublication {
         let new = &source.publication;
         let message = format!(
             "Replication slot {} has been read with publication {old}. Publication {new} cannot have the events \
-             that were written before it existed.",
+             that were written before it included their table.",
             source.slot
         );
         let switch = format!(
@@ -82,8 +93,7 @@ impl FormerPublication {
         stream: &StreamFacts,
         source: &SourceOptions,
     ) -> Result<(), SourceError> {
-        let tables = Vec::from_iter(stream.tables.iter().map(|outbox| outbox.table.id));
-        let current = database.observe(source, &tables).await?.publication;
+        let current = observe(database, stream, source).await?.publication;
         let current = current.filter(|_| self.is_covered == Some(true));
 
         // Without a fingerprint, gap detection judges the publication by its age.
@@ -92,6 +102,27 @@ impl FormerPublication {
         let update = Stored::update(database, source, |stored| stored.inherit(&state));
         ignore_deferrable_error(update.await.map(drop))
     }
+}
+
+async fn observe(
+    database: &dyn SlotSession,
+    stream: &StreamFacts,
+    source: &SourceOptions,
+) -> Result<Observation, SourceError> {
+    let tables = Vec::from_iter(stream.tables.iter().map(|outbox| outbox.table.id));
+    database.observe(source, &tables).await
+}
+
+/// Returns whether the publication and its outboxes' entries are older than every waiting event.
+fn predates_slot(now: &Observation) -> bool {
+    let oldest_needed = now.slot.as_ref().and_then(|slot| slot.catalog_xmin);
+    let Some((publication, oldest_needed)) = now.publication.as_ref().zip(oldest_needed) else {
+        return false;
+    };
+
+    let entries = publication.entries.iter().map(|(_, xid)| *xid);
+    let mut changes = entries.chain([publication.changed_by]);
+    !changes.any(|xid| Xid(xid).follows(oldest_needed))
 }
 
 /// Returns whether the configured publication yields as many waiting events as the former one.

@@ -101,10 +101,28 @@ pub async fn publication_is_renamed(source: Box<dyn Source>) {
     deliver_one_more(&mut deployment).await;
     deployment.stop().await;
 
-    deployment.write(OUTBOX, 2, Rows::Deleted).await;
+    for name in [&new, &old] {
+        deployment.write(OUTBOX, 2, Rows::Deleted).await;
+        deployment.set("publication.name", name);
+        deployment.start().await;
+        deliver_one_more(&mut deployment).await;
+        deployment.stop().await;
+    }
+
+    // The outbox joins the other publication too late, and then the backlog grows too large to count.
+    let alter = |action| format!("ALTER PUBLICATION {new} {action} TABLE {OUTBOX}");
+    deployment.source.execute(&alter("DROP")).await;
+    deployment.write(OUTBOX, 1, Rows::Deleted).await;
+    deployment.source.execute(&alter("ADD")).await;
     deployment.set("publication.name", &new);
-    deployment.start().await;
-    deliver_one_more(&mut deployment).await;
+    for sql in [
+        "SELECT 1",
+        "SELECT pg_logical_emit_message(true, 'filler', repeat('x', 70000000))",
+    ] {
+        deployment.source.execute(sql).await;
+        let check = deployment.relay.setup.run_command("check", &[]);
+        check.assert_exit(3, &[&advice]);
+    }
 }
 
 pub async fn connector_is_renamed(source: Box<dyn Source>) {

@@ -156,6 +156,14 @@ impl Stored {
         self.gaps.checkpoint.is_some()
     }
 
+    /// Returns whether this has a later position of the same slot.
+    pub(in crate::relay::log) fn is_ahead_of(&self, other: &Self) -> bool {
+        let records = self.record.as_ref().zip(other.record.as_ref());
+        records.is_some_and(|(own, other)| {
+            own.reads.system == other.reads.system && own.confirmed > other.confirmed
+        })
+    }
+
     /// Returns the position that the slot had at the last clean stop, and the system that it was in.
     pub(in crate::relay::log) fn final_position(&self) -> Option<(FinalPosition, &str)> {
         let position = self.gaps.checkpoint.as_ref()?.final_position?;
