@@ -45,22 +45,27 @@ SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput'{failover});
 
 /// Returns the statement that announces the upgrade to gap detection, and that moves the slot past the
 /// transactions without events. `pg_upgrade` refuses a slot that has any, even outboxd's last comment.
+///
+/// It looks for further events before each of these two steps.
 fn preparation_sql(source: &SourceOptions, checked: &str) -> String {
     let slot = &source.slot;
     let name = source.publication.as_str();
     wrap_in_do_block(&format!(
         r"DECLARE wal_end pg_lsn;
 BEGIN
-  EXECUTE (SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, regexp_replace(
-             obj_description(oid, 'pg_publication'), '({mark} [^;]* system=)[0-9]+', E'\\1{upgrade}'))
-           FROM pg_publication WHERE pubname = {publication});
-  COMMIT;
-  wal_end := pg_current_wal_flush_lsn();
-  IF EXISTS (SELECT FROM pg_logical_slot_peek_binary_changes('{slot}', wal_end, NULL,
-               'proto_version', '1', 'publication_names', {names}, 'messages', 'true')
-             GROUP BY xid::text HAVING max(lsn) > '{checked}' AND bool_or(chr(get_byte(data, 0)) IN ('I', 'M'))) THEN
-    RAISE 'There have been further writes. Stop them, let outboxd catch up, and check again.';
-  END IF;
+  FOR pass IN 1..2 LOOP
+    wal_end := pg_current_wal_flush_lsn();
+    IF EXISTS (SELECT FROM pg_logical_slot_peek_binary_changes('{slot}', wal_end, NULL,
+                 'proto_version', '1', 'publication_names', {names}, 'messages', 'true')
+               GROUP BY xid::text HAVING max(lsn) > '{checked}' AND bool_or(chr(get_byte(data, 0)) IN ('I', 'M'))) THEN
+      RAISE 'There have been further writes. Stop them, let outboxd catch up, and check again.';
+    END IF;
+    EXIT WHEN pass = 2;
+    EXECUTE (SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, regexp_replace(
+               obj_description(oid, 'pg_publication'), '({mark} [^;]* system=)[0-9]+', E'\\1{upgrade}'))
+             FROM pg_publication WHERE pubname = {publication});
+    COMMIT;
+  END LOOP;
   PERFORM pg_replication_slot_advance('{slot}', wal_end);
 END",
         mark = slot_mark(slot),

@@ -79,8 +79,9 @@ pub(crate) fn idle_slot(slot: &SlotName, setting: &str) -> Finding {
             "Replication slot {slot} has no reader, and retains WAL. This connector does not send the events that wait in it."
         ),
         advice(format!(
-            "if they are this connector's, run it with {setting} until it has caught up; if the slot is then no \
-             longer needed: SELECT pg_drop_replication_slot('{slot}');"
+            "reading a slot consumes its events, so leave another connector's alone; if this one has used it before, \
+             run it with {setting} until it has caught up, and if the slot is then no longer needed: \
+             SELECT pg_drop_replication_slot('{slot}');"
         )),
     );
     finding.with_cause(Cause::SlotAbandoned)

@@ -160,12 +160,15 @@ impl Database {
         findings.extend(results);
 
         // A role that only polls may be unable to see the slots, which must not stop delivery.
-        if self
-            .idle_slots()
-            .await
-            .is_ok_and(|slots| slots.contains(&options.slot))
-        {
-            findings.push(idle_slot(&options.slot, "outboxd.source.mode=log"));
+        match self.idle_slots().await {
+            Ok(slots) if slots.contains(&options.slot) => {
+                findings.push(idle_slot(&options.slot, "outboxd.source.mode=log"));
+            }
+            Ok(_) => {}
+            Err(error) => findings.push(Finding::unknown(
+                format!("Cannot tell whether events wait in a replication slot: {error}."),
+                advice("if the connector has read the WAL before, look at pg_replication_slots"),
+            )),
         }
 
         let settings = PollSettings {

@@ -94,10 +94,9 @@ async fn fifth_connector_changes_the_shares_without_a_restart() {
     replica.finish().await;
 }
 
-/// Known fault: the events that wait in the old slot are never sent, and only a metric and the log
-/// name the slot. The change should lose nothing, or stop with steps that lose nothing.
+/// The relay continues from the old slot's position, and the worker reports that slot's WAL.
 #[tokio::test(start_paused = true)]
-async fn new_slot_name_leaves_waiting_events_behind() {
+async fn former_slot_of_an_updated_connector_is_reported() {
     let replica = start_with(&["a"]).await;
     assert_eq!(replica.put("a", "new").await, Ok(Outcome::Changed));
 

@@ -361,7 +361,12 @@ impl Tracker {
         // Positions after the fork were delivered from WAL that this server does not have.
         let read_until = known.confirmed;
         known.confirmed = fork.map_or(read_until, |fork| fork.min(read_until));
-        known.is_last &= !self.may_have_unrecorded_reader(now);
+        let was_read = if known.reads.since == now.reads.since {
+            now.reads.transactions > known.reads.transactions
+        } else {
+            now.reads.transactions > 0
+        };
+        known.is_last &= !(was_read && self.may_have_unrecorded_reader(now));
         let suspicion = if known.reads.system == SlotRecord::UPGRADE {
             // The upgrade has created the publication again.
             self.fingerprint = now.publication.as_ref().map(|it| it.fingerprint.clone());
@@ -416,10 +421,7 @@ impl Tracker {
             // Positions are comparable only within one WAL.
             moved_from: (known.reads.since == now.reads.since).then_some(from.offset()),
             moved_to: Some(to.offset()),
-            was_read: match known.reads.since == now.reads.since {
-                true => now.reads.transactions > known.reads.transactions,
-                false => now.reads.transactions > 0,
-            },
+            was_read,
             is_tentative,
             skipped,
             routing: self.stored_routing(),
