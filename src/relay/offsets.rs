@@ -142,43 +142,40 @@ pub(super) async fn search_key(
 pub(super) async fn search_other_topics(
     config: &Settings,
     key: String,
-) -> Result<Option<(String, String)>, String> {
+) -> Result<Option<(String, String)>, BrokerError> {
     let Ok(store) = config.sink.records() else {
         return Ok(None);
     };
-    let search = async {
-        let is_candidate = |topic: &String| {
-            topic.to_lowercase().contains("offset")
-                && !topic.starts_with("__")
-                && topic != config.offsets.position_topic()
-        };
-        let topics = store.partition_counts(READ_TIMEOUT).await?.into_keys();
-        let spans = topics
-            .filter(is_candidate)
-            .map(|topic| (topic, Span::Time(TimeWindow::default())));
-
-        let reader = store.open_reader(READ_TIMEOUT, Some(SEARCH_LIMITS)).await?;
-        let read = reader.read(spans.collect(), (key, None), |(key, latest), record| {
-            if let Some(value) = record
-                .value()
-                .filter(|_| record.key() == Some(key.as_bytes()))
-            {
-                let value = String::from_utf8_lossy(value).into_owned();
-                *latest =
-                    latest
-                        .take()
-                        .max(Some((record.timestamp(), record.topic().to_owned(), value)));
-            }
-            ControlFlow::Continue(())
-        });
-        let ((_, latest), _) = read.await?;
-        Ok::<_, BrokerError>((latest, reader.is_exhausted()))
+    let is_candidate = |topic: &String| {
+        topic.to_lowercase().contains("offset")
+            && !topic.starts_with("__")
+            && topic != config.offsets.position_topic()
     };
+    let topics = store.partition_counts(READ_TIMEOUT).await?.into_keys();
+    let spans = topics
+        .filter(is_candidate)
+        .map(|topic| (topic, Span::Time(TimeWindow::default())));
 
-    match search.await.map_err(|error| error.to_string())? {
-        (None, true) => Err("the topics are too large to search".to_owned()),
-        (latest, _) => Ok(latest.map(|(_, topic, value)| (topic, value))),
+    let reader = store.open_reader(READ_TIMEOUT, Some(SEARCH_LIMITS)).await?;
+    let read = reader.read(spans.collect(), (key, None), |(key, latest), record| {
+        if let Some(value) = record
+            .value()
+            .filter(|_| record.key() == Some(key.as_bytes()))
+        {
+            let value = String::from_utf8_lossy(value).into_owned();
+            *latest =
+                latest
+                    .take()
+                    .max(Some((record.timestamp(), record.topic().to_owned(), value)));
+        }
+        ControlFlow::Continue(())
+    });
+    let ((_, latest), _) = read.await?;
+
+    if latest.is_none() && reader.is_exhausted() {
+        return Err(BrokerError::refusal("the topics are too large to search"));
     }
+    Ok(latest.map(|(_, topic, value)| (topic, value)))
 }
 
 /// Returns the connector's offset in a file.

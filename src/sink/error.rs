@@ -87,6 +87,14 @@ pub struct BrokerError {
 }
 
 impl BrokerError {
+    /// Creates an error that a later attempt may not have.
+    pub(crate) fn unavailable(reason: impl std::fmt::Display) -> Self {
+        Self {
+            kind: BrokerErrorKind::Unreachable,
+            reasons: reason.to_string(),
+        }
+    }
+
     pub(crate) fn refusal(reason: impl std::fmt::Display) -> Self {
         Self {
             kind: BrokerErrorKind::Refused,

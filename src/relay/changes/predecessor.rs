@@ -13,10 +13,11 @@ use super::gaps::{LedgerStore, Loaded};
 use super::planner::Planner;
 use super::store::Positions;
 use crate::config::{OffsetStore, Settings};
-use crate::model::advice;
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, advice};
 use crate::relay::error::Failure;
 use crate::relay::offsets;
+use crate::sink::BrokerErrorKind;
 use crate::source::changes::{ChangeSession, ChangeSource, SideRecord, SourcePosition};
 
 /// The time for which a start waits for the brokers to identify themselves.
@@ -141,11 +142,18 @@ async fn search_topics(
     findings: &mut Vec<Finding>,
 ) -> Option<(String, String)> {
     let search = offsets::search_other_topics(settings, store.key(record).to_string());
-    search.await.unwrap_or_else(|reason| {
-        findings.push(Finding::unknown(
-            format!("Cannot tell whether another offsets topic has a position of this connector: {reason}."),
+    search.await.unwrap_or_else(|error| {
+        // A refusal would last, and must not keep a new connector from starting.
+        let severity = match error.kind {
+            BrokerErrorKind::Refused => Severity::Unknown,
+            _ => Severity::Wait,
+        };
+        let finding = Finding::with_fix(
+            severity,
+            format!("Cannot tell whether another offsets topic has a position of this connector: {error}."),
             advice("if the connector has run before, name the topic that it used in offset.storage.topic"),
-        ));
+        );
+        findings.push(finding.with_cause(Cause::BrokerUnavailable));
         None
     })
 }

@@ -66,6 +66,16 @@ impl Record {
         }
     }
 
+    /// Adds the open gaps of another ledger that this one lacks.
+    pub(super) fn add_gaps_of(&mut self, other: Self) {
+        self.last_id = self.last_id.max(other.last_id);
+        for gap in other.gaps.open {
+            if !self.gaps.open.contains(&gap) {
+                self.open(gap);
+            }
+        }
+    }
+
     /// Opens the gap for an obstacle that is passed, and returns it.
     pub(in crate::relay::changes) fn on_obstacle(&mut self, obstacle: &Obstacle) -> Gap {
         self.holds_position = false;

@@ -48,6 +48,14 @@ impl Loaded {
         }
     }
 
+    /// Adds the open gaps of the connector's own ledger to that of its predecessor.
+    pub(in crate::relay::changes) fn with_gaps_of(mut self, own: Self) -> Self {
+        if let Some(own) = own.into_former().record {
+            self.record.get_or_insert_default().add_gaps_of(own);
+        }
+        self
+    }
+
     fn parse(record: Option<&str>, closures: Option<&str>) -> Self {
         let closures = closures.and_then(|text| serde_json::from_str(text).ok());
         Self {
@@ -286,5 +294,29 @@ impl<'c> LedgerAccess<'c> {
             .start_write(&mut *self.session, SideRecord::Closures, &closures);
         write.await?.await?;
         Ok(true)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gaps_of_a_connector_and_of_its_predecessor_remain() {
+        let with_gap = |cause| {
+            let mut record = Record::default();
+            record.set_bypass(Some(cause), None);
+            Loaded {
+                record: Some(record),
+                ..Loaded::default()
+            }
+        };
+
+        let merged = with_gap("former").with_gaps_of(with_gap("own"));
+        let gaps = merged.record.unwrap().gaps.open;
+        assert_eq!(
+            Vec::from_iter(gaps.iter().map(|gap| &gap.cause)),
+            ["former", "own"]
+        );
     }
 }

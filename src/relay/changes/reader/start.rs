@@ -57,15 +57,27 @@ impl<'c> ChangeReader<'c> {
 
         self.check_coverage(&mut preflight, &start);
         self.writer.start_storing_gaps(&mut *session).await?.await?;
-        if !self.has_started {
-            Box::pin(predecessor::record_name(
-                settings,
-                &*self.source,
-                &mut *session,
-            ))
-            .await?;
-        }
+        Box::pin(self.record_name(&mut *session)).await?;
         Ok((session, preflight, start))
+    }
+
+    /// Stores the connector's name for a later rename. A refusal does not stop delivery.
+    async fn record_name(&self, session: &mut dyn ChangeSession) -> Result<(), Failure> {
+        if self.has_started {
+            return Ok(());
+        }
+
+        let RunContext { config, status, .. } = self.context;
+        let refusal = match predecessor::record_name(config, &*self.source, session).await {
+            Ok(()) => None,
+            Err(error) if error.class().is_transient() => return Err(error),
+            Err(error) => Some(format!(
+                "The connector's name cannot be stored beside its position: {error}. Delivery continues, but \
+                 under another name the connector would not find its position."
+            )),
+        };
+        status.set_standing_problems(Cause::StateNotStored, Vec::from_iter(refusal));
+        Ok(())
     }
 
     /// Opens the gaps of the outboxes that the position does not cover.
@@ -162,9 +174,12 @@ impl<'c> ChangeReader<'c> {
                 predecessor::find(self.context.config, &*self.source, session, &mut findings);
             if let Some(former) = Box::pin(search).await? {
                 tracing::info!("{}", former.description);
-                (loaded, inherited) = (former.ledger, Some(former.position));
+                loaded = former.ledger.with_gaps_of(loaded);
+                inherited = Some(former.position);
             }
-            ensure_readable(&findings)?;
+            if !has_position {
+                ensure_readable(&findings)?;
+            }
             for finding in findings {
                 tracing::warn!("{finding}.");
             }

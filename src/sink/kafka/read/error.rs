@@ -35,7 +35,7 @@ impl ReadError {
                  compaction; grant them with: {}",
                 grant_command(config, topics)
             )),
-            _ => BrokerError::refusal(self),
+            _ => BrokerError::unavailable(self),
         }
     }
 }
