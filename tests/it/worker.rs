@@ -4,4 +4,5 @@ mod client;
 mod guards;
 mod recorded;
 mod replicas;
+mod storage;
 mod swap;

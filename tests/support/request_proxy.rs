@@ -1,5 +1,5 @@
 //! A Kafka proxy that drops, delays or repeats single transactional requests, and imitates
-//! brokers that are slow or have no transactions.
+//! brokers that are slow, have no transactions or report a partition's end early.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -64,6 +64,7 @@ struct Faults {
     /// The late requests, with the number of answers that each still waits for.
     kept: Vec<(RequestFault, Vec<u8>)>,
     drops_lookups: bool,
+    ends_early: bool,
     /// The delay of metadata requests, and the text that exempts a request.
     metadata_delay: Option<(Duration, String)>,
 }
@@ -106,6 +107,11 @@ impl RequestProxy {
     /// without transactions.
     pub fn drop_coordinator_lookups(&self, drops_lookups: bool) {
         self.state.faults().drops_lookups = drops_lookups;
+    }
+
+    /// Reports a last stable offset that is one too low in each fetch, as Event Hubs has done.
+    pub fn end_partitions_early(&self) {
+        self.state.faults().ends_early = true;
     }
 
     /// Delays the metadata requests that name no topic with this prefix.
@@ -152,7 +158,10 @@ impl State {
             if matches!(action, Some(Action::DropRequest | Action::Delay)) {
                 return Ok(());
             }
-            let response = exchange(&mut broker, &frame).await?;
+            let mut response = exchange(&mut broker, &frame).await?;
+            if api_key(&frame) == 1 && self.faults().ends_early {
+                lower_stable_offsets(&mut response);
+            }
             let due = request.map(|request| self.faults().take_due(request));
             for late in due.into_iter().flatten() {
                 let mut connection = TcpStream::connect(&self.broker).await?;
@@ -196,6 +205,18 @@ impl Faults {
             *count == 0
         });
         due.map(|(_, frame)| frame).collect()
+    }
+}
+
+/// Finds each partition of a Fetch response by its high watermark, its equal last stable offset and its
+/// start at 0. That works for partitions of fewer than 256 records.
+fn lower_stable_offsets(response: &mut [u8]) {
+    for start in 0..response.len().saturating_sub(24) {
+        let end = u64::from(response[start + 7]);
+        let offsets = [end, end, 0].map(u64::to_be_bytes);
+        if end > 0 && response[start..].starts_with(offsets.as_flattened()) {
+            response[start + 15] -= 1;
+        }
     }
 }
 

@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
 
+use rdkafka::producer::BaseRecord;
 use serde_json::{Map, Value, json};
 
 use super::database::TestDatabase;
-use super::outboxd::{Outboxd, Setup, TIMER_SPEEDUP_VAR, release_binary};
+use super::outboxd::{CommandOutput, Outboxd, Setup, TIMER_SPEEDUP_VAR, release_binary};
 use super::services::scratch_dir;
 use super::topic::{self, Record};
 use super::{eventually, free_port, http};
@@ -44,6 +45,8 @@ impl WorkerSetup {
             ("STATUS_STORAGE_TOPIC", status.as_str()),
             ("OUTBOXD_HTTP_REGISTRATION", "true"),
             ("OUTBOXD_HTTP_HOST", "127.0.0.1"),
+            // Commands must not ask whatever listens on the default port.
+            ("REST_PORT", "0"),
             (TIMER_SPEEDUP_VAR, "10"),
         ]
         .map(|(name, value)| (name.to_owned(), value.to_owned()));
@@ -58,21 +61,35 @@ impl WorkerSetup {
             .insert(variable.to_owned(), value.to_owned());
     }
 
+    /// Stores a connector as Kafka Connect would, without validating it.
+    pub fn store(&self, name: &str, config: &Map<String, Value>) {
+        let key = format!("connector-{name}");
+        let value = json!({"properties": config}).to_string();
+        let record = BaseRecord::to(&self.environment["CONFIG_STORAGE_TOPIC"]);
+        let record = record.key(key.as_str()).payload(value.as_str());
+        topic::write_record(&self.environment["BOOTSTRAP_SERVERS"], record);
+    }
+
     /// Returns all records of the config topic.
     pub fn config_records(&self) -> Vec<Record> {
         let kafka = &self.environment["BOOTSTRAP_SERVERS"];
         topic::read_all(kafka, &self.environment["CONFIG_STORAGE_TOPIC"])
     }
 
+    /// Runs a command with the worker's variables.
+    pub fn run_command(&self, arguments: &[&str]) -> CommandOutput {
+        let output = program().args(arguments).envs(&self.environment).output();
+        CommandOutput::from_output(output.expect("run outboxd"))
+    }
+
     /// Spawns a replica on a free port, and waits only until it listens.
     pub async fn spawn(&self) -> Worker {
         let port = free_port().to_string();
-        let program = release_binary().unwrap_or_else(|| env!("CARGO_BIN_EXE_outboxd").into());
         let dir = scratch_dir("worker");
-        let mut command = Command::new(program);
+        let mut command = program();
         command.args(["--log-format", "text", "run"]);
         command.args(&self.arguments).stdin(Stdio::null());
-        command.env("REST_PORT", &port).envs(&self.environment);
+        command.envs(&self.environment).env("REST_PORT", &port);
         let process = Outboxd::spawn(&mut command, &dir);
         let address = format!("127.0.0.1:{port}");
         eventually("the worker listens", async || {
@@ -91,6 +108,10 @@ impl WorkerSetup {
         worker.api.wait_until_ready().await;
         worker
     }
+}
+
+fn program() -> Command {
+    Command::new(release_binary().unwrap_or_else(|| env!("CARGO_BIN_EXE_outboxd").into()))
 }
 
 /// A running replica, which is killed when dropped.
@@ -140,6 +161,17 @@ impl RestApi {
     pub async fn register(&self, name: &str, config: &Map<String, Value>) -> (u16, Value) {
         let body = json!({"name": name, "config": config});
         self.request("POST", "/connectors", &body).await
+    }
+
+    /// Waits until the worker itself has this problem, and returns its detail.
+    pub async fn wait_for_cause(&self, cause: &str) -> String {
+        eventually(&format!("the worker reports {cause}"), async || {
+            let (code, health) = self.request("GET", "/health/ready", &Value::Null).await;
+            let problem = &health["worker"];
+            (code == 503 && problem["cause"] == cause)
+                .then(|| problem["detail"].as_str().unwrap().to_owned())
+        })
+        .await
     }
 
     pub async fn wait_until_ready(&self) {

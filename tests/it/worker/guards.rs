@@ -221,17 +221,12 @@ async fn unsuitable_config_topic_is_not_written() {
     let partitioned = format!("{configs}-2");
     topic::create(kafka, &partitioned, 2).await;
     setup.set("CONFIG_STORAGE_TOPIC", &partitioned);
-    wait_for_cause(&setup.spawn().await.api, "destination_unavailable").await;
-}
-
-async fn wait_for_cause(api: &RestApi, cause: &str) -> String {
-    eventually(&format!("the worker reports {cause}"), async || {
-        let (code, health) = api.request("GET", "/health/ready", &Value::Null).await;
-        let problem = &health["worker"];
-        (code == 503 && problem["cause"] == cause)
-            .then(|| problem["detail"].as_str().unwrap().to_owned())
-    })
-    .await
+    setup
+        .spawn()
+        .await
+        .api
+        .wait_for_cause("destination_unavailable")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -253,14 +248,10 @@ async fn nothing_starts_while_the_group_cannot_be_described() {
     for name in [configs, &format!("{}.claim.events", database.name)] {
         topic::create(&kafka.address(), name, 1).await;
     }
-    let value = json!({"properties": example_connector(&database)}).to_string();
-    let record = BaseRecord::to(configs)
-        .key("connector-test")
-        .payload(value.as_str());
-    topic::write_record(&kafka.address(), record);
+    setup.store("test", &example_connector(&database));
 
     let worker = setup.spawn().await;
-    let detail = wait_for_cause(&worker.api, "destination_unavailable").await;
+    let detail = worker.api.wait_for_cause("destination_unavailable").await;
     worker.api.wait_for_state("test", "UNASSIGNED").await;
     assert_eq!(database.slot_column("active").await, None);
 

@@ -1,12 +1,9 @@
 //! Registered connectors across restarts and replicas, and as they come and go.
 
-use std::process::Command;
-
 use serde_json::Value;
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::CommandOutput;
 use crate::support::services::Services;
 use crate::support::topic;
 use crate::support::worker::{Worker, WorkerSetup, example_connector};
@@ -83,16 +80,7 @@ async fn commands_read_registered_connectors() {
     let mut setup = WorkerSetup::new(&database);
     let worker = setup.start().await;
     setup.set("REST_PORT", worker.api.address.rsplit(':').next().unwrap());
-    let run = |arguments: &[&str]| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
-        CommandOutput::from_output(
-            command
-                .args(arguments)
-                .envs(&setup.environment)
-                .output()
-                .unwrap(),
-        )
-    };
+    let run = |arguments: &[&str]| setup.run_command(arguments);
     run(&["health"]).assert_exit(0, &[]);
     assert_eq!(run(&["status"]).code, 2);
     worker

@@ -5,6 +5,9 @@
 //! client reports that event with a partition number but no topic. A finished partition is therefore
 //! unassigned at once, which discards its queued events, and an event is trusted only if a single
 //! assigned partition has that number. Partitions that remain in doubt are read one after another.
+//!
+//! Event Hubs can report the end one record early. The client then sends the event, and gets the record
+//! with its next fetch. An end before that of the range must therefore be confirmed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
@@ -14,7 +17,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::cursor::Cursor;
+use super::cursor::{Cursor, Partition};
 use super::error::ReadError;
 use super::lookup::{KafkaConsumer, Operation};
 use crate::sink::ConsumedRecord;
@@ -24,6 +27,9 @@ const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long to wait for the other partitions after a denial, to tell which topics were denied.
 const DENIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The silence after which an early end is put to the test. It exceeds the client's backoff after a failed fetch.
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(700);
+
 /// The unfinished partitions that have the same number, as indexes of their cursors.
 #[derive(Default)]
 struct Lane {
@@ -32,6 +38,8 @@ struct Lane {
     deferred: Vec<usize>,
     /// The number of end-of-partition events that could not be attributed.
     ambiguous_ends: usize,
+    /// Whether the only assigned partition has reported an end before that of its range.
+    has_early_end: bool,
 }
 
 struct Fetch<'a> {
@@ -68,10 +76,13 @@ impl Fetch<'_> {
         let mut last_activity = Instant::now();
         // The client reports a denial once for each partition, without naming it.
         let mut denials = 0;
+        let mut are_ends_confirmed = false;
         while !self.lanes.is_empty() {
             operation.check_cancelled()?;
             let mut is_active = true;
-            match consumer.poll(POLL_TIMEOUT) {
+            let event = consumer.poll(POLL_TIMEOUT);
+            are_ends_confirmed &= event.is_none();
+            match event {
                 Some(Ok(record)) => {
                     let record = ConsumedRecord(&record);
                     let topic = indexes.get(record.topic());
@@ -90,6 +101,13 @@ impl Fetch<'_> {
                     _ => return Err(KafkaError::MessageConsumption(code).into()),
                 },
                 Some(Err(error)) => return Err(error.into()),
+                None if std::mem::take(&mut are_ends_confirmed) => self.accept_early_ends()?,
+                None if self.early_ends().next().is_some()
+                    && last_activity.elapsed() >= CONFIRMATION_DELAY =>
+                {
+                    operation.wait_for_fetches(self.early_ends())?;
+                    are_ends_confirmed = true;
+                }
                 None => is_active = false,
             }
             if is_active {
@@ -147,11 +165,42 @@ impl Fetch<'_> {
         };
         if lane.assigned.len() > 1 {
             lane.ambiguous_ends += 1;
-        } else if let Some(cursor) = lane
+            return self.rearrange(number);
+        }
+
+        let positions = self.consumer.position()?;
+        let cursor = lane
             .assigned
-            .pop_first()
-            .and_then(|index| self.cursors.get_mut(index))
+            .first()
+            .and_then(|index| self.cursors.get(*index));
+        if cursor.is_some_and(|cursor| !cursor.unread.is_empty() && !is_at_end(cursor, &positions))
         {
+            lane.has_early_end = true;
+            return Ok(());
+        }
+        self.finish_only_partition(number)
+    }
+
+    /// Returns the partitions whose early ends have yet to be confirmed.
+    fn early_ends(&self) -> impl Iterator<Item = &Partition> {
+        let lanes = self.lanes.values().filter(|lane| lane.has_early_end);
+        lanes.filter_map(|lane| Some(&self.cursors.get(*lane.assigned.first()?)?.partition))
+    }
+
+    /// Finishes those partitions after a further fetch has returned nothing, as after compaction.
+    fn accept_early_ends(&mut self) -> Result<(), KafkaError> {
+        let numbers = Vec::from_iter(self.early_ends().map(|(_, number)| *number));
+        numbers
+            .into_iter()
+            .try_for_each(|number| self.finish_only_partition(number))
+    }
+
+    fn finish_only_partition(&mut self, number: i32) -> Result<(), KafkaError> {
+        let index = self
+            .lanes
+            .get_mut(&number)
+            .and_then(|lane| lane.assigned.pop_first());
+        if let Some(cursor) = index.and_then(|index| self.cursors.get_mut(index)) {
             cursor.finish();
             let list = partition_list([&*cursor].into_iter())?;
             self.consumer.incremental_unassign(&list)?;
@@ -167,7 +216,6 @@ impl Fetch<'_> {
             return Ok(());
         };
         if !lane.assigned.is_empty() && lane.ambiguous_ends >= lane.assigned.len() {
-            // The position moves past transaction markers, but not past compacted offsets.
             let positions = self.consumer.position()?;
             let assigned = lane.assigned.iter();
             let list = partition_list(assigned.filter_map(|index| self.cursors.get(*index)))?;
@@ -176,19 +224,16 @@ impl Fetch<'_> {
                 let Some(cursor) = self.cursors.get_mut(index) else {
                     continue;
                 };
-                let position = positions.find_partition(&cursor.partition.0, number);
-                match position.map(|element| element.offset()) {
-                    Some(Offset::Offset(next))
-                        if cursor.has_seen_record && next >= cursor.unread.end =>
-                    {
-                        cursor.finish();
-                    }
-                    _ => lane.deferred.push(index),
+                if cursor.has_seen_record && is_at_end(cursor, &positions) {
+                    cursor.finish();
+                } else {
+                    lane.deferred.push(index);
                 }
             }
         }
         if lane.assigned.is_empty() {
             lane.ambiguous_ends = 0;
+            lane.has_early_end = false;
             let Some(index) = lane.deferred.pop() else {
                 self.lanes.remove(&number);
                 return Ok(());
@@ -214,6 +259,16 @@ impl Fetch<'_> {
         let topics: BTreeSet<_> = stalled.map(|cursor| &cursor.partition.0).collect();
         topics.into_iter().cloned().collect()
     }
+}
+
+/// Returns whether the client's position has left the cursor's range. It moves past transaction markers,
+/// but not past compacted offsets.
+fn is_at_end(cursor: &Cursor, positions: &TopicPartitionList) -> bool {
+    let (topic, number) = &cursor.partition;
+    let position = positions
+        .find_partition(topic, *number)
+        .map(|element| element.offset());
+    matches!(position, Some(Offset::Offset(next)) if next >= cursor.unread.end)
 }
 
 /// Returns whether the client recovers by itself, or the error concerns only the unused group.

@@ -137,13 +137,17 @@ impl Operation<'_> {
         Ok(cursors.collect())
     }
 
-    /// Returns a cursor that tests the permission to read a topic, even an empty one.
+    /// Returns a cursor that tests the permission to read a topic, even an empty one. It is at the
+    /// start, because Event Hubs may never report the end to a fetch that is already there.
     pub(super) fn plan_probe(&self, topic: &String) -> Result<Vec<Cursor>, ReadError> {
         let partitions = self.partitions([topic].into_iter())?;
-        let first = partitions.iter().take(1).map(|first| (first, Offset::End));
-        let ends = self.list_offsets(&self.consumers.committed, first)?;
-        let probe = |(partition, end)| Cursor::probe(partition, end);
-        Ok(ends.into_iter().map(probe).collect())
+        let first = partitions
+            .iter()
+            .take(1)
+            .map(|first| (first, Offset::Beginning));
+        let starts = self.list_offsets(&self.consumers.committed, first)?;
+        let probe = |(partition, start)| Cursor::probe(partition, start);
+        Ok(starts.into_iter().map(probe).collect())
     }
 
     /// Returns the offsets that a partition stores, once no open transaction hides any of them.
@@ -156,6 +160,24 @@ impl Operation<'_> {
         let bounds = starts.get(partition).zip(ends.get(partition));
         let (start, end) = bounds.ok_or_else(|| ReadError::Timeout(partition.0.clone()))?;
         Ok(*start..*end)
+    }
+
+    /// Waits until the leaders of assigned partitions have answered the fetches that are under way. A
+    /// broker answers the requests of one connection in order.
+    pub(super) fn wait_for_fetches<'p>(
+        &self,
+        partitions: impl Iterator<Item = &'p Partition>,
+    ) -> Result<(), KafkaError> {
+        let mut list = TopicPartitionList::new();
+        for (topic, number) in partitions {
+            list.add_partition(topic, *number).set_offset(Offset::End)?;
+        }
+
+        let ends = self
+            .consumers
+            .committed
+            .offsets_for_times(list, self.timeout)?;
+        ends.elements().iter().try_for_each(|end| end.error())
     }
 
     pub(super) fn check_cancelled(&self) -> Result<(), ReadError> {
