@@ -1,6 +1,7 @@
 //! Worker mode: runs the connectors in a Kafka Connect cluster's config topic (rule R7).
 //!
-//! - `records` reads and writes Connect's record formats, and `store` follows the topic.
+//! - `records` reads and writes Connect's record formats, `store` follows the topic, and `retention`
+//!   checks that it keeps its records.
 //! - `plan` decides which connectors run, `fleet` applies that, and `member` runs one.
 //! - `requests` turns the REST API's requests into records.
 //! - `idle_slots` watches the slots of stopped and deleted connectors.
@@ -18,6 +19,7 @@ mod offsets;
 mod plan;
 mod records;
 mod requests;
+mod retention;
 mod store;
 #[cfg(test)]
 mod tests;
@@ -39,6 +41,7 @@ use crate::relay::RunFailure;
 use fleet::Fleet;
 use host::{Exit, Host, ThreadHost};
 use member::Launcher;
+use retention::RetentionWatch;
 
 /// The interval between reads of the config topic.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,6 +72,7 @@ struct State {
     store: Store,
     fleet: Fleet,
     status: WorkerStatus,
+    retention: RetentionWatch,
     /// The reason that nothing may be written or started.
     obstacle: Option<Problem>,
     next_retry: Instant,
@@ -107,6 +111,7 @@ impl Worker {
             store: Store::new(Arc::clone(&config.settings.topic)),
             fleet: Fleet::new(launcher, files),
             status: monitor.enable_worker(),
+            retention: RetentionWatch::default(),
             obstacle: None,
             next_retry: Instant::now(),
         };
@@ -192,9 +197,11 @@ impl State {
         };
         self.reconcile(is_retry_due).await;
         if has_read {
+            self.retention.check_if_due(&*self.store.topic).await;
             self.status.set_loaded(self.store.cluster_id.clone());
         }
-        self.status.report(self.obstacle.clone());
+        self.status
+            .report(self.obstacle.clone().or_else(|| self.retention.problem()));
     }
 
     async fn reconcile(&mut self, is_retry_due: bool) {

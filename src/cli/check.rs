@@ -7,7 +7,7 @@ use clap::Args;
 use super::config_args::ConfigArgs;
 use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, block_on, print_error, print_line, traces};
-use crate::config::ConfigFinding;
+use crate::config::{ConfigFinding, WorkerConfig};
 use crate::driver::check_connector;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Fix, ProblemSeverity};
@@ -28,11 +28,11 @@ impl CheckArgs {
     /// Checks each connector and returns the most severe result. In decreasing severity: an invalid
     /// configuration, an error that prevents `run` from starting, a condition that delays delivery.
     pub(super) fn execute(self) -> Exit {
+        let mut max_severity = self.check_config_topic();
         let connectors = match self.sources.connectors(self.connectors) {
             Ok(connectors) => connectors,
             Err(error) => return print_error(&error, Exit::Usage),
         };
-        let mut max_severity = Severity::Ok;
         let mut has_invalid_config = false;
         for connector in &connectors {
             let loaded = match self.sources.load(Some(connector.clone())) {
@@ -87,6 +87,25 @@ impl CheckArgs {
             Severity::Wait => Exit::Failed,
             Severity::Warning | Severity::Unknown | Severity::Ok => Exit::Clean,
         }
+    }
+
+    /// Reports a worker's config topic that can lose its connectors. Listing them reports any failure.
+    fn check_config_topic(&self) -> Severity {
+        let worker = self
+            .sources
+            .sole_worker()
+            .filter(|_| self.connectors.is_empty());
+        let check = |worker: WorkerConfig| {
+            block_on(worker.settings.topic.check_retention())
+                .ok()?
+                .ok()?
+        };
+        let Some(finding) = worker.and_then(check) else {
+            return Severity::Ok;
+        };
+
+        print_line(&format_finding(&finding));
+        finding.cause.map_or(finding.severity, |_| Severity::Wait)
     }
 }
 

@@ -184,12 +184,15 @@ impl ConfigArgs {
         )?)
     }
 
-    /// Returns the HTTP address, as this host reaches it, of the worker that `run` would start without
-    /// a connector file.
-    pub(super) fn worker_address(&self) -> Option<String> {
+    /// Returns the worker that `run` would start without a connector file.
+    pub(super) fn sole_worker(&self) -> Option<WorkerConfig> {
         let files = self.files(Vec::new(), &self.environment().ok()?);
-        let worker = files.err().and_then(|_| self.load_worker().ok()?)?;
-        let http = worker.settings.http?;
+        files.err().and_then(|_| self.load_worker().ok()?)
+    }
+
+    /// Returns that worker's HTTP address, as this host reaches it.
+    pub(super) fn worker_address(&self) -> Option<String> {
+        let http = self.sole_worker()?.settings.http?;
         Some(
             HostPort::new(&http.host, http.port)
                 .into_local()

@@ -145,6 +145,8 @@ causes! {
     /// The slot was created after the position of an unfinished first start, whose holding slot may
     /// have the only copy of some events. Delivery continues.
     HoldingSlotLeft: "holding_slot_left", Page, None;
+    /// The brokers have deleted records of the topic that stores the connectors or a position.
+    StateExpired: "state_expired", Page, None;
     /// The server receives no more events: it has stopped replicating, or its address leads to a new
     /// primary that lacks the connector's position.
     PrimaryMoved: "primary_moved", Page, Some("failover");

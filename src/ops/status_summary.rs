@@ -109,6 +109,7 @@ impl ConnectorStatus {
             Cause::PrimaryMoved | Cause::ServerReadOnly => "not on the primary",
             Cause::ReplicasConflict | Cause::ReplicasDiffer => "replicas differ",
             Cause::SlotAbandoned => "abandoned slot",
+            Cause::StateExpired => "position can expire",
             Cause::StateNotStored => "gaps not stored",
             Cause::TableAtRisk => "table at risk",
             Cause::ExactlyOnceFallback => "at least once",

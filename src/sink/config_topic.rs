@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 
 use super::BrokerError;
+use crate::model::finding::Finding;
 
 /// A record's key, and its value unless it is a tombstone.
 #[derive(Clone, PartialEq, Eq)]
@@ -44,6 +45,9 @@ pub(crate) trait ConfigTopic: Send + Sync {
         topic: &str,
         records: Vec<ConfigRecord>,
     ) -> Result<(), BrokerError>;
+
+    /// Returns a finding if the topic can lose records, which has a cause if it has.
+    async fn check_retention(&self) -> Result<Option<Finding>, BrokerError>;
 
     /// Returns whether a Kafka Connect worker is a member of the group. Fails if that is unknown.
     async fn is_connect_active(&self) -> Result<bool, BrokerError>;

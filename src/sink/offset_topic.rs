@@ -11,7 +11,8 @@ pub(crate) trait OffsetTopic: Send + Sync {
     /// Reads the key's partition. Returns `None` if the topic does not exist.
     async fn read(&self) -> Result<Option<StoredValue>, TransactionSetupError>;
 
-    /// Creates the topic if it is missing. Returns a warning if it can lose the record.
+    /// Creates the topic if it is missing. Returns a finding if it can lose the record, which has a
+    /// cause if it may have.
     async fn prepare(&self) -> Result<Option<Finding>, TransactionSetupError>;
 
     /// Replaces the value, and waits for the acknowledgement. A failed write can still take effect.

@@ -26,7 +26,7 @@ pub(super) struct Restarts {
 
 #[derive(Clone)]
 pub(crate) struct Store {
-    topic: Arc<dyn ConfigTopic>,
+    pub(super) topic: Arc<dyn ConfigTopic>,
     /// The offset of the next record.
     position: i64,
     /// Whether the topic has ended before the position, and has not proved to be intact since.

@@ -69,7 +69,7 @@ groups:
         annotations:
           runbook_url: <<runbooks>>/README.md
           summary: The worker cannot store or start connectors.
-          meaning: Its config topic cannot be read, or Kafka Connect may be active in its group.
+          meaning: Its config topic is unreadable or has lost records, or Kafka Connect may be active in its group.
           action: "Run curl http://HOST:8083/health for the reason."
 
       - alert: OutboxdRetainedWalHigh
@@ -174,7 +174,7 @@ groups:
 
       - alert: OutboxdNeedsAction
         # The urgent problems that leave a connector ready, and have no alert of their own.
-        expr: outboxd_problem{cause=~"holding_slot_left|primary_moved|replicas_conflict|table_missing"} > 0
+        expr: outboxd_problem{cause=~"holding_slot_left|primary_moved|replicas_conflict|state_expired|table_missing"} > 0
         labels: {severity: page<<labels>>}
         annotations:
           runbook_url: <<runbooks>>/{{ $labels.runbook }}.md
@@ -183,7 +183,8 @@ groups:
             With table_missing, the connector has had no outbox for ten minutes, perhaps because a
             name is misspelt. With holding_slot_left, a second slot retains WAL, and may have the
             only copy of some events. With primary_moved, the server receives no more events. With
-            replicas_conflict, a standby would send other events than the active instance.
+            replicas_conflict, a standby would send other events than the active instance. With
+            state_expired, the topic with the position deletes its records.
           action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
 
       - alert: OutboxdNeedsAttention

@@ -86,6 +86,7 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
         | Cause::ReplicasConflict
         | Cause::SlotAbandoned
         | Cause::StateNotStored
+        | Cause::StateExpired
         | Cause::ExactlyOnceFallback
         | Cause::HoldingSlotLeft
         | Cause::TableMissing => {

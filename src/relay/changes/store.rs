@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use super::topic::{TopicRequest, missing_topic, open_topic, read_former, source_partition};
 use crate::config::{OffsetStore, Settings};
-use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, advice};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::offsets;
 use crate::sink::{OffsetTopic, TransactionSetupError};
@@ -38,6 +38,10 @@ pub(super) struct Positions<'c> {
     is_delivering: bool,
     /// Whether the topic is known to exist and to be writable.
     is_prepared: bool,
+    /// Whether the topic has been created or inspected.
+    is_inspected: bool,
+    /// The description of a topic whose first records have expired.
+    expiry: Option<String>,
     /// Whether the last load has found a position in the topic.
     is_in_topic: bool,
     /// Whether it has found one in the source's table.
@@ -59,6 +63,8 @@ impl<'c> Positions<'c> {
             debezium_topic: None,
             is_delivering: false,
             is_prepared: false,
+            is_inspected: false,
+            expiry: None,
             is_in_topic: false,
             is_in_table: false,
         }
@@ -109,6 +115,7 @@ impl<'c> Positions<'c> {
                     .read_topic(&self.topic_name, &*self.own_topic()?)
                     .await?;
                 self.is_in_topic = offset.is_some();
+                self.is_inspected &= self.is_in_topic;
                 match offset {
                     Some(offset) => Some(offset),
                     None => match session.former_offset().await? {
@@ -265,10 +272,8 @@ impl<'c> Positions<'c> {
         if self.is_prepared && self.is_in_topic {
             return Ok(());
         }
+        self.prepare_topic(session).await?;
         let topic = self.own_topic()?;
-        if let Some(warning) = topic.prepare().await? {
-            tracing::warn!("{warning}.");
-        }
         // A broker that has just started can report an existing topic as missing.
         if !self.is_in_topic && topic.read().await?.is_some_and(|it| it.value.is_some()) {
             let name = &self.topic_name;
@@ -283,6 +288,22 @@ impl<'c> Positions<'c> {
         tracing::info!("The position is stored in topic {}.", self.topic_name);
         (self.is_prepared, self.is_in_topic) = (true, true);
         Ok(())
+    }
+
+    /// Creates the connector's topic, if that is its store. Returns a description if the topic has lost
+    /// records, so that a missing position does not prove a first start.
+    pub(super) async fn prepare_topic(
+        &mut self,
+        session: &mut dyn ChangeSession,
+    ) -> Result<Option<String>, Failure> {
+        if !self.is_inspected && session.position_store().is_none() {
+            let finding = self.own_topic()?.prepare().await?;
+            let finding = finding.inspect(|finding| tracing::warn!("{finding}"));
+            let expiry = finding.filter(|finding| finding.cause == Some(Cause::StateExpired));
+            self.expiry = expiry.map(|finding| format!("{finding} (then restart outboxd)"));
+            self.is_inspected = true;
+        }
+        Ok(self.expiry.clone())
     }
 
     /// Replaces the position in the source's store, or returns the request to the topic. Only

@@ -6,16 +6,18 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::try_join_all;
 use rdkafka::config::FromClientConfigAndContext;
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use rdkafka::util::AsyncRuntime;
 use tokio::sync::Mutex;
 
 use super::access::{KafkaClientSettings, QuietContext};
 use super::blocking::run_blocking;
-use super::inspect::{cancellable_metadata, fetch_topic_setting, wait_for_token};
+use super::inspect::{cancellable_metadata, wait_for_token};
 use super::read::KafkaReader;
+use super::retention::{Retention, deletes_old_records};
 use super::{KafkaOptions, compacted_topic, group};
+use crate::model::finding::Finding;
 use crate::sink::{BrokerError, ConfigRecord, ConfigTail, ConfigTopic};
 
 /// The timeout of each request.
@@ -105,7 +107,7 @@ impl KafkaConfigTopic {
         })
         .await??;
         if exists {
-            return self.check_retention(&settings, topic).await;
+            return self.refuse_deleting_topic(topic).await;
         }
         let default = compacted_topic::default_replication_factor(brokers);
         let factor = self.replication_factor.unwrap_or(default);
@@ -119,30 +121,25 @@ impl KafkaConfigTopic {
     }
 
     /// Like Kafka Connect, accepts a topic whose settings cannot be read.
-    async fn check_retention(
-        &self,
-        settings: &KafkaClientSettings,
-        topic: &str,
-    ) -> Result<(), BrokerError> {
-        // rdkafka's admin client never serves the token callback.
-        let policy: Option<String> = match settings.tokens {
-            None => fetch_topic_setting(settings, topic, "cleanup.policy", TIMEOUT).await,
-            Some(_) => None,
-        };
-        match policy.filter(|policy| policy.contains("delete")) {
-            None => Ok(()),
-            Some(policy) => Err(BrokerError::refusal(format_args!(
-                "its cleanup.policy is {policy}, so the brokers would delete its records; run: {}",
-                (self.client).alter_topic_command(topic, "cleanup.policy=compact")
-            ))),
+    async fn refuse_deleting_topic(&self, topic: &str) -> Result<(), BrokerError> {
+        if deletes_old_records(&self.client, topic).await != Some(true) {
+            return Ok(());
         }
+        Err(BrokerError::refusal(format_args!(
+            "its cleanup.policy lets the brokers delete its records; to fix it: {}",
+            self.client.compaction_fix(topic)
+        )))
     }
 
     fn explain(&self, error: &KafkaError, operation: &str, kind: &str, name: &str) -> BrokerError {
-        BrokerError::refusal(format_args!(
-            "{error}; check the brokers and, if a permission is missing, run: {}",
-            self.client.grant_command(&[operation], kind, &[name])
-        ))
+        use RDKafkaErrorCode::{GroupAuthorizationFailed, TopicAuthorizationFailed};
+        match error.rdkafka_error_code() {
+            Some(GroupAuthorizationFailed | TopicAuthorizationFailed) => {
+                let grant = self.client.grant_command(&[operation], kind, &[name]);
+                BrokerError::refusal(format_args!("{error}; run: {grant}"))
+            }
+            _ => BrokerError::unavailable(format_args!("{error}; check the brokers")),
+        }
     }
 }
 
@@ -214,6 +211,12 @@ impl ConfigTopic for KafkaConfigTopic {
         records: Vec<ConfigRecord>,
     ) -> Result<(), BrokerError> {
         self.write(topic, &records).await.map(drop)
+    }
+
+    async fn check_retention(&self) -> Result<Option<Finding>, BrokerError> {
+        let retention = Retention::inspect(&self.client, &self.name).await?;
+        let contents = "connectors, which must then be registered again";
+        Ok(retention.to_finding(&self.client, &self.name, contents))
     }
 
     async fn is_connect_active(&self) -> Result<bool, BrokerError> {

@@ -4,7 +4,6 @@
 //! simulation. `context` receives the client's callbacks.
 
 mod access;
-mod acls;
 mod auto_create;
 mod blocking;
 mod client;
@@ -27,6 +26,8 @@ mod probe;
 mod producer;
 mod ranges;
 mod read;
+mod remedies;
+mod retention;
 mod settings;
 #[cfg(test)]
 pub(crate) mod simulated;

@@ -6,11 +6,10 @@ use rdkafka::error::RDKafkaErrorCode;
 
 use super::access::KafkaClientSettings;
 use super::config_topic::Writer;
-use super::inspect::{fetch_topic_setting, wait_for_token};
-use crate::model::advice;
+use super::inspect::wait_for_token;
+use super::retention::Retention;
 use crate::model::finding::Finding;
 use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
-use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::{
     ConfigRecord, KafkaOptions, OffsetTopic, PositionTopic, StoredValue, TransactionSetupError,
 };
@@ -34,27 +33,8 @@ impl KafkaOffsetTopic {
         }
     }
 
-    /// Returns the topic's `cleanup.policy`, if it can be read.
-    async fn cleanup_policy(&self) -> Option<String> {
-        let settings = KafkaClientSettings::load(&self.kafka);
-        // rdkafka's admin client never serves the token callback.
-        if settings.tokens.is_some() {
-            return None;
-        }
-        fetch_topic_setting(&settings, &self.topic.name, "cleanup.policy", CHECK_TIMEOUT).await
-    }
-
-    fn check_policy(&self, policy: &str) -> Option<Finding> {
-        let name = &self.topic.name;
-        policy.contains("delete").then(|| {
-            Finding::warning(
-                format!(
-                    "Topic {name}, which stores the position, has cleanup.policy={policy}. Its retention can \
-                     delete the position, and the connector would then start like a new one."
-                ),
-                advice(self.kafka.alter_topic_command(name, "cleanup.policy=compact")),
-            )
-        })
+    fn describe(&self, retention: Retention) -> Option<Finding> {
+        retention.to_finding(&self.kafka, &self.topic.name, "the position")
     }
 
     fn grant_command(&self) -> String {
@@ -87,18 +67,9 @@ impl KafkaOffsetTopic {
                 "Topic {name} will be created to store the position."
             )));
         };
-        let Some(policy) = self.cleanup_policy().await else {
-            return Ok(Finding::unknown(
-                format!(
-                    "Cannot tell whether topic {name}, which stores the position, is compacted and writable."
-                ),
-                advice(
-                    "make sure that its cleanup.policy is compact, and that the client may write to it",
-                ),
-            ));
-        };
+        let retention = Retention::inspect(&self.kafka, name).await?;
         // Only a compacted topic rejects the record with which the permission is tested.
-        if let Some(warning) = self.check_policy(&policy) {
+        if let Some(warning) = self.describe(retention) {
             return Ok(warning);
         }
         let write = self.topic.probe_write(&self.kafka, stored.partition).await;
@@ -114,14 +85,12 @@ impl OffsetTopic for KafkaOffsetTopic {
     }
 
     async fn prepare(&self) -> Result<Option<Finding>> {
-        if let Some(policy) = self.cleanup_policy().await {
-            return Ok(self.check_policy(&policy));
-        }
-        if self.read().await?.is_none() {
+        let retention = Retention::inspect(&self.kafka, &self.topic.name).await?;
+        if retention == Retention::Missing {
             let creation = self.topic.create_on_cluster(&self.kafka, false).await;
             self.explain("create", creation)?;
         }
-        Ok(None)
+        Ok(self.describe(retention))
     }
 
     async fn write(&self, value: Vec<u8>) -> Result<()> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::TopicCreation;
-use crate::model::{Partitioner, Renewal, shell_word};
+use crate::model::{Partitioner, Renewal};
 use crate::token::Tokens;
 
 /// The Kafka client options, excluding the settings that the delivery rules require.
@@ -32,15 +32,6 @@ impl KafkaOptions {
         let property = properties.rfind(|(name, _)| name == Partitioner::PROPERTY);
         let partitioner = property.and_then(|(_, value)| Partitioner::from_property(value));
         partitioner.unwrap_or_default()
-    }
-
-    /// Returns the shell command that changes a topic's settings.
-    pub(super) fn alter_topic_command(&self, topic: &str, settings: &str) -> String {
-        format!(
-            "kafka-configs.sh --bootstrap-server {} --alter --entity-type topics --entity-name {} --add-config {settings}",
-            shell_word(&self.bootstrap_servers),
-            shell_word(topic)
-        )
     }
 }
 

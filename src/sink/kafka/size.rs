@@ -1,7 +1,7 @@
 //! Explains which size limit a record exceeds, and how to raise it.
 
 use super::{KafkaOptions, settings};
-use crate::model::{HostPort, Record};
+use crate::model::Record;
 use crate::sink::DestinationLimit;
 
 /// The most that librdkafka adds to a record (`RD_KAFKAP_MESSAGE_V2_MAX_OVERHEAD`).
@@ -34,8 +34,7 @@ pub(super) fn explain(
             format!("the topic's limit of {bytes} bytes ({topic_setting})")
         }
     };
-    let mut brokers = HostPort::parse_brokers(&options.bootstrap_servers).flatten();
-    let fix = if brokers.any(|it| it.host.contains(".servicebus.")) {
+    let fix = if options.is_event_hubs() {
         "Event Hubs takes at most 1046528 bytes per request, and less in the Basic tier".to_owned()
     } else if size > producer_limit {
         format!(

@@ -226,6 +226,10 @@ impl ConfigTopic for Peers {
         result
     }
 
+    async fn check_retention(&self) -> Result<Option<Finding>, BrokerError> {
+        Ok(None)
+    }
+
     async fn is_connect_active(&self) -> Result<bool, BrokerError> {
         sleep(LATENCY).await;
         let is_active = self.has(Fault::ConnectWorker);

@@ -3,9 +3,11 @@
 use serde_json::Value;
 
 use crate::support::database::TestDatabase;
+use crate::support::mysql::Outbox;
 use crate::support::request_proxy::RequestProxy;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::worker::{WorkerSetup, example_connector};
+use crate::support::{eventually, topic};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn early_end_of_a_partition_hides_no_record() {
@@ -35,4 +37,44 @@ async fn early_end_of_a_partition_hides_no_record() {
     database.wait_until_confirmed().await;
     let audit = setup.run_command(&["audit", "connector:test", "--all"]);
     audit.assert_exit(0, &["delivered      1"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_config_topic_is_a_problem_until_it_is_compacted() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let kafka = &database.services.kafka;
+    let setup = WorkerSetup::new(&database);
+    let configs = &setup.environment["CONFIG_STORAGE_TOPIC"];
+    topic::create(kafka, configs, 1).await;
+    setup.store("lost", &example_connector(&database));
+    topic::delete_all_records(kafka, configs).await;
+    setup.store("kept", &example_connector(&database));
+    setup
+        .run_command(&["check"])
+        .assert_exit(1, &["have expired"]);
+
+    let worker = setup.start().await;
+    worker.api.wait_for_cause("state_expired").await;
+    let health = async || worker.api.request("GET", "/health", &Value::Null).await.0;
+    assert_eq!(health().await, 503);
+    worker.api.wait_for_state("kept", "RUNNING").await;
+
+    topic::set_config(kafka, configs, "cleanup.policy", "compact").await;
+    eventually("the worker is healthy", async || {
+        (health().await == 200).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_position_opens_a_gap() {
+    let outbox = Outbox::new().await;
+    topic::create(&outbox.kafka, &outbox.offsets_topic, 1).await;
+    assert_eq!(outbox.start().await.stop().await, 0);
+    outbox.insert("ORD-1", "{}").await;
+    topic::delete_all_records(&outbox.kafka, &outbox.offsets_topic).await;
+
+    let outboxd = outbox.start().await;
+    outboxd.wait_for_cause("state_expired").await;
+    outboxd.wait_for_cause("gap_open").await;
 }

@@ -79,16 +79,27 @@ impl Record {
     /// Opens the gap for an obstacle that is passed, and returns it.
     pub(in crate::relay::changes) fn on_obstacle(&mut self, obstacle: &Obstacle) -> Gap {
         self.holds_position = false;
-        let cause = format!("{} at {}", obstacle.kind, obstacle.place);
+        self.open_once(
+            format!("{} at {}", obstacle.kind, obstacle.place),
+            obstacle.since,
+        )
+    }
 
-        // An interrupted attempt passes the same place again.
+    /// Opens the gap for a first start that may only look like one.
+    pub(in crate::relay::changes) fn on_expired_store(&mut self) {
+        let cause = "the offsets topic has deleted records, perhaps with this connector's position";
+        self.open_once(cause.to_owned(), None);
+    }
+
+    /// Opens a gap, unless an interrupted attempt has done so.
+    fn open_once(&mut self, cause: String, since: Option<Timestamp>) -> Gap {
         let is_same = |gap: &&Gap| gap.cause == cause && gap.result.is_none();
         if let Some(gap) = self.gaps.open.iter().find(is_same) {
             return gap.clone();
         }
         self.open(Gap {
             cause,
-            since: Mark::from_time(obstacle.since),
+            since: Mark::from_time(since),
             ..Gap::default()
         })
     }

@@ -52,6 +52,7 @@ impl<'c> ChangeReader<'c> {
                  with another Kafka cluster or sink, run it with that one until it has caught up."
             );
         }
+        Box::pin(self.check_expiry(&mut *session, preflight.stored.is_some())).await?;
         Box::pin(self.writer.positions.initialise(&mut *session, &start)).await?;
         self.watch.set_stored(Some(&start));
 
@@ -59,6 +60,25 @@ impl<'c> ChangeReader<'c> {
         self.writer.start_storing_gaps(&mut *session).await?.await?;
         Box::pin(self.record_name(&mut *session)).await?;
         Ok((session, preflight, start))
+    }
+
+    /// Reports a store that loses its records. If it has no position, a gap precedes the first one.
+    async fn check_expiry(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        has_position: bool,
+    ) -> Result<(), Failure> {
+        let expiry = self.writer.positions.prepare_topic(session).await?;
+        if expiry.is_some() && !has_position {
+            self.writer
+                .ledger
+                .change(|record| record.on_expired_store());
+            self.writer.start_storing_gaps(session).await?.await?;
+        }
+
+        let status = self.context.status;
+        status.set_standing_problems(Cause::StateExpired, Vec::from_iter(expiry));
+        Ok(())
     }
 
     /// Stores the connector's name for a later rename. A refusal does not stop delivery.

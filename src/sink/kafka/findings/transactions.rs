@@ -152,7 +152,11 @@ impl Checker<'_> {
                     "Topic {name} is not compacted, so it grows with every transaction, and its retention can \
                      delete the position, which causes duplicates."
                 ),
-                advice(self.kafka.alter_topic_command(name, &format!("cleanup.policy=compact,segment.bytes={SEGMENT_BYTES}"))),
+                advice(if self.kafka.is_event_hubs() {
+                    self.kafka.compaction_fix(name)
+                } else {
+                    self.kafka.alter_topic_command(name, &format!("cleanup.policy=compact,segment.bytes={SEGMENT_BYTES}"))
+                }),
             )),
             Some(Compaction::Withheld) | None => self.evidence.findings.push(Finding::warning(
                 format!("Cannot tell whether topic {name} is compacted."),
@@ -180,7 +184,7 @@ fn check_segments(
     topic: &str,
     (bytes, age): (u64, Duration),
 ) -> Option<Finding> {
-    (bytes > MAX_SEGMENT_BYTES && age > MAX_SEGMENT_AGE).then(|| {
+    (bytes > MAX_SEGMENT_BYTES && age > MAX_SEGMENT_AGE && !kafka.is_event_hubs()).then(|| {
         Finding::warning(
             format!(
                 "Topic {topic} is compacted only after it has grown by {} MiB (segment.bytes) or for {} hours \

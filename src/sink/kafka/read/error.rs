@@ -4,7 +4,7 @@ use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 
 use crate::sink::BrokerError;
-use crate::sink::kafka::acls;
+use crate::sink::kafka::remedies;
 
 /// An error that prevents reading topics to the end.
 #[derive(Debug, thiserror::Error)]
@@ -43,5 +43,5 @@ impl ReadError {
 /// Returns the command that allows the client to read these topics.
 pub(super) fn grant_command(config: &ClientConfig, topics: &[String]) -> String {
     let operations = ["Read", "Describe", "DescribeConfigs"];
-    acls::grant_command(config, &operations, "topic", topics)
+    remedies::grant_command(config, &operations, "topic", topics)
 }

@@ -140,14 +140,20 @@ impl Operation<'_> {
     /// Returns a cursor that tests the permission to read a topic, even an empty one. It is at the
     /// start, because Event Hubs may never report the end to a fetch that is already there.
     pub(super) fn plan_probe(&self, topic: &String) -> Result<Vec<Cursor>, ReadError> {
-        let partitions = self.partitions([topic].into_iter())?;
-        let first = partitions
-            .iter()
-            .take(1)
-            .map(|first| (first, Offset::Beginning));
-        let starts = self.list_offsets(&self.consumers.committed, first)?;
+        let starts = self.start_offsets(topic)?;
         let probe = |(partition, start)| Cursor::probe(partition, start);
-        Ok(starts.into_iter().map(probe).collect())
+        Ok(starts.into_iter().take(1).map(probe).collect())
+    }
+
+    pub(super) fn start_offsets(
+        &self,
+        topic: &String,
+    ) -> Result<BTreeMap<Partition, i64>, ReadError> {
+        let partitions = self.partitions([topic].into_iter())?;
+        let queries = partitions
+            .iter()
+            .map(|partition| (partition, Offset::Beginning));
+        self.list_offsets(&self.consumers.committed, queries)
     }
 
     /// Returns the offsets that a partition stores, once no open transaction hides any of them.

@@ -96,6 +96,17 @@ impl KafkaReader {
         }
     }
 
+    /// Returns the highest offset at which a partition starts, or `None` if the topic does not exist.
+    pub(crate) async fn highest_start_offset(
+        &self,
+        topic: &str,
+    ) -> Result<Option<i64>, BrokerError> {
+        let topic = topic.to_owned();
+        let starts = self.run(move |operation| operation.start_offsets(&topic));
+        let starts = starts.await?.map_err(|error| self.explain(&error))?;
+        Ok(starts.into_values().max())
+    }
+
     /// Reads a topic from an offset to its end. Returns `None` if it has several partitions.
     pub(crate) async fn read_tail(
         &self,

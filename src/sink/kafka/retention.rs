@@ -1,0 +1,79 @@
+//! Whether a topic that stores state keeps its records.
+
+use super::KafkaOptions;
+use super::access::KafkaClientSettings;
+use super::inspect::fetch_topic_setting;
+use super::read::KafkaReader;
+use crate::model::finding::Finding;
+use crate::model::{Cause, advice};
+use crate::sink::BrokerError;
+use crate::sink::driver::CHECK_TIMEOUT;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Retention {
+    /// The topic does not exist.
+    Missing,
+    Compacted,
+    /// Its `cleanup.policy` cannot be read. No record has been deleted so far.
+    Unknown,
+    /// The brokers will delete its old records.
+    Limited,
+    /// It is not known to be compacted, and its first records are gone.
+    Expired,
+}
+
+impl Retention {
+    pub(super) async fn inspect(kafka: &KafkaOptions, topic: &str) -> Result<Self, BrokerError> {
+        let deletes = deletes_old_records(kafka, topic).await;
+        if deletes == Some(false) {
+            return Ok(Self::Compacted);
+        }
+
+        let reader = KafkaReader::open(kafka, CHECK_TIMEOUT, None).await?;
+        Ok(match reader.highest_start_offset(topic).await? {
+            None => Self::Missing,
+            Some(0) if deletes.is_none() => Self::Unknown,
+            Some(0) => Self::Limited,
+            Some(_) => Self::Expired,
+        })
+    }
+
+    /// Describes the risk to the topic's `contents`, such as "the position".
+    pub(super) fn to_finding(
+        self,
+        kafka: &KafkaOptions,
+        topic: &str,
+        contents: &str,
+    ) -> Option<Finding> {
+        let fix = kafka.compaction_fix(topic);
+        Some(match self {
+            Self::Missing | Self::Compacted => return None,
+            Self::Unknown => Finding::unknown(
+                format!("Cannot tell whether topic {topic} is compacted. If it is not, its retention can delete {contents}."),
+                advice(format!("look at its cleanup policy, and if that deletes records: {fix}")),
+            ),
+            Self::Limited => Finding::warning(
+                format!("Topic {topic} has a cleanup.policy with delete, so its retention can delete {contents}."),
+                advice(fix),
+            ),
+            Self::Expired => Finding::warning(
+                format!("The first records of topic {topic} have expired, and with them perhaps {contents}."),
+                advice(fix),
+            )
+            .with_cause(Cause::StateExpired),
+        })
+    }
+}
+
+/// Returns whether the topic's `cleanup.policy` deletes old records, if it can be read.
+pub(super) async fn deletes_old_records(kafka: &KafkaOptions, topic: &str) -> Option<bool> {
+    let settings = KafkaClientSettings::load(kafka);
+    // rdkafka's admin client never serves the token callback.
+    if settings.tokens.is_some() {
+        return None;
+    }
+
+    let policy: String =
+        fetch_topic_setting(&settings, topic, "cleanup.policy", CHECK_TIMEOUT).await?;
+    Some(policy.contains("delete"))
+}
