@@ -10,6 +10,7 @@ use super::polled::DeadRows;
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::{Predecessor, Takeover};
+use crate::model::SlotView;
 use crate::model::finding::Finding;
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::{self, ChangeConfig};
@@ -149,6 +150,14 @@ impl SourceDriver for ChangeDriver<'_> {
             visit(&record, commit.map(|it| it as &dyn std::fmt::Display))
         })
         .await
+    }
+
+    async fn log_in(&self) -> Result<Option<SlotView>, Finding> {
+        let source = self.0.change_source();
+        match source.connect().await {
+            Ok(_) => Ok(None),
+            Err(error) => Err(changes::diagnose(&error.into(), &*source)),
+        }
     }
 
     fn stored_events(&self) -> StoredEvents<'_> {

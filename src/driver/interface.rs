@@ -56,10 +56,8 @@ pub(crate) trait SourceDriver: Send + Sync {
         None
     }
 
-    /// Logs in and returns the state of that slot, or `None` if there is none.
-    async fn inspect_slot(&self) -> Result<Option<SlotView>, Finding> {
-        Ok(None)
-    }
+    /// Logs in, and returns the state of that slot, or `None` if there is none.
+    async fn log_in(&self) -> Result<Option<SlotView>, Finding>;
 
     /// Returns the age of a record after which its row is deleted, if cleanup reads the topics.
     fn cleanup_after(&self) -> Option<Duration> {

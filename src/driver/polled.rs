@@ -12,6 +12,7 @@ use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::{Obstacles, Predecessor};
 use crate::config::PollConfig;
+use crate::model::SlotView;
 use crate::model::finding::{Finding, Severity};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
@@ -140,6 +141,13 @@ impl SourceDriver for PolledDriver<'_> {
 
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {
         self.database.runbook_variables()
+    }
+
+    async fn log_in(&self) -> Result<Option<SlotView>, Finding> {
+        match self.config.source.connect().await {
+            Ok(_) => Ok(None),
+            Err(error) => Err(relay::diagnose_polled_tables(&error.into(), self.config)),
+        }
     }
 
     fn stored_events(&self) -> StoredEvents<'_> {

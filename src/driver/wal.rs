@@ -75,7 +75,7 @@ impl SourceDriver for WalDriver<'_> {
         Some(&self.0.source.slot)
     }
 
-    async fn inspect_slot(&self) -> Result<Option<SlotView>, Finding> {
+    async fn log_in(&self) -> Result<Option<SlotView>, Finding> {
         status::inspect_slot(self.0).await
     }
 

@@ -216,6 +216,32 @@ impl Cause {
         self.row().2
     }
 
+    /// Returns whether events wait until a person acts, as opposed to an outage or a mere risk.
+    pub(crate) const fn needs_intervention(self) -> bool {
+        matches!(
+            self,
+            Self::PositionLost
+                | Self::ChangesExpired
+                | Self::BinlogGap
+                | Self::BinlogStopped
+                | Self::AuthenticationFailed
+                | Self::SchemaRejected
+                | Self::DestinationUnavailable
+                | Self::Unroutable
+                | Self::EventRejected
+                | Self::SourceInUse
+                | Self::TableNotCaptured
+                | Self::TableUnusable
+                | Self::RowStateUnclear
+                | Self::RowFailed
+                | Self::InvalidConfiguration
+                | Self::RequirementUnmet
+                | Self::CaptureStopped
+                | Self::TableMissing
+                | Self::PrimaryMoved
+        )
+    }
+
     pub(crate) fn find(name: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|cause| cause.name() == name)
     }

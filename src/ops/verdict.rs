@@ -146,6 +146,13 @@ impl ConnectorStatus {
         self.verdict_state().standstill = problem;
     }
 
+    /// Returns the problem for which Kafka Connect's API shows the task as `FAILED`, if any.
+    pub(crate) fn task_failure(&self) -> Option<Problem> {
+        let Verdict { stoppage, others } = self.verdict(clock::now());
+        let mut problems = stoppage.into_iter().chain(others);
+        problems.find(|problem| problem.cause.needs_intervention() || self.has_failed())
+    }
+
     pub(super) fn verdict(&self, now: Instant) -> Verdict {
         let _spelling = self.enter_spelling();
         let mut others = self.measured_problems(now);

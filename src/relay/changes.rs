@@ -46,7 +46,7 @@ pub(crate) use config::ChangeConfig;
 pub(super) use gaps::{ChangeLedger, LedgerAccess};
 pub(crate) use peek::peek_pending_changes;
 pub(super) use preflight::Preflight;
-pub(crate) use preflight::check_changes;
+pub(crate) use preflight::{check_changes, diagnose};
 pub(super) use reader::ChangeReader;
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes, skip_obstacle};
 pub(crate) use status::ChangeStatus;

@@ -97,7 +97,7 @@ async fn wait_while_paused<'c>(relay: &mut impl Relay<'c>, desired_state: Desire
     } = relay.context();
     tracing::warn!(
         cause = %status.pause_cause(),
-        "Paused. {}. To resume, send PUT /connectors/{}/resume or restart the process.",
+        "Paused. {}. To resume, send PUT /connectors/{}/resume.",
         relay.describe_pause(),
         config.name
     );

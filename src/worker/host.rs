@@ -25,12 +25,9 @@ pub(super) trait Host: Send + Sync {
         submitted: &SubmittedConfig,
     ) -> Result<LoadedConnector, CallError<ConfigErrors>>;
 
-    /// Returns the connector's replication slot, or `None` if it is known to have none. Must change
+    /// Logs in to the database, and returns the connector's replication slot, if it has one. Must change
     /// nothing, because the call can be cancelled.
-    async fn inspect_slot(
-        &self,
-        config: &Connector,
-    ) -> Result<Option<SlotView>, CallError<Finding>>;
+    async fn log_in(&self, config: &Connector) -> Result<Option<SlotView>, CallError<Finding>>;
 
     /// Runs a connector until `stop` is cancelled, or until it fails in a way that ends the process.
     ///
@@ -74,12 +71,9 @@ impl Host for ThreadHost {
         off_thread(async move || worker.load_connector(&name, &submitted)).await
     }
 
-    async fn inspect_slot(
-        &self,
-        config: &Connector,
-    ) -> Result<Option<SlotView>, CallError<Finding>> {
+    async fn log_in(&self, config: &Connector) -> Result<Option<SlotView>, CallError<Finding>> {
         let config = config.clone();
-        off_thread(async move || driver::select(&config).inspect_slot().await).await
+        off_thread(async move || driver::select(&config).log_in().await).await
     }
 
     async fn run(

@@ -79,7 +79,7 @@ async fn watch(host: Arc<dyn Host>, former: Connector, monitor: Monitor) {
     let holding = slot.holding();
     let mut gauge = None;
     loop {
-        let retained = match host.inspect_slot(&former).await {
+        let retained = match host.log_in(&former).await {
             Ok(None) => return,
             // At first, another replica may still be stopping.
             Ok(Some(view)) if view.active && gauge.is_some() => return,
@@ -105,7 +105,7 @@ async fn watch(host: Arc<dyn Host>, former: Connector, monitor: Monitor) {
 pub(super) async fn watch_stopped(host: &dyn Host, config: &Connector, status: &ConnectorStatus) {
     while driver::select(config).slot().is_some() {
         let started_at = clock::now();
-        match host.inspect_slot(config).await {
+        match host.log_in(config).await {
             Ok(view) => status.record_slot(view.as_ref()),
             Err(_) => status.record_slot_query_failure(started_at),
         }

@@ -55,9 +55,9 @@ impl Member {
     }
 
     pub(super) fn is_restart_requested(&self, restarts: Restarts) -> bool {
-        let has_failed = self.task.as_ref().is_some_and(|it| it.status.has_failed());
+        let has_failed = |task: &Task| task.status.task_failure().is_some();
         restarts.always != self.restarts.always
-            || restarts.if_failed != self.restarts.if_failed && has_failed
+            || restarts.if_failed != self.restarts.if_failed && self.task.iter().any(has_failed)
     }
 }
 

@@ -141,7 +141,7 @@ impl Shared {
 
         let deadline = self.started_at + scale_interval(STARTUP_GRACE);
         loop {
-            let finding = match self.host.inspect_slot(&connector).await {
+            let finding = match self.host.log_in(&connector).await {
                 Ok(_) => return Ok(connector),
                 Err(CallError::Returned(finding)) => finding,
                 Err(CallError::Thread(reason)) => return Err(Refusal::Unavailable(reason)),

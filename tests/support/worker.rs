@@ -14,8 +14,13 @@ use super::{eventually, free_port, http};
 
 /// Returns the example connector of [`Setup::new`], without outboxd's own options.
 pub fn example_connector(database: &TestDatabase) -> Map<String, Value> {
-    let mut connector = Setup::new(database).connector;
-    connector.retain(|key, _| !key.starts_with("outboxd."));
+    registrable(&Setup::new(database))
+}
+
+/// Returns a connector without outboxd's own options, and those of the worker.
+pub fn registrable(setup: &Setup) -> Map<String, Value> {
+    let mut connector = setup.connector.clone();
+    connector.retain(|key, _| !key.starts_with("outboxd.") && key != "offset.storage.topic");
     connector
 }
 

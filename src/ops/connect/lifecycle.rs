@@ -61,7 +61,7 @@ async fn request_restart(
     if is_registered(connector) {
         let unknown = || not_found(format!("Unknown connector: {name}"));
         store(state, name, Change::Restart { only_failed }, unknown).await?;
-    } else if !only_failed || connector.has_failed() {
+    } else if !only_failed || connector.task_failure().is_some() {
         connector.control().restart();
     }
     Ok(())
@@ -88,7 +88,7 @@ async fn restart(
     };
     let (only_failed, with_tasks) = (is_set("onlyFailed"), is_set("includeTasks"));
     let status = StatusResponse::new(&connector, &state.worker_id);
-    let is_failed = connector.has_failed();
+    let is_failed = connector.task_failure().is_some();
     request_restart(&state, &connector, only_failed).await?;
     if only_failed && !is_failed {
         return Ok(json(StatusCode::ACCEPTED, &status));

@@ -42,6 +42,7 @@ impl StatusResponse {
             version: VERSION,
         };
         let idle = idle_state(connector);
+        let failure = connector.task_failure();
         let (connector_state, task_state) = match &state {
             _ if idle == Some(IdleState::Stopped) => ("STOPPED", "STOPPED"),
             _ if idle == Some(IdleState::Unassigned) => ("UNASSIGNED", "UNASSIGNED"),
@@ -49,6 +50,7 @@ impl StatusResponse {
             // As in Connect, the connector keeps running when its task fails.
             ConnectorHealthState::Failed(_) => ("RUNNING", "FAILED"),
             ConnectorHealthState::Paused => ("PAUSED", "PAUSED"),
+            _ if failure.is_some() => ("RUNNING", "FAILED"),
             ConnectorHealthState::Starting(_) => ("RUNNING", "UNASSIGNED"),
             // As in Debezium, a transient error is not reported as a failure.
             ConnectorHealthState::Waiting(_)
@@ -57,7 +59,10 @@ impl StatusResponse {
             | ConnectorHealthState::Degraded(_)
             | ConnectorHealthState::Finishing(_) => ("RUNNING", "RUNNING"),
         };
-        let trace = state.problem().map(ToString::to_string);
+        let trace = failure
+            .as_ref()
+            .or(state.problem())
+            .map(ToString::to_string);
         let task = (idle != Some(IdleState::Stopped)).then(|| TaskState {
             id: 0,
             part: instance_state(task_state, trace.clone()),
@@ -79,5 +84,36 @@ impl StatusResponse {
             task.part.trace = None;
         }
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Cause, Problem};
+    use crate::ops::{ConnectorInfo, Monitor};
+
+    #[test]
+    fn task_runs_only_if_no_person_is_needed() {
+        let connector = Monitor::new("test").connector(ConnectorInfo::named("claims"));
+        let task_state = || {
+            StatusResponse::new(&connector, "worker").tasks[0]
+                .part
+                .state
+        };
+        for (cause, expected) in [
+            (Cause::AuthenticationFailed, "FAILED"),
+            (Cause::BrokerUnavailable, "RUNNING"),
+            (Cause::DestinationUnavailable, "FAILED"),
+            (Cause::SourceInUse, "FAILED"),
+            (Cause::DatabaseUnavailable, "RUNNING"),
+        ] {
+            connector.report_waiting(Problem::new(cause, "detail"));
+            assert_eq!(task_state(), expected, "{cause}");
+        }
+
+        connector.report_streaming(None);
+        connector.set_standstill(Some(Problem::new(Cause::PrimaryMoved, "detail")));
+        assert_eq!(task_state(), "FAILED");
     }
 }

@@ -202,10 +202,15 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
         }
         Ok::<_, Failure>(results)
     };
-    Box::pin(check).await.unwrap_or_else(|error| {
-        let cause = error.database_error();
-        let diagnosis = cause.and_then(|cause| source.diagnose(cause, error.class()));
-        let fix = advice("correct the configuration or the table");
-        vec![diagnosis.unwrap_or_else(|| Finding::error(format!("{error}."), fix))]
-    })
+    Box::pin(check)
+        .await
+        .unwrap_or_else(|error| vec![diagnose(&error, &*source)])
+}
+
+/// Returns a finding that explains why the log cannot be inspected, with a fix.
+pub(crate) fn diagnose(error: &Failure, source: &dyn ChangeSource) -> Finding {
+    let cause = error.database_error();
+    let diagnosis = cause.and_then(|cause| source.diagnose(cause, error.class()));
+    let fix = advice("correct the configuration or the table");
+    diagnosis.unwrap_or_else(|| Finding::error(format!("{error}."), fix))
 }

@@ -253,10 +253,7 @@ impl Host for Peers {
         load_connector(name, submitted).map_err(CallError::Returned)
     }
 
-    async fn inspect_slot(
-        &self,
-        config: &Connector,
-    ) -> Result<Option<SlotView>, CallError<Finding>> {
+    async fn log_in(&self, config: &Connector) -> Result<Option<SlotView>, CallError<Finding>> {
         if self.has(Fault::SlowLogin) {
             sleep(DELAY).await;
         }

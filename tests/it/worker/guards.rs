@@ -5,10 +5,11 @@ use rdkafka::producer::BaseRecord;
 use serde_json::{Map, Value, json};
 
 use crate::support::database::TestDatabase;
+use crate::support::mysql::Outbox;
 use crate::support::outboxd::Setup;
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
-use crate::support::worker::{RestApi, WorkerSetup, example_connector};
-use crate::support::{eventually, http, topic};
+use crate::support::worker::{RestApi, WorkerSetup, example_connector, registrable};
+use crate::support::{free_port, http, topic};
 
 const PASSWORD: &str = "hush-hush";
 
@@ -205,6 +206,31 @@ async fn connector_from_a_file_is_read_only_with_and_without_a_worker() {
     assert_eq!(code, 400, "{same_slot}");
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn update_with_a_wrong_login_leaves_the_connector_running() {
+    let outbox = Outbox::new().await;
+    let worker = WorkerSetup::in_group(&outbox.kafka, &outbox.name)
+        .start()
+        .await;
+    let config = registrable(&outbox.setup);
+    assert_eq!(worker.api.register("test", &config).await.0, 201);
+    worker.api.wait_for_state("test", "RUNNING").await;
+
+    let port = free_port().to_string();
+    for typo in [("database.password", "wrong"), ("database.port", &port)] {
+        for mode in ["log", "poll"] {
+            let update = with(&config, &[typo, ("outboxd.source.mode", mode)]).into();
+            let (code, refusal) = worker
+                .api
+                .request("PUT", "/connectors/test/config", &update)
+                .await;
+            let is_about_login = refusal.to_string().contains("database.hostname");
+            assert!(code == 400 && is_about_login, "{refusal}");
+        }
+    }
+    outbox.wait_for_id(outbox.insert("ORD-1", "{}").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
