@@ -4,7 +4,7 @@
 //!   checks that it keeps its records.
 //! - `plan` decides which connectors run, `fleet` applies that, and `member` runs one.
 //! - `requests` turns the REST API's requests into records.
-//! - `idle_slots` watches the slots of stopped and deleted connectors.
+//! - `idle_slots` watches the slots of stopped, refused and deleted connectors.
 //! - `offsets` lets Kafka Connect take the connectors back.
 //! - `host` has all I/O apart from the config topic, so that tests can replace it.
 //!

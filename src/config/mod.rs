@@ -75,7 +75,7 @@ pub(crate) use source::{
     BinlogSettings, Connector, CosmosSettings, MySqlSettings, PollConfig, PostgresSettings,
     SourceSettings, SqlServerSettings,
 };
-pub(crate) use worker::{WorkerConfig, is_registrable, mask_secrets};
+pub(crate) use worker::{WorkerConfig, is_registrable, mask_secrets, reduce_to_slot};
 // Aliases for the released names.
 pub use self::DeliveryOptions as Delivery;
 pub use report::ConfigFinding as Finding;

@@ -6,6 +6,7 @@ use super::environment::Environment;
 use super::explain::{FileExplanation, explain_raw};
 use super::load::{LoadedConnector, resolve_raw};
 use super::memory::{Budget, MemorySettings};
+use super::options::names::MODE;
 use super::options::{self, Admission};
 use super::raw::WorkerLayers;
 use super::raw::overrides::is_secret_override;
@@ -14,9 +15,21 @@ use super::report::{ConfigErrors, ConfigFinding, ConfigReport};
 use super::resolve::worker::{self, WorkerSettings};
 use super::settings::DeliveryOptions;
 use super::source::Connector;
-use crate::model::{HIDDEN_VALUE, SubmittedConfig, registered_argument};
+use crate::model::{
+    ConnectorClass, DatabaseKind, HIDDEN_VALUE, SubmittedConfig, registered_argument,
+};
 
 const DROP_ON_STOP: &str = "slot.drop.on.stop";
+/// Options that Kafka Connect defines for every connector, and that are never secret.
+const FRAMEWORK_OPTIONS: [&str; 7] = [
+    "name",
+    ConnectorClass::KEY,
+    "tasks.max",
+    "topics",
+    "key.converter",
+    "value.converter",
+    "header.converter",
+];
 
 /// The settings that a worker was started with.
 pub(crate) struct WorkerConfig {
@@ -114,12 +127,37 @@ pub(crate) fn is_registrable(key: &str) -> bool {
     )
 }
 
+/// Returns a connector that has only this one's server and replication slot, if it may have a slot.
+pub(crate) fn reduce_to_slot(config: &SubmittedConfig) -> Option<SubmittedConfig> {
+    class_of(config).filter(|class| class.name == DatabaseKind::Postgres.class().name)?;
+
+    let mut reduced = config.clone();
+    let kept = [
+        ConnectorClass::KEY,
+        MODE,
+        "slot.name",
+        "database.",
+        "driver.",
+    ];
+    reduced.retain(|key, _| kept.iter().any(|prefix| key.starts_with(prefix)));
+    reduced.entry(MODE.to_owned()).or_insert("log".to_owned());
+    Some(reduced)
+}
+
+/// Returns the connector's class, unless it is another product's.
+fn class_of(config: &SubmittedConfig) -> Option<ConnectorClass> {
+    ConnectorClass::find(config.get(ConnectorClass::KEY)?.trim())
+}
+
 /// Replaces each value that may be a secret. A reference to a config provider is not one.
 pub(crate) fn mask_secrets(config: &SubmittedConfig) -> SubmittedConfig {
+    let is_foreign = class_of(config).is_none();
     let mask = |(key, text): (&String, &String)| {
-        // The topic may also hold other products' connectors, whose options are not in the table.
-        let is_secret = is_secret_override(key, text)
-            || options::is_secret_variable(key) && is_secret_override("password", text);
+        // Any option of another product may be a secret, and so may one of an unknown transform.
+        let may_be_secret = is_foreign && !FRAMEWORK_OPTIONS.contains(&key.as_str())
+            || options::is_secret_variable(key);
+        let is_secret =
+            is_secret_override(key, text) || may_be_secret && is_secret_override("password", text);
         let text = if is_secret { HIDDEN_VALUE } else { text };
         (key.clone(), text.to_owned())
     };

@@ -27,7 +27,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::http::{AppState, json};
-use super::{ConnectorStatus, IdleState, Monitor, Registration};
+use super::{ConnectorStatus, IdleState, Monitor, Registration, WorkerStatus};
 use crate::model::{Cause, ConnectorClass};
 use status::StatusResponse;
 
@@ -136,10 +136,14 @@ pub(super) async fn root(monitor: &Monitor) -> ApiResult {
 
 async fn health(Shared(state): Shared<AppState>) -> Response {
     if let Some(problem) = state.monitor.worker_problem() {
-        let is_starting = problem.cause == Cause::Starting.name();
-        let status = if is_starting { "starting" } else { "unhealthy" };
-        let body = json!({"status": status, "message": problem.detail});
-        return json(StatusCode::SERVICE_UNAVAILABLE, &body);
+        let (code, status) = if state.monitor.worker().is_some_and(WorkerStatus::is_standby) {
+            (StatusCode::OK, "healthy")
+        } else if problem.cause == Cause::Starting.name() {
+            (StatusCode::SERVICE_UNAVAILABLE, "starting")
+        } else {
+            (StatusCode::SERVICE_UNAVAILABLE, "unhealthy")
+        };
+        return json(code, &json!({"status": status, "message": problem.detail}));
     }
     let message = "Worker has completed startup and is ready to handle requests.";
     json(

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{HealthResponse, Monitor};
+use super::{HealthResponse, Monitor, WorkerStatus};
 use crate::clock;
 
 /// The query parameters of `/health/ready`.
@@ -28,7 +28,8 @@ impl ReadinessQuery {
     pub(super) fn check(&self, monitor: &Monitor) -> HealthResponse {
         let is_any_enough = self.connectors == Quorum::Any;
         // `any` is meant for rolling updates, in which the old replica still holds every slot.
-        let mut health = match self.standbyok.unwrap_or(is_any_enough) {
+        let accepts_standby = self.standbyok.unwrap_or(is_any_enough);
+        let mut health = match accepts_standby {
             true if is_any_enough => {
                 monitor.check_all(|connector| connector.ready_to_take_over(clock::now()))
             }
@@ -41,7 +42,8 @@ impl ReadinessQuery {
                 || health.connectors().is_empty() && monitor.worker().is_some();
         }
         health.worker = monitor.worker_problem();
-        health.ok &= health.worker.is_none();
+        health.ok &= health.worker.is_none()
+            || accepts_standby && monitor.worker().is_some_and(WorkerStatus::is_standby);
         health
     }
 }

@@ -41,6 +41,11 @@ impl WorkerStatus {
                 same.iter_mut()
                     .for_each(|it| it.continue_from(current.as_ref()));
             }
+            Some(problem)
+                if matches!(problem.cause, Cause::SourceInUse | Cause::BrokerUnavailable) =>
+            {
+                tracing::warn!(cause = %problem.cause, "{problem}");
+            }
             Some(problem) => tracing::error!(cause = %problem.cause, "{problem}"),
             None => tracing::info!("The worker has read its config topic, and is ready."),
         }
@@ -60,6 +65,13 @@ impl WorkerStatus {
 
     pub(super) fn problem(&self) -> Option<Problem> {
         self.problem.lock().clone()
+    }
+
+    /// Returns whether the worker only waits for Kafka Connect to stop. In a rolling update, Connect
+    /// stops once this worker is ready.
+    pub(super) fn is_standby(&self) -> bool {
+        self.problem()
+            .is_some_and(|problem| problem.cause == Cause::SourceInUse)
     }
 
     /// Waits until the list of connectors is known.

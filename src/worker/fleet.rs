@@ -109,8 +109,8 @@ impl Fleet {
         (self.members, deleted) = members.partition(|(name, _)| modes.contains_key(name));
         for (name, member) in deleted {
             tracing::info!(connector = name, "The connector has been deleted.");
+            self.abandoned.add(member.slot_access().cloned());
             self.launcher.remove(member.task);
-            self.abandoned.add(member.loaded.ok());
         }
         for member in self.members.values_mut() {
             if let Ok(config) = &mut member.loaded {
@@ -198,7 +198,10 @@ impl Fleet {
         let mut members = Vec::from_iter(members);
         members.sort_by_key(|(_, member)| member.version);
         let candidates = members.iter().map(|(_, member)| Candidate {
-            config: member.loaded.as_ref().map_err(String::as_str),
+            config: member
+                .loaded
+                .as_ref()
+                .map_err(|failure| failure.reason.as_str()),
             is_stopped: member.target == TargetState::Stopped,
             may_run: may_start || member.version.is_none() || member.is_running(),
         });

@@ -1,4 +1,4 @@
-//! Watches the replication slots of stopped and deleted connectors, which go on retaining WAL.
+//! Watches the replication slots of stopped, refused and deleted connectors, which go on retaining WAL.
 //!
 //! The config topic does not keep a deleted connector, so its watch ends with the process.
 
@@ -101,7 +101,7 @@ async fn watch(host: Arc<dyn Host>, former: Connector, monitor: Monitor) {
     }
 }
 
-/// Reports the slot of a stopped connector as its relay would. Runs until dropped.
+/// Reports the slot of a stopped or refused connector as its relay would. Runs until dropped.
 pub(super) async fn watch_stopped(host: &dyn Host, config: &Connector, status: &ConnectorStatus) {
     while driver::select(config).slot().is_some() {
         let started_at = clock::now();

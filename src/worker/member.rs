@@ -10,7 +10,8 @@ use super::idle_slots::watch_stopped;
 use super::offsets::OffsetKey;
 use super::plan::Mode;
 use super::store::Restarts;
-use crate::config::{Connector, WorkerConfig, mask_secrets};
+use crate::config::{ConfigErrors, Connector, WorkerConfig, mask_secrets, reduce_to_slot};
+use crate::driver;
 use crate::model::{Cause, Lsn, Problem, SubmittedConfig, TargetState};
 use crate::ops::{ConnectorInfo, ConnectorStatus, IdleState, Monitor, Registration};
 
@@ -32,8 +33,15 @@ pub(super) struct Member {
     pub(super) target: TargetState,
     pub(super) restarts: Restarts,
     pub(super) submitted: SubmittedConfig,
-    pub(super) loaded: Result<Connector, String>,
+    pub(super) loaded: Result<Connector, LoadFailure>,
     pub(super) task: Option<Task>,
+}
+
+/// A configuration that cannot be loaded.
+pub(super) struct LoadFailure {
+    pub(super) reason: String,
+    /// A connector that suffices to watch the slot that Debezium may have left.
+    slot_access: Option<Box<Connector>>,
 }
 
 /// A running connector, or the status of one that does not run.
@@ -49,6 +57,14 @@ pub(super) struct Task {
 }
 
 impl Member {
+    /// Returns a connector with which the member's slot, if any, can be watched.
+    pub(super) fn slot_access(&self) -> Option<&Connector> {
+        match &self.loaded {
+            Ok(config) => Some(config),
+            Err(failure) => failure.slot_access.as_deref(),
+        }
+    }
+
     pub(super) fn is_running(&self) -> bool {
         let task = self.task.as_ref();
         task.is_some_and(|task| task.mode == Mode::Run && !task.is_outdated)
@@ -67,20 +83,49 @@ impl Launcher {
         &self,
         name: &str,
         submitted: &SubmittedConfig,
-    ) -> Result<Connector, String> {
-        let loaded = self.host.load(name, submitted).await;
-        let loaded = loaded.map_err(|error| match error {
-            CallError::Returned(errors) => format!(
-                "{errors}\nThe other connectors are not affected. Replace its configuration, stop or \
-                 delete it, or run it in Kafka Connect with another group."
-            ),
-            CallError::Thread(reason) => reason,
-        })?;
+    ) -> Result<Connector, LoadFailure> {
+        let loaded = match self.host.load(name, submitted).await {
+            Ok(loaded) => loaded,
+            Err(CallError::Returned(errors)) => {
+                return Err(self.refuse(name, submitted, &errors).await);
+            }
+            Err(CallError::Thread(reason)) => {
+                return Err(LoadFailure {
+                    reason,
+                    slot_access: None,
+                });
+            }
+        };
 
         for warning in loaded.warnings {
             tracing::warn!(connector = name, "{warning}");
         }
         Ok(loaded.config)
+    }
+
+    async fn refuse(
+        &self,
+        name: &str,
+        submitted: &SubmittedConfig,
+        errors: &ConfigErrors,
+    ) -> LoadFailure {
+        let mut failure = LoadFailure {
+            reason: format!(
+                "{errors}\nThe other connectors are not affected. Replace its configuration, stop or \
+                 delete it, or run it in Kafka Connect with another group."
+            ),
+            slot_access: None,
+        };
+
+        if let Some(reduced) = reduce_to_slot(submitted)
+            && let Ok(loaded) = self.host.load(name, &reduced).await
+            && let Some(slot) = slot_name(&loaded.config)
+        {
+            failure.reason +=
+                &format!(" If its replication slot {slot} exists, that retains WAL meanwhile.");
+            failure.slot_access = Some(Box::new(loaded.config));
+        }
+        failure
     }
 
     /// Replaces the member's task if that has been stopped, and passes the target state on.
@@ -104,6 +149,10 @@ impl Launcher {
         let Some(task) = &member.task else { return };
         match (&task.mode, obstacle) {
             (Mode::Run, _) => task.status.request_pause(is_paused),
+            (Mode::Held, Some(obstacle)) if obstacle.cause == Cause::SourceInUse => {
+                task.status
+                    .report_standby(Problem::new(Cause::Standby, &obstacle.detail));
+            }
             (Mode::Held, Some(obstacle)) => task.status.report_waiting(obstacle.clone()),
             _ => {}
         }
@@ -139,6 +188,7 @@ impl Launcher {
             Some(config) => (self.new_status)(config),
             None => self.monitor.connector(ConnectorInfo {
                 settings: mask_secrets(&member.submitted),
+                slot: member.slot_access().and_then(slot_name).unwrap_or_default(),
                 ..ConnectorInfo::named(name)
             }),
         };
@@ -166,6 +216,7 @@ impl Launcher {
         let (stop, finished) = (task.stop.clone(), task.finished.clone().drop_guard());
         let (mode, exits) = (task.mode.clone(), self.exits.clone());
         let host = Arc::clone(&self.host);
+        let config = config.or_else(|| member.slot_access().cloned());
         status.request_pause(is_paused);
         tokio::spawn(async move {
             let _finished = finished;
@@ -176,7 +227,7 @@ impl Launcher {
                         let _ = exits.try_send(exit);
                     }
                 }
-                (Mode::Stopped, Some(config)) => {
+                (Mode::Stopped | Mode::Refused(_), Some(config)) => {
                     let watch = watch_stopped(&*host, &config, &status);
                     status.alive_during(stop.run_until_cancelled(watch)).await;
                 }
@@ -185,6 +236,10 @@ impl Launcher {
         });
         task
     }
+}
+
+fn slot_name(config: &Connector) -> Option<String> {
+    driver::select(config).slot().map(ToString::to_string)
 }
 
 /// Reports why a registered connector does not run. Returns its state in Kafka Connect's terms,

@@ -173,8 +173,8 @@ impl Store {
                 Cause::SourceInUse,
                 format!(
                     "A Kafka Connect worker is active in group {group}, so outboxd stores and starts no \
-                     connector. Stop that worker, or give outboxd its own group.id and \
-                     config.storage.topic."
+                     connector. It takes over once that worker stops. To run both, give outboxd its own \
+                     group.id and config.storage.topic."
                 ),
             )),
             Err(error) => {

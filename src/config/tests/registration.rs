@@ -316,13 +316,20 @@ fn client_override_policy_applies() {
 #[test]
 fn secrets_are_masked_but_references_are_not() {
     let hidden = "database.password=a aws.access.key.id=a url=http://a:b@c x.sasl.jaas.config=a";
-    let visible = "database.user=a ssl.key.password=${env:A} key.converter=a";
-    let config: SubmittedConfig = pairs(hidden).chain(pairs(visible)).collect();
-    let masked = pairs(hidden).map(|(key, _)| (key, HIDDEN_VALUE.to_owned()));
-    assert_eq!(
-        mask_secrets(&config),
-        masked.chain(pairs(visible)).collect()
-    );
+    let visible = "ssl.key.password=${env:A} key.converter=a";
+    for (more_hidden, more_visible) in [
+        ("", "connector.class=PostgresConnector database.user=a"),
+        ("keyfile=a headers=a", "connector.class=HttpSink topics=a"),
+    ] {
+        let hidden = format!("{hidden} {more_hidden}");
+        let visible = format!("{visible} {more_visible}");
+        let config: SubmittedConfig = pairs(&hidden).chain(pairs(&visible)).collect();
+        let masked = pairs(&hidden).map(|(key, _)| (key, HIDDEN_VALUE.to_owned()));
+        assert_eq!(
+            mask_secrets(&config),
+            masked.chain(pairs(&visible)).collect()
+        );
+    }
 }
 
 #[test]

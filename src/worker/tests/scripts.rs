@@ -279,7 +279,7 @@ async fn nothing_starts_or_resumes_beside_a_connect_worker() {
     replica.store("b");
     replica.wait_with(Some(Fault::ConnectWorker)).await;
     let health = json!(replica.peers.monitor.ready());
-    assert_eq!(health["connectors"][2]["cause"], "source_in_use");
+    assert_eq!(health["connectors"][2]["cause"], "standby");
 
     replica.wait_with(None).await;
     replica.finish().await;

@@ -120,3 +120,48 @@ async fn successor_takes_the_slot_of_a_deleted_connector() {
     database.wait_until_confirmed().await;
     assert_eq!(topic::count(kafka, &new_topic), 1);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connectors_that_cannot_move_are_reported_and_their_slots_watched() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let slot = &database.name;
+    // The advice begins with this step.
+    database
+        .execute(&format!("CREATE PUBLICATION {slot} FOR TABLE outbox"))
+        .await;
+    database
+        .execute(&format!(
+            "SELECT pg_create_logical_replication_slot('{slot}', 'test_decoding')"
+        ))
+        .await;
+    let id = database.insert_event("CLM-1", "{}").await;
+
+    let setup = WorkerSetup::new(&database);
+    let kafka = &database.services.kafka;
+    let configs = &setup.environment["CONFIG_STORAGE_TOPIC"];
+    topic::create_with_config(kafka, configs, 1, &[("cleanup.policy", "compact")]).await;
+    let mut config = example_connector(&database);
+    let mut without_router = config.clone();
+    without_router.retain(|key, _| !key.starts_with("transforms"));
+    setup.store("envelope", &without_router);
+    setup.store("test", &config);
+
+    let check = setup.run_command(&["check"]);
+    check.assert_exit(2, &["test_decoding"]);
+    assert!(check.stderr.contains("connector:envelope"), "{check}");
+    let copy = check.stdout.lines().find(|line| line.contains("pg_copy_"));
+    database.execute(copy.unwrap()).await;
+    config.insert("slot.name".to_owned(), format!("{slot}_pgoutput").into());
+    setup.store("test", &config);
+
+    let worker = setup.start().await;
+    let records = topic::read_until(kafka, &format!("{slot}.claim.events"), |records| {
+        !records.is_empty()
+    });
+    assert_eq!(records[0].id(), id.to_string());
+    eventually("both slots' WAL is reported", async || {
+        let retained = series(&worker, "outboxd_slot_retained_wal_bytes").await;
+        (retained.iter().filter(|bytes| **bytes >= 0.0).count() == 2).then_some(())
+    })
+    .await;
+}

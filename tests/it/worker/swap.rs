@@ -58,7 +58,15 @@ async fn connectors_registered_once_survive_a_swap_in_each_direction() {
     // While Connect is in the group, outboxd writes and starts nothing.
     let setup = WorkerSetup::in_group(&brokers, "connect");
     let stored = setup.config_records().len();
+    let check = setup.run_command(&["check"]);
+    check.assert_exit(1, &["errors: 0, waiting: 1"]);
+    assert!(!check.stdout.contains("pg_terminate_backend"), "{check}");
+
     let mut worker = setup.start().await;
+    worker.api.wait_for_cause("source_in_use").await;
+    // A rolling update stops Connect only after these probes pass.
+    worker.api.get("/health").await;
+    worker.api.get("/health/ready?connectors=any").await;
     let (code, refusal) = worker.api.register("second", &second).await;
     assert_eq!(code, 503, "{refusal}");
     for (method, path) in [

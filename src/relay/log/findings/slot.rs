@@ -114,8 +114,17 @@ pub(super) fn check_compatibility(slot: &SlotFacts, name: &SlotName) -> Option<F
         return error("is a physical slot, but outboxd requires a logical slot".to_owned());
     }
     if let Some(plugin) = slot.plugin.as_ref().filter(|plugin| *plugin != "pgoutput") {
-        return error(format!(
-            "uses the plugin {plugin}, but outboxd requires pgoutput"
+        // A new slot would begin after the waiting events. A name has at most 63 characters.
+        let copy = format!("{:.54}_pgoutput", name.as_str());
+        return Some(Finding::error(
+            format!(
+                "Replication slot {name} uses the plugin {plugin}, but outboxd requires pgoutput."
+            ),
+            sql(format!(
+                "-- create the publication (outboxd setup prints it), let the slot's reader catch up, and stop it; then:\n\
+                 SELECT pg_copy_logical_replication_slot('{name}', '{copy}', false, 'pgoutput');\n\
+                 -- set slot.name={copy}, and drop the old slot once nothing needs it"
+            )),
         ));
     }
     let database = slot
@@ -266,14 +275,24 @@ fn check_holder(slot: &SlotFacts, source: &SourceOptions) -> Finding {
             "Replication slot {name} is in use by {client}; a second outboxd instance would wait until the slot is free."
         ));
     }
+
+    let fix = if slot_holder
+        .application
+        .iter()
+        .any(|name| name.starts_with("Debezium"))
+    {
+        advice("this is expected before a switch: outboxd takes the slot over once Debezium stops")
+    } else {
+        sql(format!(
+            "SELECT pg_terminate_backend({});  -- or give this connector its own slot.name",
+            slot_holder.pid
+        ))
+    };
     Finding::wait(
         format!(
             "Replication slot {name} is in use by {client}, and a slot allows only one reader."
         ),
-        sql(format!(
-            "SELECT pg_terminate_backend({});  -- or give this connector its own slot.name",
-            slot_holder.pid
-        )),
+        fix,
     )
 }
 
