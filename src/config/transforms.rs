@@ -74,7 +74,17 @@ impl Transforms {
         let (mut decoder_alias, mut tracing) = (None, None);
         let mut metadata_steps = Vec::new();
         let mut is_complete = true;
-        let aliases = read_aliases(reader, "transforms");
+        let mut aliases = read_aliases(reader, "transforms");
+        if lacks_router(reader, &aliases) {
+            refuse_without_router(reader, &aliases);
+            // Problems of the other transforms would only distract from this one.
+            known_options.extend(
+                aliases
+                    .drain(..)
+                    .map(|alias| (format!("transforms.{alias}."), None)),
+            );
+        }
+
         for alias in &aliases {
             let class_key = format!("transforms.{alias}.type");
             let remedy = format!("set {class_key}={EVENT_ROUTER}");
@@ -194,13 +204,6 @@ impl Transforms {
                 "keep only one of them",
             );
         }
-        let needs_router = !is_router_optional(reader);
-        let is_list_read =
-            !reader.is_hidden("transforms") && !reader.text("transforms").is_some_and(is_quoted);
-        if routers.is_empty() && needs_router && is_complete && is_list_read {
-            let remedy = router_advice(reader, &aliases);
-            reader.problem("transforms", "no outbox event router is configured", remedy);
-        }
         let mut routers = routers.into_iter();
         let (router_alias, condition) = match routers.next() {
             Some((alias, condition)) => (Some(alias), condition),
@@ -293,42 +296,61 @@ impl Transforms {
     }
 }
 
-/// Returns the lines that add an event router to the listed transforms.
-fn router_advice(reader: &ConfigReader<'_>, aliases: &[String]) -> String {
-    let mut entries = reader.raw().iter();
-    let unlisted = entries.find_map(|(key, entry)| {
+fn class_of<'r>(reader: &ConfigReader<'r>, alias: &str) -> Option<&'r str> {
+    reader.configured_value(&format!("transforms.{alias}.type"))
+}
+
+/// Returns whether the connector needs an event router, and no transform can be meant as one.
+fn lacks_router(reader: &ConfigReader<'_>, aliases: &[String]) -> bool {
+    let may_be_router = |alias: &String| {
+        let resembles_router = |class: &str| {
+            class.is_empty()
+                || class.contains("debezium.transforms.outbox")
+                || class == "EventRouter"
+        };
+        class_of(reader, alias).is_none_or(resembles_router)
+    };
+    let is_list_read =
+        !reader.is_hidden("transforms") && !reader.text("transforms").is_some_and(is_quoted);
+    is_list_read && !is_router_optional(reader) && !aliases.iter().any(may_be_router)
+}
+
+fn refuse_without_router(reader: &mut ConfigReader<'_>, aliases: &[String]) {
+    let unlisted = reader.raw().iter().find_map(|(key, entry)| {
         let alias = key.strip_prefix("transforms.")?.strip_suffix(".type")?;
         (entry.text().trim() == EVENT_ROUTER).then_some(alias)
     });
-    let list = [&[unlisted.unwrap_or("outbox").to_owned()], aliases]
-        .concat()
-        .join(",");
-    match unlisted {
-        Some(_) => format!("set transforms={list}"),
-        None => format!("set transforms={list} and transforms.outbox.type={EVENT_ROUTER}"),
+
+    let router = unlisted.unwrap_or("outbox");
+    let mut list = vec![router];
+    let is_kept = |alias: &&str| *alias != router && class_of(reader, alias) != Some(UNWRAP);
+    list.extend(aliases.iter().map(String::as_str).filter(is_kept));
+    let mut lines = format!("transforms={}", list.join(","));
+    if unlisted.is_none() {
+        lines += &format!(" and transforms.outbox.type={EVENT_ROUTER}");
     }
+
+    let message = "no outbox event router is configured, and outboxd sends neither Debezium's change events nor flat rows";
+    let remedy = format!(
+        "adding the router changes the topic, key and value for existing consumers, so keep this connector on \
+         Debezium or, if they can change, set {lines}"
+    );
+    reader.problem("transforms", message, remedy);
 }
 
 /// Refuses an `ExtractNewRecordState` that applies to the outbox and follows no event router.
 fn refuse_unwrapping(reader: &mut ConfigReader<'_>, alias: &str, aliases: &[String]) {
-    let class_key = |alias: &str| format!("transforms.{alias}.type");
-    let has_router = aliases
+    if !aliases
         .iter()
-        .any(|alias| reader.configured_value(&class_key(alias)) == Some(EVENT_ROUTER));
-
-    if has_router {
-        let message = "this transform runs before the event router, which would skip every event because unwrapped records are no longer change events";
-        let remedy = format!(
-            "remove {alias} from transforms, or restrict it to other tables with a predicate"
-        );
-        reader.problem(&class_key(alias), message, remedy);
-    } else {
-        let message = "outboxd cannot send flat rows, only events in the format of Debezium's outbox event router";
-        let remedy = format!(
-            "keep this connector on Debezium or, if its consumers can accept other topics, keys and values, replace this transform and its options with {EVENT_ROUTER}"
-        );
-        reader.problem(&class_key(alias), message, remedy);
+        .any(|alias| class_of(reader, alias) == Some(EVENT_ROUTER))
+    {
+        return refuse_without_router(reader, aliases);
     }
+
+    let message = "this transform runs before the event router, which would skip every event because unwrapped records are no longer change events";
+    let remedy =
+        format!("remove {alias} from transforms, or restrict it to other tables with a predicate");
+    reader.problem(&format!("transforms.{alias}.type"), message, remedy);
 }
 
 /// Checks that messages are decoded only once, and before the router.

@@ -77,8 +77,8 @@ fn transforms_for_other_tables_are_accepted() {
 }
 
 #[test]
-fn flat_rows_are_refused_once_without_blaming_a_router() {
-    let with_only = |class| {
+fn file_without_a_router_gets_one_refusal_that_names_the_consequence() {
+    let with_only = |class: &str| {
         ConfigFixture::minimal(&[
             ("transforms", "unwrap"),
             ("transforms.unwrap.type", class),
@@ -86,14 +86,14 @@ fn flat_rows_are_refused_once_without_blaming_a_router() {
         ])
     };
 
-    let problems = with_only(UNWRAP).problems();
-    assert_eq!(problems.len(), 1, "{problems:#?}");
-    let (reason, fix) = problems[0].split_once("; ").unwrap();
-    assert!(reason.contains("cannot send flat rows"), "{reason}");
-    assert!(fix.contains("other topics, keys and values"), "{fix}");
+    for class in [UNWRAP, "io.debezium.transforms.ContentBasedRouter"] {
+        let problems = with_only(class).problems();
+        assert_eq!(problems.len(), 1, "{problems:#?}");
+        assert!(problems[0].contains("changes the topic, key and value"));
 
-    let replacement = fix.rsplit(' ').next().unwrap();
-    with_only(replacement).load().unwrap();
+        let replacement = problems[0].rsplit('"').nth(1).unwrap();
+        with_only(replacement).load().unwrap();
+    }
 }
 
 #[test]
