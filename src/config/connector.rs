@@ -69,6 +69,8 @@ pub(crate) struct Settings {
     pub(crate) offsets: OffsetStore,
     /// The store that a connector's own `offsets.storage.topic` overrides, or else the same one.
     pub(crate) worker_offsets: OffsetStore,
+    /// The access to the offsets topic of the worker that runs this connector, if it is registered.
+    pub(crate) worker_client: Option<WorkerClient>,
     /// The connector whose slot this one may take, because its worker has deleted that one.
     pub(crate) predecessor: Option<crate::model::ConnectorIdentity>,
     /// The metrics and health listener, or `None` with `outboxd.http.port=off`.
@@ -82,7 +84,42 @@ pub(crate) struct Settings {
     pub(crate) spelling: Spelling,
 }
 
+/// A worker's own Kafka client. A registered connector may use it for the worker's offsets topic only.
+#[derive(Clone)]
+pub(crate) struct WorkerClient {
+    pub(crate) offsets_topic: String,
+    pub(crate) driver: Arc<dyn SinkDriver>,
+}
+
 impl Settings {
+    /// Returns the client for an offsets topic at the sink's brokers. As in Kafka Connect, the
+    /// producer's principal needs no access to the worker's topic.
+    pub(crate) fn offsets_client(&self, topic: &str) -> &dyn SinkDriver {
+        match &self.worker_client {
+            Some(worker) if worker.offsets_topic == topic && self.sends_to(worker) => {
+                &*worker.driver
+            }
+            _ => &*self.sink,
+        }
+    }
+
+    /// Returns settings for reading the worker's offsets topic, if that is not at the sink's brokers.
+    pub(crate) fn at_other_worker_brokers(&self) -> Option<Self> {
+        let worker = self
+            .worker_client
+            .as_ref()
+            .filter(|worker| !self.sends_to(worker))?;
+        Some(Self {
+            sink: Arc::clone(&worker.driver),
+            offsets: OffsetStore::Topic(worker.offsets_topic.clone()),
+            ..self.clone()
+        })
+    }
+
+    fn sends_to(&self, worker: &WorkerClient) -> bool {
+        worker.driver.signature() == self.sink.signature()
+    }
+
     /// Returns whether the connector's configuration sets this key to a non-blank value.
     pub(crate) fn is_set(&self, key: &str) -> bool {
         let value = self.settings.get(key);

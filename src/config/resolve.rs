@@ -191,6 +191,7 @@ pub(super) fn resolve(
         log: log?,
         offsets,
         worker_offsets,
+        worker_client: None,
         predecessor: None,
         http: http?,
         settings: raw.settings(),

@@ -88,6 +88,7 @@ impl WorkerConfig {
         let common = config.common_mut();
         name.clone_into(&mut common.name);
         common.http.clone_from(&self.settings.http);
+        common.worker_client = Some(self.settings.client.clone());
         Ok(LoadedConnector { config, warnings })
     }
 

@@ -143,7 +143,8 @@ pub(super) async fn search_other_topics(
     config: &Settings,
     key: String,
 ) -> Result<Option<(String, String)>, BrokerError> {
-    let Ok(store) = config.sink.records() else {
+    let client = config.offsets_client(config.offsets.position_topic());
+    let Ok(store) = client.records() else {
         return Ok(None);
     };
     let is_candidate = |topic: &String| {
@@ -212,7 +213,7 @@ async fn read_values(
     limits: Option<ReadLimits>,
     is_ignored: fn(&[u8]) -> bool,
 ) -> Result<Option<StoredOffsets>, String> {
-    let Ok(store) = config.sink.records() else {
+    let Ok(store) = config.offsets_client(topic).records() else {
         return Err("reading offsets from a topic requires a Kafka sink".to_owned());
     };
     let timeout = READ_TIMEOUT + config.open_transaction_time();

@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
-use super::{ConfigReader, kafka};
+use super::{ConfigReader, kafka, offsets};
+use crate::config::connector::WorkerClient;
 use crate::config::options::exactly_once::GROUP_ID;
 use crate::config::options::names::CONFIG_TOPIC;
 use crate::config::{Http, Log};
 use crate::model::HostPort;
-use crate::sink::ConfigTopic;
 use crate::sink::kafka::KafkaConfigTopic;
+use crate::sink::{ConfigTopic, KafkaOptions};
 
 const HOST: &str = "outboxd.http.host";
 const PORT: &str = "outboxd.http.port";
@@ -19,6 +20,7 @@ const DEFAULT_PORT: u16 = 8083;
 /// The settings of a worker that apply to no single connector.
 pub(crate) struct WorkerSettings {
     pub(crate) topic: Arc<dyn ConfigTopic>,
+    pub(crate) client: WorkerClient,
     pub(crate) http: Option<Http>,
     pub(crate) log: Log,
     /// Whether Kafka Connect would require clients of its REST API to log in.
@@ -26,18 +28,26 @@ pub(crate) struct WorkerSettings {
 }
 
 pub(in crate::config) fn settings(reader: &mut ConfigReader<'_>) -> Option<WorkerSettings> {
-    let (topic, http, log) = (topic(reader), http(reader), super::log(reader));
+    let client = kafka::options(reader, None);
+    let topic = topic(reader, client.clone());
+    let (_, offsets) = offsets::stores(reader, false);
+    let http = http(reader);
+    let log = super::log(reader);
     let extensions = reader.configured_value("rest.extension.classes");
     let has_authentication = extensions.is_some_and(|it| it.contains("Auth"));
     Some(WorkerSettings {
         topic: Arc::new(topic?),
+        client: WorkerClient {
+            offsets_topic: offsets.position_topic().to_owned(),
+            driver: Arc::new(client?),
+        },
         http: http?,
         log: log?,
         has_authentication,
     })
 }
 
-fn topic(reader: &mut ConfigReader<'_>) -> Option<KafkaConfigTopic> {
+fn topic(reader: &mut ConfigReader<'_>, client: Option<KafkaOptions>) -> Option<KafkaConfigTopic> {
     let name = reader.required(CONFIG_TOPIC, "specify a topic, such as connect-configs");
     // Debezium's image, which this variable identifies, has a default.
     let default_group = reader.variable("CONFIG_STORAGE_TOPIC").map(|_| "1");
@@ -54,8 +64,7 @@ fn topic(reader: &mut ConfigReader<'_>) -> Option<KafkaConfigTopic> {
         let fix = "specify a number, or -1 for the brokers' default";
         reader.problem(REPLICATION_FACTOR, "the value is not a number", fix);
     }
-    let client = kafka::options(reader, None)?;
-    Some(KafkaConfigTopic::new(client, name?, group?, factor.ok()?))
+    Some(KafkaConfigTopic::new(client?, name?, group?, factor.ok()?))
 }
 
 /// Resolves the HTTP endpoint, for which the worker's listener supplies the defaults.

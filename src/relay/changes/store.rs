@@ -24,6 +24,7 @@ const OWN_PREFIX: &str = "outboxd_";
 const LOCATION_FIELD: &str = "outboxd_source";
 
 /// The access to one connector's position. It outlives the sessions.
+#[derive(Clone)]
 pub(super) struct Positions<'c> {
     settings: &'c Settings,
     location: String,
@@ -196,6 +197,17 @@ impl<'c> Positions<'c> {
         &self,
         findings: &mut Vec<Finding>,
     ) -> Result<Option<Value>, Failure> {
+        if let Some(settings) = self.settings.at_other_worker_brokers().map(Box::new) {
+            let at_worker = Positions {
+                settings: &settings,
+                ..self.clone()
+            };
+            let read = at_worker.read_former_topic(settings.offsets.position_topic(), findings);
+            if let Some(offset) = Box::pin(read).await? {
+                return Ok(Some(offset));
+            }
+        }
+
         let unread = match &self.settings.worker_offsets {
             OffsetStore::Topic(name) if *name == self.topic_name => return Ok(None),
             OffsetStore::Topic(name) => return self.read_former_topic(name, findings).await,

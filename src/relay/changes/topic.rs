@@ -33,7 +33,7 @@ pub(super) fn open_topic(
     name: &str,
     key: &Value,
 ) -> Option<Arc<dyn OffsetTopic>> {
-    settings.sink.offset_topic(PositionTopic {
+    settings.offsets_client(name).offset_topic(PositionTopic {
         name: name.to_owned(),
         key: key.to_string().into_bytes(),
     })

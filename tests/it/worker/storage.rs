@@ -3,10 +3,10 @@
 use serde_json::Value;
 
 use crate::support::database::TestDatabase;
-use crate::support::mysql::Outbox;
+use crate::support::mysql::{OUTBOX_DDL, Outbox, Server};
 use crate::support::request_proxy::RequestProxy;
 use crate::support::services::{DedicatedKafka, Services};
-use crate::support::worker::{WorkerSetup, example_connector};
+use crate::support::worker::{WorkerSetup, example_connector, registrable};
 use crate::support::{eventually, topic};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,4 +77,38 @@ async fn expired_position_opens_a_gap() {
     let outboxd = outbox.start().await;
     outboxd.wait_for_cause("state_expired").await;
     outboxd.wait_for_cause("gap_open").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_is_stored_with_the_workers_login() {
+    let kafka = DedicatedKafka::shared_secured();
+    let services = Services::without_postgres().with_kafka(&kafka);
+    let outbox = Outbox::with_services(&Server::shared(), OUTBOX_DDL, services).await;
+    let worker = WorkerSetup::in_group(&outbox.kafka, &outbox.name)
+        .start()
+        .await;
+
+    // This listener has no TLS, so the producer can do nothing.
+    let mut config = registrable(&outbox.setup);
+    config.insert(
+        "producer.override.security.protocol".to_owned(),
+        "SSL".into(),
+    );
+    assert_eq!(worker.api.register("test", &config).await.0, 201);
+    eventually("the position is stored", async || outbox.stored_offset()).await;
+    let id = outbox.insert("ORD-1", "{}").await;
+
+    // A producer for another cluster continues from the worker's position.
+    let other = Services::without_postgres().kafka;
+    let mut config = registrable(&outbox.setup);
+    config.insert(
+        "producer.override.bootstrap.servers".to_owned(),
+        other.clone().into(),
+    );
+    worker
+        .api
+        .expect("PUT", "/connectors/test/config", &config.into())
+        .await;
+    let records = topic::read_until(&other, &outbox.topic, |records| !records.is_empty());
+    assert_eq!(records[0].id(), id.to_string());
 }
