@@ -1,8 +1,8 @@
 #!/bin/sh
 # Passes its arguments to outboxd. Also accepts the commands that Compose files give to Debezium's and
-# Confluent's images, which start a worker, or a shell that starts it and then registers a connector.
+# Confluent's images, which start a worker, or a script that starts it and then registers a connector.
 case "${1:-start}" in
   start) exec outboxd run ;;
-  sh | bash | /bin/* | /usr/bin/* | /docker-entrypoint.sh | /etc/confluent/docker/run) exec "$@" ;;
+  sh | bash | /* | ./*) exec "$@" ;;
   *) exec outboxd "$@" ;;
 esac

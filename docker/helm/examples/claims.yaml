@@ -1,4 +1,4 @@
-# One connector with a database password. The other files in this directory add to this one.
+# One connector with a database password. production.yaml and workload-identity.yaml add to this file.
 #
 #   kubectl create secret generic claims-database --from-literal=password=...
 #   helm install outboxd docker/helm/outboxd -f docker/helm/examples/claims.yaml

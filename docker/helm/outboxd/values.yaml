@@ -1,4 +1,5 @@
-# image.repository and at least one connector are required. See "Helm" in docs/operate/deploy.md.
+# image.repository is required, and either a connector or the worker's config.storage.topic.
+# See "Helm" in docs/operate/deploy.md.
 
 image:
   # The image in your registry, such as registry.example/outboxd.
@@ -21,7 +22,8 @@ imagePullSecrets: []
 connectors: {}
 
 # Kafka Connect worker settings for all connectors (bootstrap.servers, converters, producer.*), as a
-# map or as the text of a file.
+# map or as the text of a file. With config.storage.topic and no connectors above, or with
+# http.registration, outboxd runs the connectors in that topic (worker mode).
 worker: {}
 
 # Existing Secrets, each mounted at /run/secrets/NAME. Refer to a key as ${dir:/run/secrets/NAME:KEY}.
@@ -45,6 +47,8 @@ http:
   # Use "::" in an IPv6 cluster.
   host: 0.0.0.0
   port: 8080
+  # Lets clients register connectors through Kafka Connect's REST API, with the token if there is one.
+  registration: false
   # An existing Secret with the bearer token for searching events and pausing connectors. Without a
   # token, only clients inside the pod can do so. Probes and /metrics never need it. Restart the pods
   # after changing it.

@@ -24,8 +24,8 @@
     {{- $_ := set $files (printf "%s.json" $name) (toPrettyJson $file) -}}
   {{- end -}}
 {{- end -}}
-{{- if not $files -}}
-  {{- required "connectors is empty; add a connector to your values, or pass a file with --set-file connectors.NAME=FILE" "" -}}
+{{- if not (or $files .Values.http.registration (include "outboxd.workerFile" . | contains "config.storage.topic")) -}}
+  {{- required "connectors is empty; add a connector to your values, pass a file with --set-file connectors.NAME=FILE, or give the worker a config.storage.topic" "" -}}
 {{- end -}}
 {{- toYaml $files -}}
 {{- end -}}
@@ -55,9 +55,11 @@
 {{ include "outboxd.fullname" . }}-{{ include "outboxd.configFiles" . | sha256sum | trunc 10 }}
 {{- end -}}
 
-{{/* The value of OUTBOXD_CONFIG. */}}
+{{/* The value of OUTBOXD_CONFIG, which is empty for a worker without files. */}}
 {{- define "outboxd.connectorPaths" -}}
-/etc/outboxd/{{ include "outboxd.connectorFiles" . | fromYaml | keys | sortAlpha | join ":/etc/outboxd/" }}
+{{- with include "outboxd.connectorFiles" . | fromYaml | keys -}}
+/etc/outboxd/{{ sortAlpha . | join ":/etc/outboxd/" }}
+{{- end -}}
 {{- end -}}
 
 {{/*

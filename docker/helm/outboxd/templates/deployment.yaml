@@ -57,6 +57,10 @@ spec:
               value: {{ .Values.http.host | quote }}
             - name: OUTBOXD_HTTP_PORT
               value: {{ .Values.http.port | quote }}
+            {{- if .Values.http.registration }}
+            - name: OUTBOXD_HTTP_REGISTRATION
+              value: "true"
+            {{- end }}
             {{- with .Values.http.token.secretName }}
             - name: OUTBOXD_HTTP_TOKEN
               valueFrom:

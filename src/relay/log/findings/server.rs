@@ -130,7 +130,13 @@ fn check_wal_sender_timeout(server: &ServerFacts) -> Option<Finding> {
 
 fn check_wal_retention(server: &ServerFacts) -> Option<Finding> {
     let limit = server.setting("max_slot_wal_keep_size")?;
-    Some(if limit == "-1" {
+    Some(if limit == "-1" && is_azure(server) {
+        Finding::warning(
+            "Azure does not limit the WAL that the slot retains while outboxd is not running. If the storage \
+             fills up, it drops the slot.",
+            advice("turn on storage autogrow, and alert on the server's storage use"),
+        )
+    } else if limit == "-1" {
         Finding::warning(
             "max_slot_wal_keep_size is -1, so the server will retain unlimited WAL for the slot while outboxd is \
              not running, and the disk may fill up.",
@@ -145,6 +151,10 @@ fn check_wal_retention(server: &ServerFacts) -> Option<Finding> {
              is invalidated."
         ))
     })
+}
+
+fn is_azure(server: &ServerFacts) -> bool {
+    server.setting("azure.extensions").is_some()
 }
 
 fn check_idle_timeout(server: &ServerFacts) -> Option<Finding> {
@@ -166,7 +176,7 @@ fn check_idle_timeout(server: &ServerFacts) -> Option<Finding> {
 /// that standbys exist. Azure creates one for ordinary operations.
 fn check_failover(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Finding> {
     let is_synchronised = slot?.failover;
-    if server.setting("azure.extensions").is_some() && is_synchronised != Some(true) {
+    if is_azure(server) && is_synchronised != Some(true) {
         return Some(Finding::warning(
             "On Azure, scaling the server, maintenance and a failover can each lose the slot, also without high \
              availability.",

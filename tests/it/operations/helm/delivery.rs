@@ -9,6 +9,7 @@ use crate::support::http::{request, request_with_headers};
 use crate::support::outboxd::Outboxd;
 use crate::support::polled::PolledOutbox;
 use crate::support::services::Services;
+use crate::support::worker::{RestApi, example_connector};
 use crate::support::{eventually, free_port, topic};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
@@ -206,4 +207,35 @@ fn workload_identity_example_needs_no_secret() {
     // `explain` does not connect to anything.
     let output = Pod::create(&release, &json!({})).exec("explain");
     output.assert_exit(0, &["outboxd.kafka.login", "outboxd.database.login"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_example_runs_a_registered_connector() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let values = json!({
+        "http": {"host": "127.0.0.1", "port": free_port()},
+        "worker": {
+            "bootstrap.servers": database.services.kafka,
+            "group.id": name,
+            "config.storage.topic": format!("{name}-configs"),
+            "offset.storage.topic": format!("{name}-offsets"),
+        },
+    });
+    let pod = Pod::create(&Release::render(&["worker"], &values), &Value::Null);
+    let _process = pod.start();
+    eventually("the worker answers", async || {
+        (pod.exec("health /connectors").code == 0).then_some(())
+    })
+    .await;
+
+    let api = RestApi::at(&pod.probe_target("readinessProbe").0);
+    assert_eq!(
+        api.register("test", &example_connector(&database)).await.0,
+        201
+    );
+    api.wait_for_state("test", "RUNNING").await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    assert_eq!(probe(&pod, "readinessProbe").await.0, 200);
 }

@@ -72,11 +72,8 @@ fn defaults_spread_two_replicas_and_match_the_other_manifests() {
     let azure: Value = serde_json::from_str(&azure).expect("JSON");
     for probe in items(&azure["resources"][0]["properties"]["template"]["containers"][0]["probes"])
     {
-        let field = format!("{}Probe", text(&probe["type"]).to_lowercase());
-        assert_eq!(
-            probe["httpGet"]["path"],
-            container[field]["httpGet"]["path"]
-        );
+        // Container Apps also restarts a replica that is not ready.
+        assert_eq!(probe["httpGet"]["path"], "/health/live");
     }
 }
 

@@ -1,0 +1,18 @@
+# A replacement for a Kafka Connect cluster, which runs the connectors in that cluster's config topic.
+#
+#   helm install outboxd docker/helm/outboxd -f docker/helm/examples/worker.yaml
+image:
+  repository: registry.example/outboxd
+
+# Copy these from your Kafka Connect worker.
+worker:
+  bootstrap.servers: kafka.example:9092
+  group.id: connect
+  config.storage.topic: connect-configs
+  offset.storage.topic: connect-offsets
+  key.converter: org.apache.kafka.connect.storage.StringConverter
+  value.converter: org.apache.kafka.connect.storage.StringConverter
+
+http:
+  port: 8083
+  registration: true
