@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all stress sim unit it test-full-size test-sqlserver test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint bench micro image image-test install-test release
+.PHONY: help build demo test test-all stress sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -38,6 +38,12 @@ test-sqlserver: export OUTBOXD_TEST_SQLSERVER := $(value URL)
 test-sqlserver: export OUTBOXD_TEST_SQLSERVER_DATABASE := $(value DATABASE)
 test-sqlserver: ## runs the SQL Server tests against a real server: URL='Server=...;User ID=...;Password=...'; see dev/test-sqlserver --help
 	@dev/test-sqlserver
+
+test-eventhubs: export OUTBOXD_TEST_EVENTHUBS := $(value URL)
+test-eventhubs: export OUTBOXD_TEST_EVENTHUBS_BROKER := $(value BROKER)
+test-eventhubs: export OUTBOXD_TEST_EVENTHUBS_CERTIFICATE := $(value CERTIFICATE)
+test-eventhubs: ## tests delivery, audit and worker mode against a real Event Hubs namespace: URL='Endpoint=sb://...'; see dev/test-eventhubs --help
+	@dev/test-eventhubs
 
 test-servicebus: export OUTBOXD_TEST_SERVICEBUS := $(value URL)
 test-servicebus: export OUTBOXD_TEST_SERVICEBUS_MANAGEMENT_PORT := $(value MANAGEMENT_PORT)

@@ -80,16 +80,19 @@ def start_mock(script: str, *arguments: str) -> Iterator[tuple[str, str]]:
 class Outboxd:
     """A process whose options are passed in a private file, so that they do not appear in the process list."""
 
-    def __init__(self, cleanup: ExitStack, command: str, options: Options) -> None:
+    def __init__(self, cleanup: ExitStack, command: str, options: Options, variables: Options | None = None) -> None:
+        """`command` is followed by the file. Without a connector class, a connector reads Cosmos DB."""
         self.directory = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
-        options = {"connector.class": "com.azure.cosmos.kafka.connect.CosmosSourceConnector", "outboxd.http.port": "off",
-                   "outboxd.poll.interval.ms": "200"} | options
+        if not options.keys() & {"connector.class", "config.storage.topic"}:
+            options = {"connector.class": "com.azure.cosmos.kafka.connect.CosmosSourceConnector", "outboxd.http.port": "off",
+                       "outboxd.poll.interval.ms": "200"} | options
         file = self.directory / "test.properties"
         file.write_text("".join(f"{name}={value}\n" for name, value in options.items()))
         # The user's own settings must not redirect a test to other resources.
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("OUTBOXD_", "DEBEZIUM_", "CONNECT_"))}
+        environment |= variables or {}
         with open(self.directory / "output", "w") as output, open(self.directory / "log", "w") as log:
-            arguments = [os.environ["OUTBOXD_TEST_BINARY"], "--log-format", "text", command, str(file)]
+            arguments = [os.environ["OUTBOXD_TEST_BINARY"], "--log-format", "text", *command.split(), str(file)]
             self.process = cleanup.enter_context(start_process(arguments, stdout=output, stderr=log, env=environment, cwd=self.directory))
 
     def output(self) -> str:
@@ -116,12 +119,12 @@ class Outboxd:
             raise self.failure(f"outboxd exited with code {code}")
 
 
-def expect_check(options: Options, codes: Sequence[int], text: str) -> None:
-    """Runs `outboxd check`, which must exit with one of these codes and print this text."""
+def expect_check(options: Options, codes: Sequence[int], text: str, command: str = "check") -> None:
+    """Runs `outboxd check` or another command, which must exit with one of these codes and print this text."""
     with ExitStack() as cleanup:
-        check = Outboxd(cleanup, "check", options)
+        check = Outboxd(cleanup, command, options)
         if (code := check.process.wait(TIMEOUT)) not in codes or text not in check.output():
-            raise check.failure(f"expected exit code {codes[0]} and {text!r} from check, found code {code} and:\n{check.output()}")
+            raise check.failure(f"expected exit code {codes[0]} and {text!r} from {command}, found code {code} and:\n{check.output()}")
 
 
 class Report:

@@ -421,3 +421,14 @@ impl std::fmt::Display for CommandOutput {
         write!(f, "exit code {}\n{}{}", self.code, self.stdout, self.stderr)
     }
 }
+
+/// Runs a target of the Makefile with the binary under test.
+pub fn make(target: &str, variables: &[(&str, &str)]) -> CommandOutput {
+    let output = Command::new("make")
+        .args(["-C", env!("CARGO_MANIFEST_DIR"), target])
+        .env_remove("MAKEFLAGS")
+        .env("OUTBOXD_TEST_BINARY", env!("CARGO_BIN_EXE_outboxd"))
+        .envs(variables.iter().copied())
+        .output();
+    CommandOutput::from_output(output.expect("run make"))
+}

@@ -1,24 +1,12 @@
 //! Keeps `make test-cosmos` and `make test-servicebus` working, by running them against the mocks.
 
-use std::process::Command;
-
 use serde_json::json;
 
 use super::access::READ_ONLY_KEY;
 use crate::support::cosmos::{MockCosmos, event_document};
 use crate::support::http;
-use crate::support::outboxd::CommandOutput;
+use crate::support::outboxd::make;
 use crate::support::service_bus::MockServiceBus;
-
-fn make(target: &str, variables: &[(&str, &str)]) -> CommandOutput {
-    let output = Command::new("make")
-        .args(["-C", env!("CARGO_MANIFEST_DIR"), target])
-        .env_remove("MAKEFLAGS")
-        .env("OUTBOXD_TEST_BINARY", env!("CARGO_BIN_EXE_outboxd"))
-        .envs(variables.iter().copied())
-        .output();
-    CommandOutput::from_output(output.expect("run make"))
-}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cosmos_suite_passes_and_leaves_the_account_unchanged() {

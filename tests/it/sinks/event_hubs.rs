@@ -3,7 +3,7 @@
 use crate::config::connectors::{connectors_dir, setup_from_example};
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, make};
 use crate::support::secured_kafka::{HUB_CONNECTION_STRING, Listener, certificates};
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::topic;
@@ -106,7 +106,19 @@ pub(crate) const CONNECTION_STRING: &str =
     "Endpoint=sb://claims/;SharedAccessKeyName=send;SharedAccessKey=s3cret+/==";
 
 impl MockNamespace {
+    /// Starts a namespace whose connection string may only send, and whose idle timeout is shorter than
+    /// the interval of any periodic request from outboxd.
     pub(crate) fn start() -> Self {
+        let namespace =
+            Self::start_with(&["super.users=User:ANONYMOUS", "connections.max.idle.ms=1500"]);
+        let rule = "--add --allow-principal User:$ConnectionString --operation Write --operation Describe --topic *";
+        namespace
+            .kafka
+            .run_tool("acls", &Vec::from_iter(rule.split(' ')));
+        namespace
+    }
+
+    fn start_with(properties: &[&str]) -> Self {
         let certificates = certificates();
         let path = |name: &str| certificates.join(name).to_str().unwrap().to_owned();
         let plain = "org.apache.kafka.common.security.plain.PlainLoginModule required";
@@ -118,28 +130,16 @@ impl MockNamespace {
             format!("{listener}.sasl.enabled.mechanisms=PLAIN"),
             format!("{listener}.plain.sasl.jaas.config={plain} user_$ConnectionString=\"{CONNECTION_STRING}\";"),
             "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer".to_owned(),
-            "super.users=User:ANONYMOUS".to_owned(),
             "auto.create.topics.enable=false".to_owned(),
             "socket.request.max.bytes=1046528".to_owned(),
             "message.max.bytes=1046528".to_owned(),
-            // Shorter than the interval of any periodic request from outboxd.
-            "connections.max.idle.ms=1500".to_owned(),
         ];
-        let arguments = settings
+        let settings = settings
             .iter()
-            .flat_map(|setting| ["--prop", setting.as_str()]);
+            .map(String::as_str)
+            .chain(properties.iter().copied());
+        let arguments = settings.flat_map(|setting| ["--prop", setting]);
         let kafka = DedicatedKafka::start_with(&arguments.collect::<Vec<_>>());
-        let user = "User:$ConnectionString";
-        let permissions = [
-            "--operation",
-            "Write",
-            "--operation",
-            "Describe",
-            "--topic",
-            "*",
-        ];
-        let add = ["--add", "--allow-principal", user];
-        kafka.run_tool("acls", &[add.as_slice(), &permissions].concat());
         Self {
             kafka,
             ca_path: path("root.pem"),
@@ -296,5 +296,22 @@ async fn throttling_is_reported_as_metric_not_error() {
         outboxd.warnings_except_timeouts().is_empty(),
         "{:?}",
         outboxd.warnings_except_timeouts()
+    );
+}
+
+#[test]
+fn live_suite_passes_and_leaves_the_namespace_unchanged() {
+    let namespace = MockNamespace::start_with(&["allow.everyone.if.no.acl.found=true"]);
+    let variables = [
+        ("URL", CONNECTION_STRING),
+        ("BROKER", &namespace.kafka.second_address()),
+        ("CERTIFICATE", &namespace.ca_path),
+    ];
+    make("test-eventhubs", &variables).assert_exit(0, &["3 passed, 0 failed"]);
+
+    let topics = topic::list(&namespace.address());
+    assert!(
+        topics.iter().all(|topic| topic.starts_with("__")),
+        "{topics:?}"
     );
 }
