@@ -3,6 +3,7 @@
 mod address;
 mod avro;
 mod backoff;
+mod baggage;
 pub(crate) mod bytea;
 mod capture;
 mod class;
@@ -59,6 +60,7 @@ pub(crate) use avro::{
     SubjectNaming, SubjectStrategy,
 };
 pub(crate) use backoff::ExponentialBackoff;
+pub(crate) use baggage::{BAGGAGE_HEADER, normalise_baggage};
 pub use capture::CaptureView;
 pub use class::ErrorClass;
 pub use client_statistics::{BrokerStatistics, ClientStatistics};

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::BAGGAGE_HEADER;
+
 /// The header that identifies the trace and the parent span.
 pub(crate) const TRACEPARENT_HEADER: &str = "traceparent";
 /// The header with the vendor-specific part of a context.
@@ -34,20 +36,25 @@ pub(crate) struct TraceContext {
 }
 
 /// The headers that `OTEL_PROPAGATORS` selects.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Propagation {
     pub(crate) is_disabled: bool,
-    /// The members of a context in another format, which are passed on as they are.
+    /// The headers from outside W3C Trace Context: baggage, and contexts in other formats.
     pub(crate) foreign_headers: Vec<&'static str>,
+}
+
+impl Default for Propagation {
+    fn default() -> Self {
+        Self::parse("tracecontext,baggage")
+    }
 }
 
 impl Propagation {
     pub(crate) const VARIABLE: &str = "OTEL_PROPAGATORS";
-    /// The supported propagators, each with the headers of its format unless that is W3C's.
+    /// The supported propagators other than `tracecontext`, each with its headers.
     pub(crate) const PROPAGATORS: [(&str, &[&str]); 6] = [
         ("none", &[]),
-        // The standard's default includes it, but Debezium passes on no baggage either.
-        ("baggage", &[]),
+        ("baggage", &[BAGGAGE_HEADER]),
         ("jaeger", &["uber-trace-id"]),
         ("b3", &["b3"]),
         ("b3multi", &["X-B3-TraceId", "X-B3-SpanId", "X-B3-Sampled"]),

@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use super::Selector;
 use super::selector::read_headers;
 use crate::model::{
-    DIAGNOSTIC_ID_HEADER, JsonPath, Propagation, TRACEPARENT_HEADER, TRACESTATE_HEADER,
-    TraceContext, TraceParent, is_valid_tracestate, java_properties,
+    BAGGAGE_HEADER, DIAGNOSTIC_ID_HEADER, JsonPath, Propagation, TRACEPARENT_HEADER,
+    TRACESTATE_HEADER, TraceContext, TraceParent, is_valid_tracestate, java_properties,
+    normalise_baggage,
 };
 
 /// The options of a connector whose events carry a trace context.
@@ -41,7 +42,7 @@ pub(crate) enum TraceProblem {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct EventTrace {
     pub(crate) context: Option<TraceContext>,
-    /// The headers of a context in another format.
+    /// The baggage, and the headers of a context in another format.
     pub(crate) foreign: Vec<(&'static str, String)>,
     pub(crate) problem: Option<TraceProblem>,
 }
@@ -162,11 +163,16 @@ impl Carrier {
     ) -> Option<Self> {
         let (mut carrier, mut diagnostic_id) = (Self::default(), None);
         let (mut has_known, mut has_unknown) = (false, false);
+        let mut baggage = None;
         for (name, text) in members {
             let part = match name {
                 _ if is_same_name(name, TRACEPARENT_HEADER) => &mut carrier.parent,
                 _ if is_same_name(name, TRACESTATE_HEADER) => &mut carrier.state,
                 _ if is_same_name(name, DIAGNOSTIC_ID_HEADER) => &mut diagnostic_id,
+                _ if is_same_name(name, BAGGAGE_HEADER) => {
+                    baggage = foreign.contains(&BAGGAGE_HEADER).then_some(text);
+                    continue;
+                }
                 _ => {
                     let is_valid = (1..=MAX_FOREIGN_BYTES).contains(&text.len())
                         && text.bytes().all(|byte| byte.is_ascii_graphic());
@@ -176,13 +182,17 @@ impl Carrier {
                             carrier.foreign.push((header, text.to_owned()));
                             has_known = true;
                         }
-                        None => has_unknown |= !is_same_name(name, "baggage"),
+                        None => has_unknown = true,
                     }
                     continue;
                 }
             };
             *part = non_blank(text);
             has_known = true;
+        }
+
+        if let Some(baggage) = baggage.and_then(normalise_baggage) {
+            carrier.foreign.push((BAGGAGE_HEADER, baggage));
         }
         carrier.parent = carrier.parent.or(diagnostic_id);
         (has_known || !has_unknown).then_some(carrier)

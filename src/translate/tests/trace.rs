@@ -44,6 +44,33 @@ fn headers_precede_the_id_and_are_bare_with_every_converter() {
 }
 
 #[test]
+fn baggage_matches_the_debezium_recording() {
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/baggage.json");
+    let text = std::fs::read_to_string(file).unwrap();
+    let recording: serde_json::Value = serde_json::from_str(&text).unwrap();
+    let translator = &mut translator(traced("content", ""));
+
+    for case in recording["cases"].as_array().unwrap() {
+        let context = case["context"].as_str().unwrap();
+        let stored_parent = context
+            .lines()
+            .find(|line| line.starts_with("traceparent=00-"));
+
+        // Debezium's traceparent names its own span, in a new trace if the row has none.
+        let recorded = case["headers"].as_array().unwrap().iter();
+        let expected = recorded.filter_map(|header| match header.as_str().unwrap() {
+            header if header.starts_with("traceparent=") => stored_parent,
+            header if header.starts_with("id=") => Some("id=7"),
+            header => Some(header),
+        });
+        let expected = format!("orders|7|paid |{}", Vec::from_iter(expected).join(","));
+
+        let record = describe(translator, &row(Some(context)));
+        assert_eq!(record, expected, "{context}");
+    }
+}
+
+#[test]
 fn context_replaces_headers_of_the_same_name_and_may_be_absent_among_headers() {
     let translator = &mut translator(traced("content", "content"));
     for (content, expected, problem) in [
@@ -53,6 +80,7 @@ fn context_replaces_headers_of_the_same_name_and_may_be_absent_among_headers() {
             None,
         ),
         (r#"{"a":1}"#, "id=7,a=1", None),
+        (r#"{"baggage":"b=2"}"#, "baggage=b=2,id=7", None),
         (r#"{"traceparent":"x"}"#, "id=7", Some(TraceProblem::Parent)),
         (
             r#"{"traceparent":"$","tracestate":"x"}"#,
@@ -163,6 +191,8 @@ fn propagators_select_the_headers() {
             false,
         ),
         ("b3", r#"{"b3":"1\n2"}"#, "id=7", true),
+        ("tracecontext", "baggage=a=1", "id=7", false),
+        ("baggage", r#"{"Baggage":"a=1"}"#, "baggage=a=1,id=7", false),
         ("none", both, "id=7", false),
     ] {
         let translator = &mut translator_with(|message| {

@@ -18,8 +18,8 @@ async fn context_is_the_same_in_stream_peek_replay_and_dead_letters() {
     let cases = [
         ("$", "traceparent=$ "),
         (
-            "#date\ntracestate=k\\=v\nbaggage=a\\=b\ntraceparent=$\n",
-            BOTH,
+            "#date\ntracestate=k\\=v\nbaggage=user\\=alice\ntraceparent=$\n",
+            "traceparent=$ tracestate=k=v baggage=user=alice ",
         ),
         (r#"{"traceparent":"$","tracestate":"k=v"}"#, BOTH),
         ("NULL", ""),
@@ -58,6 +58,7 @@ async fn context_is_the_same_in_stream_peek_replay_and_dead_letters() {
         "{log}"
     );
     assert!(!log.contains(SECRET), "{log}");
+    assert!(!log.contains("alice"), "{log}");
 
     database
         .execute("DELETE FROM outbox WHERE aggregate_type <> 'claim'")
