@@ -63,6 +63,10 @@ fn modes(reader: &mut ConfigReader<'_>) -> Option<Modes> {
             ("isostring", Ok(TimeMode::IsoString)),
             ("microseconds", Ok(TimeMode::Microseconds)),
             ("nanoseconds", Ok(TimeMode::Nanoseconds)),
+            (
+                "structured",
+                Err("use another mode, and adapt consumers that read dates or times"),
+            ),
         ],
     );
     let decimal = reader.choice(

@@ -156,6 +156,26 @@ fn only_expected_debezium_enum_values_are_rejected() {
     assert_eq!(rejected_settings, expected);
 }
 
+/// The generated list is that of Debezium 3.6.
+#[test]
+fn table_covers_the_options_added_in_debezium_3_7() {
+    for (key, default) in [
+        ("connect.keep.alive.max.reconnect.attempts", "0"),
+        ("poll.dispatch.interval.ms", "0"),
+        ("resolve.create.table.like.schema", "false"),
+    ] {
+        let row = options::find(key, Layer::Connector, Some("outbox"));
+        assert!(row.is_some_and(|row| row.is_default(default)), "{key}");
+    }
+}
+
+#[test]
+fn structured_time_mode_is_reported_as_unsupported() {
+    let fixture = ConfigFixture::minimal(&[("time.precision.mode", "structured")]);
+    let errors = fixture.load().err().unwrap().to_string();
+    assert!(errors.contains("not supported by this version"), "{errors}");
+}
+
 fn as_changes(changes: &[(String, String)]) -> Vec<(&str, &str)> {
     let changes = changes.iter();
     changes
