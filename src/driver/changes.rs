@@ -45,6 +45,11 @@ pub(super) struct LogDetails {
 pub(super) trait ChangeDatabase: ChangeConfig {
     fn log_name(&self) -> LogName;
 
+    /// See [`SourceDriver::runbook_variables`].
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
     /// See [`SourceDriver::set_up`].
     async fn set_up(&self, _: &SetupRequest, _: &dyn Output) -> Result<(), CommandError> {
         Err(self.log_name().refuse("setup"))
@@ -95,6 +100,10 @@ impl SourceDriver for ChangeDriver<'_> {
             status_heading: heading,
             nothing_pending: format!("the {noun} have no pending events"),
         }
+    }
+
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        self.0.runbook_variables()
     }
 
     async fn run(&self, context: RunContext<'_>, mode: ProcessMode) -> Result<(), RunFailure> {

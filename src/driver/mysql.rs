@@ -15,6 +15,7 @@ use super::{CommandError, Output, SetupRequest, Takeover};
 use crate::config::{MySqlSettings, PollConfig, Settings};
 use crate::relay::changes::ChangeConfig;
 use crate::source::changes::{ChangeSource, SourcePosition};
+use crate::source::mysql::connection::{literal, quote_table};
 use setup::Script;
 
 impl ChangeConfig for MySqlSettings {
@@ -53,6 +54,17 @@ impl PolledDatabase for MySqlSettings {
 
 #[async_trait(?Send)]
 impl ChangeDatabase for MySqlSettings {
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        let Some(table) = &self.binlog.position_table else {
+            return Vec::new();
+        };
+        vec![
+            ("store", "mysql-position-table".to_owned()),
+            ("POSITION_TABLE", quote_table(table)),
+            ("QUOTED_NAME", literal(&self.name)),
+        ]
+    }
+
     fn log_name(&self) -> LogName {
         LogName {
             database: "MySQL",

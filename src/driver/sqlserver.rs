@@ -14,7 +14,7 @@ use super::status::Summary;
 use super::takeover::Takeover;
 use super::{CommandError, Output, SetupRequest};
 use crate::config::{PollConfig, SqlServerSettings};
-use crate::source::sqlserver::LogPosition;
+use crate::source::sqlserver::{LogPosition, literal, quoted};
 
 #[async_trait(?Send)]
 impl PolledDatabase for SqlServerSettings {
@@ -41,6 +41,13 @@ impl PolledDatabase for SqlServerSettings {
 
 #[async_trait(?Send)]
 impl ChangeDatabase for SqlServerSettings {
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("POSITION_TABLE", quoted(&self.changes.kept_in)),
+            ("QUOTED_NAME", literal(&self.name)),
+        ]
+    }
+
     fn log_name(&self) -> LogName {
         LogName {
             database: "SQL Server",

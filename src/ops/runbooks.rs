@@ -1,7 +1,8 @@
-//! Embedded runbooks (docs/runbooks), with connector-specific values substituted into commands.
+//! Embedded runbooks (docs/runbooks), with one connector's steps and values.
 
 mod page;
 mod section;
+mod selection;
 mod substitution;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,9 @@ const DEBEZIUM_GUIDE: (&str, &str) = (
     "../start/from-debezium",
     include_str!("../../docs/start/from-debezium.md"),
 );
+
+/// Replaces that guide, which is for PostgreSQL's WAL and Kafka, for all other connectors.
+const ADOPTION_STEPS: &str = "This prints the steps for the connector, and changes nothing:\n\n```sh\noutboxd adopt \"$FILE\"\n```\n";
 
 /// The index page, which lists the first steps and all other runbooks.
 const INDEX_PAGE: &str = "README";
@@ -71,7 +75,7 @@ const FORMER_NAMES: &[(&str, &str)] = &[
 /// The known values of the variables in runbook commands.
 ///
 /// SQL identifiers are already quoted and URL segments already encoded. Shell quoting is added
-/// during substitution.
+/// during substitution. Entries with lower-case names select the steps that are shown.
 pub type RunbookVariables = BTreeMap<&'static str, String>;
 
 /// A runbook page, or one section of a page.
@@ -137,18 +141,32 @@ impl Runbook {
     }
 
     /// Returns the page, or the section as a page of its own that ends with the verification.
-    fn markdown(&self) -> String {
-        let Some(section) = self.section else {
-            return self.text.to_owned();
+    fn markdown(&self, variables: &RunbookVariables) -> String {
+        let title = self.title();
+        let applies = |tags| selection::applies(tags, variables);
+        if self.page == DEBEZIUM_GUIDE.0 && !(applies("wal") && applies("kafka eventhubs")) {
+            return format!("# {title}\n\n{ADOPTION_STEPS}");
+        }
+
+        let page = selection::select(self.text, variables);
+        if self.section.is_none() {
+            return page;
+        }
+        let Some(section) = section::find(&page, &section::anchor(title)) else {
+            let note = format!(
+                "\n\n\"{title}\" does not apply to this connector. These are the related steps.\n"
+            );
+            return page.replacen('\n', &note, 1);
         };
-        let verification = section::find(self.text, VERIFICATION).filter(|it| *it != section);
+
+        let verification = section::find(&page, VERIFICATION).filter(|found| *found != section);
         let steps = section.trim_start_matches('#');
         format!("#{steps}{}", verification.unwrap_or_default())
     }
 
     /// Returns the runbook as Markdown, with its options respelt and its commands filled in.
     pub fn text(&self, variables: &RunbookVariables) -> String {
-        let markdown = self.markdown();
+        let markdown = self.markdown(variables);
         let mut lines = markdown.split_inclusive('\n');
         let mut text = lines.next().unwrap_or_default().to_owned();
         if let Some(code) = self.preamble(variables) {
@@ -169,7 +187,7 @@ impl Runbook {
 
     /// Returns the `export` lines that must be run first, if the runbook uses psql.
     fn preamble(&self, variables: &RunbookVariables) -> Option<String> {
-        let is_needed = self.name != INDEX_PAGE && self.markdown().contains("psql ");
+        let is_needed = self.name != INDEX_PAGE && self.markdown(variables).contains("psql ");
         let mut variables = variables.clone();
         variables.retain(|name, _| name.starts_with("PG"));
         (is_needed && !variables.is_empty()).then(|| export_lines(&variables))
@@ -179,6 +197,7 @@ impl Runbook {
     fn render_block(&self, kind: &str, code: &str, variables: &RunbookVariables) -> String {
         match kind {
             "sh" => substitution::substitute(code, variables),
+            "sql" => substitution::substitute_sql(code, variables),
             // Replace the example `export` lines with the actual values.
             _ if code.starts_with("export ") && !variables.is_empty() => export_lines(variables),
             _ => code.to_owned(),
@@ -232,10 +251,15 @@ fn without_suffix(name: &str) -> &str {
 /// Returns an `export` line for every variable, including those that are only read by psql.
 fn export_lines(variables: &RunbookVariables) -> String {
     let mut text = String::new();
-    for (name, value) in variables {
+    for (name, value) in variables
+        .iter()
+        .filter(|(name, _)| !selection::is_tag(name))
+    {
         text.push_str(&format!("export {name}={}\n", shell_word(value)));
     }
-    text.push_str("export PGUSER=postgres     # an administrator, for psql\n");
+    if selection::applies("postgresql", variables) {
+        text.push_str("export PGUSER=postgres     # an administrator, for psql\n");
+    }
     text
 }
 
@@ -394,7 +418,9 @@ mod tests {
 
     #[test]
     fn section_is_followed_only_by_the_verification() {
-        let text = Runbook::find(Some("throttling")).unwrap().markdown();
+        let text = Runbook::find(Some("throttling"))
+            .unwrap()
+            .markdown(&RunbookVariables::new());
         let headings = Vec::from_iter(text.lines().filter(|line| line.starts_with('#')));
         assert_eq!(headings, ["# The broker is throttling", "## Verification"]);
     }

@@ -29,6 +29,11 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
 
     fn endpoint(&self) -> Endpoint;
 
+    /// Returns the values and tags for runbooks that the endpoint does not give.
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        Vec::new()
+    }
+
     /// Returns a text that identifies the brokers. Its digest is stored, so it must not change.
     fn signature(&self) -> String;
 

@@ -8,7 +8,7 @@ use axum::routing::get;
 use pulldown_cmark::{CodeBlockKind, Event, HeadingLevel, Options, Parser, Tag, TagEnd, html};
 use serde::Deserialize;
 
-use super::{Runbook, RunbookVariables, section};
+use super::{Runbook, RunbookVariables, section, selection};
 use crate::ops::connect;
 use crate::ops::http::AppState;
 use crate::spelling::spell;
@@ -48,6 +48,10 @@ async fn page(state: &AppState, name: Option<&str>, connector: Option<&str>) -> 
     };
     let variables = status.as_ref().map(|it| it.info().names.clone());
     let mut variables = variables.unwrap_or_default();
+    if connector.is_none() {
+        // The reader may be looking for the steps of any connector.
+        variables.retain(|name, _| !selection::is_tag(name));
+    }
     let _spelling = status.as_ref().and_then(|it| it.enter_spelling());
     variables.insert("OUTBOXD", format!("http://{}", state.address()));
     variables.insert("PID", std::process::id().to_string());
@@ -66,8 +70,7 @@ const HTML_HEAD: &str = "<!doctype html><html lang=en><meta charset=utf-8>\
 <meta name=viewport content=\"width=device-width, initial-scale=1\"><title>outboxd runbook</title><style>\
 :root{color-scheme:light dark}body{font:16px/1.5 system-ui,sans-serif;max-width:52rem;margin:auto;padding:1rem}\
 pre{overflow:auto;padding:.7rem;border:1px solid #8886;border-radius:6px}code{font-size:.9em}\
-td,th{text-align:left;vertical-align:top;padding:.2rem .8rem .2rem 0}</style>\
-<p><a href=\"/\">Status</a> · <a href=\"/runbooks\">Runbooks</a></p>\n";
+td,th{text-align:left;vertical-align:top;padding:.2rem .8rem .2rem 0}</style>";
 
 /// Renders a runbook as HTML. Substituted values are always escaped as text.
 fn render_html(runbook: Runbook, variables: &RunbookVariables, connector: Option<&str>) -> String {
@@ -78,7 +81,7 @@ fn render_html(runbook: Runbook, variables: &RunbookVariables, connector: Option
     let mut events = Vec::new();
     // The language and content of the current code block.
     let mut block: Option<(String, String)> = None;
-    let markdown = runbook.markdown();
+    let markdown = runbook.markdown(variables);
     for (event, range) in Parser::new_ext(&markdown, Options::ENABLE_TABLES).into_offset_iter() {
         match (event, &mut block) {
             (Event::Text(text), Some((_, code))) => code.push_str(&text),
@@ -137,7 +140,9 @@ fn render_html(runbook: Runbook, variables: &RunbookVariables, connector: Option
             (other, _) => events.push(other),
         }
     }
-    let mut page = HTML_HEAD.to_owned();
+    let mut page = format!(
+        "{HTML_HEAD}<p><a href=\"/\">Status</a> · <a href=\"/runbooks{query_string}\">Runbooks</a></p>\n"
+    );
     html::push_html(&mut page, events.into_iter());
     page
 }
@@ -152,7 +157,7 @@ fn rewrite_link(link: &str, query_string: &str) -> String {
     match Runbook::names().find(is_target) {
         Some(name) => format!("/runbooks/{name}{query_string}{fragment}"),
         // Other documentation pages are not embedded in the binary.
-        None => "/runbooks".to_owned(),
+        None => format!("/runbooks{query_string}"),
     }
 }
 

@@ -54,6 +54,19 @@ pub(super) fn substitute(text: &str, variables: &RunbookVariables) -> String {
     output
 }
 
+/// Replaces the variables in an SQL statement. Their values are already quoted for the database.
+pub(super) fn substitute_sql(text: &str, variables: &RunbookVariables) -> String {
+    let fill = |word: &str| {
+        let (head, rest) = word.split_at(word.find('$')?);
+        let (name, tail) = split_variable(rest)?;
+        Some(format!("{head}{}{tail}", variables.get(name)?))
+    };
+    let words = text.split_inclusive(char::is_whitespace);
+    words
+        .map(|word| fill(word).unwrap_or_else(|| word.to_owned()))
+        .collect()
+}
+
 /// Splits a leading `$VARIABLE` or `${VARIABLE}` into its name and the remaining text.
 fn split_variable(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix('$')?;

@@ -43,6 +43,13 @@ impl SinkDriver for KafkaOptions {
         }
     }
 
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        Vec::from_iter(
+            self.is_event_hubs()
+                .then(|| ("sink", "eventhubs".to_owned())),
+        )
+    }
+
     fn signature(&self) -> String {
         let servers = self.bootstrap_servers.split(',').map(str::trim);
         let servers = Vec::from_iter(BTreeSet::from_iter(servers));

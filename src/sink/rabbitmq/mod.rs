@@ -76,6 +76,10 @@ impl SinkDriver for RabbitMq {
         }
     }
 
+    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
+        vec![("VHOST", self.0.virtual_host.clone())]
+    }
+
     fn signature(&self) -> String {
         let mut addresses = self.addresses();
         addresses.sort();
