@@ -143,10 +143,10 @@ async fn publish_again_runbook_resends_events() {
     runbook.set_variable("SINCE", "yesterday");
     runbook.set_variable("AGGREGATE", "CLM-2");
     runbook.set_variable("ID", &ids[2]);
-    runbook.run_next_until("count(*)", &["errors: 0"]);
+    runbook.run_next_until("outboxd replay", &["3 events would be", "errors: 0"]);
     runbook.run_next_until("outboxd audit", &["delivered      3\n"]);
     let expected = ["3 events would be", "1 event would be", &ids[1], &ids[2]];
-    runbook.run_next_until("--time-column", &expected);
+    runbook.run_next_until("--since", &expected);
     assert_eq!(keys(&database).len(), 3, "a dry run sends nothing");
     runbook.run_next_until("--apply", &["1 event sent again", "3 events sent again"]);
     runbook.assert_finished();

@@ -8,13 +8,6 @@ use crate::support::runbook::RunbookRunner;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
-/// Extracts the commit LSN from an error message.
-fn parse_commit_lsn(body: &str) -> String {
-    let (_, rest) = body.split_once("that commits at ").expect(body);
-    let end = rest.find(|c: char| !c.is_ascii_hexdigit() && c != '/');
-    rest[..end.unwrap_or(rest.len())].to_owned()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn poison_event_runbook_restores_delivery() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
@@ -34,10 +27,8 @@ async fn poison_event_runbook_restores_delivery() {
     let id = database.insert_event("CLM-1", &large).await.to_string();
     outboxd.wait_for_state(State::Failed).await;
     runbook.set_variable("ID", &id);
-    runbook.run_next_until(
-        "outboxd peek",
-        &[&id, "xxxxx", "could not deliver a record"],
-    );
+    runbook.run_next_until("outboxd peek", &[&id, "could not deliver a record"]);
+    runbook.run_next_until("psql", &[&id, "xxxxx"]);
     runbook.run_next("max.message.bytes");
     wait_for_delivery(&outboxd, &database).await;
 
@@ -50,7 +41,7 @@ async fn poison_event_runbook_restores_delivery() {
         body.contains(&id).then_some(body)
     })
     .await;
-    runbook.set_variable("LSN", &parse_commit_lsn(&body));
+    assert!(body.contains("that commits at "), "{body}");
     runbook.set_variable("ID", &id);
     runbook.run_next_until("outboxd skip", &["Skipped event", &id]);
     database.insert_event("CLM-3", "{}").await;
@@ -87,7 +78,8 @@ async fn missing_topic_runbook_restores_delivery() {
         body.contains("create the topic").then_some(())
     })
     .await;
-    runbook.run_next_until("--list", &[&topic]);
+    runbook.run_next_until("/health/ready", &[&topic]);
+    runbook.run_next("--list");
     runbook.run_next("--create");
     // An ACL that only allows reading revokes the implicit write permission.
     let readers = ["--allow-principal", "User:*", "--operation", "Read"];

@@ -94,7 +94,6 @@ async fn lost_slot_runbook_supports_service_bus_and_failover_slots() {
     wait_until_no_gap(&outboxd).await;
 
     runbook.run_next_until("pg_replication_slots", &["restart_lsn"]);
-    runbook.skip_next("outboxd audit");
     runbook.run_next("/pause");
     eventually("the slot is inactive", async || {
         (database.slot_column("active").await.as_deref() == Some("false")).then_some(())

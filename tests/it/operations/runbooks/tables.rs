@@ -51,7 +51,8 @@ async fn polling_runbooks_handle_pending_and_dead_rows() {
     behind.assert_finished();
 
     let mut cleanup = RunbookRunner::open("no-cleanup", database, &setup);
-    cleanup.run_next_until("count(*)", &["errors: 0"]);
+    cleanup.run_next_until("outboxd check", &["errors: 0"]);
+    cleanup.run_next("count(*)");
     cleanup.assert_finished();
 }
 
