@@ -5,7 +5,7 @@ import test from "node:test";
 
 import { LATENCY, RATE, SIZE, axisPeriod, axisTicks, dotPath, linePath } from "../../src/ops/page/chart.mjs";
 import { bytes, duration, messageParts } from "../../src/ops/page/format.mjs";
-import { sortByUrgency, summaryLine, symbol } from "../../src/ops/page/summary.mjs";
+import { backlog, sortByUrgency, summaryLine, symbol } from "../../src/ops/page/summary.mjs";
 
 test("axis labels are round and have units", () => {
   for (const [quantity, max, expected] of [
@@ -84,5 +84,21 @@ test("commands and SQL are code, and quoted data is not", () => {
     ["outboxd checks, and outboxd is up", "outboxd checks, and outboxd is up"],
   ]) {
     assert.equal(markUp(message), expected);
+  }
+});
+
+test("the backlog has its source's unit, and is unknown if it is out of date", () => {
+  const table = (pending_rows, seen_seconds_ago) => ({ pending_rows, seen_seconds_ago });
+  for (const [source, expected] of [
+    [{}, "–"],
+    [{ slot: { confirmed_lag_bytes: 2048 } }, "2 KiB of WAL"],
+    [{ slot: { confirmed_lag_bytes: 0, is_old: true } }, "–"],
+    [{ binlog: { lag_seconds: 60 } }, "1 min"],
+    [{ capture: { lag_seconds: 0 } }, "none"],
+    [{ tables: [table(1, 0), table(2, 9)] }, "3 rows"],
+    [{ tables: [table(1, 0), table(0, null)] }, "at least 1 row"],
+    [{ tables: [table(0, 60)] }, "–"],
+  ]) {
+    assert.equal(backlog({ tables: [], ...source }), expected);
   }
 });

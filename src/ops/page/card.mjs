@@ -3,12 +3,11 @@
 import { LATENCY, RATE, SIZE, chart } from "./chart.mjs";
 import { make, name, prose, row } from "./dom.mjs";
 import { UNKNOWN, bytes, count, duration, millis, rate, time } from "./format.mjs";
+import { STALE_COUNT_SECONDS, backlog } from "./summary.mjs";
 
 /** @typedef {[id: string, label: string, value: string]} Fact */
 
 const MAX_TABLES = 20;
-/** Rows are counted every 10 s, so a count of this age is out of date. */
-const STALE_COUNT_SECONDS = 30;
 
 /** @type {(c: Connector) => string} */
 const slotState = ({ slot, slot_missing, state }) => {
@@ -199,14 +198,16 @@ const values = (c, now) => make("div", "values",
  * @type {(c: Connector, now: number, isOpen: boolean, outage: string | null) => HTMLElement}
  */
 export const card = (c, now, isOpen, outage) => {
-  const details = make("details", "", make("summary", "",
-    make("h2", "", name(c.connector)),
-    ...(outage ? [make("span", "state gone", outage)] : status(c, now))));
   // A connector whose file is invalid has no source, and nothing to measure.
   const isConfigured = c.source !== "";
+  const flow = `rate ${rate(c.trend.at(-1)?.events_per_second)} · backlog ${backlog(c)}`;
+  const details = make("details", "", make("summary", "",
+    make("h2", "", name(c.connector)),
+    ...(outage ? [make("span", "state gone", outage)] : status(c, now)),
+    isConfigured ? make("span", "flow values", flow) : "",
+    isConfigured ? make("span", "route soft", name(`${c.source} → ${c.target}`)) : ""));
   if (isOpen) {
     details.setAttribute("open", "");
-    if (isConfigured) details.append(make("p", "route", name(`${c.source} → ${c.target}`)));
     details.append(messages(c), isConfigured ? values(c, now) : "");
   }
   const section = make("section", outage ? "gone" : "", details);

@@ -1,8 +1,12 @@
 // Summarises the connectors of a process.
 
+import { UNKNOWN, bytes, count, duration } from "./format.mjs";
+
 /** @type {Record<Tone, number>} */
 const URGENCY = { bad: 2, wait: 1, idle: 0, good: 0 };
 const SEVERITY = { page: 2, warn: 1, info: 0 };
+/** Rows are counted every 10 s, so a count of this age is out of date. */
+export const STALE_COUNT_SECONDS = 30;
 
 /** @type {(connector: Connector) => boolean} */
 export const needsAttention = (connector) => URGENCY[connector.tone] > 0;
@@ -37,4 +41,21 @@ export const summaryLine = (connectors) => {
   const total = `${connectors.length} connectors`;
   const text = stopped.length ? `${stopped.length} of ${total} not delivering` : total;
   return others ? `${text}, ${others} ${stopped.length ? "more " : ""}in need of attention` : text;
+};
+
+/**
+ * Formats what a connector has yet to deliver, in the unit that its source reports.
+ * @type {(connector: Connector) => string}
+ */
+export const backlog = ({ tables, slot, binlog, capture }) => {
+  if (slot) return slot.is_old || slot.confirmed_lag_bytes == null ? UNKNOWN : `${bytes(slot.confirmed_lag_bytes)} of WAL`;
+
+  const log = binlog ?? capture;
+  if (log) return log.lag_seconds ? duration(log.lag_seconds) : "none";
+
+  const counted = tables.filter((table) => (table.seen_seconds_ago ?? Infinity) <= STALE_COUNT_SECONDS);
+  const rows = counted.reduce((sum, table) => sum + table.pending_rows, 0);
+  const isComplete = counted.length > 0 && counted.length === tables.length;
+  if (!rows) return isComplete ? "none" : UNKNOWN;
+  return `${isComplete ? "" : "at least "}${count(rows)} ${rows === 1 ? "row" : "rows"}`;
 };
