@@ -5,7 +5,7 @@ import test from "node:test";
 
 import { LATENCY, RATE, SIZE, axisPeriod, axisTicks, dotPath, linePath } from "../../src/ops/page/chart.mjs";
 import { bytes, duration, messageParts } from "../../src/ops/page/format.mjs";
-import { backlog, sortByUrgency, summaryLine, symbol } from "../../src/ops/page/summary.mjs";
+import { backlog, isOnlyBlocked, sortByUrgency, summaryLine, symbol } from "../../src/ops/page/summary.mjs";
 
 test("axis labels are round and have units", () => {
   for (const [quantity, max, expected] of [
@@ -101,4 +101,11 @@ test("the backlog has its source's unit, and is unknown if it is out of date", (
   ]) {
     assert.equal(backlog({ tables: [], ...source }), expected);
   }
+});
+
+test("a blocker hides no other problem", () => {
+  const blockers = [{ cause: "unroutable" }];
+  assert.ok(isOnlyBlocked({ blockers, problems: [...blockers, { cause: "rows_late" }] }));
+  assert.ok(!isOnlyBlocked({ blockers, problems: [...blockers, { cause: "gap_open" }] }));
+  assert.ok(!isOnlyBlocked({ blockers: [], problems: [{ cause: "rows_late" }] }));
 });

@@ -1,13 +1,15 @@
-// Renders the section of one connector.
+// Renders the section of one connector, and its entries in the list of blockers.
 
 import { LATENCY, RATE, SIZE, chart } from "./chart.mjs";
-import { make, name, prose, row } from "./dom.mjs";
+import { command, make, name, prose, row } from "./dom.mjs";
 import { UNKNOWN, bytes, count, duration, millis, rate, time } from "./format.mjs";
 import { STALE_COUNT_SECONDS, backlog } from "./summary.mjs";
 
 /** @typedef {[id: string, label: string, value: string]} Fact */
 
 const MAX_TABLES = 20;
+const MAX_BLOCKERS = 5;
+const DEFAULT_EXCHANGE = "(default exchange)";
 
 /** @type {(c: Connector) => string} */
 const slotState = ({ slot, slot_missing, state }) => {
@@ -143,7 +145,7 @@ const history = (c) => {
     : make("p", "soft text", c.interruptions.length ? "see the interruptions below" : "none since startup");
   const interruptions = c.interruptions.map(({ begin, seconds, now, cause }) =>
     row(time(begin), `${duration(seconds)}${now ? ", ongoing" : ""}`, once(cause, `same cause as at ${time(begin)}`)));
-  const topics = c.topics.map(({ topic, events }) => row(name(topic || "(default exchange)"), count(events)));
+  const topics = c.topics.map(({ topic, events }) => row(name(topic || DEFAULT_EXCHANGE), count(events)));
   return [
     make("div", "block lists",
       countTable(["topic", "events"], topics, c.further_topics),
@@ -151,6 +153,13 @@ const history = (c) => {
     make("div", "block", make("h3", "", "interruptions"),
       interruptions.length ? make("table", "log", ...interruptions) : make("p", "soft text", "none since startup")),
   ];
+};
+
+/** @type {(c: Connector, runbook: string) => HTMLElement} */
+const runbookLink = (c, runbook) => {
+  const link = make("a", "", runbook === "README" ? "Runbooks: first steps" : `Runbook: ${c.runbook_titles[runbook] ?? runbook}`);
+  link.setAttribute("href", `runbooks/${encodeURIComponent(runbook)}?connector=${encodeURIComponent(c.connector)}`);
+  return link;
 };
 
 /** @type {(c: Connector) => HTMLElement} */
@@ -163,11 +172,7 @@ const messages = (c) => {
   // Whatever the headline names comes first.
   /** @type {(ofState: string[], ofNotes: string[]) => string[]} */
   const order = (ofState, ofNotes) => c.headline === c.state_label ? [...ofState, ...ofNotes] : [...ofNotes, ...ofState];
-  const links = [...new Set(order(runbooks, c.runbooks))].map((runbook) => {
-    const link = make("a", "", runbook === "README" ? "Runbooks: first steps" : `Runbook: ${c.runbook_titles[runbook]}`);
-    link.setAttribute("href", `runbooks/${encodeURIComponent(runbook)}?connector=${connector}`);
-    return link;
-  });
+  const links = [...new Set(order(runbooks, c.runbooks))].map((runbook) => runbookLink(c, runbook));
   return make("div", "",
     ...order(reason, c.notes).map((line) => make("p", `reason ${c.tone}`, ...prose(line))),
     links.length ? make("p", "runbooks", ...links) : "");
@@ -213,4 +218,23 @@ export const card = (c, now, isOpen, outage) => {
   const section = make("section", outage ? "gone" : "", details);
   section.dataset.connector = c.connector;
   return section;
+};
+
+/** @type {(c: Connector, now: number) => HTMLElement[]} */
+export const blockerEntries = (c, now) => {
+  const entries = c.blockers.slice(0, MAX_BLOCKERS).map((blocker) => {
+    const { id, table, destination, cause, since } = blocker;
+    const route = destination == null ? table : `${table} → ${destination || DEFAULT_EXCHANGE}`;
+    const runbook = c.problems.find((problem) => problem.cause === cause)?.runbook;
+    return make("div", `blocker reason ${c.tone}`,
+      make("p", "", make("b", "", name(c.connector)), ` · event ${id}`),
+      make("p", "soft text", name(route), ` · ${cause} since ${time(since)} (${duration(now - since)})`),
+      ...blocker.reason.split("\n").map((line) => make("p", "text", ...prose(line))),
+      make("p", "text", "To skip the event: ", command(blocker.command)),
+      runbook ? make("p", "text", runbookLink(c, runbook)) : "");
+  });
+
+  const omitted = c.blockers.length - entries.length;
+  if (omitted) entries.push(make("p", "soft text", `and ${count(omitted)} more in ${c.connector}`));
+  return entries;
 };

@@ -22,7 +22,7 @@ export const name = (text) =>
   make("span", "", ...text.split(/(?<=[._/,])(?=\w)/).flatMap((part, index) => index ? [make("wbr", ""), part] : [part]));
 
 /** @type {(text: string) => HTMLElement} */
-const command = (text) => {
+export const command = (text) => {
   const button = make("button", "copy");
   button.setAttribute("aria-label", "Copy");
   return make("span", "command", make("code", "", text), button);

@@ -1,10 +1,10 @@
 // Polls /overview and renders the page.
 
-import { card } from "./card.mjs";
+import { blockerEntries, card } from "./card.mjs";
 import { byId, copyCommand, make, patch } from "./dom.mjs";
 import { duration, time } from "./format.mjs";
 import { offerSearch } from "./search.mjs";
-import { needsAttention, sortByUrgency, summaryLine, symbol } from "./summary.mjs";
+import { isOnlyBlocked, needsAttention, sortByUrgency, summaryLine, symbol } from "./summary.mjs";
 
 const REFRESH_INTERVAL_MS = 2000;
 const REQUEST_TIMEOUT_MS = 5000;
@@ -14,6 +14,7 @@ const OUTAGE_ADVICE = "outboxd is not responding: the process has exited or is u
   "from the last response. Check the log for the cause; exit code 2 or 3 means that manual intervention is required.";
 
 const container = byId("connectors", HTMLElement);
+const blockerList = byId("blockers", HTMLElement);
 
 /** @type {Overview | null} */
 let overview = null;
@@ -30,9 +31,17 @@ const choices = new Map();
 
 const render = () => {
   const connectors = overview?.connectors ?? [];
-  const cards = sortByUrgency(connectors).map((connector) => {
-    const isOpen = choices.get(connector.connector) ?? (connectors.length <= MAX_EXPANDED || needsAttention(connector));
-    return card(connector, overview?.now ?? 0, isOpen, outage);
+  const sorted = sortByUrgency(connectors);
+  const now = overview?.now ?? 0;
+
+  const blockers = sorted.flatMap((connector) => blockerEntries(connector, now));
+  // Without a response the list is out of date, and would push the notice of the outage off the screen.
+  blockerList.hidden = !blockers.length || outage != null;
+  patch(blockerList, [make("h3", "", "blockers"), ...blockers]);
+
+  const cards = sorted.map((connector) => {
+    const startsOpen = !isOnlyBlocked(connector) && (connectors.length <= MAX_EXPANDED || needsAttention(connector));
+    return card(connector, now, choices.get(connector.connector) ?? startsOpen, outage);
   });
   const problem = outage ? OUTAGE_ADVICE : overview?.worker?.detail;
   if (problem) cards.unshift(make("section", "", make("p", "reason gone", problem)));

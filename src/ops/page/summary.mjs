@@ -59,3 +59,10 @@ export const backlog = ({ tables, slot, binlog, capture }) => {
   if (!rows) return isComplete ? "none" : UNKNOWN;
   return `${isComplete ? "" : "at least "}${count(rows)} ${rows === 1 ? "row" : "rows"}`;
 };
+
+/**
+ * Whether the list of blockers covers all of a connector's problems. Late rows are a symptom of a blocker.
+ * @type {(connector: Connector) => boolean}
+ */
+export const isOnlyBlocked = ({ blockers, problems }) => blockers.length > 0 &&
+  problems.every(({ cause }) => cause === "rows_late" || blockers.some((blocker) => blocker.cause === cause));

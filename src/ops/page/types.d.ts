@@ -35,6 +35,8 @@ interface Connector {
   slot_name: string;
   slot: Slot | null;
   slot_missing: boolean;
+  problems: { cause: string; runbook: string }[];
+  blockers: Blocker[];
   gaps: unknown[];
   tables: PolledTable[];
   capture: { age_seconds: number; lag_seconds: number; retention_seconds: Optional } | null;
@@ -50,6 +52,17 @@ interface Connector {
   last_error: { first: number; last: number; times: number; error: string } | null;
   interruptions: { begin: number; seconds: number; now: boolean; cause: string }[];
   trend: Point[];
+}
+
+interface Blocker {
+  id: string;
+  table: string;
+  /** Empty for RabbitMQ's default exchange. */
+  destination: string | null;
+  cause: string;
+  since: number;
+  reason: string;
+  command: string;
 }
 
 interface Slot {
