@@ -52,7 +52,7 @@ const render = () => {
   document.title = `${problem ? "✗" : symbol(connectors)} outboxd`;
   if (!overview) return;
   byId("process", HTMLElement).textContent = `version ${overview.version}, up for ${duration(overview.up_seconds)} ·`;
-  offerSearch(connectors.filter((c) => c.source !== "").map((c) => c.connector));
+  offerSearch(connectors.filter((c) => c.source !== ""));
 };
 
 container.addEventListener("click", (event) => {

@@ -96,6 +96,11 @@ interface Point {
   confirmed_lag_bytes: Optional;
 }
 
+interface SearchAnswer {
+  events: FoundEvent[];
+  failure?: string;
+}
+
 interface FoundEvent {
   id: string;
   state: string;

@@ -22,6 +22,7 @@ use crate::support::polled::PolledOutbox;
 use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services};
 
 const PAGE: &str = include_str!("../../../../src/ops/page/index.html");
+const POISON_ID: &str = "00000000-0000-4000-8000-000000000001";
 
 /// Serves a script or the style sheet of the page.
 async fn page_file(Path(name): Path<String>) -> Response {
@@ -32,6 +33,16 @@ async fn page_file(Path(name): Path<String>) -> Response {
     let path = format!("{}/src/ops/page/{name}", env!("CARGO_MANIFEST_DIR"));
     let text = std::fs::read_to_string(path).expect("a file of the page");
     ([(header::CONTENT_TYPE, content_type)], text).into_response()
+}
+
+/// Answers a search with a failure for the connector `test`, and otherwise with two events.
+async fn events(Path(name): Path<String>) -> (StatusCode, String) {
+    if name == "test" {
+        let failure = json!({"message": "<i>down"});
+        return (StatusCode::INTERNAL_SERVER_ERROR, failure.to_string());
+    }
+    let events = json!([{"id": POISON_ID, "state": "waiting"}, {"id": "7", "state": "not known"}]);
+    (StatusCode::OK, json!({"events": events}).to_string())
 }
 
 async fn overview(outboxd: &Outboxd) -> Value {
@@ -60,6 +71,7 @@ async fn serve(respond: impl Fn(usize) -> Option<Value> + Clone + Send + Sync + 
     let router = Router::new()
         .route("/", get(page))
         .route("/page/{name}", get(page_file))
+        .route("/connectors/{name}/events", get(events))
         .route("/overview", get(overview_handler));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
     let listener = listener.expect("a free port");
@@ -385,15 +397,30 @@ async fn page_shows_failed_connector_and_then_unreachable_instance() {
     ];
     let outboxd = setup.spawn();
     outboxd.wait_for_ready_status(200).await;
-    let poison = "INSERT INTO outbox VALUES (gen_random_uuid(), '*', 'CLM-1', 't', '{}')";
-    databases[1].execute(poison).await;
+    let poison = format!("INSERT INTO outbox VALUES ('{POISON_ID}', '*', 'CLM-1', 't', '{{}}')");
+    databases[1].execute(&poison).await;
     outboxd.wait_for_ready_status(503).await;
     let address = outboxd.wait_for_http_address().await;
     let dom = browse(&address, &["--dump-dom"]);
     assert!(dom.contains("1 of 3 connectors not delivering"), "{dom}");
     assert_eq!(dom.matches(">delivering<").count(), 2, "{dom}");
     assert!(dom.contains("outboxd skip"), "the fix is shown: {dom}");
+    assert!(dom.contains(&format!(" · event {POISON_ID}<")), "{dom}");
+    assert_eq!(dom.matches(" · backlog ").count(), 3, "{dom}");
     save_screenshots(&address, "one-of-three-failed");
+
+    // A link searches all connectors, although the first one fails.
+    let response = overview(&outboxd).await;
+    let address = serve(move |_| Some(response.clone())).await;
+    let dom = browse(&format!("{address}/#{POISON_ID}"), &["--dump-dom"]);
+    for fragment in [
+        format!(">orders</td><td>{POISON_ID}</td><td><b>blocking<").as_str(),
+        format!(">payments</td><td>{POISON_ID}</td><td><b>pending<").as_str(),
+        ">unknown<",
+        "Could not search test: &lt;i&gt;down",
+    ] {
+        assert!(dom.contains(fragment), "{fragment}: {dom}");
+    }
 
     // The instance serves one request from an open page and is then killed.
     let response = overview(&outboxd).await;
