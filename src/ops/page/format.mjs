@@ -49,7 +49,7 @@ const BACKTICKED = /(?<![^\s(])`(?<code>(?:[^`'\n]|'[^'\n]*')+)`(?!\w)/;
 const FIX = /(?<=to fix it: )(?<fix>[^\n]+?)(?= \(see `|\. Also: |\n|$)/;
 const STATEMENT = /\b(?<statement>SELECT pg_\w+\([^()\n]*\);?)/;
 const WORD = /(?:'[^'\n]*'|"[^"\n]*"|[^\s'"`,;().:]|[.,:](?=[^\s)]))+/.source;
-const VALUE_FLAG = "--(?:set|worker|env-file|id|lsn|gap|reason|since|since-xid|until|as)";
+const VALUE_FLAG = "--(?:set|worker|env-file|id|table|lsn|gap|reason|since|since-xid|until|as)";
 const SUBCOMMAND = "(?:adopt|audit|check|dead (?:list|retry|discard)|explain|gaps(?: list| close)?|replay|setup|skip|status)";
 const COMMAND = `\\b(?<command>outboxd ${SUBCOMMAND}\\b(?: ${VALUE_FLAG} ${WORD}| (?=--\\w|['/]|FILE\\b)${WORD})*)`;
 const MARKUP = new RegExp([QUOTED.source, BACKTICKED.source, FIX.source, STATEMENT.source, COMMAND].join("|"), "g");
