@@ -1,6 +1,6 @@
 //! Read-only inspection of a Kafka cluster's metadata and configuration.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -14,6 +14,7 @@ use rdkafka::message::DeliveryResult;
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::{Producer, ProducerContext, ThreadedProducer};
 use rdkafka::{ClientConfig, ClientContext};
+use serde_json::Value;
 
 use super::access::{KafkaAuth, KafkaClientSettings};
 use super::blocking::{CONNECTING_TIMEOUT, retry_timeout};
@@ -71,6 +72,29 @@ pub async fn inspect(
     })
 }
 
+/// Returns the addresses that the bootstrap servers advertise, even if [`inspect`] fails.
+///
+/// A client leaves the bootstrap server as soon as it knows these addresses. If they are wrong, it
+/// may complete no request, and only its statistics show them.
+pub(super) async fn learn_advertised(options: &KafkaOptions) -> Vec<String> {
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    let mut settings = KafkaClientSettings::load(options);
+    settings.config.set("statistics.interval.ms", "100");
+    let collector = ErrorCollector {
+        auth: settings.auth(),
+        ..ErrorCollector::default()
+    };
+    let task = tokio::task::spawn_blocking(move || {
+        let client: ThreadedProducer<ErrorCollector> =
+            settings.config.create_with_context(collector).ok()?;
+        std::thread::sleep(TIMEOUT);
+        let addresses = client.context().advertised.lock().clone();
+        Some(Vec::from_iter(addresses))
+    });
+    task.await.ok().flatten().unwrap_or_default()
+}
+
 /// Waits for the access token, if one is used, because the client's callback must not block.
 pub(super) async fn wait_for_token(settings: &KafkaClientSettings) -> Result<(), BrokerError> {
     let Some(tokens) = &settings.tokens else {
@@ -100,8 +124,8 @@ pub(super) fn cancellable_metadata(
 ) -> Result<(Metadata, Vec<String>), BrokerError> {
     let settings = &settings.reload();
     let collector = ErrorCollector {
-        errors: Mutex::default(),
         auth: settings.auth(),
+        ..ErrorCollector::default()
     };
     let client = ThreadedProducer::from_config_and_context(&settings.config, collector).map_err(
         |error| BrokerError {
@@ -198,6 +222,8 @@ async fn fetch_setting<T: FromStr>(
 #[derive(Default)]
 struct ErrorCollector {
     errors: Mutex<Vec<(RDKafkaErrorCode, String)>>,
+    /// The addresses of the brokers that the client has learnt of.
+    advertised: Mutex<BTreeSet<String>>,
     auth: KafkaAuth,
 }
 
@@ -291,8 +317,17 @@ impl ClientContext for ErrorCollector {
         tracing::debug!(facility, "Kafka client: {message}");
     }
 
-    /// Discards the statistics, which would otherwise be logged.
-    fn stats_raw(&self, _: &[u8]) {}
+    fn stats_raw(&self, json: &[u8]) {
+        let statistics: Value = serde_json::from_slice(json).unwrap_or_default();
+        let Some(Value::Object(brokers)) = statistics.get("brokers") else {
+            return;
+        };
+        let addresses = brokers
+            .values()
+            .filter(|broker| broker.get("source").and_then(Value::as_str) == Some("learned"))
+            .filter_map(|broker| broker.get("nodename")?.as_str());
+        self.advertised.lock().extend(addresses.map(str::to_owned));
+    }
 
     fn error(&self, error: KafkaError, reason: &str) {
         let code = error
