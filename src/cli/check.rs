@@ -3,14 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde_json::{Value, json};
 
-use super::config_args::ConfigArgs;
+use super::config_args::{ConfigArgs, LoadError};
 use super::verdict::{CommandVerdict, InstanceArgs, describe};
-use super::{Exit, Terminal, block_on, print_error, print_line, traces};
+use super::{Exit, Terminal, block_on, print_data, print_error, print_line, traces};
 use crate::config::{ConfigFinding, WorkerConfig};
 use crate::driver::check_connector;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Fix, ProblemSeverity};
+use crate::model::{Cause, Fix, ProblemSeverity};
+use crate::spelling::spell;
 
 /// `outboxd check`
 #[derive(Debug, Args)]
@@ -22,6 +24,9 @@ pub(super) struct CheckArgs {
     sources: ConfigArgs,
     #[command(flatten)]
     instance: InstanceArgs,
+    /// Print one JSON object per connector, each on its own line.
+    #[arg(long)]
+    json: bool,
 }
 
 impl CheckArgs {
@@ -29,12 +34,18 @@ impl CheckArgs {
     /// configuration, an error that prevents `run` from starting, a condition that delays delivery.
     pub(super) fn execute(self) -> Exit {
         let mut max_severity = self.check_config_topic();
-        let connectors = match self.sources.connectors(self.connectors) {
+        let connectors = match self.sources.connectors(self.connectors.clone()) {
             Ok(connectors) => connectors,
             Err(error) => return print_error(&error, Exit::Usage),
         };
         let mut has_invalid_config = false;
         for connector in &connectors {
+            // A configuration that comes only from environment variables has no file.
+            let origin = if connector.as_os_str().is_empty() {
+                "the environment".to_owned()
+            } else {
+                connector.display().to_string()
+            };
             let loaded = match self.sources.load(Some(connector.clone())) {
                 Ok(loaded) => loaded,
                 Err(errors) => {
@@ -42,6 +53,13 @@ impl CheckArgs {
                         &format_args!("{}: {errors}", connector.display()),
                         Exit::Usage,
                     );
+                    if self.json {
+                        print_unchecked(
+                            &origin,
+                            &load_findings(&errors),
+                            "the configuration is invalid",
+                        );
+                    }
                     has_invalid_config = true;
                     continue;
                 }
@@ -58,21 +76,16 @@ impl CheckArgs {
             if let Ok(environment) = self.sources.environment() {
                 findings.extend(traces::check_exporter(&loaded.config, &environment));
             }
-            // A configuration that comes only from environment variables has no file.
-            let origin = match connector.as_os_str().is_empty() {
-                true => "the environment".to_owned(),
-                false => connector.display().to_string(),
-            };
-            print_line(&format_args!(
-                "{origin}: connector {}\n",
-                loaded.config.name
-            ));
-            findings
-                .iter()
-                .for_each(|finding| print_line(&format_finding(finding)));
+
+            let name = loaded.config.name.clone();
             let verdict = self.instance.ask(&loaded.config, &self.sources);
-            print_line(&format_verdict(&verdict));
-            print_line(&format_summary(&findings, &verdict));
+            if self.json {
+                print_json(Some(name), &origin, &findings, &verdict);
+            } else {
+                print_line(&format_args!("{origin}: connector {name}\n"));
+                print_text(&findings, &verdict);
+            }
+
             if verdict.exit() == Exit::Failed {
                 max_severity = max_severity.max(Severity::Wait);
             }
@@ -104,20 +117,85 @@ impl CheckArgs {
             return Severity::Ok;
         };
 
-        print_line(&format_finding(&finding));
+        if self.json {
+            let findings = std::slice::from_ref(&finding);
+            print_unchecked("the config topic", findings, "this is not a connector");
+        } else {
+            print_line(&format_finding(&finding));
+        }
         finding.cause.map_or(finding.severity, |_| Severity::Wait)
     }
 }
 
-/// Formats a finding, with its fix indented on separate lines so that SQL can be copied.
-pub(super) fn format_finding(finding: &Finding) -> String {
-    let label = match finding.severity {
+fn print_text(findings: &[Finding], verdict: &CommandVerdict) {
+    for finding in findings {
+        print_line(&format_finding(finding));
+    }
+
+    // After a failure, it is no news that no instance is known to be delivering.
+    let has_news = !verdict.is_unknown() || verdict.reported().next().is_some();
+    if has_news || !findings.iter().any(Finding::is_failure) {
+        print_line(&format_verdict(verdict));
+    }
+    print_line(&format_summary(findings, verdict));
+}
+
+/// Prints one line of `--json`. Keys may be added but never renamed.
+fn print_json(name: Option<String>, origin: &str, findings: &[Finding], verdict: &CommandVerdict) {
+    print_data(&json!({
+        "connector": name,
+        "origin": origin,
+        "findings": Vec::from_iter(findings.iter().map(finding_to_json)),
+        "verdict": verdict.to_json(),
+    }));
+}
+
+/// Prints the line of `--json` for findings that have no connector, and thus no instance to ask.
+fn print_unchecked(origin: &str, findings: &[Finding], reason: &str) {
+    let verdict = CommandVerdict::unknown(reason.to_owned());
+    print_json(None, origin, findings, &verdict);
+}
+
+fn finding_to_json(finding: &Finding) -> Value {
+    let fix = finding
+        .mend
+        .clone()
+        .map(|(Fix::Sql(text) | Fix::Do(text))| spell(text));
+    json!({
+        "severity": label(finding.severity),
+        "message": spell(finding.what.clone()),
+        "fix": fix,
+        "cause": finding.cause.map(Cause::name),
+    })
+}
+
+/// Returns an error for each reason why a configuration cannot be loaded.
+fn load_findings(error: &LoadError) -> Vec<Finding> {
+    let mut findings = match error {
+        LoadError::PostgresSettings(errors) => {
+            Vec::from_iter(errors.problems().iter().map(ConfigFinding::to_warning))
+        }
+        _ => vec![Finding::ok(error.to_string())],
+    };
+    for finding in &mut findings {
+        finding.severity = Severity::Error;
+    }
+    findings
+}
+
+const fn label(severity: Severity) -> &'static str {
+    match severity {
         Severity::Ok => "ok",
         Severity::Unknown => "unknown",
         Severity::Warning => "warning",
         Severity::Wait => "waiting",
         Severity::Error => "error",
-    };
+    }
+}
+
+/// Formats a finding, with its fix indented on separate lines so that SQL can be copied.
+pub(super) fn format_finding(finding: &Finding) -> String {
+    let label = label(finding.severity);
     let mut text = format!("{label}: {}\n", finding.what);
     match &finding.mend {
         None => {}
@@ -170,13 +248,8 @@ mod tests {
 
     #[test]
     fn fix_is_indented_below_its_finding() {
-        let finding = Finding {
-            severity: Severity::Error,
-            what: "Something is missing.".to_owned(),
-            mend: Some(Fix::Sql("CREATE THIS;\nAND THAT;".to_owned())),
-            at_its_place: false,
-            cause: None,
-        };
+        let fix = Fix::Sql("CREATE THIS;\nAND THAT;".to_owned());
+        let finding = Finding::error("Something is missing.", fix);
         assert_eq!(
             format_finding(&finding),
             "error: Something is missing.\n    CREATE THIS;\n    AND THAT;\n"

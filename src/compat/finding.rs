@@ -69,6 +69,7 @@ impl From<Finding> for finding::Finding {
             mend: finding.mend,
             at_its_place: finding.at_its_place,
             cause: finding.runbook.and_then(Cause::for_runbook),
+            may_be_consequence: false,
         }
     }
 }

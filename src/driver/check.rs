@@ -13,6 +13,10 @@ pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> 
         check_guarantee(config, &*driver)
     );
     findings.extend(guarantee.findings);
+
+    if findings.iter().any(Finding::is_failure) {
+        findings.retain(|finding| !finding.may_be_consequence);
+    }
     findings
 }
 

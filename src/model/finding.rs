@@ -18,6 +18,9 @@ pub(crate) struct Finding {
     pub(crate) at_its_place: bool,
     /// The cause to report if the finding stops a connector. It selects the runbook.
     pub(crate) cause: Option<Cause>,
+    /// Whether the finding only says that something could not be examined, which a failure of the
+    /// database or the broker would explain.
+    pub(crate) may_be_consequence: bool,
 }
 
 /// The severity of a finding, in ascending order.
@@ -53,6 +56,7 @@ impl Finding {
             mend: None,
             at_its_place: false,
             cause: None,
+            may_be_consequence: false,
         }
     }
 
@@ -95,6 +99,7 @@ impl Finding {
             mend: Some(fix),
             at_its_place: false,
             cause: None,
+            may_be_consequence: false,
         }
     }
 
@@ -102,6 +107,19 @@ impl Finding {
     pub(crate) fn with_cause(self, cause: Cause) -> Self {
         Self {
             cause: self.cause.or(Some(cause)),
+            ..self
+        }
+    }
+
+    /// Returns whether `run` would refuse to start, or would wait.
+    pub(crate) fn is_failure(&self) -> bool {
+        self.severity >= Severity::Wait
+    }
+
+    /// Makes `check` omit the finding if it reports a failure; see [`Finding::may_be_consequence`].
+    pub(crate) fn omit_after_failure(self) -> Self {
+        Self {
+            may_be_consequence: true,
             ..self
         }
     }

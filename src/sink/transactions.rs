@@ -196,6 +196,9 @@ pub(crate) struct TransactionEvidence {
 }
 
 impl TransactionEvidence {
+    /// The reason why nothing could be tested. The check of the sink reports the details.
+    pub(crate) const UNAVAILABLE: &str = "Kafka is unavailable";
+
     pub(crate) fn add_error(&mut self, error: &TransactionSetupError) {
         use TransactionSetupError::{Denied, Transient, Unsupported};
         let text = error.to_string();

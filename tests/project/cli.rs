@@ -1,5 +1,6 @@
 //! Runs the commands that need neither a database nor a broker.
 
+mod check;
 mod completions;
 mod configuration;
 mod generated_files;

@@ -100,7 +100,10 @@ fn build_report(evidence: TransactionEvidence, options: &TransactionOptions) -> 
     findings.extend(evidence.doubts.into_iter().map(|(reason, fix)| {
         let message =
             format!("Cannot tell whether events will be delivered exactly once, because {reason}.");
-        Finding::warning(message, fix)
+        Finding {
+            may_be_consequence: reason == TransactionEvidence::UNAVAILABLE,
+            ..Finding::warning(message, fix)
+        }
     }));
     findings.extend(evidence.obstacles.into_iter().map(|(reason, fix)| {
         Finding::with_fix(severity, format!("{consequence}, because {reason}."), fix)

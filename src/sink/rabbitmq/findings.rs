@@ -62,7 +62,7 @@ async fn check_exchanges(
         findings.push(Finding::warning(
             "The exchanges are unknown until the outbox has rows; RabbitMQ does not create them automatically.",
             advice("create each exchange in advance, or set outboxd.rabbitmq.exchange to send all events to a single one"),
-        ));
+        ).omit_after_failure());
     }
     exchanges.extend(scope.dead_letter_topic.as_ref().map(|it| it.as_str()));
     for exchange in exchanges {

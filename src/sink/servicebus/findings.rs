@@ -62,7 +62,7 @@ pub(crate) fn check_service_bus(
             "The destination queues and topics are unknown until the outbox has rows; Service Bus does not \
              create them automatically.",
             advice("create each queue or topic in advance, or set outboxd.servicebus.entity to send all events to a single one"),
-        ));
+        ).omit_after_failure());
     }
     findings
 }

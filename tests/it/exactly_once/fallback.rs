@@ -242,7 +242,7 @@ async fn unreachable_broker_causes_no_fallback() {
     let outboxd = setup.spawn();
     let check = setup.run_command("check", &[]);
     assert!(
-        check.stdout.contains("Cannot tell whether events"),
+        check.code == 1 && !check.stdout.contains("will be delivered"),
         "{check}"
     );
     outboxd

@@ -47,7 +47,7 @@ fn check_reachable_broker(facts: &ClusterInfo, topics: &[TopicName]) -> Vec<Find
         ));
     }
     if topics.is_empty() {
-        findings.push(unknown_topics_finding(facts.creates_topics));
+        findings.push(unknown_topics_finding(facts.creates_topics).omit_after_failure());
     }
     findings
 }

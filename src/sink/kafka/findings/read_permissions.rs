@@ -21,7 +21,9 @@ pub(super) async fn check(
         .filter(|topic| cluster.topics.contains_key(topic))
         .collect();
     let Some(probed) = existing.first() else {
-        return vec![undecided("no topic of this connector is known to exist")];
+        return vec![
+            undecided("no topic of this connector is known to exist").omit_after_failure(),
+        ];
     };
     let probe = async {
         let reader = KafkaReader::open(kafka, CHECK_TIMEOUT, None).await?;

@@ -46,7 +46,7 @@ pub(in crate::sink::kafka) async fn check_transactions(
         }
         Err(_) => {
             let fix = advice("check again once the brokers respond");
-            let doubt = ("Kafka is unavailable".to_owned(), fix);
+            let doubt = (TransactionEvidence::UNAVAILABLE.to_owned(), fix);
             checker.evidence.doubts.push(doubt);
         }
     }
