@@ -1,5 +1,6 @@
 //! Prints the problems of a generated configuration and the next steps.
 
+use std::fmt::Display;
 use std::path::Path;
 
 use super::InitArgs;
@@ -7,7 +8,7 @@ use super::destination::Destination;
 use super::draft::{ConfigDraft, wrap};
 use crate::cli::{Exit, Terminal, check, print_error, print_line};
 use crate::config::Connector;
-use crate::driver;
+use crate::driver::{self, Output};
 use crate::infer::setting::Setting;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, TableName, list_names, shell_word};
@@ -18,6 +19,24 @@ pub(super) struct Report<'a> {
     missing_variables: Vec<(&'static str, &'static str)>,
     /// Whether `adopt` can read the old worker's records.
     can_compare: bool,
+}
+
+/// Prints only the steps of a setup script that create a table, without their explanations.
+struct TablesOnly;
+
+impl Output for TablesOnly {
+    fn line(&self, step: &dyn Display) {
+        let step = step.to_string();
+        let lines = step.lines().filter(|line| !line.starts_with("--"));
+        let sql = Vec::from_iter(lines).join("\n");
+        if sql.contains("CREATE TABLE") {
+            print_line(&sql.trim());
+        }
+    }
+
+    fn notice(&self, text: &dyn Display) {
+        Terminal.notice(text);
+    }
 }
 
 impl InitArgs {
@@ -55,19 +74,25 @@ impl Report<'_> {
         config: &Connector,
         near_matches: &[&TableName],
     ) -> Exit {
-        let plan = driver::select(config).plan_new_table(&Terminal).await;
+        let plan = driver::select(config).plan_new_table(&TablesOnly).await;
         let step = match plan.can_apply {
-            true => self.command("setup", " --apply     # runs the SQL above"),
+            true => self.command(
+                "setup",
+                " --apply     # creates the table and what outboxd needs to read it",
+            ),
             false => self.command(
                 "setup",
-                "     # prints the SQL above; run it as an administrator",
+                "     # prints the complete SQL; run it as an administrator",
             ),
         };
         print_line(&"");
         let findings = crate::relay::findings::check_with_sink(config, None, async {
             (plan.server_findings, Vec::new())
         });
-        let findings = Box::pin(findings).await;
+        let mut findings = Box::pin(findings).await;
+        // What cannot be examined yet needs no action.
+        findings.retain(|finding| finding.severity != Severity::Unknown);
+
         let condition = match near_matches {
             [] => "If you already have an outbox table".to_owned(),
             names => format!("If your outbox is among {}", list_names(names)),

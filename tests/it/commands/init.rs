@@ -198,6 +198,9 @@ async fn following_printed_instructions_delivers_an_event() {
             table.is_empty(),
             "{stdout}"
         );
+        if table.is_empty() {
+            assert!(stdout.lines().count() < 30, "{stdout}");
+        }
         let file = user.file();
         let written = std::fs::read_to_string(&file).expect("the file");
         assert!(written.contains("database.password=${env:PGPASSWORD}"));
