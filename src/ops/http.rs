@@ -49,8 +49,7 @@ pub(super) struct AppState {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot listen on {host}:{port} for metrics and health: {source}. Another outboxd may be using this \
-     address. Set outboxd.http.host and outboxd.http.port (environment: OUTBOXD_HTTP_HOST, \
-     OUTBOXD_HTTP_PORT) to a free address, or set outboxd.http.port=off to disable the HTTP server"
+     address. Set outboxd.http.port to a free port, or to off to disable the HTTP server"
 )]
 pub struct ListenError {
     host: String,

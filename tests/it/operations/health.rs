@@ -68,7 +68,7 @@ async fn port_in_use_fails_startup_before_slot_is_created() {
     let (code, log) = setup.run_until_exit();
     assert_eq!(code, 2, "{log}");
     assert!(
-        log.contains(&port) && log.contains("outboxd.http.port"),
+        log.contains(&port) && log.matches("outboxd.http.port").count() == 1,
         "{log}"
     );
     assert_eq!(database.slot_column("slot_name").await, None);
