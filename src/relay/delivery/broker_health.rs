@@ -128,8 +128,8 @@ impl BrokerHealth {
         }
         let reason = reason.or_else(|| state.reason.clone()).unwrap_or_else(|| {
             let detail = format!(
-                "an event for topic {} was not acknowledged within {} ms \
-                 (outboxd.ready.max.unacknowledged.ms), and the brokers have not reported an error",
+                "an event for destination {} was not acknowledged within {} ms \
+                 (outboxd.ready.max.unacknowledged.ms), and the broker has not reported an error",
                 event.topic,
                 self.0.ack_timeout.as_millis()
             );
@@ -195,6 +195,15 @@ mod tests {
             None,
             "the event has since been acknowledged"
         );
+    }
+
+    #[test]
+    fn default_reason_suits_every_sink() {
+        let exchange: Arc<str> = "orders".into();
+        let health = health(None);
+        health.update_oldest(Some((&exchange, instant_ago(2 * ACK_TIMEOUT))), false);
+        health.on_stalled(&health.overdue().unwrap(), None);
+        assert!(format!("{:?}", health.reason()).contains("for destination orders"));
     }
 
     #[test]

@@ -79,7 +79,7 @@ async fn assert_reported_until_delivered(
 
 /// Returns whether the text reports a broker that has not yet said why it rejects the event.
 fn is_slow_broker(text: &str) -> bool {
-    text.contains("no broker responded") || text.contains("have not reported an error")
+    text.contains("no broker responded") || text.contains("has not reported an error")
 }
 
 fn topic_name(database: &TestDatabase) -> String {
