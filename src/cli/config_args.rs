@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use clap::Args;
 
 use super::files::{ConfigFiles, FilesError, worker_file};
+use super::{Exit, print_error};
 use crate::config::{
     self, ConfigErrors, Connector, EnvFileError, Environment, FileExplanation, Finding,
     LoadedConnector, WorkerConfig,
@@ -212,6 +213,29 @@ impl ConfigArgs {
             }
             files => Ok(files?.connectors),
         }
+    }
+
+    /// Runs a command for each of [those connectors](Self::connectors), and tells it whether that is the
+    /// only one. Returns the first exit code that is not clean.
+    pub(super) fn for_each_connector(
+        &self,
+        paths: Vec<PathBuf>,
+        mut command: impl FnMut(&Connector, bool) -> Exit,
+    ) -> Exit {
+        let paths = match self.connectors(paths) {
+            Ok(paths) => paths,
+            Err(error) => return print_error(&error, Exit::Usage),
+        };
+
+        let is_alone = paths.len() == 1;
+        let exits = Vec::from_iter(paths.into_iter().map(|path| match self.load(Some(path)) {
+            Ok(loaded) => command(&loaded.config, is_alone),
+            Err(errors) => print_error(&errors, Exit::Usage),
+        }));
+        exits
+            .into_iter()
+            .find(|exit| *exit != Exit::Clean)
+            .unwrap_or(Exit::Clean)
     }
 
     /// Returns the given connector, or else the only one.

@@ -224,9 +224,7 @@ fn status_factory(monitor: &Monitor, exporter: Option<Arc<SpanExporter>>) -> Sta
     Box::new(move |config| {
         let database = config.source().kind().database();
         let status = monitor.add_connector_with_database(connector_info(config), database);
-        if let Some(finder) = events::finder::event_finder(config) {
-            status.set_event_finder(finder);
-        }
+        status.set_event_finder(events::finder::event_finder(config));
         if let Some((exporter, source)) = exporter.as_ref().zip(traces::span_source(config)) {
             exporter.attach(&status, source);
         }

@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use serde_json::json;
 
 use super::config_args::ConfigArgs;
 use super::verdict::{InstanceArgs, describe};
-use super::{Exit, Terminal, print_error, print_line, run_command};
+use super::{Exit, Terminal, print_data, print_line, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError, Output as _};
 use crate::model::Cause;
@@ -14,14 +15,14 @@ use crate::model::Cause;
 /// `outboxd status`
 #[derive(Debug, Args)]
 pub(super) struct StatusArgs {
-    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
+    /// Connector configuration files. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
-    connector: Option<PathBuf>,
+    connectors: Vec<PathBuf>,
     #[command(flatten)]
     sources: ConfigArgs,
     #[command(flatten)]
     instance: InstanceArgs,
-    /// Print a single JSON object with stable keys.
+    /// Print one JSON object with stable keys for each connector.
     #[arg(long)]
     json: bool,
     /// Check that pg_upgrade will not lose events, i.e. that outboxd is stopped and all events have
@@ -32,11 +33,13 @@ pub(super) struct StatusArgs {
 
 impl StatusArgs {
     pub(super) fn execute(self) -> Exit {
-        let config = match self.sources.load(self.connector.clone()) {
-            Ok(loaded) => loaded.config,
-            Err(errors) => return print_error(&errors, Exit::Usage),
-        };
-        run_command(self.print_status(&config))
+        self.sources
+            .for_each_connector(self.connectors.clone(), |config, is_alone| {
+                if !is_alone && !self.json {
+                    print_line(&format_args!("\nconnector       {}", config.name));
+                }
+                run_command(self.print_status(config))
+            })
     }
 
     async fn print_status(&self, config: &Connector) -> Result<Exit, CommandError> {
@@ -59,21 +62,28 @@ impl StatusArgs {
             );
         }
         verdict.add_found(summary.causes);
+        if verdict.blockers.is_empty() {
+            verdict.blockers = summary.blockers;
+        }
+
         let upgrade = summary.upgrade.filter(|_| self.for_upgrade);
         if self.json {
             if let Some(fields) = summary.json.as_object_mut() {
+                fields.insert("connector".to_owned(), json!(config.name));
+                fields.insert("blockers".to_owned(), json!(verdict.blockers));
                 fields.insert("verdict".to_owned(), verdict.to_json());
             }
             print_line(&format_args!("{:#}", summary.json));
         } else {
             print_line(&format_args!("verdict         {}", verdict.headline()));
             print_line(&summary.text);
-            for problem in verdict.reported() {
-                print_line(&format_args!("\n{}", describe(problem)));
+            for paragraph in verdict.paragraphs() {
+                print_data(&format_args!("\n{paragraph}"));
             }
             upgrade.iter().for_each(|upgrade| print_line(&upgrade.text));
         }
-        let is_healthy = summary.is_healthy && verdict.exit() == Exit::Clean;
+        let is_healthy =
+            summary.is_healthy && verdict.blockers.is_empty() && verdict.exit() == Exit::Clean;
         match upgrade.map_or(is_healthy, |upgrade| upgrade.is_safe) {
             true => Ok(Exit::Clean),
             false => Ok(Exit::Failed),

@@ -18,8 +18,9 @@ use super::http_client::http_get;
 use super::{Exit, connector_info};
 use crate::clock;
 use crate::config::{Connector, Environment};
-use crate::model::{Cause, HostPort, Problem, ProblemSeverity, format_age};
-use crate::ops::{ConnectorInfo, ProblemView, Runbook};
+use crate::model::{Blocker, Cause, HostPort, Problem, ProblemSeverity, format_age, shell_word};
+use crate::ops::{BlockerView, ConnectorInfo, ProblemView, Runbook};
+use crate::spelling::spell;
 
 /// The location of the running instance.
 #[derive(Debug, Args)]
@@ -78,6 +79,10 @@ struct ConnectorOverview {
     slot_name: String,
     /// Missing in the response of an earlier release.
     problems: Option<Vec<ProblemView>>,
+    #[serde(default)]
+    blockers: Vec<BlockerView>,
+    #[serde(default)]
+    state: String,
 }
 
 /// What a command knows about a connector's delivery.
@@ -89,6 +94,9 @@ pub(super) struct CommandVerdict {
     found: Vec<ProblemView>,
     /// The reason why it is unknown whether events are being delivered.
     doubt: Option<String>,
+    pub(super) blockers: Vec<BlockerView>,
+    /// Whether the instance holds the source.
+    pub(super) is_reading: bool,
 }
 
 impl CommandVerdict {
@@ -97,6 +105,8 @@ impl CommandVerdict {
             reported: Vec::new(),
             found: Vec::new(),
             doubt: Some(reason),
+            blockers: Vec::new(),
+            is_reading: false,
         }
     }
 
@@ -118,7 +128,18 @@ impl CommandVerdict {
             return unknown("is an earlier release, whose /health/ready gives its state");
         };
         let is_standby = reported.iter().any(|it| it.cause == Cause::Standby.name());
+
+        // The instance may know the connector's file by another path.
+        let mut blockers = connector.blockers;
+        for blocker in &mut blockers {
+            blocker.command = spell(blocker.event.skip_command());
+            if is_given {
+                blocker.command += &format!(" --http {}", shell_word(address));
+            }
+        }
         Self {
+            blockers,
+            is_reading: !is_standby && matches!(connector.state.as_str(), "streaming" | "degraded"),
             reported,
             found: Vec::new(),
             doubt: is_standby.then(|| format!("the instance at {address} is on standby")),
@@ -131,6 +152,13 @@ impl CommandVerdict {
         causes.sort();
         let problems = causes.into_iter().map(|cause| Problem::new(cause, ""));
         self.found.extend(problems.map(|it| ProblemView::from(&it)));
+    }
+
+    /// Describes the blockers, and the instance's problems other than theirs.
+    pub(super) fn paragraphs(&self) -> impl Iterator<Item = String> {
+        let others = self.reported().filter(|problem| !problem.has_blocker);
+        let others = others.map(|problem| spell(describe(problem)));
+        self.blockers.iter().map(describe_blocker).chain(others)
     }
 
     pub(super) const fn is_unknown(&self) -> bool {
@@ -208,4 +236,30 @@ pub(super) fn describe(problem: &ProblemView) -> String {
     let age = format_age(clock::unix_time().saturating_sub(since));
     let ProblemView { cause, detail, .. } = problem;
     format!("The running instance has reported {cause} for {age}: {detail}")
+}
+
+/// Describes a blocker: the fact, and then each choice on its own line.
+fn describe_blocker(blocker: &BlockerView) -> String {
+    let Blocker {
+        id,
+        table,
+        destination,
+        reason,
+    } = &blocker.event;
+    let mut text = format!("blocker         event {id} in {table}");
+    if let Some(destination) = destination {
+        text += &format!(", for {destination:?}");
+    }
+
+    text += &format!(": {}", blocker.cause);
+    if let Some(since) = blocker.since {
+        let age = clock::unix_time().saturating_sub(Duration::from_secs(since));
+        text += &format!(" for {}", format_age(age));
+    }
+
+    let reason = reason.replace('\n', "\n    -> ");
+    format!(
+        "{text}\n    {reason}\n    -> to give the event up: {}",
+        blocker.command
+    )
 }

@@ -14,8 +14,9 @@ use crate::model::TopicName;
 use crate::ops::ConnectorStatus;
 use crate::relay::findings::SlotUse;
 use crate::relay::{
-    Audit, EventError, MissingEvent, PeekedEvent, PeekedRecord, PlannedTable, ProcessMode, Replay,
-    Selection, SkipRequest, Stop, Whereabouts, changes, cleanup, log,
+    Audit, EventError, EventSearch, LogHistory, MissingEvent, PeekedEvent, PeekedRecord,
+    PlannedTable, ProcessMode, Replay, Selection, SkipRequest, Stop, Whereabouts, changes, cleanup,
+    log,
 };
 use crate::source::changes::SourcePosition;
 use crate::source::postgres::NetworkServer;
@@ -171,7 +172,7 @@ impl Audit {
         let connector = Connector::from(config);
         let driver = driver::select(&connector);
         let events = driver.stored_events();
-        Ok(Self::perform(&events, selection, on_missing).await?)
+        Ok(Self::perform(&events, selection, LogHistory::default(), on_missing).await?)
     }
 }
 
@@ -188,7 +189,13 @@ impl Whereabouts {
         let connector = Connector::from(config);
         let driver = driver::select(&connector);
         let events = driver.stored_events();
-        Ok(Self::locate(&events, selection, topics).await?)
+        let search = EventSearch {
+            selection: selection.clone(),
+            topics: topics.to_vec(),
+            ..EventSearch::default()
+        };
+        let (located, _) = Box::pin(search.run(&events)).await?;
+        Ok(located.into_iter().map(|located| located.event).collect())
     }
 
     /// Returns the latest events in the topics.

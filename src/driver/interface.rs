@@ -14,8 +14,8 @@ use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
 use crate::relay::{
-    Failure, Guarantee, OwnedRecord, ProcessMode, RunContext, RunFailure, Stop, StoredEvents,
-    StoredGaps,
+    Failure, Guarantee, LogHistory, OwnedRecord, ProcessMode, RunContext, RunFailure, Stop,
+    StoredEvents, StoredGaps,
 };
 
 /// The operations of one source. A provided method stands for a feature that the source lacks.
@@ -92,6 +92,22 @@ pub(crate) trait SourceDriver: Send + Sync {
         ))
     }
 
+    /// Returns what the stored gaps say about the events that the position has passed.
+    async fn log_history(&self) -> Result<LogHistory, Failure> {
+        let Ok(gaps) = self.gaps() else {
+            return Ok(LogHistory::default());
+        };
+        match gaps.list().await {
+            Ok(list) => Ok(list.into_log_history()),
+            // There may be no store before the first start.
+            Err(error) if !error.class().is_transient() || matches!(error, Failure::Unfit(_)) => {
+                tracing::warn!("Cannot tell which events were skipped: {error}");
+                Ok(LogHistory::default())
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     /// Connects to the tables that can have dead rows.
     async fn dead_rows(&self) -> Result<DeadRows, CommandError>;
 }
@@ -113,6 +129,7 @@ pub(crate) struct SkipTarget {
     pub(crate) position: Option<String>,
     /// Their IDs, or `None` for the whole transaction.
     pub(crate) events: Option<Vec<String>>,
+    pub(crate) table: Option<String>,
     pub(crate) reason: String,
 }
 

@@ -160,14 +160,19 @@ impl SourceDriver for PolledDriver<'_> {
 
     async fn skip(
         &self,
-        _: SkipTarget,
+        target: SkipTarget,
         _: &Stop,
         _: &ConnectorStatus,
     ) -> Result<String, CommandError> {
-        Err(CommandError::usage(
-            "the outbox table is polled (outboxd.source.mode=poll), so skip does not apply; \
-             use `outboxd dead discard FILE --id ID --reason TEXT` to discard an event",
-        ))
+        let (Some([id]), None) = (target.events.as_deref(), &target.position) else {
+            return Err(CommandError::usage(
+                "the outbox table is polled (outboxd.source.mode=poll), so skip takes one --id and no position; \
+                 `outboxd dead discard FILE` takes several",
+            ));
+        };
+        let rows = self.dead_rows().await?;
+        rows.discard_one(id, target.table.as_deref(), &target.reason)
+            .await
     }
 
     async fn adopt(&self) -> Result<Predecessor, CommandError> {

@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::CommandError;
 use crate::model::Cause;
 use crate::model::finding::Finding;
+use crate::ops::BlockerView;
 use crate::relay::PreflightError;
 
 /// A connector's status, ready to print.
@@ -13,6 +14,8 @@ pub(crate) struct Summary {
     pub(crate) json: serde_json::Value,
     /// The causes of the problems that `text` describes.
     pub(crate) causes: Vec<Cause>,
+    /// The blockers that the database itself shows.
+    pub(crate) blockers: Vec<BlockerView>,
     pub(crate) is_healthy: bool,
     /// `None` if `--for-upgrade` does not apply to the source.
     pub(crate) upgrade: Option<UpgradeCheck>,
@@ -36,6 +39,7 @@ impl Summary {
             text,
             json,
             causes,
+            blockers: Vec::new(),
             is_healthy,
             upgrade,
         })

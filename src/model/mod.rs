@@ -4,6 +4,7 @@ mod address;
 mod avro;
 mod backoff;
 mod baggage;
+mod blocker;
 pub(crate) mod bytea;
 mod capture;
 mod class;
@@ -61,6 +62,7 @@ pub(crate) use avro::{
 };
 pub(crate) use backoff::ExponentialBackoff;
 pub(crate) use baggage::{BAGGAGE_HEADER, normalise_baggage};
+pub(crate) use blocker::Blocker;
 pub use capture::CaptureView;
 pub use class::ErrorClass;
 pub use client_statistics::{BrokerStatistics, ClientStatistics};

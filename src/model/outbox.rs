@@ -15,6 +15,16 @@ pub enum Outbox {
     },
 }
 
+impl Outbox {
+    /// Returns the table's qualified name, or the messages' prefix.
+    pub(crate) fn name(&self) -> String {
+        match self {
+            Self::Table(table) => table.to_string(),
+            Self::Messages { prefix } => prefix.clone(),
+        }
+    }
+}
+
 /// The form used in messages: `table public.outbox` or `messages with the prefix 'outbox'`.
 impl fmt::Display for Outbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

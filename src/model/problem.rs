@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::{Deserialize, Serialize};
 
+use super::Blocker;
 use crate::clock;
 use crate::spelling::spell;
 
@@ -262,6 +263,8 @@ pub(crate) struct Problem {
     /// What happened, where, and what to do. It is served over HTTP, so it must not contain secrets
     /// or payloads.
     pub(crate) detail: String,
+    /// The event that the problem is about, if skipping it would release others.
+    pub(crate) blocker: Option<Box<Blocker>>,
 }
 
 impl Problem {
@@ -271,7 +274,13 @@ impl Problem {
             cause,
             since: clock::wall_time(),
             detail: spell(detail.into()),
+            blocker: None,
         }
+    }
+
+    pub(crate) fn with_blocker(mut self, blocker: Blocker) -> Self {
+        self.blocker = Some(Box::new(blocker));
+        self
     }
 
     /// Moves the start time back, for a problem that is noticed only once it has lasted for `age`.
@@ -288,10 +297,10 @@ impl Problem {
     }
 
     /// Selects the problem to report, given what each reporter currently has. The cause that comes
-    /// first in the table wins and, for the same cause, the first reporter.
+    /// first in the table wins and, for the same cause, one that names its blocker, or else the first.
     pub(crate) fn most_urgent(reports: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
         let problems = reports.into_iter().flatten();
-        problems.min_by_key(|problem| problem.cause)
+        problems.min_by_key(|problem| (problem.cause, problem.blocker.is_none()))
     }
 }
 

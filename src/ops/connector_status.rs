@@ -20,6 +20,7 @@ use super::metrics::{
 };
 use super::recent_errors::RecentErrors;
 use super::registrar::Registration;
+use super::skips::Skips;
 use super::slot_watch::SlotWatch;
 use super::traces::Tracer;
 use super::trend::{Trend, TrendSample};
@@ -47,6 +48,7 @@ struct StatusInner {
     metrics: ConnectorMetrics,
     health: Health,
     control: Control,
+    skips: Skips,
     limits: AssignedLimits,
     counters: ActivityCounters,
     recent_errors: Mutex<RecentErrors>,
@@ -82,6 +84,7 @@ impl ConnectorStatus {
             metrics: registry.register_connector(&info, class.database),
             health: Health::new(info.max_unacknowledged, pause_cause, clock::now()),
             control: Control::default(),
+            skips: Skips::default(),
             limits: AssignedLimits::default(),
             counters: ActivityCounters::default(),
             info,
@@ -114,6 +117,10 @@ impl ConnectorStatus {
     }
 
     // === Control ===
+
+    pub(crate) fn skips(&self) -> &Skips {
+        &self.shared.skips
+    }
 
     /// Returns the current desired state.
     pub fn desired_state(&self) -> DesiredState {

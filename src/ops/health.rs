@@ -223,6 +223,7 @@ impl Health {
             cause,
             since: current.since,
             detail: detail.to_owned(),
+            blocker: None,
         })
     }
 

@@ -5,6 +5,7 @@
 //! HTTP. Nothing here blocks the relay: an update costs a few atomic operations.
 
 mod access;
+mod blockers;
 mod connect;
 mod connector_info;
 mod connector_status;
@@ -25,6 +26,7 @@ mod readiness;
 mod recent_errors;
 mod registrar;
 mod runbooks;
+mod skips;
 mod slot_watch;
 mod status_summary;
 #[cfg(test)]
@@ -55,6 +57,8 @@ pub(crate) use traces::{
     ExportSettings, Span, SpanError, SpanExporter, SpanMessage, SpanSource, Tracer,
 };
 
+pub(crate) use blockers::BlockerView;
+pub(crate) use skips::{SKIP_TIMEOUT, SkipOrder, SkipRefusal};
 pub(crate) use verdict::ProblemView;
 pub(crate) use worker_status::WorkerStatus;
 

@@ -13,7 +13,7 @@ use super::slot_watch::SlotObservation;
 use super::status_summary::StatusSummary;
 use super::trend::Point;
 use super::verdict::{ProblemView, Verdict};
-use super::{ConnectorStatus, Runbook};
+use super::{BlockerView, ConnectorStatus, Runbook};
 use crate::clock;
 use crate::model::{CaptureView, Cause, ClientStatistics, GapState, GapView, Problem};
 
@@ -77,6 +77,7 @@ pub(super) struct Overview {
     headline: StatusSummary,
     /// All problems, most urgent first.
     problems: Vec<ProblemView>,
+    blockers: Vec<BlockerView>,
     /// The heading of each runbook that is named above.
     runbook_titles: BTreeMap<&'static str, &'static str>,
     /// The time at which the current state was entered, in Unix seconds.
@@ -252,6 +253,7 @@ impl ConnectorStatus {
         Overview {
             cause_since: verdict.most_urgent().map(|it| unix_seconds(it.since)),
             problems: verdict.views(),
+            blockers: verdict.blockers,
             connector,
             headline,
             runbook_titles,

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use super::{ConnectorStatus, Registration, Runbook};
+use super::{BlockerView, ConnectorStatus, Registration, Runbook};
 use crate::clock;
 use crate::model::{Cause, MAX_LISTED_NAMES, Problem, ProblemSeverity};
 use history::ProblemHistory;
@@ -31,6 +31,7 @@ pub(super) struct Verdict {
     pub(super) stoppage: Option<Problem>,
     /// The problems that do not affect readiness, in order of precedence.
     pub(super) others: Vec<Problem>,
+    pub(super) blockers: Vec<BlockerView>,
 }
 
 /// What a verdict needs beyond the connector's health and measurements.
@@ -38,6 +39,8 @@ pub(super) struct Verdict {
 pub(super) struct VerdictState {
     /// The details of the problems that last until their reporter withdraws them.
     standing: BTreeMap<Cause, Vec<String>>,
+    /// The oldest of the polled rows that are rejected or dead. The tables' problems only count them.
+    blocking_rows: Vec<Problem>,
     awaited_table: RolloutProblem,
     replica_difference: RolloutProblem,
     /// The reason why the database server receives no events.
@@ -58,6 +61,9 @@ pub(crate) struct ProblemView {
     /// The time at which the cause was first observed, in Unix seconds.
     pub(crate) since: u64,
     pub(crate) detail: String,
+    /// Whether the list of blockers describes the same problem.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_blocker: bool,
 }
 
 impl From<&Problem> for ProblemView {
@@ -69,6 +75,7 @@ impl From<&Problem> for ProblemView {
             runbook: Runbook::name_for(problem.cause).to_owned(),
             since: since.unwrap_or_default().as_secs(),
             detail: problem.detail.clone(),
+            has_blocker: problem.blocker.is_some(),
         }
     }
 }
@@ -130,6 +137,10 @@ impl ConnectorStatus {
         self.verdict_state().standing.insert(cause, details);
     }
 
+    pub(crate) fn set_blocking_rows(&self, rows: Vec<Problem>) {
+        self.verdict_state().blocking_rows = rows;
+    }
+
     /// Reports why the connector has no outbox yet, or `None` once it has one. The problem pages
     /// after ten minutes, even if its detail has changed. Readiness is not affected.
     pub(crate) fn set_awaited_table(&self, detail: Option<String>) {
@@ -148,7 +159,9 @@ impl ConnectorStatus {
 
     /// Returns the problem for which Kafka Connect's API shows the task as `FAILED`, if any.
     pub(crate) fn task_failure(&self) -> Option<Problem> {
-        let Verdict { stoppage, others } = self.verdict(clock::now());
+        let Verdict {
+            stoppage, others, ..
+        } = self.verdict(clock::now());
         let mut problems = stoppage.into_iter().chain(others);
         problems.find(|problem| problem.cause.needs_intervention() || self.has_failed())
     }
@@ -167,7 +180,13 @@ impl ConnectorStatus {
         }
         others.sort_by_key(|problem| problem.cause);
         state.history.date(stoppage.iter_mut().chain(&mut others));
-        Verdict { stoppage, others }
+
+        let blockers = BlockerView::list(state.blocking_rows.iter().chain(&stoppage));
+        Verdict {
+            stoppage,
+            others,
+            blockers,
+        }
     }
 
     /// Logs the problems that have lasted, at a low rate. Each was first logged where it arose.
@@ -208,7 +227,12 @@ impl ConnectorStatus {
         }
         problems.extend(self.capture_view().into_iter().flat_map(risks::of_capture));
         problems.extend(self.binlog_view().and_then(risks::of_binlog));
-        problems.extend(risks::of_tables(&self.tables()));
+        let tables = self.tables();
+        problems.extend(risks::of_tables(&tables));
+        problems.extend(risks::cause_of_lateness(
+            &tables,
+            &self.verdict_state().blocking_rows,
+        ));
         problems
     }
 }

@@ -1,16 +1,18 @@
 //! Compares outbox rows with the records in their topics.
 //!
-//! Each row is delivered, pending, missing or unknown.
+//! Each row is delivered, pending, discarded, missing or unknown.
 //!
 //! - `proof` defines when a record proves a row, and `ledger` applies that to many rows.
 //! - `rows` reads the tables, `search` the topics, and `pending` what is still to be delivered.
 //! - `content` matches the rest with the records that have no id.
 //! - `verdict` and `compaction` judge the rows that have no record.
+//! - `decisions` finds the events that an operator has given up, and `state` names an event's state.
 //! - `limits` bounds the audits that run beside delivery.
 //! - `find` and `trace` locate individual events, and `latest` the most recent ones.
 
 mod compaction;
 mod content;
+mod decisions;
 mod find;
 mod latest;
 mod ledger;
@@ -19,6 +21,7 @@ mod pending;
 pub(super) mod proof;
 mod rows;
 mod search;
+mod state;
 mod trace;
 mod verdict;
 
@@ -26,9 +29,13 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::ControlFlow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+pub(crate) use decisions::LogHistory;
+pub(super) use decisions::exclude_skipped;
 pub use find::{Absence, Whereabouts, WrittenRow};
+pub(crate) use find::{EventSearch, LocatedEvent};
 pub(super) use limits::{Limits, Omission};
 pub(super) use rows::id_column;
+pub(crate) use state::EventState;
 pub(crate) use trace::AvroValues;
 pub use trace::Place;
 pub(super) use verdict::Assumptions;
@@ -41,6 +48,7 @@ use crate::relay::event::ids::{IdHash, IdSet};
 use crate::sink::{BrokerError, BrokerErrorKind, RecordStore, TopicReader};
 use crate::source::table::{RowCondition, StoredRow};
 use content::ContentMatches;
+use decisions::Decisions;
 use proof::Digest;
 use rows::{AuditedRow, Order, Output, for_each_row};
 use search::Search;
@@ -81,6 +89,9 @@ pub struct Audit {
     /// The verdict on each row that has no record and is not pending.
     verdicts: HashMap<Digest, Verdict>,
     dead: IdSet,
+    decisions: Decisions,
+    /// The number of rows that an operator has given up. They count as left out.
+    pub(crate) discarded: u64,
     trace: Option<Trace>,
 }
 
@@ -105,7 +116,7 @@ pub struct Counts {
     pub unsendable: u64,
     /// Rows whose delivery is unknown for any other reason, such as the topic's retention.
     pub removed: u64,
-    /// Rows for which the configuration produces no record.
+    /// Rows for which the configuration produces no record, or that an operator has given up.
     pub left_out: u64,
     /// Records that belong to no selected row.
     pub unknown: u64,
@@ -146,10 +157,14 @@ impl Audit {
     pub(crate) async fn perform(
         config: &StoredEvents<'_>,
         selection: &Selection,
+        history: LogHistory,
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Self, Failure> {
         let rows = Replay::open(config, selection).await?;
-        let assumptions = Assumptions::default();
+        let assumptions = Assumptions {
+            skipped: history.skipped,
+            ..Assumptions::default()
+        };
         Box::pin(Self::compare(config, rows, &assumptions, None, on_missing)).await
     }
 
@@ -196,6 +211,8 @@ impl Audit {
             rows,
             verdicts: HashMap::new(),
             dead,
+            decisions: Decisions::new(),
+            discarded: 0,
             trace: search.trace.take(),
         };
         audit
@@ -218,6 +235,8 @@ impl Audit {
         if absent.is_empty() {
             return Ok(());
         }
+        self.decisions = decisions::read(&mut self.rows, &assumptions.skipped).await?;
+
         let no_rows = HashSet::new();
         let superseded;
         let find = ContentMatches::find(config, &mut self.rows, search, assumptions);
@@ -255,10 +274,19 @@ impl Audit {
             else {
                 return ControlFlow::Continue(());
             };
-            let verdict = judge.verdict(&row, *near_match);
+            let event = (row.table.table.name().clone(), row.digest.id);
+            let verdict = if self.decisions.contains_key(&event) {
+                Verdict::Discarded
+            } else {
+                judge.verdict(&row, *near_match)
+            };
             self.verdicts.insert(row.digest, verdict);
             match verdict {
                 Verdict::Delivered => counts.delivered += 1,
+                Verdict::Discarded => {
+                    self.discarded += 1;
+                    counts.left_out += 1;
+                }
                 Verdict::Unknown(doubt) => {
                     *self.doubts.entry(doubt).or_default() += 1;
                     counts.same_id += u64::from(doubt == Doubt::SharedId);
@@ -320,7 +348,7 @@ impl Audit {
 
     fn unresolved(&self) -> impl Iterator<Item = &Digest> {
         let verdicts = self.verdicts.iter();
-        verdicts.filter_map(|(row, verdict)| (*verdict != Verdict::Delivered).then_some(row))
+        verdicts.filter_map(|(row, verdict)| verdict.is_unresolved().then_some(row))
     }
 
     /// Returns the missing events, ready to be sent.
@@ -337,7 +365,7 @@ impl Audit {
             .copied()
             .unwrap_or_default();
         let total = self.counts.missing + self.counts.unknown_rows() - changed;
-        self.into_replay(total, |verdict| verdict != Verdict::Delivered)
+        self.into_replay(total, Verdict::is_unresolved)
     }
 
     fn into_replay(self, total: u64, is_wanted: fn(Verdict) -> bool) -> Replay {

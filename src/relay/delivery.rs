@@ -9,6 +9,7 @@
 //! - `resume` tracks the transactions sent on earlier connections.
 //! - `exactly_once` writes records and their position in Kafka transactions.
 //! - `isolation` finds and remembers a rejected event, and `dead_letter` builds its replacement.
+//! - `blockers` names the event that others wait for, and skips it on request.
 //! - `broker_watch` and `broker_health` monitor the brokers.
 //! - `standby_check` probes them for an instance that has no producer yet.
 //! - `producer` keeps what one delivery passes on to the next.
@@ -19,6 +20,7 @@
 
 pub mod ack;
 pub(super) mod batches;
+mod blockers;
 pub(super) mod broker_health;
 pub(super) mod broker_watch;
 mod checkpoint;
@@ -60,6 +62,7 @@ use crate::sink::{DeliveryReport, ProbeSchedule, Reports, SinkDriver, SinkProduc
 use crate::translate::avro::SchemaCache;
 use ack::AckWindow;
 use batches::Batches;
+use blockers::Blockers;
 use broker_health::BrokerHealth;
 use exactly_once::ExactlyOnce;
 use gather::Gathering;
@@ -115,6 +118,7 @@ pub(super) struct Delivery {
     status: ConnectorStatus,
     stall_reason: BrokerHealth,
     isolation: Isolation,
+    blockers: Blockers,
     /// The number of records that the sink has dropped or dead-lettered, and the limit on logging them.
     unsent_count: u64,
     unsent_log: RateLimit,
@@ -169,7 +173,9 @@ impl Delivery {
     /// Returns the reason delivery is stalled, if known.
     pub(super) fn stall_reason(&self) -> Option<Problem> {
         Problem::most_urgent([
-            self.stall_reason.reason(),
+            self.stall_reason
+                .reason()
+                .map(|problem| self.name_blocker(problem)),
             self.schema_wait.as_ref().and_then(|it| it.reason.clone()),
             self.isolation.reason(),
         ])

@@ -18,7 +18,7 @@ pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapKind, Mark, S
 pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
 
 use crate::config::Settings;
-use crate::model::GapView;
+use crate::model::{GapView, TableName};
 
 /// The number of open gaps of one kind beyond which the last one is extended, to keep the ledger small.
 pub(crate) const MAX_GAPS: usize = 8;
@@ -26,6 +26,7 @@ pub(crate) const MAX_GAPS: usize = 8;
 const MAX_DISMISSALS: usize = 5;
 /// The number of skips that are kept. Only the recent ones can be in a new gap.
 const MAX_SKIPS: usize = 16;
+const MAX_REASON_CHARS: usize = 100;
 
 /// A connector's gaps, in the form in which they are stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +37,7 @@ pub(crate) struct GapLedger {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unverified: Option<Gap>,
     pub(crate) dismissed: Vec<Dismissal>,
-    /// What `outboxd skip` has passed most recently. Audits of gaps leave it out.
+    /// What `outboxd skip` has passed most recently. Audits leave it out.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) skipped: Vec<Skipped>,
 }
@@ -56,6 +57,26 @@ pub(crate) struct Dismissal {
 pub(crate) struct Skipped {
     pub(crate) event: Option<String>,
     pub(crate) transaction: Option<u32>,
+    /// Releases before 0.1.4 store neither the table nor the reason.
+    pub(crate) table: Option<String>,
+    pub(crate) reason: String,
+}
+
+impl Skipped {
+    pub(crate) fn event(id: &str, table: &str, reason: &str) -> Self {
+        Self {
+            event: Some(id.to_owned()),
+            transaction: None,
+            table: Some(table.to_owned()),
+            reason: reason.chars().take(MAX_REASON_CHARS).collect(),
+        }
+    }
+
+    /// Returns the event's ID, unless it is from another table.
+    pub(crate) fn event_in(&self, table: &TableName) -> Option<&str> {
+        let is_same_table = self.table.iter().all(|own| *own == table.to_string());
+        self.event.as_deref().filter(|_| is_same_table)
+    }
 }
 
 impl GapLedger {

@@ -32,6 +32,7 @@ pub(crate) mod recovery_command;
 mod replay;
 pub(crate) mod run;
 mod run_id;
+mod skip_records;
 mod stop;
 mod supervisor;
 mod takeover;
@@ -52,6 +53,7 @@ pub use crate::source::postgres::lock_wait::{inspect_server, with_blocker_report
 pub(crate) use crate::translate::avro::readable_text;
 pub(crate) use audit::AvroValues;
 pub use audit::{Absence, Audit, Counts, MissingEvent, Place, Whereabouts, WrittenRow};
+pub(crate) use audit::{EventSearch, EventState, LocatedEvent, LogHistory};
 pub use change_tables::ChangeOffset;
 pub(crate) use changes::{ChangeSkipError, ChangeSkipRequest, skip_changes};
 #[doc(hidden)] // public only for benchmarks and tests
@@ -72,7 +74,8 @@ pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
     BacklogReport, Planner, PolledOutboxes, TableGuard, check_polled_tables,
-    diagnose_polled_tables, expired_rows_finding, peek_pending_rows, preview_retention,
+    diagnose_polled_tables, expired_rows_finding, name_dead_rows, peek_pending_rows,
+    preview_retention,
 };
 pub(crate) use replay::StoredEvents;
 pub use replay::{Replay, Selection};

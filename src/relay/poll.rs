@@ -39,7 +39,7 @@ mod tests;
 mod unmarked;
 mod upkeep;
 
-pub(crate) use backlog::BacklogReport;
+pub(crate) use backlog::{BacklogReport, name_dead_rows};
 pub(crate) use check::{check_polled_tables, diagnose_polled_tables};
 pub(crate) use outboxes::{Planner, PolledOutboxes};
 pub(crate) use peek::peek_pending_rows;

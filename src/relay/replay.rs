@@ -86,6 +86,17 @@ pub(in crate::relay) struct SelectedRows {
     pub(in crate::relay) time_column: Option<String>,
     /// The condition that identifies delivered rows in a polled table.
     pub(in crate::relay) delivered_condition: Option<RowCondition>,
+    pub(in crate::relay) polled: Option<PolledColumns>,
+}
+
+/// The columns and the condition that say more about a polled row than whether it is delivered.
+pub(in crate::relay) struct PolledColumns {
+    /// The column of the key, if a rejected row holds back the others with its value.
+    pub(in crate::relay) key: Option<String>,
+    pub(in crate::relay) mark: Option<String>,
+    pub(in crate::relay) error: Option<String>,
+    /// The condition that leaves out the rows that are scheduled for later or abandoned.
+    pub(in crate::relay) sendable: Option<RowCondition>,
 }
 
 impl Replay {

@@ -9,6 +9,7 @@ use super::gaps::{self, ChangeLogGaps, WalGaps};
 use super::log::WalConnector;
 use super::log::gaps::Gaps;
 use super::poll::Publisher;
+use super::skip_records::store_skips_during;
 use super::supervisor::{ProcessMode, RunContext, supervise};
 use crate::config::{PollConfig, PostgresSettings};
 use crate::source::postgres::NetworkServer;
@@ -48,7 +49,9 @@ async fn stream_wal(
     let cleanup_progress = CleanupProgress::default();
     let cleanup = || cleanup::start(config, status, &cleanup_progress, &gaps);
     let connector = WalConnector::new(config, context, gaps.clone(), &cleanup, None);
-    supervise(connector, process_mode).await.map(drop)
+    let store = async |skipped| Ok(gaps.store_skip(&skipped).await?);
+    let relay = Box::pin(supervise(connector, process_mode));
+    store_skips_during(relay, status, store).await.map(drop)
 }
 
 pub(crate) async fn run_changes(
@@ -58,7 +61,7 @@ pub(crate) async fn run_changes(
 ) -> Result<(), RunFailure> {
     let reader = ChangeReader::new(config.change_source(), context);
     let _resolver = gaps::start(ChangeLogGaps::new(config, reader.ledger()), context.status);
-    supervise(reader, process_mode).await.map(drop)
+    read_changes(reader, context, process_mode).await
 }
 
 /// Runs the change loop without the automatic audit, which needs a real server.
@@ -68,7 +71,20 @@ pub(crate) async fn run_changes_unaudited(
     context: RunContext<'_>,
 ) -> Result<(), RunFailure> {
     let reader = ChangeReader::new(config.change_source(), context);
-    supervise(reader, ProcessMode::Alone).await.map(drop)
+    read_changes(reader, context, ProcessMode::Alone).await
+}
+
+async fn read_changes(
+    reader: ChangeReader<'_>,
+    context: RunContext<'_>,
+    process_mode: ProcessMode,
+) -> Result<(), RunFailure> {
+    let ledger = reader.ledger();
+    let store = async |skipped| ledger.store_skip(&skipped).await;
+    let relay = Box::pin(supervise(reader, process_mode));
+    store_skips_during(relay, context.status, store)
+        .await
+        .map(drop)
 }
 
 pub(crate) async fn run_polling(

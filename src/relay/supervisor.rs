@@ -211,6 +211,7 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
                 return Ok(relay);
             }
             () = status.wait_for_change(desired_state) => backoff.reset(),
+            () = status.skips().wait_for_request() => {}
             () = status.alive_during(tokio::time::sleep(delay)) => {}
         }
     }

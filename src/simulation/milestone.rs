@@ -30,6 +30,8 @@ milestones! {
     ExpiredRow,
     /// An operator's command has passed a stretch of a change log that was gone.
     AcceptedGap,
+    /// A running instance has skipped its blocker on an operator's order.
+    LiveSkip,
     /// The WAL loop has detected a backlog, and Kafka has received the records that it gathered.
     GatheredFromWal,
     /// The same for the change loop.

@@ -20,6 +20,10 @@ impl Scenario {
         loop {
             sleep(millis(500..=4000)).await;
             self.accept_reported_gap().await;
+            // An impatient operator also gives up an event that only waits for its destination.
+            if fastrand::u8(..4) == 0 {
+                self.skip_live(|_| true).await;
+            }
             // An open gap would keep cleanup from ever running again.
             if self.world.options.has_cleanup() && self.database.is_drained() {
                 self.database.close_gaps();
@@ -62,7 +66,45 @@ impl Scenario {
             }
             return self.database.retry(event);
         }
-        self.skip(event).await;
+
+        let is_event = |id: &str| id == self.world.oracle().row(event).id;
+        let is_skipped = fastrand::bool() && self.skip_live(is_event).await;
+        if !is_skipped {
+            self.skip(event).await;
+        }
+    }
+
+    /// Has a running instance skip such a blocker, and returns whether one has.
+    async fn skip_live(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        let statuses = self
+            .replicas
+            .iter()
+            .filter_map(|replica| Some(replica.instance()?.status.clone()));
+        for status in Vec::from_iter(statuses) {
+            let Some(blocker) = status
+                .blockers()
+                .into_iter()
+                .find(|blocker| is_wanted(&blocker.id))
+            else {
+                continue;
+            };
+            let mut pending = self.database.pending().into_iter();
+            let Some(event) =
+                pending.find(|event| self.world.oracle().row(*event).id == blocker.id)
+            else {
+                continue;
+            };
+
+            self.world
+                .record("operator", format_args!("asks an instance to skip {event}"));
+            self.world.oracle().excuse(event);
+            let skip = status.skip_blocker(&blocker.id, &blocker.table, "simulated");
+            if timeout(millis(3000..=12_000), skip).await == Ok(Ok(())) {
+                self.world.on_reached("operator", Milestone::LiveSkip);
+                return true;
+            }
+        }
+        false
     }
 
     /// Runs `outboxd skip` or its equivalent.

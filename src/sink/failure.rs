@@ -18,7 +18,9 @@ pub struct DeliveryFailure {
     pub(super) is_event_specific: bool,
     pub(super) pause: RetryDelay,
     pub(super) rank: FailureRank,
-    pub(super) size_limited_topic: Option<String>,
+    pub(super) is_too_large: bool,
+    /// Known for a size limit, and once the failure has been traced to one record.
+    pub(crate) destination: Option<String>,
 }
 
 /// The backoff before the next producer retries.
@@ -58,18 +60,19 @@ impl DeliveryFailure {
             is_event_specific: false,
             pause: RetryDelay::Short,
             rank: FailureRank::Cause,
-            size_limited_topic: None,
+            destination: None,
+            is_too_large: false,
         }
     }
 
     /// Returns `true` if the record was rejected because of its size.
     pub fn is_too_large(&self) -> bool {
-        self.size_limited_topic.is_some()
+        self.is_too_large
     }
 
     /// Returns the topic whose size limit the record's batch exceeded.
     pub(super) fn size_limited_topic(&self) -> Option<&str> {
-        self.size_limited_topic.as_deref()
+        self.destination.as_deref().filter(|_| self.is_too_large)
     }
 
     /// Returns the error class, which determines how the relay handles the failure (rule R9).

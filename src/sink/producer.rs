@@ -54,6 +54,11 @@ pub(crate) trait SinkProducer: Send + Sync {
         false
     }
 
+    /// Returns whether the producer honours [`Reports::request_drop`](super::Reports::request_drop).
+    fn can_drop_records(&self) -> bool {
+        false
+    }
+
     /// Continues the retries of earlier producers. Called before the first record.
     fn set_probe_schedule(&mut self, _schedule: ProbeSchedule) {}
 

@@ -67,6 +67,7 @@ struct ReportState {
     /// The records whose route is held.
     held: BTreeMap<Sequence, RouteRefusal>,
     is_withdrawing: bool,
+    to_drop: Option<Sequence>,
     failure: Option<TerminalFailure>,
     connection_error: Option<String>,
     cluster_id: Option<String>,
@@ -96,6 +97,9 @@ impl Reports {
             Err(failure) => self.record_failure(&mut state, failure.clone()),
         }
         state.held.remove(&report.sequence);
+        state
+            .to_drop
+            .take_if(|sequence| *sequence == report.sequence);
         state.pending.push(report);
     }
 
@@ -118,6 +122,15 @@ impl Reports {
     /// Returns why the record was held, unless it has been reported since.
     pub(crate) fn held(&self, sequence: Sequence) -> Option<RouteRefusal> {
         self.state().held.get(&sequence).copied()
+    }
+
+    /// Asks the sink to report its oldest record as unsent, instead of trying it again.
+    pub(crate) fn request_drop(&self, sequence: Sequence) {
+        self.state().to_drop = Some(sequence);
+    }
+
+    pub(super) fn record_to_drop(&self) -> Option<Sequence> {
+        self.state().to_drop
     }
 
     /// Ends the probes of held routes, so that none is in flight when the producer is closed.

@@ -101,7 +101,8 @@ mod tests {
             is_event_specific: true,
             pause: RetryDelay::Long,
             rank: FailureRank::Cause,
-            size_limited_topic: Some("small".to_owned()),
+            is_too_large: true,
+            destination: Some("small".to_owned()),
         };
         let is_rejected = |limits: &SizeLimits, topic, value: &[u8]| {
             let record = Record {

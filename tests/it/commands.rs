@@ -4,6 +4,7 @@ mod adopt;
 mod audit;
 mod audit_permissions;
 mod audit_verdicts;
+mod blockers;
 mod by_source;
 mod check;
 mod fixes;

@@ -17,6 +17,7 @@ pub mod http;
 pub mod memory;
 pub mod missing_events;
 pub mod mysql;
+pub mod on_call;
 pub mod outboxd;
 pub mod pgbouncer;
 pub mod polled;

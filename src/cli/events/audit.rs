@@ -2,6 +2,7 @@
 
 mod report;
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -9,11 +10,11 @@ use clap::Args;
 use super::filter::{EventFilterArgs, FilterOptions};
 use super::replay::send;
 use crate::cli::config_args::ConfigArgs;
-use crate::cli::{Exit, print_command_error, print_error, print_line, try_block_on};
+use crate::cli::{Exit, print_command_error, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
 use crate::driver;
 use crate::relay::{Audit, Gap, Progress, StoredGaps, recovery_command};
-use report::{MissingList, format_counts};
+use report::{MissingList, format_counts, to_json};
 
 /// `outboxd audit`
 #[derive(Debug, Args)]
@@ -48,6 +49,9 @@ pub(in crate::cli) struct AuditArgs {
     /// Write the ids of all missing events to FILE, one per line.
     #[arg(long, value_name = "FILE")]
     ids_to: Option<PathBuf>,
+    /// Print the result as one JSON object with stable keys. Any further text goes to standard error.
+    #[arg(long)]
+    json: bool,
 }
 
 impl AuditArgs {
@@ -71,7 +75,14 @@ impl AuditArgs {
         let selection = self.filter.selection(&self.filter_options);
         let mut on_missing = |event| missing.push(event);
         let events = driver.stored_events();
-        let audit = Box::pin(Audit::perform(&events, &selection, &mut on_missing)).await?;
+        let history = driver.log_history().await?;
+        let audit = Box::pin(Audit::perform(
+            &events,
+            &selection,
+            history,
+            &mut on_missing,
+        ))
+        .await?;
         if audit.counts.is_empty() {
             missing.finish()?;
             let message = "no outbox row matches, so nothing is proven. Check table.include.list and the filters; \
@@ -94,8 +105,12 @@ impl AuditArgs {
         missing: MissingList,
     ) -> anyhow::Result<Exit> {
         let counts = audit.counts.clone();
-        print_line(&format_counts(&audit, self.filter.is_all()));
-        missing.print(counts.missing);
+        if self.json {
+            print_data(&to_json(&config.name, &audit, &missing));
+        } else {
+            print_line(&format_counts(&audit, self.filter.is_all()));
+            missing.print(counts.missing);
+        }
         missing.finish()?;
         let unknown = counts.unknown_rows();
         let is_unknown_left = unknown > 0 && (!self.send_unknown || audit.has_changed_rows());
@@ -105,15 +120,15 @@ impl AuditArgs {
             _ => None,
         };
         let exit = match sent {
-            Some(events) => Box::pin(send(config, events, "sent")).await?,
+            Some(events) => Box::pin(send(config, events, "sent", &|text| self.say(text))).await?,
             None if counts.missing > 0 => {
-                print_line(&"\nNothing was sent. Use --send to send only the missing events.");
+                self.say(&"\nNothing was sent. Use --send to send only the missing events.");
                 Exit::Failed
             }
             None => Exit::Clean,
         };
         if unknown > 0 && !self.send_unknown {
-            print_line(
+            self.say(
                 &"\nRows of unknown delivery were not sent. --send --send-unknown sends them too.",
             );
         }
@@ -146,14 +161,14 @@ impl AuditArgs {
                 "gaps close",
                 &format!("--gap {id} --reason TEXT"),
             );
-            print_line(&format_args!(
+            self.say(&format_args!(
                 "\nEvents without a row may be missing: {doubt}. Only the application's own data can show which \
                  events it wrote. Once that is settled, run: {close}"
             ));
             return Ok(Exit::Failed);
         }
         match exit {
-            Exit::Clean if self.send && is_stored => close(stored, &gap).await,
+            Exit::Clean if self.send && is_stored => self.close(stored, &gap).await,
             exit => Ok(exit),
         }
     }
@@ -170,23 +185,31 @@ impl AuditArgs {
             let progress = stored.audit(gap, &mut drop).await?;
             let is_proven = matches!(progress, Progress::Done(result) if result.is_complete());
             if !is_proven {
-                print_line(&format_args!("\n{}", gaps.view(config, gap).description));
+                self.say(&format_args!("\n{}", gaps.view(config, gap).description));
             }
             let may_close = self.send && gaps.is_stored;
-            if !is_proven || may_close && close(stored, gap).await? != Exit::Clean {
+            if !is_proven || may_close && self.close(stored, gap).await? != Exit::Clean {
                 exit = Exit::Failed;
             }
         }
         Ok(exit)
     }
-}
 
-async fn close(stored: StoredGaps<'_>, gap: &Gap) -> anyhow::Result<Exit> {
-    let id = gap.id;
-    if !stored.close(gap).await? {
-        let message = format!("gap {id} was extended in the meantime; audit it again");
-        return Ok(print_error(&message, Exit::Failed));
+    async fn close(&self, stored: StoredGaps<'_>, gap: &Gap) -> anyhow::Result<Exit> {
+        let id = gap.id;
+        if !stored.close(gap).await? {
+            let message = format!("gap {id} was extended in the meantime; audit it again");
+            return Ok(print_error(&message, Exit::Failed));
+        }
+        self.say(&format_args!("Gap {id} closed."));
+        Ok(Exit::Clean)
     }
-    print_line(&format_args!("Gap {id} closed."));
-    Ok(Exit::Clean)
+
+    fn say(&self, text: &dyn Display) {
+        if self.json {
+            print_error(&text.to_string().trim_start(), Exit::Clean);
+        } else {
+            print_line(text);
+        }
+    }
 }

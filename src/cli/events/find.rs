@@ -1,23 +1,27 @@
-//! `outboxd find`: traces events from their rows to their topic, partition and offset.
+//! `outboxd find`: shows the state of events and, if the broker can be read, their offsets.
 
 use std::path::PathBuf;
 
 use clap::Args;
+use serde_json::{Value, json};
 
 use super::records::escape_line;
 use super::timestamp::{self, timestamp_parser};
 use crate::cli::config_args::ConfigArgs;
-use crate::cli::verdict::{InstanceArgs, describe};
+use crate::cli::verdict::{CommandVerdict, InstanceArgs};
 use crate::cli::{Exit, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
 use crate::driver;
 use crate::model::quantity;
-use crate::relay::{Absence, AvroValues, Failure, Selection, Whereabouts, WrittenRow};
+use crate::relay::{
+    AvroValues, EventSearch, EventState, Failure, LocatedEvent, Selection, WrittenRow,
+};
+use crate::spelling::spell;
 
 /// `outboxd find`
 #[derive(Debug, Args)]
 pub(in crate::cli) struct FindArgs {
-    /// Connector configuration file. Defaults to the same locations as `outboxd run`.
+    /// Connector configuration file. By default, all connectors of `outboxd run` are searched.
     #[arg(value_name = "FILE")]
     connector: Option<PathBuf>,
     /// Ids of the events to find.
@@ -39,6 +43,9 @@ pub(in crate::cli) struct FindArgs {
     /// Maximum number of events to show. The most recent events are shown.
     #[arg(short = 'n', value_name = "EVENTS", default_value_t = 20)]
     limit: usize,
+    /// Print one JSON object with stable keys for each event.
+    #[arg(long)]
+    json: bool,
 }
 
 impl FindArgs {
@@ -51,66 +58,131 @@ impl FindArgs {
             };
             self.ids = vec![id.to_string_lossy().into_owned()];
         }
-        let config = match self.sources.load(self.connector.clone()) {
-            Ok(loaded) => loaded.config,
-            Err(errors) => return print_error(&errors, Exit::Usage),
-        };
-        try_block_on(self.find(&config)).unwrap_or_else(|exit| exit)
+
+        let mut is_found = false;
+        let paths = Vec::from_iter(self.connector.clone());
+        let exit = self.sources.for_each_connector(paths, |config, is_alone| {
+            let verdict = self.instance.ask(config, &self.sources);
+            match try_block_on(self.search(config, &verdict)) {
+                Ok((events, _)) if events.is_empty() => Exit::Clean,
+                Ok((events, values)) => {
+                    is_found = true;
+                    if !is_alone && !self.json {
+                        print_line(&format_args!("connector {}\n", config.name));
+                    }
+                    self.print(config, &events, &values, &verdict);
+                    exit_for(&events, &verdict)
+                }
+                Err(exit) if is_alone => exit,
+                Err(exit) => print_error(
+                    &format_args!("connector {} was not searched", config.name),
+                    exit,
+                ),
+            }
+        });
+
+        if !is_found && exit == Exit::Clean {
+            let message = "no matching row or record found (rows excluded by the publication's row filter are \
+                           ignored); if the rows have been deleted, use --topic to specify a topic to search, and \
+                           `outboxd peek` for the pending events";
+            return print_error(&message, Exit::Failed);
+        }
+        exit
     }
 
-    async fn find(&self, config: &Connector) -> Result<Exit, Failure> {
-        let selection = Selection {
-            ids: self.ids.clone(),
-            aggregates: self.aggregates.clone(),
-            since: self.since.clone(),
-            ..Selection::default()
-        };
-        let values = Some(AvroValues::new());
+    async fn search(
+        &self,
+        config: &Connector,
+        verdict: &CommandVerdict,
+    ) -> Result<(Vec<LocatedEvent>, AvroValues), Failure> {
         let driver = driver::select(config);
-        let stored = driver.stored_events();
-        let found = Whereabouts::locate_with_values(&stored, &selection, &self.topics, values);
-        let (events, values) = Box::pin(found).await?;
-        if events.is_empty() {
-            let message = "no matching row or record found (rows excluded by the publication's row filter are \
-                           ignored); if the rows have been deleted, use --topic to specify a topic to search";
-            return Ok(print_error(&message, Exit::Failed));
-        }
+        let search = EventSearch {
+            selection: Selection {
+                ids: self.ids.clone(),
+                aggregates: self.aggregates.clone(),
+                since: self.since.clone(),
+                ..Selection::default()
+            },
+            topics: self.topics.clone(),
+            history: driver.log_history().await?,
+            blockers: verdict
+                .blockers
+                .iter()
+                .map(|blocker| blocker.event.clone())
+                .collect(),
+            decodes_avro: true,
+        };
+        Box::pin(search.run(&driver.stored_events())).await
+    }
+
+    fn print(
+        &self,
+        config: &Connector,
+        events: &[LocatedEvent],
+        values: &AvroValues,
+        verdict: &CommandVerdict,
+    ) {
         let omitted_count = events.len().saturating_sub(self.limit);
+        let shown = events.iter().skip(omitted_count);
+        if self.json {
+            return shown.for_each(|event| print_data(&to_json(&config.name, event)));
+        }
+
         if omitted_count > 0 {
             print_line(&format_args!(
                 "{} omitted; use -n to show more.\n",
                 quantity(omitted_count, "earlier event", "earlier events")
             ));
         }
-        for event in events.iter().skip(omitted_count) {
-            print_data(&format_event(event, &values));
-        }
-        let is_undelivered = |event: &Whereabouts| {
-            event
-                .absence
-                .is_some_and(|absence| absence != Absence::Waiting)
-        };
-        let is_pending = |event: &Whereabouts| event.absence == Some(Absence::Waiting);
-        let exit = match events.iter().any(is_pending) {
-            true => self.print_verdict(config),
-            false => Exit::Clean,
-        };
-        match events.iter().any(is_undelivered) {
-            true => Ok(Exit::Failed),
-            false => Ok(exit),
-        }
-    }
+        shown.for_each(|event| print_data(&format_event(event, values)));
 
-    /// Says whether anything holds up pending events.
-    fn print_verdict(&self, config: &Connector) -> Exit {
-        let verdict = self.instance.ask(config, &self.sources);
-        print_line(&verdict.headline());
-        verdict.reported().for_each(|it| print_line(&describe(it)));
-        verdict.exit()
+        if events.iter().any(|event| event.state.is_pending()) {
+            print_line(&verdict.headline());
+            verdict
+                .paragraphs()
+                .for_each(|paragraph| print_data(&paragraph));
+        }
     }
 }
 
-fn format_event(event: &Whereabouts, values: &AvroValues) -> String {
+/// Fails if an event will not be delivered, or may not have been, or waits for a connector that pages.
+fn exit_for(events: &[LocatedEvent], verdict: &CommandVerdict) -> Exit {
+    let is_failure = |event: &LocatedEvent| match event.state {
+        EventState::Dead
+        | EventState::Discarded(_)
+        | EventState::Missing
+        | EventState::Unknown(_) => true,
+        _ => event.state.is_pending() && verdict.exit() == Exit::Failed,
+    };
+    if events.iter().any(is_failure) {
+        Exit::Failed
+    } else {
+        Exit::Clean
+    }
+}
+
+fn to_json(connector: &str, LocatedEvent { event, state }: &LocatedEvent) -> Value {
+    let records = event.places.iter().map(|place| {
+        json!({
+            "topic": place.topic,
+            "partition": place.partition,
+            "offset": place.offset,
+            "timestamp": place.timestamp,
+            "dead_letter": place.is_dead_letter,
+        })
+    });
+    json!({
+        "connector": connector,
+        "id": event.id,
+        "table": event.row.as_ref().map(|row| row.table.to_string()),
+        "written": event.row.as_ref().map(|row| &row.written),
+        "state": state.name(),
+        "evidence": state.describe().map(spell),
+        "records": Vec::from_iter(records),
+    })
+}
+
+fn format_event(LocatedEvent { event, state }: &LocatedEvent, values: &AvroValues) -> String {
     let row = match &event.row {
         Some(WrittenRow {
             table,
@@ -141,17 +213,11 @@ fn format_event(event: &Whereabouts, values: &AvroValues) -> String {
             lines.extend((text.as_deref()).map(|it| format!("      {name} {}", escape_line(it))));
         }
     }
-    let reason = event.absence.map(|absence| match absence {
-        Absence::Waiting => "is pending",
-        Absence::Dead => "was rejected too many times; run outboxd dead list for details",
-        Absence::NotKnown => {
-            "has no matching record, and its delivery is unknown; run outboxd audit --id ID for the reason"
-        }
-        Absence::Missing => {
-            "is not in any topic and will not be delivered; run outboxd audit for details"
-        }
-    });
-    lines.extend(reason.map(|reason| format!("   {reason}")));
+    lines.extend(
+        state
+            .describe()
+            .map(|clause| format!("   {}", spell(clause))),
+    );
     lines.push(String::new());
     lines.join("\n")
 }

@@ -1,5 +1,6 @@
 //! `outboxd replay`: resends events that are still in the outbox.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -96,9 +97,9 @@ impl ReplayArgs {
             ));
         }
         if self.apply {
-            return Box::pin(send(config, replay, "sent again")).await;
+            return Box::pin(send(config, replay, "sent again", &print_line)).await;
         }
-        print_order_note(&replay);
+        print_order_note(&replay, &print_line);
         let formatter = RecordFormatter::new(config).await;
         let mut number = 0;
         let mut on_record = |record: Result<OwnedRecord, String>| {
@@ -127,8 +128,9 @@ pub(in crate::cli) async fn send(
     config: &Connector,
     replay: relay::Replay,
     verb: &str,
+    say: &dyn Fn(&dyn Display),
 ) -> Result<Exit, Failure> {
-    print_order_note(&replay);
+    print_order_note(&replay, say);
     let total = replay.total();
     let connector = new_monitor().connector(connector_info(config));
     let stop = stop_on_ctrl_c(config);
@@ -168,7 +170,7 @@ pub(in crate::cli) async fn send(
             Exit::Failed,
         )),
         Ok(0) => {
-            print_line(&format_args!(
+            say(&format_args!(
                 "{} {verb} and acknowledged. Nothing else was changed.",
                 format_event_count(acknowledged)
             ));
@@ -186,9 +188,9 @@ pub(in crate::cli) async fn send(
 }
 
 /// Says so if several events are selected and their order is a guess.
-fn print_order_note(replay: &relay::Replay) {
+fn print_order_note(replay: &relay::Replay, say: &dyn Fn(&dyn Display)) {
     if let Some(note) = replay.order_note().filter(|_| replay.total() > 1) {
-        print_line(&note);
+        say(&note);
     }
 }
 

@@ -1,20 +1,30 @@
-//! `outboxd skip`: skips a poison event or transaction in the WAL or a change log.
+//! `outboxd skip`: gives up an event or a transaction that blocks delivery.
+//!
+//! A running instance skips its own blocker. Otherwise, the command works on the source itself.
 
 use std::path::PathBuf;
 
+use anyhow::anyhow;
 use clap::Args;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde_json::{Value, json};
 
 use crate::cli::config_args::ConfigArgs;
+use crate::cli::http_client::http_post;
+use crate::cli::verdict::InstanceArgs;
 use crate::cli::{
     Exit, connector_info, new_monitor, print_error, print_line, run_command, stop_on_ctrl_c,
 };
+use crate::config::Connector;
 use crate::driver::{self, SkipTarget};
+use crate::model::Blocker;
+use crate::ops::{SKIP_TIMEOUT, SkipRefusal};
 
 /// The event or transaction to skip.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 struct TargetArgs {
-    /// Id of the event to skip, as shown in the error message. Can be repeated for change tables and the binlog.
+    /// Id of the event to skip, as `outboxd status` shows it. Can be repeated for change tables and the binlog.
     #[arg(long = "id", value_name = "ID")]
     events: Vec<String>,
     /// Skip a transaction that cannot be read, or a gap in the binlog or the change tables. In those
@@ -32,8 +42,13 @@ pub(in crate::cli) struct SkipArgs {
     connector: Option<PathBuf>,
     #[command(flatten)]
     sources: ConfigArgs,
-    /// Position of the transaction or gap, as shown in the error message. With --id for change tables
-    /// and the binlog, it is needed only if several pending transactions contain the id.
+    #[command(flatten)]
+    instance: InstanceArgs,
+    /// Table of the event, as `outboxd status` shows it. It is needed only if several have the id.
+    #[arg(long, value_name = "TABLE", conflicts_with = "transaction")]
+    table: Option<String>,
+    /// Position of the transaction or gap, as shown in the error message. With --id, it is needed only
+    /// if several pending transactions contain the id.
     #[arg(long, visible_alias = "position", value_name = "LSN")]
     lsn: Option<String>,
     #[command(flatten)]
@@ -43,13 +58,22 @@ pub(in crate::cli) struct SkipArgs {
     reason: String,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("nothing was skipped: {0}")]
+struct AccessDenied(String);
+
 impl SkipArgs {
     pub(in crate::cli) fn execute(mut self) -> Exit {
         let config = match self.sources.load(self.connector.take()) {
             Ok(loaded) => loaded.config,
             Err(errors) => return print_error(&errors, Exit::Usage),
         };
+        if let Some(exit) = self.skip_in_instance(&config) {
+            return exit;
+        }
+
         let target = SkipTarget {
+            table: self.table,
             position: self.lsn,
             events: (!self.target.transaction).then_some(self.target.events),
             reason: self.reason,
@@ -61,5 +85,57 @@ impl SkipArgs {
             print_line(&driver.skip(target, &stop, &status).await?);
             Ok(Exit::Clean)
         })
+    }
+
+    /// Has the running instance skip the event. Returns `None` if the command must do that itself.
+    fn skip_in_instance(&self, config: &Connector) -> Option<Exit> {
+        // A position can name a later event with the same id.
+        let ([id], None) = (&self.target.events[..], &self.lsn) else {
+            return None;
+        };
+        let verdict = self.instance.ask(config, &self.sources);
+
+        let blockers = verdict.blockers.iter().map(|blocker| &blocker.event);
+        let is_named = |blocker: &&Blocker| {
+            blocker.id == *id && self.table.iter().all(|table| *table == blocker.table)
+        };
+        let result = match Vec::from_iter(blockers.filter(is_named))[..] {
+            [] if !verdict.is_reading => return None,
+            [] => Err(SkipRefusal::NoBlocker.into()),
+            [blocker] => self.request(config, &self.instance.address(config)?, blocker),
+            _ => Err(anyhow!(
+                "nothing was skipped: several blockers have the id {id}; add --table"
+            )),
+        };
+
+        Some(match result {
+            Ok(()) => {
+                print_line(&format_args!(
+                    "Skipped event {id}; 1 event was not sent. The running instance continues after it."
+                ));
+                Exit::Clean
+            }
+            // A failed instance has released its source, so the command needs no access to it.
+            Err(error) if error.is::<AccessDenied>() && !verdict.is_reading => return None,
+            Err(error) => print_error(&error, Exit::Failed),
+        })
+    }
+
+    fn request(&self, config: &Connector, address: &str, blocker: &Blocker) -> anyhow::Result<()> {
+        let name = utf8_percent_encode(&config.name, NON_ALPHANUMERIC);
+        let url = format!("http://{address}/connectors/{name}/skip");
+        let body = json!({"id": blocker.id, "table": blocker.table, "reason": self.reason});
+        let (code, response) = http_post(&url, &body, &self.sources.environment()?, SKIP_TIMEOUT)?;
+
+        let error: Value = serde_json::from_str(&response).unwrap_or_default();
+        let message = error
+            .get("message")
+            .and_then(Value::as_str)
+            .unwrap_or(&response);
+        match code {
+            204 => Ok(()),
+            401 | 403 => Err(AccessDenied(message.to_owned()).into()),
+            _ => Err(anyhow!("{message}")),
+        }
     }
 }

@@ -38,6 +38,7 @@ pub(super) async fn skip(
     let ids = events.join(", ");
     let request = ChangeSkipRequest {
         events,
+        table: target.table,
         commit,
         reason: target.reason,
     };

@@ -1,5 +1,6 @@
 //! Lists, retries and discards the dead rows of all tables of a polling connector.
 
+use crate::driver::CommandError;
 use crate::model::TableName;
 use crate::relay::{Failure, PolledOutboxes};
 use crate::source::poll::{DeadRow, DeadSelection};
@@ -32,6 +33,36 @@ impl DeadRows {
             affected_rows.extend(rows);
         }
         Ok(affected_rows)
+    }
+
+    /// Discards the undelivered row with this ID, unless there are several.
+    pub(super) async fn discard_one(
+        mut self,
+        id: &str,
+        table: Option<&str>,
+        reason: &str,
+    ) -> Result<String, CommandError> {
+        let tables = &mut self.0.tables;
+        tables.retain(|mapping| table.is_none_or(|name| mapping.name().to_string() == name));
+
+        let selection = DeadSelection::Ids(vec![id.to_owned()]);
+        let mut count = 0;
+        for table in &self.0.tables {
+            let rows = self.0.session.dead_rows(table, &selection, 2).await;
+            count += rows.map_err(Failure::from)?.len();
+        }
+
+        if count > 1 {
+            return Err(CommandError::failed(format!(
+                "nothing was skipped: several undelivered rows have the id {id}; add --table"
+            )));
+        }
+        if self.discard(&selection, reason).await?.is_empty() {
+            return Err(CommandError::failed(format!(
+                "nothing was skipped: no undelivered row has the id {id}"
+            )));
+        }
+        Ok(format!("Skipped event {id}; 1 event was not sent."))
     }
 
     /// Discards the selected rows without sending them, and returns them.

@@ -7,16 +7,22 @@ use serde::Serialize;
 use crate::config::{Instances, PollConfig, Polling};
 use crate::driver::CommandError;
 use crate::driver::status::{Summary, UpgradeCheck, causes_of};
-use crate::model::Cause;
 use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, Problem};
 use crate::model::{MappingOptions, quantity};
-use crate::relay::{BacklogReport, Failure, PolledOutboxes, TableGuard, diagnose_polled_tables};
+use crate::ops::BlockerView;
+use crate::relay::{
+    BacklogReport, Failure, PolledOutboxes, TableGuard, diagnose_polled_tables, name_dead_rows,
+};
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{Backlog, Instance, OpenTransaction, TableMapping};
 
 /// Status of all polled tables. Scripts depend on the JSON form: keys are never renamed.
 #[derive(Debug, Serialize)]
 struct PolledStatus {
+    /// The sum over the tables, under the name that every source uses.
+    pending_events: u64,
+    pending_events_more: bool,
     tables: Vec<TableStatus>,
     /// Problems that prevent or delay delivery.
     problems: Vec<String>,
@@ -27,6 +33,8 @@ struct PolledStatus {
     open_transactions: Option<Vec<OpenTransaction>>,
     #[serde(skip)]
     causes: Vec<Cause>,
+    #[serde(skip)]
+    dead_rows: Vec<Problem>,
 }
 
 #[derive(Debug, Serialize)]
@@ -71,12 +79,15 @@ pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, Command
             .to_owned(),
         is_safe: true,
     };
-    Summary::new(
-        &status,
-        status.to_text(),
-        (status.problems.is_empty(), status.causes.clone()),
-        Some(upgrade),
-    )
+    let verdict = (status.problems.is_empty(), status.causes.clone());
+    let mut summary = Summary::new(&status, status.to_text(), verdict, Some(upgrade))?;
+
+    summary.blockers = BlockerView::list(&status.dead_rows);
+    summary
+        .blockers
+        .iter_mut()
+        .for_each(|blocker| blocker.since = None);
+    Ok(summary)
 }
 
 async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
@@ -90,6 +101,9 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
         .chain(peers.iter().flatten())
         .filter(is_blocking);
     let mut status = PolledStatus {
+        pending_events: 0,
+        pending_events_more: false,
+        dead_rows: Vec::new(),
         causes: causes_of(problems.clone()),
         problems: problems.map(Finding::to_string).collect(),
         warnings: Vec::from_iter(peers.as_ref().err().map(Finding::to_string)),
@@ -130,6 +144,14 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
             .causes
             .extend(frozen.as_ref().map(|_| Cause::InstanceFrozen));
         status.problems.extend(frozen);
+
+        if table_status.dead_rows > 0 {
+            status
+                .dead_rows
+                .extend(name_dead_rows(session, table).await?);
+        }
+        status.pending_events += table_status.pending_rows;
+        status.pending_events_more |= table_status.pending_rows_more;
         status.tables.push(table_status);
     }
     Ok(status)

@@ -1,12 +1,13 @@
 //! Skips a poison event or transaction in the WAL.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use crate::config::{OnFatal, PostgresSettings};
 use crate::driver::{CommandError, SkipTarget};
 use crate::model::Lsn;
 use crate::ops::ConnectorStatus;
-use crate::relay::{self, SkipRequest, Stop};
+use crate::relay::{self, PendingEvent, SkipRequest, Stop};
 use crate::source::postgres::NetworkServer;
 
 pub(super) async fn skip(
@@ -15,14 +16,21 @@ pub(super) async fn skip(
     stop: &Stop,
     status: &ConnectorStatus,
 ) -> Result<String, CommandError> {
-    let lsn = target.position.and_then(|text| text.parse::<Lsn>().ok());
+    let position = target.position.map(|text| text.parse::<Lsn>()).transpose();
     let mut events = target.events.unwrap_or_default();
-    let (Some(lsn), 0 | 1) = (lsn, events.len()) else {
-        return Err(CommandError::usage(
-            "for PostgreSQL's WAL, skip requires --lsn with a position such as 0/16B3748, \
-             and accepts one --id; take both from the event's error message",
-        ));
+    let lsn = match (position, &events[..], &target.table) {
+        (Ok(Some(lsn)), [] | [_], None) => lsn,
+        (Ok(lsn), [id], table) => {
+            Box::pin(find_transaction(config, id, table.as_ref(), lsn)).await?
+        }
+        _ => {
+            return Err(CommandError::usage(
+                "for PostgreSQL's WAL, skip accepts one --id, and --transaction requires --lsn with a position \
+                 such as 0/16B3748; take them from the error message",
+            ));
+        }
     };
+
     // The command is interactive: exit on a fatal error so that the user can fix it and retry.
     let mut config = config.clone();
     config.on_fatal = OnFatal::Exit;
@@ -37,6 +45,39 @@ pub(super) async fn skip(
         true => Ok(success_message(&request)),
         false => Err(CommandError::failed("stopped before anything was skipped")),
     }
+}
+
+/// Returns the commit position of the only pending event that matches.
+async fn find_transaction(
+    config: &PostgresSettings,
+    id: &str,
+    table: Option<&String>,
+    lsn: Option<Lsn>,
+) -> Result<Lsn, CommandError> {
+    let mut matches = Vec::new();
+    let mut in_other_tables = Vec::new();
+    let mut on_event = |event: PendingEvent| {
+        if event.id == id && lsn.is_none_or(|lsn| lsn == event.lsn) {
+            if table.is_none() || event.table.as_ref() == table {
+                matches.push(event.lsn);
+            } else {
+                in_other_tables.push(event.lsn);
+            }
+        }
+        ControlFlow::Continue(())
+    };
+    relay::log::peek(config, &mut on_event).await?;
+
+    let reason = match matches[..] {
+        [lsn] if !in_other_tables.contains(&lsn) => return Ok(lsn),
+        [] => format!("event {id} is not pending in the slot"),
+        _ => format!(
+            "several pending events have the id {id}; start outboxd, which then skips only the one that blocks it"
+        ),
+    };
+    Err(CommandError::failed(format!(
+        "nothing was skipped: {reason}"
+    )))
 }
 
 fn success_message(SkipRequest { lsn, event, .. }: &SkipRequest) -> String {

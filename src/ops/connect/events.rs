@@ -26,7 +26,7 @@ pub struct FoundEvent {
     pub id: String,
     /// The row's creation time, as stored in the table.
     pub written: Option<String>,
-    /// `delivered`, `dead-letter`, `waiting`, `dead`, `not known` or `missing`.
+    /// `delivered`, `dead-letter`, `waiting`, `scheduled`, `dead`, `discarded`, `not known` or `missing`.
     pub state: &'static str,
     pub topic: Option<String>,
     pub partition: Option<i32>,
@@ -51,7 +51,7 @@ pub(super) async fn events(
     state.access.check_search(peer.ip(), &headers)?;
     let connector = find_connector(&state, &name)?;
     let Some(finder) = connector.event_finder() else {
-        let message = "event search requires Kafka or Event Hubs, which retain delivered records";
+        let message = "the events of this connector cannot be searched, because its configuration is not loaded";
         return Err(not_found(message.to_owned()));
     };
     let Ok(_search_guard) = connector.search_lock().try_lock() else {

@@ -1,17 +1,21 @@
-//! Endpoints that pause, resume and restart connectors.
+//! Endpoints that pause, resume and restart connectors, and that skip a blocker.
 
 use std::collections::BTreeMap;
 
 use axum::Router;
+use axum::body::Body;
 use axum::extract::{Path, Query, State as Shared};
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse;
 use axum::routing::{post, put};
 
+use super::body::{bad_request, read_object};
 use super::registration::store;
 use super::status::StatusResponse;
-use super::{ApiError, ApiResult, is_registered, loggers, not_found, with_trailing_slashes};
+use super::{
+    ApiError, ApiResult, find_connector, is_registered, loggers, not_found, with_trailing_slashes,
+};
 use crate::model::TargetState;
 use crate::ops::access::guard_control;
 use crate::ops::http::{AppState, json};
@@ -23,6 +27,7 @@ pub(super) fn routes(state: &AppState) -> Router<AppState> {
         ("/connectors/{name}/pause", put(pause)),
         ("/connectors/{name}/resume", put(resume)),
         ("/connectors/{name}/restart", post(restart)),
+        ("/connectors/{name}/skip", post(skip)),
         (
             "/connectors/{name}/tasks/{task}/restart",
             post(restart_task),
@@ -39,6 +44,26 @@ async fn pause(Shared(state): Shared<AppState>, Path(name): Path<String>) -> Api
 
 async fn resume(Shared(state): Shared<AppState>, Path(name): Path<String>) -> ApiResult {
     set_target(&state, &name, TargetState::Started).await
+}
+
+/// An extension of Connect's API.
+async fn skip(
+    Shared(state): Shared<AppState>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> ApiResult {
+    let connector = find_connector(&state, &name)?;
+    let request = read_object(&headers, body).await?;
+    let field = |name: &str| {
+        let text = request.get(name).and_then(|value| value.as_str());
+        text.ok_or_else(|| bad_request(format!("the body needs the string \"{name}\"")))
+    };
+
+    let skip = connector.skip_blocker(field("id")?, field("table")?, field("reason")?);
+    skip.await
+        .map_err(|refusal| ApiError(StatusCode::CONFLICT, refusal.to_string()))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 async fn set_target(state: &AppState, name: &str, target: TargetState) -> ApiResult {

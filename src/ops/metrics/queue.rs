@@ -40,6 +40,10 @@ pub(in crate::ops) struct TableBacklog {
 }
 
 impl TableBacklog {
+    pub(in crate::ops) fn is_late(&self) -> bool {
+        self.oldest_pending_seconds >= QueueMetrics::LATE_AFTER
+    }
+
     /// Returns the reasons why the table's rows need attention.
     pub(in crate::ops) fn problems(&self, table: &str) -> Vec<Problem> {
         let (dead, rejected, age) = (
@@ -49,7 +53,7 @@ impl TableBacklog {
         );
         let mut problems = Vec::new();
         let mut add = |cause, detail| problems.push(Problem::new(cause, detail));
-        if age >= QueueMetrics::LATE_AFTER {
+        if self.is_late() {
             add(
                 Cause::RowsLate,
                 format!("The oldest pending row in {table} is {age:.0} s old."),

@@ -65,4 +65,5 @@ export const backlog = ({ tables, slot, binlog, capture }) => {
  * @type {(connector: Connector) => boolean}
  */
 export const isOnlyBlocked = ({ blockers, problems }) => blockers.length > 0 &&
-  problems.every(({ cause }) => cause === "rows_late" || blockers.some((blocker) => blocker.cause === cause));
+  problems.every(({ cause, has_blocker }) =>
+    has_blocker || cause === "rows_late" || blockers.some((blocker) => blocker.cause === cause));

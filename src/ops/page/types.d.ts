@@ -35,7 +35,7 @@ interface Connector {
   slot_name: string;
   slot: Slot | null;
   slot_missing: boolean;
-  problems: { cause: string; runbook: string }[];
+  problems: { cause: string; runbook: string; has_blocker?: true }[];
   blockers: Blocker[];
   gaps: unknown[];
   tables: PolledTable[];

@@ -25,6 +25,26 @@ pub(super) fn of_tables(tables: &[(String, TableBacklog)]) -> Vec<Problem> {
     problems
 }
 
+/// Returns a rejected row of a table that is late, which outranks that symptom.
+pub(super) fn cause_of_lateness(
+    tables: &[(String, TableBacklog)],
+    rows: &[Problem],
+) -> Option<Problem> {
+    let is_late = |table: &str| {
+        tables
+            .iter()
+            .any(|(name, backlog)| name == table && backlog.is_late())
+    };
+    let row = rows.iter().find(|row| {
+        matches!(row.cause, Cause::RowsRejected | Cause::RowsDead)
+            && row.blocker.iter().any(|blocker| is_late(&blocker.table))
+    })?;
+    Some(Problem {
+        cause: Cause::EventRejected,
+        ..row.clone()
+    })
+}
+
 pub(super) fn of_capture(capture: CaptureView) -> impl Iterator<Item = Problem> {
     let age = |seconds| format_age(Duration::from_secs(seconds));
     let stopped = (capture.age > MAX_CAPTURE_AGE_SECONDS).then(|| {

@@ -4,14 +4,15 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 
-use super::Audit;
 use super::latest::read_latest;
 use super::proof::Digest;
 use super::rows::{AuditedRow, Order, Output, for_each_row};
+use super::state::{EventState, PolledRow, read_polled_rows};
 use super::trace::{AvroValues, MAX_EVENTS, Place, Trace, TracedRecord};
-use super::verdict::{Assumptions, Verdict};
+use super::verdict::{Assumptions, Doubt, Verdict};
+use super::{Audit, LogHistory};
 use crate::config::Settings;
-use crate::model::{TableName, canonical_uuid};
+use crate::model::{Blocker, TableName, canonical_uuid};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
@@ -55,40 +56,48 @@ pub struct WrittenRow {
     pub written: Option<String>,
 }
 
-impl Whereabouts {
-    /// Traces the selected events, including those whose rows have been deleted. `topics` are
-    /// searched in addition to the topics of the rows.
+/// An event, its locations and its state.
+pub(crate) struct LocatedEvent {
+    pub(crate) event: Whereabouts,
+    pub(crate) state: EventState,
+}
+
+/// The events to find, and what is known apart from the tables and topics.
+#[derive(Default)]
+pub(crate) struct EventSearch {
+    pub(crate) selection: Selection,
+    /// The topics to search in addition to those of the rows.
+    pub(crate) topics: Vec<String>,
+    pub(crate) history: LogHistory,
+    pub(crate) blockers: Vec<Blocker>,
+    /// Whether the records' Avro keys and values are wanted.
+    pub(crate) decodes_avro: bool,
+}
+
+impl EventSearch {
+    /// Traces the selected events, including those whose rows have been deleted.
     ///
     /// # Errors
     /// Fails if the tables or topics cannot be read, or too many events are selected.
-    pub(crate) async fn locate(
+    pub(crate) async fn run(
+        &self,
         config: &StoredEvents<'_>,
-        selection: &Selection,
-        topics: &[String],
-    ) -> Result<Vec<Self>, Failure> {
-        let found = Self::locate_with_values(config, selection, topics, None);
-        Ok(Box::pin(found).await?.0)
-    }
-
-    /// Like [`Self::locate`], and adds the records' Avro keys and values to `values`.
-    pub(crate) async fn locate_with_values(
-        config: &StoredEvents<'_>,
-        selection: &Selection,
-        topics: &[String],
-        values: Option<AvroValues>,
-    ) -> Result<(Vec<Self>, AvroValues), Failure> {
+    ) -> Result<(Vec<LocatedEvent>, AvroValues), Failure> {
+        let Self {
+            selection, topics, ..
+        } = self;
         let mut rows = Replay::open(config, selection).await?;
         let mut trace = Trace {
             keys: selection.aggregates.clone(),
             topics: topics.iter().cloned().collect(),
-            values,
+            values: self.decodes_avro.then(AvroValues::new),
             ..Trace::default()
         };
         let (mut events, mut digests) = (Vec::new(), Vec::new());
         for_each_row(&mut rows, Order::Written, |row| {
             trace.add_topic(&row);
             digests.push(row.digest);
-            events.push(Self {
+            events.push(Whereabouts {
                 id: String::from_utf8_lossy(row.id).into_owned(),
                 row: Some(WrittenRow {
                     table: row.table.table.name().clone(),
@@ -117,7 +126,12 @@ impl Whereabouts {
         let ids = ids.map(|id| IdHash::new(id.as_bytes()));
         trace.ids = IdSet::new(ids.chain(digests.iter().map(|row| row.id)).collect());
 
-        let assumptions = Assumptions::default();
+        let polled_rows = Box::pin(read_polled_rows(&mut rows, &self.blockers)).await?;
+        let assumptions = Assumptions {
+            tolerates_unreadable: config.sink.records().is_err(),
+            skipped: self.history.skipped.clone(),
+            ..Assumptions::default()
+        };
         let mut on_missing = drop;
         let audit = Audit::compare(config, rows, &assumptions, Some(trace), &mut on_missing);
         let mut audit = Box::pin(audit).await?;
@@ -125,21 +139,107 @@ impl Whereabouts {
             records, values, ..
         } = audit.trace.take().unwrap_or_default();
         assign_records(&mut events, &digests, records);
-        for (event, digest) in events.iter_mut().zip(&digests) {
-            let absence = match audit.verdicts.get(digest) {
-                Some(Verdict::Missing) => Some(Absence::Missing),
-                Some(Verdict::Unknown(_)) => Some(Absence::NotKnown),
-                _ if !event.places.is_empty() => None,
-                // Its record has no id, so its place is not known.
-                Some(Verdict::Delivered) => Some(Absence::NotKnown),
-                _ if audit.dead.contains(digest.id) => Some(Absence::Dead),
-                _ => Some(Absence::Waiting),
-            };
-            event.absence = event.absence.or(absence);
-        }
-        Ok((events, values.unwrap_or_default()))
+
+        let located = events.into_iter().enumerate().map(|(index, event)| {
+            let state = event
+                .row
+                .as_ref()
+                .zip(digests.get(index))
+                .and_then(|(row, digest)| {
+                    let polled = polled_rows.get(&(row.table.clone(), event.id.clone()));
+                    self.judge_row(&audit, &event, (&row.table, digest), polled)
+                });
+            LocatedEvent::new(event, state)
+        });
+        Ok((located.collect(), values.unwrap_or_default()))
     }
 
+    /// Returns the state of an event that has a row, unless its records prove it.
+    fn judge_row(
+        &self,
+        audit: &Audit,
+        event: &Whereabouts,
+        (table, digest): (&TableName, &Digest),
+        polled: Option<&PolledRow>,
+    ) -> Option<EventState> {
+        let unknown = |reason: &str| EventState::Unknown(reason.to_owned());
+        let is_blocker = |blocker: &Blocker| blocker.is_event(&event.id, &table.to_string());
+
+        Some(match audit.verdicts.get(digest) {
+            _ if event.absence.is_some() => unknown("the configuration produces no record for it"),
+            Some(Verdict::Missing) => EventState::Missing,
+            Some(Verdict::Unknown(Doubt::Unreadable)) => self.judge_passed_row(polled),
+            Some(Verdict::Unknown(doubt)) => unknown(doubt.explanation()),
+            _ if !event.places.is_empty() => return None,
+            Some(Verdict::Delivered) => unknown("a record has its content, but no id"),
+            _ if let Some(reason) = self.find_decision(audit, table, &event.id) => {
+                EventState::Discarded(reason.clone())
+            }
+            _ if audit.dead.contains(digest.id) => EventState::Dead,
+            _ if self.blockers.iter().any(is_blocker) => EventState::Blocking,
+            _ => match (polled, self.blockers.first()) {
+                (Some(row), _) => row.if_unmarked.clone(),
+                (None, Some(blocker)) => EventState::Blocked(blocker.id.clone()),
+                (None, None) => EventState::Pending,
+            },
+        })
+    }
+
+    /// Returns an operator's reason. A log has it even before its position has passed the event.
+    fn find_decision<'a>(
+        &'a self,
+        audit: &'a Audit,
+        table: &TableName,
+        id: &str,
+    ) -> Option<&'a String> {
+        let skip = self
+            .history
+            .skipped
+            .iter()
+            .find(|skip| skip.event_in(table) == Some(id));
+        let discard = audit
+            .decisions
+            .get(&(table.clone(), IdHash::new(id.as_bytes())));
+        discard.or(skip.map(|skip| &skip.reason))
+    }
+
+    /// Judges a row that is no longer pending, and whose broker keeps no records.
+    fn judge_passed_row(&self, polled: Option<&PolledRow>) -> EventState {
+        match polled {
+            Some(row) => EventState::Delivered(Some(row.mark.clone())),
+            None if self.history.is_unbroken => EventState::Delivered(Some(
+                "the position has passed it, and no gap is on record (a row that snapshot.mode or another option \
+                 has left out looks the same)".to_owned(),
+            )),
+            None => EventState::Unknown("the position has passed it, but it may be in a gap; see `outboxd gaps list FILE`".to_owned()),
+        }
+    }
+}
+
+impl LocatedEvent {
+    /// Without a state, the event's records determine it.
+    pub(crate) fn new(mut event: Whereabouts, state: Option<EventState>) -> Self {
+        let state = match state {
+            Some(state) => state,
+            None if event.places.iter().all(|place| place.is_dead_letter) => EventState::DeadLetter,
+            None => EventState::Delivered(None),
+        };
+
+        event.absence = match state {
+            EventState::Delivered(None) | EventState::DeadLetter => None,
+            EventState::Pending
+            | EventState::Scheduled
+            | EventState::Blocking
+            | EventState::Blocked(_) => Some(Absence::Waiting),
+            EventState::Dead => Some(Absence::Dead),
+            EventState::Missing | EventState::Discarded(_) => Some(Absence::Missing),
+            EventState::Delivered(Some(_)) | EventState::Unknown(_) => Some(Absence::NotKnown),
+        };
+        Self { event, state }
+    }
+}
+
+impl Whereabouts {
     /// Returns the connector's topics as far as they can be told without having sent to them: those
     /// of the first rows, and the brokers' topics that fit the configured name. Either may be
     /// unavailable.

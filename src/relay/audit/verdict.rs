@@ -10,6 +10,7 @@ use super::proof::{Digest, is_uuid};
 use super::rows::{AuditedRow, Output};
 use crate::model::{Partitioner, Record};
 use crate::relay::event::ids::IdSet;
+use crate::relay::ledger::Skipped;
 use crate::sink::{FixedPartition, TopicState};
 use crate::translate::avro::readable_text;
 
@@ -19,8 +20,16 @@ pub(super) enum Verdict {
     /// A record without an id has the row's content, or this process sent the event although its
     /// record can no longer be read.
     Delivered,
+    /// An operator has given the event up.
+    Discarded,
     Missing,
     Unknown(Doubt),
+}
+
+impl Verdict {
+    pub(super) const fn is_unresolved(self) -> bool {
+        matches!(self, Self::Missing | Self::Unknown(_))
+    }
 }
 
 /// The reason that a row's delivery is unknown.
@@ -84,6 +93,7 @@ impl Doubt {
 /// What is known about the selected rows apart from the tables and topics.
 #[derive(Default)]
 pub(in crate::relay) struct Assumptions {
+    pub(in crate::relay) skipped: Vec<Skipped>,
     /// No record of these rows was sent before this time, in Unix milliseconds.
     pub(in crate::relay) sent_after: Option<i64>,
     /// If set, a row may predate the selection unless its time column is at least this value.

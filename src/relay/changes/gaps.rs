@@ -23,7 +23,7 @@ pub(super) use store::{LedgerStore, Loaded};
 use crate::config::Settings;
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
-use crate::relay::ledger::{GapLedger, routing_hash};
+use crate::relay::ledger::{GapLedger, Skipped, routing_hash};
 use crate::source::changes::ChangeSource;
 
 /// The time for which an audit waits until its result is stored.
@@ -106,6 +106,15 @@ impl ChangeLedger {
         let wait = changes.wait_for(|()| is_stored() || !self.is_reading());
         let _ = timeout(STORE_TIMEOUT, wait).await;
         Ok(result)
+    }
+
+    /// Adds a skip, and waits until it is stored, unless that must be left to the next attempt.
+    pub(in crate::relay) async fn store_skip(&self, skipped: &Skipped) -> Result<(), Failure> {
+        self.change(|record| record.gaps.add_skip(skipped));
+        if self.is_reading() {
+            self.update(|_| ()).await?;
+        }
+        Ok(())
     }
 
     /// Changes the record in memory, and reports the gaps that this opens.

@@ -23,6 +23,7 @@ pub(crate) struct ChangeSkipRequest {
     /// The event ids as text. A position covers a whole transaction, so all of its poison events
     /// must be skipped together.
     pub(crate) events: Vec<String>,
+    pub(crate) table: Option<String>,
     /// The position of the events' transaction as messages show it. It is needed only if an id
     /// occurs in several transactions.
     pub(crate) commit: Option<String>,
@@ -162,10 +163,7 @@ impl ChangeSkip {
             );
         }
 
-        let skipped = Skipped {
-            event: Some(id),
-            transaction: None,
-        };
+        let skipped = Skipped::event(&id, &outbox.name(), &self.reason);
         ledger.change(|record| record.gaps.add_skip(&skipped));
         true
     }
@@ -338,7 +336,8 @@ async fn find_targets(
         after.as_ref(),
         |translator, entry| {
             if let Entry::Event(event, at) = entry
-                && let Some((id, _)) = translator.identify(event)
+                && let Some((id, outbox)) = translator.identify(event)
+                && request.table.iter().all(|table| *table == outbox.name())
                 && request.events.contains(&id)
                 && (request.commit.as_ref()).is_none_or(|it| *it == at.transaction.to_string())
             {

@@ -115,6 +115,7 @@ impl TestConnector {
 
     async fn skip(&self, event: &str, commit: Option<&str>) -> Result<usize, ChangeSkipError> {
         let request = ChangeSkipRequest {
+            table: None,
             events: vec![event.to_owned()],
             commit: commit.map(str::to_owned),
             reason: "test".to_owned(),

@@ -133,6 +133,7 @@ impl Delivery {
         self.resume
             .set_oldest_in_flight(self.window.oldest_unacknowledged());
         self.isolation.on_confirmed(self.checkpoint().position());
+        self.update_blockers();
         self.publish_status();
         let failure = match (self.sink.terminal_failure(), &self.exactly_once) {
             (None, _) => return Ok(()),

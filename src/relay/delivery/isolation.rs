@@ -44,8 +44,7 @@ pub(super) struct Isolation {
 #[derive(Debug)]
 struct Blockage {
     reason: Problem,
-    /// The position of the transaction's commit.
-    commit: Checkpoint,
+    row: RowPosition,
     /// Whether the transaction has been received completely since the rejection.
     is_committed: bool,
 }
@@ -80,9 +79,17 @@ impl Isolation {
     pub(super) fn block(&mut self, row: RowPosition, reason: Problem) {
         self.blockage = Some(Blockage {
             reason,
-            commit: row.transaction.commit,
+            row,
             is_committed: false,
         });
+    }
+
+    pub(super) fn is_blocked_at(&self, row: RowPosition) -> bool {
+        self.blockage.iter().any(|blockage| blockage.row == row)
+    }
+
+    pub(super) fn end_blockage(&mut self) {
+        self.blockage = None;
     }
 
     /// Blocks on the last suspect, unless the event is known. Acknowledgements for the other
@@ -96,15 +103,17 @@ impl Isolation {
     /// Records the end of a transaction.
     pub(super) fn on_commit(&mut self, end: Checkpoint) {
         if let Some(blockage) = &mut self.blockage {
-            blockage.is_committed |= end == blockage.commit;
+            blockage.is_committed |= end == blockage.row.transaction.commit;
         }
     }
 
     /// Ends the blockage if the event has been delivered or skipped. A keepalive can confirm the commit
     /// position before the transaction is sent, so that position counts only if it ended there.
     pub(super) fn on_confirmed(&mut self, confirmed: Checkpoint) {
-        self.blockage
-            .take_if(|it| confirmed > it.commit || (it.is_committed && confirmed == it.commit));
+        self.blockage.take_if(|blockage| {
+            let commit = blockage.row.transaction.commit;
+            confirmed > commit || blockage.is_committed && confirmed == commit
+        });
     }
 
     /// Returns the rejection that holds up delivery.

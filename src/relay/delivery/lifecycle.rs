@@ -7,16 +7,17 @@ use tokio::task::JoinSet;
 
 use super::ack::AckWindow;
 use super::batches::Batches;
+use super::blockers::Blockers;
 use super::broker_health::BrokerHealth;
 use super::broker_watch::watch_brokers;
 use super::exactly_once::ExactlyOnce;
 use super::limits::window_limits;
 use super::resume::ResumeHistory;
 use super::spans::Spans;
-use super::{Delivery, Isolation};
+use super::{Delivery, Isolation, RowPosition};
 use crate::clock;
 use crate::config::DeliveryOptions;
-use crate::model::{Confirmed, Problem, RateLimit};
+use crate::model::{Blocker, Confirmed, Problem, RateLimit};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::sink::{
@@ -62,6 +63,7 @@ pub(super) struct Inheritance {
     /// The known schema IDs, which let delivery resume while the registry is unavailable.
     pub(super) schemas: SchemaCache,
     pub(super) isolation: Isolation,
+    skipped: Vec<(RowPosition, Blocker)>,
     probe_schedule: ProbeSchedule,
 }
 
@@ -96,6 +98,7 @@ impl Delivery {
             history,
             schemas,
             isolation,
+            skipped,
             probe_schedule,
         }: Inheritance,
     ) -> Self {
@@ -128,6 +131,7 @@ impl Delivery {
             status,
             stall_reason: broker_health,
             isolation,
+            blockers: Blockers::new(skipped),
             unsent_count: 0,
             unsent_log: RateLimit::default(),
             _broker_watch: broker_watch,
@@ -180,6 +184,7 @@ impl Delivery {
             history: Some(replace(&mut self.resume, ResumeHistory::new(0))),
             schemas: take(&mut self.schemas),
             isolation: take(&mut self.isolation),
+            skipped: take(&mut self.blockers.passed),
             probe_schedule: self.probe_schedule.clone(),
         }
     }

@@ -121,6 +121,7 @@ impl Delivery {
                 self.batches.on_enqueued(sequence, record.topic);
                 self.resume.on_enqueued(sequence);
                 self.spans.on_enqueued(sequence);
+                self.blockers.on_enqueued(sequence);
                 failpoint::maybe_crash(CrashPoint::AfterEnqueue);
                 if failpoint::acknowledges_on_enqueue() {
                     self.window.acknowledge(sequence)?;
@@ -149,7 +150,9 @@ impl Delivery {
 
     #[cold]
     fn unsendable(&self, record: &Record<'_>, failure: DeliveryFailure) -> Failure {
-        Failure::Unsendable(self.size_limits.explain(&*self.options, record, failure))
+        let mut failure = self.size_limits.explain(&*self.options, record, failure);
+        failure.destination.get_or_insert(record.topic.to_owned());
+        Failure::Unsendable(failure)
     }
 
     /// Returns whether each record must be acknowledged before the next is sent, so that a rejected

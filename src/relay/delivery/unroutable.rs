@@ -13,6 +13,10 @@ impl Delivery {
             self.spans.on_unsent(sequence);
             let exchange = self.batches.on_unsent(sequence).unwrap_or_default();
             let outcome = match reason {
+                UnsentReason::Operator => {
+                    self.on_dropped();
+                    continue;
+                }
                 UnsentReason::DeadLetter => {
                     self.status.record_dead_letter();
                     "sent to the dead-letter exchange"

@@ -37,7 +37,11 @@ impl Failure {
 
     /// Describes the error with its sources.
     pub(in crate::relay) fn to_problem(&self) -> Problem {
-        Problem::new(self.cause(), ErrorChain(self).to_string())
+        let problem = Problem::new(self.cause(), ErrorChain(self).to_string());
+        match self {
+            Self::Event(error) if error.at.is_in_log() => problem.with_blocker(error.to_blocker()),
+            _ => problem,
+        }
     }
 }
 

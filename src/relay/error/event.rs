@@ -1,6 +1,6 @@
 //! Errors for events that block delivery, including their location and cause.
 
-use crate::model::{Lsn, Outbox, SchemaRejection, shell_word};
+use crate::model::{Blocker, Lsn, Outbox, SchemaRejection, shell_word};
 use crate::router::SelectorError;
 use crate::sink::DeliveryFailure;
 use crate::translate::{EventProblem, Position};
@@ -19,6 +19,19 @@ pub struct EventError {
 }
 
 impl EventError {
+    pub(crate) fn to_blocker(&self) -> Blocker {
+        let destination = match &self.why {
+            EventRejection::Record(failure) => failure.destination.as_deref(),
+            _ => None,
+        };
+        Blocker::new(
+            &self.event,
+            &self.outbox,
+            destination,
+            &self.why.to_string(),
+        )
+    }
+
     /// Returns whether the event itself is at fault, so that a dead letter can replace it.
     /// Otherwise delivery waits until the external cause, such as the topic, is fixed.
     pub(crate) fn is_caused_by_event(&self) -> bool {
@@ -51,6 +64,11 @@ pub enum EventLocation {
 }
 
 impl EventLocation {
+    /// Returns whether the event is in a log, whose position cannot pass it.
+    pub(crate) const fn is_in_log(self) -> bool {
+        !matches!(self, Self::Table | Self::Snapshot | Self::Replay)
+    }
+
     /// Returns the location of a streamed event.
     pub(crate) fn from_position(position: Position) -> Self {
         match position.is_in_transaction() {

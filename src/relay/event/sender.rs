@@ -34,9 +34,12 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         position: Position,
         location: EventLocation,
     ) -> Result<Sent, Failure> {
-        if failpoint::withholds_event() {
+        let identify = || self.translator.identify(event);
+        if failpoint::withholds_event() || self.delivery.is_skipped(identify) {
             return Ok(Sent::Omitted);
         }
+        self.delivery.name_next(location, identify);
+
         let mut traceparent = String::new();
         let result = match self.translator.translate(event, position) {
             Ok(None) => None,
@@ -169,19 +172,21 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                 let mut letter =
                     unsent::build_dead_letter(self.translator, event, position, &error)?;
                 letter.replace_value(substitute);
+                self.delivery
+                    .name_next(location, || self.translator.identify(event));
                 self.send_dead_letter(letter, error, topic).await
             }
             (error, _) => Err(error),
         };
         // A stream cannot pass the event. Rows that are read from a table have their own retries.
-        let is_from_table = matches!(
-            location,
-            EventLocation::Table | EventLocation::Snapshot | EventLocation::Replay
-        );
         if let Err(error @ Failure::Event(_)) = &result
-            && !is_from_table
+            && location.is_in_log()
         {
             self.delivery.on_rejected(error.to_problem());
+            // The order may have arrived during this attempt.
+            if self.delivery.is_skipped(|| self.translator.identify(event)) {
+                return Ok(Sent::Omitted);
+            }
         }
         result
     }

@@ -18,7 +18,9 @@ use super::resolver::AuditedLog;
 use crate::clock;
 use crate::config::Settings;
 use crate::model::{ExponentialBackoff, TableName, TypeOid, scale_interval};
-use crate::relay::audit::{Assumptions, Limits, MissingEvent, Omission, TIME_ZONE_MS};
+use crate::relay::audit::{
+    Assumptions, Limits, MissingEvent, Omission, TIME_ZONE_MS, exclude_skipped,
+};
 use crate::relay::changes::{ChangeConfig, ChangeLedger, LedgerAccess};
 use crate::relay::error::Failure;
 use crate::relay::ledger::{AuditResult, BackfillState, Gap, Skipped, replace_gap, routing_hash};
@@ -96,14 +98,8 @@ async fn audit_since(
     on_missing: &mut dyn FnMut(MissingEvent),
 ) -> Result<GapAudit, Failure> {
     let events = StoredEvents::Changes(config);
-    let selection = Selection {
-        except: skipped
-            .iter()
-            .filter_map(|skip| skip.event.clone())
-            .collect(),
-        ..Selection::default()
-    };
-    let mut rows = Replay::open(&events, &selection).await?;
+    let mut rows = Replay::open(&events, &Selection::default()).await?;
+    exclude_skipped(&mut rows, skipped)?;
     rows.tables.retain(|rows| gap.covers(rows.table.name()));
     let tables = Vec::from_iter(rows.tables.iter().map(|rows| rows.table.name().clone()));
 

@@ -3,7 +3,8 @@
 use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, GapView, advice};
-use crate::relay::ledger::{Dismissal, Gap, GapLedger};
+use crate::relay::audit::LogHistory;
+use crate::relay::ledger::{Dismissal, Gap, GapLedger, Skipped};
 
 /// The gaps that are stored for a connector.
 pub(crate) struct GapList {
@@ -12,6 +13,7 @@ pub(crate) struct GapList {
     unverified: Option<Gap>,
     /// The latest gaps that an operator closed.
     pub(crate) dismissed: Vec<Dismissal>,
+    skipped: Vec<Skipped>,
     /// Whether the role can store gaps. If not, a running process may know of others.
     pub(crate) is_stored: bool,
     /// The warning for a role that cannot.
@@ -28,6 +30,7 @@ impl GapList {
             open,
             unverified: unverified.pop(),
             dismissed: ledger.dismissed.clone(),
+            skipped: ledger.skipped.clone(),
             is_stored: storage_warning.is_none(),
             storage_warning,
             routing,
@@ -37,6 +40,13 @@ impl GapList {
     /// Returns the open gaps, and the unverified period.
     pub(crate) fn all(&self) -> impl Iterator<Item = &Gap> {
         self.open.iter().chain(&self.unverified)
+    }
+
+    pub(crate) fn into_log_history(self) -> LogHistory {
+        LogHistory {
+            is_unbroken: self.is_stored && self.all().next().is_none() && self.dismissed.is_empty(),
+            skipped: self.skipped,
+        }
     }
 
     pub(crate) fn view(&self, config: &Settings, gap: &Gap) -> GapView {

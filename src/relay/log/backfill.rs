@@ -78,7 +78,7 @@ impl Backfiller<'_> {
                 since: known.since.clone(),
                 ..Gap::default()
             };
-            self.publish(batch, gap, &stream, health).await?;
+            Box::pin(self.publish(batch, gap, &stream, health)).await?;
         }
         Ok(())
     }

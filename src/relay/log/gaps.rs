@@ -39,7 +39,7 @@ use crate::config::PostgresSettings;
 use crate::model::{Begin, Cause, Lsn, Xid, short_digest};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::IdHash;
-use crate::relay::ledger::{routing_hash, selection_hash};
+use crate::relay::ledger::{Skipped, routing_hash, selection_hash};
 use crate::source::postgres::{SlotServer, SlotSession, SnapshotMode, SourceError, SourceOptions};
 use tracker::{Settings, Tracker};
 
@@ -156,6 +156,11 @@ impl Gaps {
         if tracker.is_streaming() && tracker.gaps().next().is_some() {
             self.0.has_work.notify_one();
         }
+    }
+
+    pub(in crate::relay) async fn store_skip(&self, skipped: &Skipped) -> Result<(), SourceError> {
+        let database = self.servers().connect(self.source(), None).await?;
+        record_skip(&*database, self.source(), skipped).await
     }
 
     /// Returns the slots from whose position the configured one has continued.

@@ -35,6 +35,7 @@ pub(crate) struct PendingEvent {
     pub(crate) at: Lsn,
     /// The event id as stored in the database.
     pub(crate) id: String,
+    pub(crate) table: Option<String>,
     /// The record, or the error at which `run` would stop.
     pub(crate) record: Result<OwnedRecord, String>,
 }

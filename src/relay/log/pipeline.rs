@@ -486,7 +486,8 @@ impl Pipeline<'_> {
         let Some((event, outbox)) = self.translator.identify(event) else {
             return false;
         };
-        let Some(reason) = skip_state.match_event(position.commit_lsn(), &event) else {
+        let Some(reason) = skip_state.match_event(position.commit_lsn(), &event, &outbox.name())
+        else {
             return false;
         };
         self.status.record_unsent(UnsentReason::Operator, 1);

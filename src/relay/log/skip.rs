@@ -53,7 +53,7 @@ pub(crate) async fn skip(
         &JoinSet::new,
         skip_state,
     );
-    let connector = supervise(connector, ProcessMode::Alone).await?;
+    let connector = Box::pin(supervise(connector, ProcessMode::Alone)).await?;
     let Some(skipped) = connector.skipped() else {
         return Ok(false);
     };

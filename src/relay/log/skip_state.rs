@@ -20,7 +20,8 @@ pub struct SkipRequest {
 #[derive(Debug)]
 pub(crate) struct SkipState {
     request: SkipRequest,
-    is_found: bool,
+    /// The event, once the stream has had it.
+    found: Option<Skipped>,
     is_done: bool,
     /// The transaction that is skipped as a whole.
     transaction: Option<Xid>,
@@ -30,7 +31,7 @@ impl SkipState {
     pub(crate) fn new(request: SkipRequest) -> Self {
         Self {
             request,
-            is_found: false,
+            found: None,
             is_done: false,
             transaction: None,
         }
@@ -44,15 +45,17 @@ impl SkipState {
     /// Returns what was skipped, once that is done.
     pub(in crate::relay) fn skipped(&self) -> Option<Skipped> {
         self.is_done.then(|| Skipped {
-            event: self.request.event.clone(),
             transaction: self.transaction.map(|xid| xid.0),
+            ..self.found.clone().unwrap_or_default()
         })
     }
 
     /// Returns the reason for skipping if this is the requested event.
-    pub(crate) fn match_event(&mut self, lsn: Lsn, event: &str) -> Option<&str> {
+    pub(crate) fn match_event(&mut self, lsn: Lsn, event: &str, table: &str) -> Option<&str> {
         let is_match = lsn == self.request.lsn && self.request.event.as_deref() == Some(event);
-        self.is_found |= is_match;
+        if is_match {
+            self.found = Some(Skipped::event(event, table, &self.request.reason));
+        }
         is_match.then_some(self.request.reason.as_str())
     }
 
@@ -70,7 +73,7 @@ impl SkipState {
 
     /// Records that the transaction that commits at `lsn` is complete.
     pub(crate) fn on_commit(&mut self, lsn: Lsn) -> Result<(), SkipError> {
-        if lsn == self.request.lsn && !self.is_found {
+        if lsn == self.request.lsn && self.found.is_none() {
             return Err(match self.request.event.clone() {
                 Some(event) => SkipError::NoEvent { lsn, event },
                 None => SkipError::Readable { lsn },
@@ -86,7 +89,7 @@ impl SkipState {
             return Ok(());
         }
         // The event was found and confirmed just before the previous connection failed.
-        self.is_done |= self.is_found;
+        self.is_done |= self.found.is_some();
         match self.is_done {
             true => Ok(()),
             false => Err(SkipError::NoTransaction {
@@ -112,14 +115,14 @@ mod tests {
     fn only_requested_event_is_skipped_and_commit_completes_request() {
         let mut state = state();
         assert_eq!(state.on_position(Lsn::new(90)), Ok(()));
-        assert_eq!(state.match_event(Lsn::new(90), "e"), None);
+        assert_eq!(state.match_event(Lsn::new(90), "e", "outbox"), None);
         assert_eq!(state.on_commit(Lsn::new(90)), Ok(()));
         assert_eq!(state.on_position(Lsn::new(100)), Ok(()));
-        assert_eq!(state.match_event(Lsn::new(100), "d"), None);
-        assert_eq!(state.match_event(Lsn::new(100), "e"), Some("why"));
+        assert_eq!(state.match_event(Lsn::new(100), "d", "outbox"), None);
+        assert_eq!(state.match_event(Lsn::new(100), "e", "outbox"), Some("why"));
         assert!(!state.is_done(), "the rest of the transaction is pending");
         // The producer was discarded, so the transaction is streamed again.
-        assert_eq!(state.match_event(Lsn::new(100), "e"), Some("why"));
+        assert_eq!(state.match_event(Lsn::new(100), "e", "outbox"), Some("why"));
         assert_eq!(state.on_commit(Lsn::new(100)), Ok(()));
         assert!(state.is_done());
     }
@@ -133,7 +136,7 @@ mod tests {
             event: "e".to_owned(),
         });
         let mut state = state();
-        assert_eq!(state.match_event(Lsn::new(100), "d"), None);
+        assert_eq!(state.match_event(Lsn::new(100), "d", "outbox"), None);
         assert_eq!(state.on_commit(Lsn::new(100)), no_event);
     }
 
@@ -144,7 +147,7 @@ mod tests {
             event: None,
             reason: "why".to_owned(),
         });
-        assert_eq!(state.match_event(Lsn::new(100), "e"), None);
+        assert_eq!(state.match_event(Lsn::new(100), "e", "outbox"), None);
         assert!(!state.targets_transaction(Lsn::new(90)));
         assert!(state.targets_transaction(Lsn::new(100)) && !state.is_done());
         let readable = Err(SkipError::Readable { lsn: Lsn::new(100) });
@@ -156,7 +159,7 @@ mod tests {
     #[test]
     fn skip_confirmed_before_disconnect_is_complete() {
         let mut state = state();
-        assert!(state.match_event(Lsn::new(100), "e").is_some());
+        assert!(state.match_event(Lsn::new(100), "e", "outbox").is_some());
         assert_eq!(state.on_position(Lsn::new(150)), Ok(()));
         assert!(state.is_done());
     }

@@ -5,12 +5,14 @@ use std::time::Duration;
 use crate::clock;
 use crate::config::{OnRefusal, Polling};
 use crate::model::finding::Finding;
-use crate::model::{Cause, advice, quantity};
+use crate::model::{Blocker, Cause, Outbox, Problem, advice, quantity};
 use crate::ops::QueueMetrics;
 use crate::relay::error::Failure;
 use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
-use crate::source::poll::{Backlog, StrandedRows, StrandedScan, TableMapping};
+use crate::source::poll::{
+    Backlog, DeadRow, DeadSelection, StrandedRows, StrandedScan, TableMapping,
+};
 
 /// The time for which a command searches a table for stranded rows.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
@@ -107,8 +109,8 @@ impl BacklogReport {
             ));
         }
         if self.is_late() {
-            let fix =
-                "start outboxd if it is not running; otherwise see outboxd runbook polling-behind";
+            let fix = "release any blocker that outboxd status names, and start outboxd if it is not running; \
+                       otherwise see outboxd runbook polling-behind";
             let late = Finding::warning(format!("Table {name} is late: {backlog}."), advice(fix));
             findings.push(late.with_cause(Cause::RowsLate));
         }
@@ -129,6 +131,27 @@ const fn blocked_note(on_refusal: OnRefusal) -> &'static str {
         OnRefusal::Hold => ", and later rows with the same key are blocked",
         OnRefusal::Skip => "",
     }
+}
+
+/// Names the first dead rows. Their error column is not shown, because an earlier worker may have put a
+/// payload there.
+pub(crate) async fn name_dead_rows(
+    session: &dyn PollSession,
+    table: &TableMapping,
+) -> Result<Vec<Problem>, DatabaseError> {
+    const REASON: &str = "its row is dead, and is no longer retried; `outboxd dead list FILE` shows why; \
+                          after a fix, `outboxd dead retry FILE --all` sends the dead rows";
+    let outbox = Outbox::Table(table.name().clone());
+    let to_problem = |row: DeadRow| {
+        let detail = format!("Event {} from {outbox} was rejected, and {REASON}.", row.id);
+        Problem::new(Cause::RowsDead, detail)
+            .with_blocker(Blocker::new(&row.id, &outbox, None, REASON))
+    };
+
+    let rows = session
+        .dead_rows(table, &DeadSelection::All, MAX_NAMED_ROWS)
+        .await?;
+    Ok(rows.into_iter().map(to_problem).collect())
 }
 
 pub(super) fn dead_rows_finding(

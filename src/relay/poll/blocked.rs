@@ -83,6 +83,8 @@ struct RejectedRow {
     is_recent: bool,
     /// Whether the row only waits for its route.
     is_withdrawn: bool,
+    /// The last reason, which names the event.
+    problem: Option<Problem>,
 }
 
 impl BlockedRows {
@@ -172,6 +174,7 @@ impl BlockedRows {
         // An outage is no refusal of the row, so no option lets later rows pass it.
         let key = key.filter(|_| self.blocks_keys() || refusal == RouteRefusal::Unavailable);
         self.block(row, key, true, clock::now());
+        self.describe(row, reason.clone());
         self.report_until_retry(row, reason);
     }
 
@@ -179,6 +182,33 @@ impl BlockedRows {
         let slot = self.rejected.get(row).and_then(|rejected| rejected.slot);
         let until = slot.map_or_else(clock::now, |(due, _)| due) + RETRY_DURATION;
         self.stuck_letter = Some((row.clone(), reason, until));
+    }
+
+    /// Records why a rejected or withdrawn row waits.
+    pub(super) fn describe(&mut self, row: &RowId, mut problem: Problem) {
+        if let Some(rejected) = self.rejected.get_mut(row) {
+            problem.continue_from(rejected.problem.as_ref());
+            rejected.problem = Some(problem);
+        }
+    }
+
+    /// Returns those reasons. A row whose retry has started may no longer exist.
+    pub(super) fn problems(&self) -> impl Iterator<Item = &Problem> {
+        let rows = self.rejected.values();
+        let waiting = rows.filter(|row| row.slot.is_some() || self.scan.is_some() && row.is_recent);
+        waiting.filter_map(|row| row.problem.as_ref())
+    }
+
+    /// Releases the key of an event whose row has been discarded.
+    pub(super) fn on_discarded(&mut self, event: &str) {
+        let is_event = |row: &RejectedRow| {
+            let mut blockers = row.problem.iter().flat_map(|problem| &problem.blocker);
+            blockers.any(|blocker| blocker.id == event)
+        };
+        let rows = self.rejected.iter().filter(|(_, row)| is_event(row));
+        for row in Vec::from_iter(rows.map(|(id, _)| id.clone())) {
+            self.remove(&row);
+        }
     }
 
     /// Counts a rejection that the row caused, and returns the number so far. A row beyond the limit

@@ -4,6 +4,7 @@
 //! with rows in flight is closed, because another instance may now publish them.
 
 mod action;
+mod blockers;
 mod claims;
 mod committed;
 mod marks;
@@ -43,7 +44,7 @@ pub(super) enum LoopExit {
     Stopped,
     /// The tables must be inspected again.
     CatalogChanged,
-    /// The records for a held topic or route must be withdrawn from the producer.
+    /// The records for a held topic or route, or one that is to be skipped, must be withdrawn from the producer.
     Withdrawal,
     /// This instance has claimed all tables, and must fence other producers before it reads.
     Claimed,
@@ -66,6 +67,8 @@ pub(super) struct PollLoop<'t, 'c> {
     pub(super) status: &'t ops::ConnectorStatus,
     pub(super) has_marked: &'t mut bool,
     pub(super) first_delivery: &'t mut FirstDelivery,
+    /// An operator's order that waits for the withdrawal of its record.
+    pub(super) skip: &'t mut Option<ops::SkipOrder>,
     pub(super) fencing: Fencing,
     pub(super) marking: Marking,
     pub(super) timers: Timers,
@@ -81,9 +84,11 @@ impl PollLoop<'_, '_> {
             self.status.record_alive();
             self.delivery.tick();
             self.collect()?;
-            if self.hold_topic(self.is_out_of_capacity()) {
+            if self.hold_topic(self.is_out_of_capacity()) || self.accept_skip() {
                 return Ok(LoopExit::Withdrawal);
             }
+            self.apply_skip().await;
+
             let activity = Activity::of(self.tables, started);
             if started >= self.catalog.next_check(activity) && !self.marking.holds_locks() {
                 let check = self.catalog.is_outdated(self.session);
@@ -265,6 +270,8 @@ impl PollLoop<'_, '_> {
                 .watch_stall(self.session.stall_timeout(), measure)
                 .await?;
         }
+        self.report_blocking_rows();
+
         // The interval starts now, so that a slow count leaves time for delivery.
         self.timers.metrics = clock::now() + scale_interval(METRICS_INTERVAL);
         if let Some(charge) = self.session.take_request_charge() {

@@ -101,6 +101,7 @@ impl<'c> Publisher<'c> {
         let mut health = DeliveryHealth::start_stream(status, None, self.problem(stall_reason));
         let initial_marking = Marking::new(self.config.polling.sharing());
         let mut marking = initial_marking;
+        let mut skip = None;
         loop {
             let poll_loop = PollLoop {
                 fencing: self.producer.fencing(),
@@ -117,6 +118,7 @@ impl<'c> Publisher<'c> {
                 health: &mut health,
                 stop,
                 status,
+                skip: &mut skip,
                 has_marked: &mut self.has_progressed,
                 first_delivery: &mut self.first_delivery,
                 marking: std::mem::replace(&mut marking, initial_marking),
@@ -241,6 +243,7 @@ impl<'c> Publisher<'c> {
 
     /// Reports the backlog as unknown until it is counted again.
     fn clear_backlog(&self) {
+        self.context.status.set_blocking_rows(Vec::new());
         let tables = self.tables.list.iter();
         tables.for_each(|table| table.metrics.clear_backlog());
     }

@@ -1,5 +1,6 @@
 //! The state that an instance keeps for each polled table.
 
+mod blockers;
 mod failures;
 
 use std::borrow::Cow;
@@ -30,6 +31,7 @@ use crate::source::poll::{
     Backlog, Batch, Cursor, PolledRow, ReadRequest, RowHandle, RowSet, Share, TableMapping,
 };
 use crate::source::table::FetchSize;
+use blockers::NamedDeadRows;
 use failures::Hold;
 
 /// The interval between full rescans, which find rows that were fixed or committed very late.
@@ -75,6 +77,7 @@ pub(super) struct PolledTable {
     retention: Retention,
     stranded: StrandedWatch,
     dead_log: ChangeLog,
+    named_dead_rows: NamedDeadRows,
 }
 
 impl PolledTable {
@@ -116,6 +119,7 @@ impl PolledTable {
             retention: Retention::new(config.common, now),
             stranded: StrandedWatch::new(search_budget, now),
             dead_log: ChangeLog::default(),
+            named_dead_rows: NamedDeadRows::default(),
         }
     }
 
@@ -373,6 +377,7 @@ impl PolledTable {
         };
         let finding = dead_rows_finding(&self.mapping, dead, polling);
         self.dead_log.report(self.mapping.name(), "dead", finding);
+        self.name_dead_rows(session, dead).await?;
         if self.share.is_empty() {
             self.stranded.reset(clock::now());
         }

@@ -95,6 +95,7 @@ async fn select_rows(
         },
         time_column: time_column.map(str::to_owned),
         delivered_condition: None,
+        polled: None,
         table: outbox.to_table(),
     })
 }

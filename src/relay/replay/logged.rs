@@ -70,5 +70,6 @@ fn select_rows(
         selection,
         time_column,
         delivered_condition: None,
+        polled: None,
     })
 }

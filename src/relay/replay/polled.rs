@@ -4,8 +4,9 @@
 //! scheduled for later are selected only by their ID.
 
 use super::selection::SelectionColumns;
-use super::{Replay, SelectedRows, Selection};
-use crate::config::PollConfig;
+use super::{PolledColumns, Replay, SelectedRows, Selection};
+use crate::config::{OnRefusal, PollConfig};
+use crate::model::KeySource;
 use crate::relay::error::Failure;
 use crate::relay::poll::PolledOutboxes;
 use crate::source::table::RowSelection;
@@ -14,6 +15,11 @@ pub(super) async fn find(config: PollConfig<'_>, selection: &Selection) -> Resul
     let PolledOutboxes {
         session, tables, ..
     } = PolledOutboxes::open(config).await?;
+    let message = config.common.router.message();
+    let is_key_a_column =
+        message.key_expression().is_none() && message.key_source() != KeySource::None;
+    let holds_keys = is_key_a_column && config.polling.on_refusal == OnRefusal::Hold;
+
     let mut selected_rows = Vec::with_capacity(tables.len());
     for table in &tables {
         let time_column = selection.time_column.as_deref();
@@ -37,6 +43,12 @@ pub(super) async fn find(config: PollConfig<'_>, selection: &Selection) -> Resul
             },
             time_column: columns.time.map(str::to_owned),
             delivered_condition: Some(session.delivered_condition(table)),
+            polled: Some(PolledColumns {
+                key: holds_keys.then(|| columns.key.to_owned()),
+                mark: table.mark_column_name().map(str::to_owned),
+                error: table.error_column_name().map(str::to_owned),
+                sendable: session.sendable_condition(table),
+            }),
         });
     }
     let reader = session.into_reader().await?;

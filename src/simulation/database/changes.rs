@@ -236,6 +236,7 @@ impl Database for ChangeDatabase {
 
     async fn skip(&self, launch: Launch<'_>, event: EventNumber) -> bool {
         let request = ChangeSkipRequest {
+            table: None,
             events: vec![self.server.world.oracle().row(event).id.clone()],
             commit: None,
             reason: "simulated".to_owned(),

@@ -15,7 +15,8 @@ impl DeliveryFailure {
         };
         let is_too_large = code == RDKafkaErrorCode::MessageSizeTooLarge;
         Self {
-            size_limited_topic: is_too_large.then(|| topic.to_owned()),
+            is_too_large,
+            destination: is_too_large.then(|| topic.to_owned()),
             ..Self::from_code(code, summary, reason)
         }
     }
@@ -84,7 +85,8 @@ impl DeliveryFailure {
             is_event_specific,
             pause: retry_delay,
             rank: rank(code),
-            size_limited_topic: None,
+            destination: None,
+            is_too_large: false,
         }
     }
 }

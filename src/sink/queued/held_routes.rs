@@ -121,6 +121,12 @@ impl<M: Message> HeldRoutes<M> {
         })
     }
 
+    pub(super) fn queues(&mut self) -> impl Iterator<Item = &mut VecDeque<PendingMessage<M>>> {
+        self.routes
+            .values_mut()
+            .flat_map(|route| [&mut route.refused, &mut route.untried])
+    }
+
     /// Returns the time at which [`Self::take_probe`] has to be called again.
     pub(super) fn next_probe(&self) -> Option<Instant> {
         let (due, _) = self

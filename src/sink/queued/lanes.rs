@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use tokio::time::Instant;
 
 use super::held_routes::{HeldRoutes, Released};
-use super::pending::PendingMessage;
+use super::pending::{PendingMessage, remove_from};
 use super::{ErrorKind, Message, TransportError};
 use crate::model::Sequence;
 use crate::sink::RouteRefusal;
@@ -52,6 +52,13 @@ impl<M: Message> Lanes<M> {
             self.followers.insert(key.into(), VecDeque::new());
         }
         self.ready.extend(self.held.admit(pending));
+    }
+
+    pub(super) fn remove(&mut self, sequence: Sequence) -> Option<PendingMessage<M>> {
+        let mut queues = [&mut self.ready, &mut self.suspects]
+            .into_iter()
+            .chain(self.held.queues());
+        queues.find_map(|queue| remove_from(queue, sequence))
     }
 
     /// Returns whether a message can be sent now.

@@ -193,6 +193,10 @@ impl<T: Transport> SinkProducer for QueuedProducer<T> {
         self.key_order.is_missing(topic)
     }
 
+    fn can_drop_records(&self) -> bool {
+        true
+    }
+
     fn set_probe_schedule(&mut self, schedule: ProbeSchedule) {
         self.probe_schedule = schedule;
     }

@@ -17,6 +17,16 @@ pub(super) struct PendingMessage<M> {
     pub(super) _permit: Option<OwnedSemaphorePermit>,
 }
 
+pub(super) fn remove_from<M>(
+    queue: &mut VecDeque<PendingMessage<M>>,
+    sequence: Sequence,
+) -> Option<PendingMessage<M>> {
+    let index = queue
+        .iter()
+        .position(|pending| pending.sequence == sequence)?;
+    queue.remove(index)
+}
+
 /// Messages that are sent in one transfer.
 pub(super) type TransferGroup<M> = Vec<PendingMessage<M>>;
 
@@ -95,6 +105,11 @@ impl<M: Message> PendingMessages<M> {
             BatchMode::Unbatched => self.lanes.push(message),
             _ => self.queue.push_back(message),
         }
+    }
+
+    /// Removes a message that is the first of its key. It must then be finished.
+    pub(super) fn remove(&mut self, sequence: Sequence) -> Option<PendingMessage<M>> {
+        remove_from(&mut self.queue, sequence).or_else(|| self.lanes.remove(sequence))
     }
 
     /// Returns whether a message can be sent now.

@@ -13,7 +13,7 @@ use super::key_order::KeyOrder;
 use super::pending::{PendingMessage, PendingMessages, TransferGroup};
 use super::transport::Request;
 use super::{ErrorKind, Limits, MAX_BACKOFF, Message, Transport, TransportError};
-use crate::model::ExponentialBackoff;
+use crate::model::{ExponentialBackoff, UnsentReason};
 use crate::sink::{DeliveryFailure, DeliveryReport, ProbeSchedule, Reports};
 
 /// The interval at which a wait looks for a pause, so that a request has the full timeout after one.
@@ -82,6 +82,7 @@ impl<T: Transport> DestinationSender<T> {
         slot: &mut Option<(T::Link, Limits)>,
     ) -> bool {
         loop {
+            self.drop_skipped(pending);
             pending.lanes.release_probe();
             if pending.has_ready() {
                 break;
@@ -113,6 +114,24 @@ impl<T: Transport> DestinationSender<T> {
             pending.push(pending_message);
         }
         true
+    }
+
+    /// Gives up the message that an operator has skipped, if it is for this destination.
+    fn drop_skipped(&self, pending: &mut PendingMessages<T::Message>) {
+        let sequence = self.reports.record_to_drop();
+        let Some(skipped) = sequence.and_then(|sequence| pending.remove(sequence)) else {
+            return;
+        };
+
+        self.finish(pending, &skipped);
+        if !pending.has_ready() {
+            // No further attempt will show whether the destination's error still holds.
+            self.key_order.set_missing(&self.destination, false);
+            self.health
+                .mark_responsive(&self.destination, pending.lanes.refusal());
+        }
+        self.reports
+            .put_unsent(skipped.sequence, UnsentReason::Operator);
     }
 
     /// Returns a link that is ready for sending.

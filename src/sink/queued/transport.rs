@@ -99,7 +99,8 @@ pub(crate) trait Transport: Send + Sync + 'static {
             is_event_specific: true,
             pause: RetryDelay::Long,
             rank: FailureRank::Cause,
-            size_limited_topic: is_too_large.then(|| destination.to_owned()),
+            is_too_large,
+            destination: is_too_large.then(|| destination.to_owned()),
         }
     }
 }

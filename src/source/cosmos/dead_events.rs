@@ -9,7 +9,7 @@ use super::mapping::{Changes, PatchTarget};
 use super::sample::select;
 use super::{CosmosError, Database, EventDocument, PatchOutcome};
 use crate::model::PropertyPath;
-use crate::source::poll::{DeadRow, DeadSelection, EventColumns};
+use crate::source::poll::{DeadRow, DeadSelection, EventColumns, TableMapping};
 
 impl Database {
     /// Returns up to `limit` of the selected dead events.
@@ -76,7 +76,10 @@ impl Database {
         let (mapping, now) = (self.outbox().mapping(), OffsetDateTime::now_utc());
         let changes = |target: &PatchTarget| {
             let mut changes = mapping.marks(target, now);
-            changes.push((&mapping.error, json!(format!("discarded: {reason}"))));
+            changes.push((
+                &mapping.error,
+                json!(format!("{}{reason}", TableMapping::DISCARDED)),
+            ));
             changes
         };
         self.patch_selected(columns, selection, changes).await

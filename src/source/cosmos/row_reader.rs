@@ -73,6 +73,18 @@ impl RowReader {
             .iter()
             .map(|name| column_index(&self.database, name));
         let indexes = indexes.collect::<Result<Vec<_>, _>>()?;
+        let on_event = |event: &EventDocument| {
+            let value = |index: &usize| event.value(*index).map(str::to_owned);
+            callback(indexes.iter().map(value).collect());
+        };
+        self.for_each_event(selection, on_event).await
+    }
+
+    async fn for_each_event(
+        &self,
+        selection: &RowSelection,
+        mut on_event: impl FnMut(&EventDocument),
+    ) -> Result<(), CosmosError> {
         let filter = DocumentFilter::new(&self.database, selection)?;
         let (container, query) = (self.database.container(), select(&filter.sql(), None));
         for range in container.ranges().await? {
@@ -82,10 +94,10 @@ impl RowReader {
                     .query(&range, &query, PAGE_SIZE, continuation.as_deref())
                     .await?;
                 let events = self.database.outbox().parse_events(&page)?;
-                for event in events.iter().filter(|event| filter.matches(event)) {
-                    let value = |index: &usize| event.value(*index).map(str::to_owned);
-                    callback(indexes.iter().map(value).collect());
-                }
+                events
+                    .iter()
+                    .filter(|event| filter.matches(event))
+                    .for_each(&mut on_event);
                 continuation = page.next;
                 if continuation.is_none() {
                     break;
@@ -183,6 +195,25 @@ impl TableReader for RowReader {
         let mut visitor = TextVisitor::new(visitor);
         self.for_each(columns, selection, &mut |values| visitor.visit(values))
             .await?;
+        visitor.finish()
+    }
+
+    async fn visit_errors(
+        &self,
+        _: &Table,
+        (id, _): (&str, Option<&str>),
+        selection: &RowSelection,
+        visitor: &mut RowVisitor<'_>,
+    ) -> Result<(), DatabaseError> {
+        let id = column_index(&self.database, id)?;
+        let mut visitor = TextVisitor::new(visitor);
+        let on_event = |event: &EventDocument| {
+            visitor.visit(vec![
+                event.value(id).map(str::to_owned),
+                event.error.clone(),
+            ])
+        };
+        self.for_each_event(selection, on_event).await?;
         visitor.finish()
     }
 

@@ -131,6 +131,17 @@ fn is_timestamp(column: &Column) -> bool {
 }
 
 impl TableMapping {
+    /// The start of the error that a discard records, which its reason follows.
+    pub(crate) const DISCARDED: &str = "discarded: ";
+
+    pub(crate) fn error_column_name(&self) -> Option<&str> {
+        Some(&self.error.as_ref()?.name)
+    }
+
+    pub(crate) fn mark_column_name(&self) -> Option<&str> {
+        Some(&self.mark_column()?.name)
+    }
+
     /// Creates a mapping for a source that tracks order, delivery and expiry without SQL columns.
     pub(in crate::source) fn without_sql(table: Table, key: &str, max_attempts: i32) -> Self {
         Self {

@@ -3,7 +3,7 @@
 use super::QueueSql;
 use super::conditions::join;
 use crate::model::ValueKind;
-use crate::source::poll::{Rejection, Transition, Value, fit_reason};
+use crate::source::poll::{Rejection, TableMapping, Transition, Value, fit_reason};
 
 /// The steps that record a rejection, which a database applies to one row in one transaction.
 pub(in crate::source) struct RejectionSql {
@@ -60,7 +60,7 @@ impl QueueSql<'_> {
         );
         let error = error.filter(|error| mark.columns().all(|it| it != *error));
         let error = error.map(|column| {
-            let reason = fit_reason(column, &format!("discarded: {reason}"));
+            let reason = fit_reason(column, &format!("{}{reason}", TableMapping::DISCARDED));
             format!(
                 "{} = {}",
                 self.dialect.quote(&column.name),

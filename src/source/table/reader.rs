@@ -31,6 +31,20 @@ pub trait TableReader: Send + Sync {
         visitor: &mut RowVisitor<'_>,
     ) -> Result<(), DatabaseError>;
 
+    /// Passes the ID and the last error of each selected row of a polled table, if it records errors.
+    async fn visit_errors(
+        &self,
+        table: &Table,
+        (id, error): (&str, Option<&str>),
+        selection: &RowSelection,
+        visitor: &mut RowVisitor<'_>,
+    ) -> Result<(), DatabaseError> {
+        match error {
+            Some(error) => self.visit(table, &[id, error], selection, visitor).await,
+            None => Ok(()),
+        }
+    }
+
     /// Starts an ordered scan of the selected rows.
     async fn open(&self, table: &Table, selection: &RowSelection) -> Result<(), DatabaseError>;
 

@@ -175,7 +175,7 @@ const CASES: [CommandCase; 16] = [
     ("dead", "", &[0], "no dead rows"),
     (
         "skip",
-        "--lsn $LSN --id $ID --reason test",
+        "--id $ID --reason test",
         &[1],
         "nothing was skipped",
     ),
@@ -184,12 +184,7 @@ const CASES: [CommandCase; 16] = [
 impl SourceFixture {
     /// Runs the command and returns whether this source supports it.
     async fn supports(&self, &(command, arguments, codes, expected): &CommandCase) -> bool {
-        let lsn = match self.name {
-            "MySQL binlog" => "binlog.000001:4",
-            name if name.starts_with("SQL Server") => "00000000:00000000:0001",
-            _ => "0/1",
-        };
-        let arguments = arguments.replace("$ID", &self.event).replace("$LSN", lsn);
+        let arguments = arguments.replace("$ID", &self.event);
         let arguments: Vec<&str> = arguments.split_whitespace().collect();
         let output = match command {
             "run" => {

@@ -103,7 +103,7 @@ const WAL_CASES: &[FootprintCase] = &[
     ("gaps list", 0, &[]),
     ("gaps close --gap 1 --reason test", 1, &[]),
     ("find $ID", 1, &[]),
-    ("audit --all", 1, &[]),
+    ("audit --all", 0, &[]),
     ("audit --all --send", 0, &[]),
     ("replay --all", 0, &[]),
     ("replay --all --apply", 0, &[]),

@@ -5,6 +5,7 @@ use serde_json::{Value, json};
 use super::message_options::connector;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::on_call::OnCall;
 use crate::support::outboxd::Setup;
 use crate::support::rabbitmq::VirtualHost;
 use crate::support::services::Services;
@@ -73,14 +74,11 @@ async fn peek_and_replay_show_the_address_and_other_commands_say_what_they_lack(
     keys.sort();
     assert_eq!(keys, ["", "orders"]);
 
-    for (command, arguments) in [("audit", &["--all"][..]), ("find", &["1"])] {
-        let output = setup.run_command(command, arguments);
-        let text = output.to_string();
-        assert!(
-            output.code != 0 && text.contains("RabbitMQ") && text.contains("because"),
-            "{text}"
-        );
-    }
+    let audit = setup.run_command("audit", &["--all"]);
+    assert!(
+        audit.code != 0 && audit.stderr.contains("cannot be audited"),
+        "{audit}"
+    );
     let output = setup.run_command("check", &["--set", "outboxd.cleanup.after=2 days"]);
     assert!(
         output.code != 0 && output.to_string().contains("reading records back"),
@@ -135,4 +133,37 @@ async fn unroutable_row_holds_back_only_its_key_in_a_long_backlog() {
         [host.read("later").len(), host.read("orders").len()],
         [1, 101]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unroutable_event_is_skipped_without_repeating_another() {
+    for mode in ["log", "poll"] {
+        let (database, host, mut setup) = outbox(mode, "{queue}").await;
+        setup.set("outboxd.ready.max.unacknowledged.ms", "500");
+        let mut outboxd = setup.start().await;
+        let insert = "INSERT INTO outbox (aggregate_id, queue) VALUES ('a', 'mistyped'), ('a', 'orders');
+            INSERT INTO outbox (aggregate_id, queue) SELECT n, 'orders' FROM generate_series(1, 50) n";
+        database.execute(insert).await;
+        host.wait_for("orders", 50).await;
+
+        let on_call = OnCall {
+            setup: &setup,
+            outboxd: &outboxd,
+        };
+        let address = outboxd.wait_for_http_address().await;
+        let other = setup.run_command(
+            "skip",
+            &["--id", "2", "--reason", "a typo", "--http", &address],
+        );
+        other.assert_exit(1, &[]);
+
+        assert_eq!(on_call.release("1", "2").await["cause"], "unroutable");
+        eventually("the follower is delivered", async || {
+            (on_call.state_of("2") == "delivered").then_some(())
+        })
+        .await;
+        outboxd.wait_for_ready_status(200).await;
+        assert_eq!(outboxd.stop().await, 0);
+        assert_eq!(host.read("orders").len(), 51, "{mode}");
+    }
 }

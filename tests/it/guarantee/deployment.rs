@@ -335,7 +335,7 @@ impl Deployment {
         self.give_up(&missing);
     }
 
-    fn give_up(&mut self, ids: &[usize]) {
+    pub fn give_up(&mut self, ids: &[usize]) {
         for id in ids {
             self.oracle.events[id - 1].promise = Promise::Nothing;
         }

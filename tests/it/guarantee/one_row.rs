@@ -8,15 +8,22 @@ pub async fn rejected_event_is_found_and_skipped(source: Box<dyn Source>) {
 
     let id = deployment.write_oversized(OUTBOX).await;
     deployment.assert_waiting(&["event_rejected"]).await;
-    deployment.write(OUTBOX, 2, Rows::Kept).await;
+    let follower = deployment.write(OUTBOX, 2, Rows::Kept).await[0].to_string();
 
-    let found = deployment
+    let blocker = deployment
         .relay
-        .setup
-        .run_command("find", &[&id.to_string()]);
-    found.assert_exit(0, &["is pending"]);
+        .on_call()
+        .release(&id.to_string(), &follower)
+        .await;
+    assert!(blocker["destination"].is_string(), "{blocker}");
+    deployment.give_up(&[id]);
+    deployment.assert_delivered().await;
+    assert_eq!(deployment.relay.on_call().state_of(&follower), "delivered");
+    deployment.relay.on_call().assert_repair_sends_nothing();
 
-    // The process continues without a restart.
+    // The command in the log needs no access to the process, which still continues without a restart.
+    let id = deployment.write_oversized(OUTBOX).await;
+    deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.skip_as_printed(id).await;
     deployment.assert_delivered().await;
 }

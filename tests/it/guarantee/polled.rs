@@ -46,6 +46,12 @@ cells! {
         sqlserver: Detected,
         cosmos: Detected,
     }
+    rejected_row_is_skipped: one_row::rejected_row_is_skipped_between_retries {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: Detected,
+        cosmos: Detected,
+    }
     topic_is_missing: one_row::topic_is_missing {
         postgres: Mapped,
         mysql: Detected,

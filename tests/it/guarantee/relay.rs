@@ -3,6 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 
+use crate::support::on_call::OnCall;
 use crate::support::outboxd::{CommandOutput, Outboxd, Setup, State};
 use crate::support::{eventually, http};
 
@@ -140,6 +141,13 @@ impl Relay {
     /// Runs `outboxd gaps list`, which reads the stored gaps without asking the process.
     pub fn list_gaps(&self) -> CommandOutput {
         self.setup.run_subcommand(&["gaps", "list"], &[])
+    }
+
+    pub fn on_call(&self) -> OnCall<'_> {
+        OnCall {
+            setup: &self.setup,
+            outboxd: self.process(),
+        }
     }
 
     fn process(&self) -> &Outboxd {

@@ -25,12 +25,13 @@ const READ_PATHS: [&str; 13] = [
     "/connectors/test/status",
 ];
 /// The method, path and successful status code of each request that the token protects.
-const PROTECTED: [(&str, &str, u16); 7] = [
+const PROTECTED: [(&str, &str, u16); 8] = [
     ("GET", SEARCH, 200),
     ("GET", "/connectors/test/events/?id=x", 200),
     ("PUT", "/admin/loggers/root", 200),
     ("PUT", "/connectors/test/pause", 202),
     ("PUT", "/connectors/test/resume/", 202),
+    ("POST", "/connectors/test/skip", 400),
     ("POST", "/connectors/test/restart", 204),
     ("POST", "/connectors/test/tasks/0/restart", 204),
 ];

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::on_call::OnCall;
 use crate::support::outboxd::Setup;
 use crate::support::service_bus::MockServiceBus;
 use crate::support::services::Services;
@@ -122,4 +123,28 @@ async fn oversized_header_rejects_only_its_event() {
         .collect();
     received.sort();
     assert_eq!(received, ["claims 1", "claims 3", "sales/dead 2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn event_for_a_missing_queue_is_skipped() {
+    let bus = MockServiceBus::start(&["--queue", "orders"]);
+    let (database, mut setup) = connector(&bus).await;
+    setup.set("outboxd.message.topic", "{aggregate_id}");
+    setup.set("outboxd.ready.max.unacknowledged.ms", "500");
+    let outboxd = setup.start().await;
+    let mistyped = database.insert_event("odrers", "{}").await.to_string();
+    let follower = database.insert_event("orders", "{}").await.to_string();
+
+    let on_call = OnCall {
+        setup: &setup,
+        outboxd: &outboxd,
+    };
+    assert_eq!(
+        on_call.release(&mistyped, &follower).await["destination"],
+        "odrers"
+    );
+    database.wait_for_confirmed_lsn().await;
+    outboxd.wait_for_ready_status(200).await;
+    assert_eq!(on_call.state_of(&follower), "delivered");
+    assert_eq!(bus.accepted_count(), 1);
 }

@@ -80,7 +80,7 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 20] = [
 /// The layers of `relay`, highest first. A submodule may import only from lower layers.
 const RELAY_LAYERS: [&[&str]; 9] = [
     &["run", "findings", "planned", "change_tables"],
-    &["cleanup", "gaps", "takeover"],
+    &["cleanup", "gaps", "takeover", "skip_records"],
     &["audit"],
     &["replay"],
     &["log", "poll", "changes"],

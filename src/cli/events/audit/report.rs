@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::PathBuf;
 
+use serde_json::{Value, json};
+
 use crate::cli::events::replay::format_event_count;
 use crate::cli::print_line;
 use crate::relay::{Audit, Counts, MissingEvent};
@@ -89,6 +91,37 @@ fn write_error(path: &std::path::Path, error: &std::io::Error) -> anyhow::Error 
     anyhow::anyhow!("--ids-to {}: {error}", path.display())
 }
 
+pub(super) fn to_json(connector: &str, audit: &Audit, missing: &MissingList) -> Value {
+    let counts = &audit.counts;
+    let doubts = audit.describe_doubts().into_iter();
+    let doubts = doubts.map(|(count, reason)| json!({"count": count, "reason": reason}));
+    let events = missing.events.iter().map(|event| {
+        json!({
+            "id": event.id,
+            "table": event.table.to_string(),
+            "written": event.written,
+            "topic": event.topic.as_ref().ok(),
+            "unsendable": event.topic.as_ref().err(),
+        })
+    });
+
+    json!({
+        "connector": connector,
+        "topics": audit.topics,
+        "delivered": counts.delivered,
+        "repeated": counts.repeated,
+        "pending": counts.waiting,
+        "dead": counts.dead,
+        "dead_letters": counts.dead_letters,
+        "discarded": audit.discarded,
+        "excluded": counts.left_out - audit.discarded,
+        "missing": counts.missing,
+        "missing_events": Vec::from_iter(events),
+        "unknown": counts.unknown_rows(),
+        "unknown_reasons": Vec::from_iter(doubts),
+    })
+}
+
 pub(super) fn format_counts(audit: &Audit, is_all: bool) -> String {
     let Counts {
         delivered,
@@ -145,8 +178,13 @@ pub(super) fn format_counts(audit: &Audit, is_all: bool) -> String {
             "events found in the dead-letter topic",
         ),
         (
+            "discarded",
+            &audit.discarded,
+            "an operator has given these events up, so --send leaves them out",
+        ),
+        (
             "excluded",
-            left_out,
+            &(left_out - audit.discarded),
             "the configuration produces no record for these rows",
         ),
     ] {

@@ -8,7 +8,7 @@ use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, RelationId, Xid, scale_interval};
-use crate::relay::audit::{Assumptions, Limits, MissingEvent, id_column};
+use crate::relay::audit::{Assumptions, Limits, MissingEvent, exclude_skipped, id_column};
 use crate::relay::delivery::exactly_once::is_own_position;
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
@@ -55,7 +55,7 @@ impl GapAudit {
         let mut skipped = Stored::parse(comment, &source.slot).gaps.ledger.skipped;
         skipped.push(Skipped {
             event: gap.skipped.clone(),
-            transaction: None,
+            ..Skipped::default()
         });
         let mut rows = open_rows(config, &skipped, stream.is_none()).await?;
         let (mut may_be_older, doubt, range) = match &gap.scope {
@@ -238,16 +238,13 @@ async fn open_rows(
     skipped: &[Skipped],
     is_ordered: bool,
 ) -> Result<Replay, Failure> {
-    let selection = Selection {
-        except: skipped.iter().filter_map(|it| it.event.clone()).collect(),
-        ..Selection::default()
-    };
     let mut config = config.clone();
     if !is_ordered {
         // Without a configured order, choosing one can scan every table.
         config.source.snapshot_order = vec![OrderFacts::TRANSACTION.to_owned()];
     }
-    let mut rows = Replay::open(&StoredEvents::Wal(&config), &selection).await?;
+    let mut rows = Replay::open(&StoredEvents::Wal(&config), &Selection::default()).await?;
+    exclude_skipped(&mut rows, skipped)?;
     for table in &mut rows.tables {
         let transactions = skipped.iter().filter_map(|it| it.transaction);
         table
@@ -299,6 +296,8 @@ fn assume(
     let (streamed, is_complete) = stream.map(|gaps| gaps.streamed_during(gap)).unzip();
     let has_delivery_timestamps = config.router.timestamp_column.is_none();
     Assumptions {
+        // Their rows are not selected.
+        skipped: Vec::new(),
         sent_after: gap.since.time.filter(|_| has_delivery_timestamps),
         new_since: may_be_older.then(|| gap.since.time.unwrap_or(i64::MAX)),
         streamed: streamed.unwrap_or_default(),

@@ -49,6 +49,7 @@ impl ChangeReader<'_> {
                 {
                     let identity = self.translator.identify(&event);
                     return Ok(Some(PendingEvent {
+                        table: identity.as_ref().map(|(_, outbox)| outbox.name()),
                         id: identity.map(|(id, _)| id).unwrap_or_default(),
                         lsn: position.commit_lsn(),
                         at: data.start,

@@ -10,7 +10,9 @@ use super::committed::CommittedRows;
 use super::{METRICS_INTERVAL, PollLoop, expired_locks};
 use crate::clock;
 use crate::config::PoisonPolicy;
-use crate::model::{Cause, ErrorClass, Problem, TopicName, quantity, scale_interval, scale_limit};
+use crate::model::{
+    Blocker, Cause, ErrorClass, Problem, TopicName, quantity, scale_interval, scale_limit,
+};
 use crate::relay::delivery::{BrokerWait, CheckedWait, Checkpoint, Delivery, Sent, WaitStrategy};
 use crate::relay::error::{EventError, EventLocation, Failure, cause};
 use crate::relay::event::{EventSender, event_from_row};
@@ -19,6 +21,7 @@ use crate::relay::poll::held_topics::HeldTopics;
 use crate::relay::poll::table::PolledTable;
 use crate::sink::{RouteRefusal, SinkError};
 use crate::source::poll::PolledRow;
+use crate::spelling::spell;
 use crate::translate::{Position, TranslationFailure};
 
 /// The log target under which each sent event is logged at debug level.
@@ -121,8 +124,10 @@ impl PollLoop<'_, '_> {
         let event = event_from_row(table.id(), &row.values)?;
         let (id, outbox) = self.translator.try_identify(&event)?;
         let mut address = String::new();
+        let mut topic = None;
         if let Ok(Some(record)) = self.translator.translate(&event, Position::outside_wal()) {
             address = format!(" on exchange {:?}", record.topic.as_str());
+            topic = Some(record.topic.to_string());
             // A record key must not be shown.
             let key = record.properties.routing_key();
             if Some(key) != record.key {
@@ -130,12 +135,16 @@ impl PollLoop<'_, '_> {
             }
         }
 
+        let to_problem = |cause, detail: String| {
+            let blocker = Blocker::new(&id, &outbox, topic.as_deref(), &detail);
+            Problem::new(cause, detail).with_blocker(blocker)
+        };
         if refusal == RouteRefusal::Unavailable {
             let detail = format!(
                 "the broker refuses event {id} from {outbox}{address}; check whether a queue is full or has \
                  lost its leader, and whether the user's topic permissions allow the routing key"
             );
-            return Ok(Problem::new(Cause::DestinationUnavailable, detail));
+            return Ok(to_problem(Cause::DestinationUnavailable, detail));
         }
 
         if let PoisonPolicy::DeadLetter(topic) = self.poison {
@@ -145,7 +154,7 @@ impl PollLoop<'_, '_> {
             "no queue receives event {id} from {outbox}{address}; bind a queue, or change \
              outboxd.rabbitmq.unroutable, which must be drop for a delayed-message exchange"
         );
-        Ok(Problem::new(Cause::Unroutable, detail))
+        Ok(to_problem(Cause::Unroutable, detail))
     }
 
     /// Returns `None` unless the row's topic is held, and then whether the row is sent as a trial.
@@ -294,9 +303,11 @@ impl PollLoop<'_, '_> {
         let problem = Problem::new(cause::of_event(error), error.to_string());
         self.status.record_problem(ErrorClass::Poison, &problem);
         // A failure that is not caused by the row does not count as an attempt.
-        let attempts = match error.is_caused_by_event() && !is_too_early {
-            true => table.record_rejection(self.session, row, &reason).await?,
-            false => None,
+        let attempts = if error.is_caused_by_event() && !is_too_early {
+            let stored = spell(reason.clone());
+            table.record_rejection(self.session, row, &stored).await?
+        } else {
+            None
         };
         let (event, outbox) = (&error.event, &error.outbox);
         match attempts {
@@ -317,6 +328,14 @@ impl PollLoop<'_, '_> {
             }
             attempts => {
                 table.blocked.on_rejected(row.id(), key, clock::now());
+                let problem = Problem {
+                    cause: Cause::RowsRejected,
+                    ..problem
+                };
+                table
+                    .blocked
+                    .describe(row.id(), problem.with_blocker(error.to_blocker()));
+
                 let attempt_note = attempts.map_or(String::new(), |attempts| {
                     format!(" (attempt {attempts} of {max_attempts})")
                 });

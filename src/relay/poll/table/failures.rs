@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 
 use super::PolledTable;
 use crate::clock;
-use crate::model::{Cause, KeySource, Problem};
+use crate::model::{Blocker, Cause, KeySource, Outbox, Problem};
 use crate::relay::error::{EventError, EventLocation, EventRejection, Failure};
 use crate::router::MessageOptions;
 use crate::source::poll::interface::PollSession;
@@ -49,9 +49,9 @@ impl PolledTable {
         self.hold.as_ref().is_some_and(|hold| hold.until.is_some())
     }
 
-    fn hold(&mut self, detail: String, duration: Duration) {
+    fn hold(&mut self, problem: Problem, duration: Duration) {
         self.hold = Some(Hold {
-            problem: Problem::new(Cause::RowFailed, detail),
+            problem,
             until: Some(clock::now() + duration),
         });
         self.restart(clock::now());
@@ -86,7 +86,17 @@ impl PolledTable {
             self.mapping.name(),
             EventLocation::Table.suggested_fix(event)
         );
-        self.hold(detail, HOLD_TIME);
+        let outbox = Outbox::Table(self.mapping.name().clone());
+        let blocker = Blocker::new(
+            event,
+            &outbox,
+            None,
+            &format!("its key is unknown: {reason}"),
+        );
+        self.hold(
+            Problem::new(Cause::RowFailed, detail).with_blocker(blocker),
+            HOLD_TIME,
+        );
     }
 
     /// Holds the table if a row with an unknown key may be in another instance's share, in which case
@@ -143,7 +153,7 @@ impl PolledTable {
                 self.mapping.name()
             );
             self.hold(
-                detail,
+                Problem::new(Cause::RowFailed, detail),
                 HOLD_TIME.max(clock::elapsed(started) * SEARCH_PAUSE),
             );
         }

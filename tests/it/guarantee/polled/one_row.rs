@@ -14,16 +14,34 @@ pub async fn rejected_row_is_dead_until_discarded(mut deployment: Deployment) {
     deployment.wait_for_problem("rows_dead").await;
 
     deployment.restart().await;
-    deployment.assert_only_key_waits("a").await;
+    let follower = deployment.assert_only_key_waits("a").await;
     let setup = &deployment.relay.setup;
     let list = setup.run_subcommand(&["dead", "list"], &[]);
     list.assert_exit(0, &["key      a", "attempts 2"]);
 
-    let arguments = ["--id", &id.to_string(), "--reason", "too large"];
-    let discard = setup.run_subcommand(&["dead", "discard"], &arguments);
-    discard.assert_exit(0, &[]);
+    release(deployment, id, follower).await;
+}
+
+pub async fn rejected_row_is_skipped_between_retries(mut deployment: Deployment) {
+    deployment.set("outboxd.poll.max.attempts", "1000");
+    let id = deployment.write_with("a", Flaw::Oversized).await;
+    deployment.start().await;
+    let follower = deployment.assert_only_key_waits("a").await;
+    release(deployment, id, follower).await;
+}
+
+async fn release(mut deployment: Deployment, id: usize, follower: usize) {
+    let follower = follower.to_string();
+    deployment
+        .relay
+        .on_call()
+        .release(&id.to_string(), &follower)
+        .await;
     deployment.give_up(id);
     deployment.assert_delivered().await;
+
+    assert_eq!(deployment.relay.on_call().state_of(&follower), "delivered");
+    deployment.relay.on_call().assert_repair_sends_nothing();
 }
 
 /// The waiting rows exceed the queue, and hold back their key in other topics too.

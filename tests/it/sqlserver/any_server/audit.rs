@@ -12,11 +12,16 @@ async fn audit_finds_and_sends_missing_events() {
     setup.set("outboxd.source.mode", "poll");
     setup.set("outboxd.topic.map", &format!("*={topic}"));
     let write = async || server.write("CLM-1", "ClaimSubmitted").await.id;
-    let (lost, delivered) = (write().await, write().await);
-    let discard = ["--id", &lost, "--reason", "by mistake"];
-    setup
-        .run_subcommand(&["dead", "discard"], &discard)
-        .assert_exit(0, &[]);
+
+    // The first event is marked, but never reaches Kafka.
+    let lost = write().await;
+    setup.set("outboxd.sink.type", "stdout");
+    let mut outboxd = setup.spawn();
+    server.wait_until_all_marked().await;
+    assert_eq!(outboxd.stop().await, 0);
+    setup.connector.remove("outboxd.sink.type");
+
+    let delivered = write().await;
     let mut outboxd = setup.spawn();
     server.wait_until_all_marked().await;
     let (code, body) = outboxd

@@ -1,0 +1,154 @@
+//! Names the event that a delivery waits for, and skips it on an operator's order.
+//!
+//! A rejected event is not in flight, and is passed when the log is read again. An event that the sink
+//! keeps retrying is dropped from the sink, so that no other has to be sent again.
+
+use std::collections::VecDeque;
+
+use super::{Delivery, RowPosition};
+use crate::model::{Blocker, Cause, Outbox, Problem, Sequence};
+use crate::ops::SkipOrder;
+use crate::relay::error::EventLocation;
+
+#[derive(Default)]
+pub(super) struct Blockers {
+    /// The event whose record will be enqueued next.
+    next: Option<NamedEvent>,
+    in_flight: VecDeque<(Sequence, NamedEvent)>,
+    /// The record that the sink has been asked to drop.
+    dropping: Option<(Sequence, SkipOrder)>,
+    /// The skipped events whose transactions are unconfirmed, and can therefore be read again.
+    pub(super) passed: Vec<(RowPosition, Blocker)>,
+}
+
+struct NamedEvent {
+    id: String,
+    outbox: Outbox,
+    location: EventLocation,
+}
+
+impl Blockers {
+    pub(super) fn new(passed: Vec<(RowPosition, Blocker)>) -> Self {
+        Self {
+            passed,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn on_enqueued(&mut self, sequence: Sequence) {
+        self.in_flight
+            .extend(self.next.take().map(|event| (sequence, event)));
+    }
+}
+
+impl Delivery {
+    /// Remembers the identity of the next record, if it could stay in flight as a blocker. From a log to
+    /// Kafka it is rejected instead, so that path allocates nothing.
+    pub(crate) fn name_next(
+        &mut self,
+        location: EventLocation,
+        identify: impl FnOnce() -> Option<(String, Outbox)>,
+    ) {
+        let can_block = location == EventLocation::Table
+            || location.is_in_log() && self.sink.can_drop_records();
+        let identity = can_block.then(identify).flatten();
+        self.blockers.next = identity.map(|(id, outbox)| NamedEvent {
+            id,
+            outbox,
+            location,
+        });
+    }
+
+    /// Returns the oldest record in flight, and its destination, if that does not accept it.
+    fn waiting_record(&self) -> Option<(&(Sequence, NamedEvent), &str)> {
+        let is_oldest =
+            |(sequence, _): &&(Sequence, _)| Some(*sequence) == self.window.oldest_unacknowledged();
+        let record = self.blockers.in_flight.front().filter(is_oldest)?;
+        let (topic, _) = self.oldest_record()?;
+        (self.is_oldest_held() || self.is_topic_unavailable(topic)).then_some((record, topic))
+    }
+
+    /// Adds the waiting event to a problem of its destination.
+    pub(super) fn name_blocker(&self, problem: Problem) -> Problem {
+        let is_refusal = matches!(
+            problem.cause,
+            Cause::Unroutable | Cause::DestinationUnavailable
+        );
+        let Some(((_, event), topic)) = self.waiting_record().filter(|_| is_refusal) else {
+            return problem;
+        };
+
+        let NamedEvent { id, outbox, .. } = event;
+        let blocker = Blocker::new(id, outbox, Some(topic), &problem.detail);
+        let detail = format!(
+            "{problem}. Event {id} from {outbox} is waiting; to give it up, run `{}`",
+            blocker.skip_command()
+        );
+        Problem {
+            since: problem.since,
+            ..Problem::new(problem.cause, detail).with_blocker(blocker)
+        }
+    }
+
+    /// Forgets what has been acknowledged, and asks the sink to drop a record that is to be skipped.
+    pub(super) fn update_blockers(&mut self) {
+        let oldest = self.window.oldest_unacknowledged();
+        let is_done = |sequence: Sequence| oldest.is_none_or(|oldest| sequence < oldest);
+        let confirmed = self.checkpoint().position();
+
+        let Blockers {
+            in_flight,
+            dropping,
+            passed,
+            ..
+        } = &mut self.blockers;
+        in_flight.drain(..in_flight.partition_point(|(sequence, _)| is_done(*sequence)));
+        dropping.take_if(|(sequence, _)| is_done(*sequence));
+        passed.retain(|(row, _)| confirmed <= row.transaction.commit);
+
+        // A polled row is discarded in its table instead.
+        if let Some((sequence, event)) = in_flight.front()
+            && event.location.is_in_log()
+            && Some(*sequence) == oldest
+            && let Some(order) = self
+                .status
+                .skips()
+                .take(|blocker| blocker.is_event(&event.id, &event.outbox.name()))
+        {
+            self.reports.request_drop(*sequence);
+            *dropping = Some((*sequence, order));
+        }
+    }
+
+    /// Records that the sink has dropped that record.
+    pub(super) fn on_dropped(&mut self) {
+        if let Some((_, order)) = self.blockers.dropping.take() {
+            self.finish_skip(order);
+        }
+    }
+
+    /// Returns whether the current row has been rejected, and an operator has skipped it.
+    pub(crate) fn is_skipped(&mut self, identify: impl Fn() -> Option<(String, Outbox)>) -> bool {
+        let Some(row) = self.row_position() else {
+            return false;
+        };
+        let is_current = |blocker: &Blocker| {
+            identify().is_some_and(|(id, outbox)| blocker.is_event(&id, &outbox.name()))
+        };
+
+        if self.isolation.is_blocked_at(row)
+            && let Some(order) = self.status.skips().take(is_current)
+        {
+            self.isolation.end_blockage();
+            self.blockers.passed.push((row, order.event.clone()));
+            self.finish_skip(order);
+        }
+        let mut passed = self.blockers.passed.iter();
+        passed.any(|(position, blocker)| *position == row && is_current(blocker))
+    }
+
+    fn finish_skip(&self, order: SkipOrder) {
+        self.status.record_skip(&order);
+        self.status.skips().store_later(order);
+    }
+}

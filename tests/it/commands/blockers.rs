@@ -1,0 +1,92 @@
+//! `status`, `find` and `skip` with several connectors or ambiguous ids. The guarantee suite has the
+//! ordinary case for every source.
+
+use std::process::Command;
+
+use serde_json::{Deserializer, Value};
+
+use super::message_options::connector;
+use crate::support::database::TestDatabase;
+use crate::support::eventually;
+use crate::support::outboxd::Setup;
+use crate::support::services::Services;
+
+/// Returns a polling connector whose event 7 has an invalid topic, and is an hour old.
+async fn blocked_connector() -> (TestDatabase, Setup) {
+    let database = TestDatabase::empty(Services::shared()).await;
+    let sql = "CREATE TABLE outbox (
+        id bigserial PRIMARY KEY, event_id int NOT NULL, aggregate_id text DEFAULT 'a', topic text DEFAULT '*',
+        payload text DEFAULT '{}', created_at timestamptz NOT NULL DEFAULT now(), processed_at timestamptz)";
+    database.execute(sql).await;
+    let options = [("topic", "{topic}"), ("id", "event_id")];
+    let setup = connector(&database, "poll", &options);
+
+    let insert = "INSERT INTO outbox (event_id, created_at) VALUES (7, now() - interval '1 hour')";
+    database.execute(insert).await;
+    (database, setup)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocker_outranks_lateness_and_is_not_skipped_while_it_shares_its_id() {
+    let (database, setup) = blocked_connector().await;
+    database
+        .execute("INSERT INTO outbox (event_id) VALUES (7)")
+        .await;
+    let mut outboxd = setup.start().await;
+    let address = outboxd.wait_for_http_address().await;
+    eventually("the rejection is the verdict", async || {
+        let output = setup.run_command("status", &["--json", "--http", &address]);
+        let status: Value = serde_json::from_str(&output.stdout).ok()?;
+        (status["verdict"]["cause"] == "event_rejected").then_some(())
+    })
+    .await;
+
+    let skip = || {
+        setup.run_command(
+            "skip",
+            &["--id", "7", "--reason", "test", "--http", &address],
+        )
+    };
+    let pending = "SELECT count(*)::text FROM outbox WHERE processed_at IS NULL";
+    skip().assert_exit(1, &[]);
+    assert_eq!(outboxd.stop().await, 0);
+    skip().assert_exit(1, &[]);
+    assert_eq!(database.query_text(pending).await.unwrap(), "2");
+
+    database
+        .execute("UPDATE outbox SET event_id = 8 WHERE id = 2")
+        .await;
+    skip().assert_exit(0, &[]);
+    assert_eq!(database.query_text(pending).await.unwrap(), "1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_and_find_take_all_connectors_whatever_their_ids() {
+    let (_polled, first) = blocked_connector().await;
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let second = Setup::new(&database);
+    assert_eq!(second.start().await.stop().await, 0);
+    let uuid = database.insert_event("CLM-1", "{}").await.to_string();
+
+    let files = std::env::join_paths([&first, &second].map(Setup::write_connector_file)).unwrap();
+    let ask = |arguments: &[&str], key: &str| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_outboxd"));
+        command.env("OUTBOXD_CONFIG", &files).args(arguments);
+        let brokers = format!("bootstrap.servers={}", database.services.kafka);
+        let output = command
+            .args(["--json", "--set", &brokers])
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success() || arguments == ["status"],
+            "{output:?}"
+        );
+
+        let objects = Deserializer::from_slice(&output.stdout).into_iter::<Value>();
+        Vec::from_iter(objects.map(|object| object.unwrap()[key].take()))
+    };
+
+    assert_eq!(ask(&["status"], "pending_events"), [1, 1]);
+    assert_eq!(ask(&["find", "7"], "id"), ["7"]);
+    assert_eq!(ask(&["find", &uuid], "state"), ["pending"]);
+}
