@@ -52,6 +52,10 @@ pub(crate) struct KnownTables {
     /// The names that no longer exist, oldest first.
     #[serde(serialize_with = "encode", deserialize_with = "decode")]
     dropped: Vec<NameHash>,
+    /// The names that were listed, but have not been streamed since, oldest first.
+    #[serde(serialize_with = "encode", deserialize_with = "decode")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    awaited: Vec<NameHash>,
     /// A time before which no other table was an outbox of this connector.
     pub(crate) since: Mark,
     /// The [`selection_hash`](super::selection_hash) of the settings. Earlier releases store none.
@@ -157,10 +161,15 @@ impl KnownTables {
         let is_known = |name| is_streamed(name) || self.contains(name);
         let names = tables.iter().map(|(_, name)| name);
         let names: BTreeSet<NameHash> = names.filter(|it| is_known(*it)).map(hash).collect();
+        let listed: BTreeSet<NameHash> = tables.iter().map(|(_, name)| hash(name)).collect();
+
         self.dropped.extend(&self.names);
-        self.dropped.retain(|name| !names.contains(name));
-        let excess = self.dropped.len().saturating_sub(MAX_DROPPED);
-        self.dropped.drain(..excess);
+        self.awaited.retain(|name| !listed.contains(name));
+        self.awaited.extend(listed);
+        for absent in [&mut self.dropped, &mut self.awaited] {
+            absent.retain(|name| !names.contains(name));
+            absent.drain(..absent.len().saturating_sub(MAX_DROPPED));
+        }
         self.unlisted_since.take_if(|_| self.dropped.is_empty());
 
         let streamed = tables.iter().filter(|(_, name)| is_streamed(name));
@@ -170,6 +179,11 @@ impl KnownTables {
 
     pub(crate) fn contains(&self, table: &TableName) -> bool {
         self.names.contains(&hash(table))
+    }
+
+    /// Returns whether the table has been listed before, although it was never streamed.
+    pub(crate) fn was_awaited(&self, table: &TableName) -> bool {
+        self.awaited.contains(&hash(table))
     }
 
     /// Returns whether the table with this OID was streamed, under any name.
@@ -188,7 +202,10 @@ impl KnownTables {
     }
 
     pub(crate) fn has_same_tables(&self, other: &Self) -> bool {
-        self.names == other.names && self.ids == other.ids && self.selection == other.selection
+        self.names == other.names
+            && self.ids == other.ids
+            && self.awaited == other.awaited
+            && self.selection == other.selection
     }
 }
 

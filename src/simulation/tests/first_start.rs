@@ -315,6 +315,40 @@ fn only_no_data_leaves_out_the_rows_from_before_a_table_was_listed() {
     }
 }
 
+#[test]
+fn table_that_is_unlisted_during_its_backfill_is_not_new_afterwards() {
+    let options = Options {
+        has_snapshot: false,
+        tables: 2,
+        listing: Listing::First,
+        ..RUNNING
+    };
+    check(options, &[Fault::Crash, Fault::NewTableList], async |run| {
+        run.start(0);
+        run.deliver(&[event("a")]).await;
+        run.stop().await;
+
+        run.list(Listing::Both);
+        run.commit(&[in_second_table("b")]).await;
+        run.start(0);
+        run.wait_for_milestone(Milestone::Backfill).await;
+        run.crash().await;
+        run.stop().await;
+
+        run.commit(&[in_second_table("c")]).await;
+        run.list(Listing::First);
+        run.start(0);
+        run.deliver(&[event("a")]).await;
+        seconds(30).await;
+        run.stop().await;
+
+        // The oracle requires a gap for the event that the slot has passed.
+        run.list(Listing::Both);
+        run.start(0);
+        run.finish().await;
+    });
+}
+
 /// The server's first keepalive can be at a position before the slot's.
 #[test]
 fn first_stream_of_a_new_slot_confirms_no_earlier_position() {

@@ -114,10 +114,12 @@ impl Tracker {
 
         // A backfill sends the rows of the tables that outboxd publishes itself.
         let backfilled: HashSet<&TableName> = self.outboxes.publishable().collect();
-        let is_wanted = self.settings.wants_earlier_rows;
-        uncovered
-            .new
-            .retain(|name| is_wanted && !backfilled.contains(name));
+        if self.settings.wants_earlier_rows {
+            uncovered.new.retain(|name| !backfilled.contains(name));
+        } else {
+            // Only the rows from before a table's first listing may be left out.
+            uncovered.new.retain(|name| known.was_awaited(name));
+        }
 
         let is_recent = |mark: &Mark| mark.time > Some(now.time - MAX_MARK_AGE_MS);
         let since = Some(known.unlisted_since()).filter(is_recent);
