@@ -424,11 +424,21 @@ async fn late_and_stopped_cdc_capture_fire_alerts() {
     captured.wait_for_ids();
     outboxd.send_control("pause").await;
     prometheus.wait_for_series("outboxd_paused == 1").await;
-    for claim in ["CLM-1", "CLM-2"] {
-        captured.mock.write(claim, "ClaimSubmitted");
+
+    // A commit that arrives while the measuring session is replaced has no latency.
+    eventually("a late capture is measured", async || {
+        captured.mock.write("CLM-1", "ClaimSubmitted");
         captured.mock.backdate_uncaptured_commits(3);
-    }
-    captured.mock.run_capture();
+        captured.mock.write("CLM-2", "ClaimSubmitted");
+        captured.mock.backdate_uncaptured_commits(3);
+        captured.mock.run_capture();
+
+        let (_, overview) = outboxd.get("/overview").await;
+        let overview: serde_json::Value = serde_json::from_str(&overview).ok()?;
+        (overview["connectors"][0]["capture"]["latency_seconds"].as_u64()? > 1).then_some(())
+    })
+    .await;
+
     let alerts = [
         "OutboxdCaptureLate",
         "OutboxdChangesExpire",

@@ -84,7 +84,9 @@ const DEFINE_ZONE: &str = "USE mysql; SET time_zone = '+00:00';
     INSERT INTO time_zone VALUES (9999, 'N'); INSERT INTO time_zone_name VALUES ('Test/Summer', 9999);
     INSERT INTO time_zone_transition_type VALUES (9999, 0, 3600, 0, 'W'), (9999, 1, 7200, 1, 'S');
     INSERT INTO time_zone_transition VALUES (9999, UNIX_TIMESTAMP(CONCAT(YEAR(NOW()), '-04-01')), 1),
-        (9999, UNIX_TIMESTAMP(CONCAT(YEAR(NOW()), '-10-30 01:00')), 0);
+        (9999, UNIX_TIMESTAMP(CONCAT(YEAR(NOW()), '-10-30 01:00')), 0),
+        (9999, UNIX_TIMESTAMP(CONCAT(YEAR(NOW()) + 1, '-04-01')), 1),
+        (9999, UNIX_TIMESTAMP(CONCAT(YEAR(NOW()) + 1, '-10-30 01:00')), 0);
     SET GLOBAL time_zone = 'Test/Summer'";
 
 #[tokio::test(flavor = "multi_thread")]
