@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rdkafka::TopicPartitionList;
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::consumer::{BaseConsumer, Consumer};
-use rdkafka::error::KafkaResult;
+use rdkafka::error::{KafkaResult, RDKafkaErrorCode};
 
 use super::access::{KafkaClientSettings, QuietContext};
 
@@ -26,14 +26,28 @@ pub(super) fn has_workers(
         BaseConsumer::from_config_and_context(&config, settings.quiet_context())?;
     let deadline = Instant::now() + timeout;
     loop {
-        // Polling serves the token callback.
-        while client.poll(Duration::from_millis(1)).is_some() {}
-        match query(&client, group, topic, timeout) {
+        serve_events(&client)?;
+        let result = query(&client, group, topic, timeout);
+        serve_events(&client)?;
+
+        match result {
             // A new cluster creates its group coordinators at the first request.
             Err(_) if Instant::now() < deadline => std::thread::sleep(RETRY_DELAY),
             result => return result,
         }
     }
+}
+
+/// Serves the token callback. Fails if the group is denied, which a query reports only as a timeout.
+fn serve_events(client: &BaseConsumer<QuietContext>) -> KafkaResult<()> {
+    while let Some(event) = client.poll(Duration::from_millis(1)) {
+        if let Err(error) = event
+            && error.rdkafka_error_code() == Some(RDKafkaErrorCode::GroupAuthorizationFailed)
+        {
+            return Err(error);
+        }
+    }
+    Ok(())
 }
 
 fn query(
