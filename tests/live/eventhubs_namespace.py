@@ -65,7 +65,8 @@ class Fixture:
                 admin.delete_topics([name])[name].result(TIMEOUT)
 
     def sql(self, statements: str) -> str:
-        return run("psql", "-XAt", "-v", "ON_ERROR_STOP=1", f"postgres://postgres:postgres@127.0.0.1:{self.database_port}/postgres", text=statements)
+        url = f"postgres://postgres:postgres@127.0.0.1:{self.database_port}/postgres"
+        return run("psql", "-XAt", "-v", "ON_ERROR_STOP=1", url, text=statements)
 
     def write(self, count: int) -> None:
         events = make_events(count, keys=5)
