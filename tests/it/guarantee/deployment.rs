@@ -298,7 +298,8 @@ impl Deployment {
             println!("the repair of gap {} ended with {output}", gap.id);
 
             assert!(matches!(output.code, 0 | 1), "{output}");
-            output.code == 1
+            // After the repair of an overlapping gap, the automatic audit may have closed this one.
+            output.code == 1 && !output.stderr.contains("is not open")
         };
         self.oracle.assert_repairs(|| gaps.retain(stays_open));
 
