@@ -31,9 +31,16 @@ pub(crate) enum SkipRefusal {
     )]
     Unconfirmed,
     #[error(
-        "nothing was skipped, because several undelivered rows have this id; correct or delete the row with SQL"
+        "nothing was skipped, because several undelivered rows have this id; name the table with --table, or \
+         correct or delete the row with SQL"
     )]
     SharedId,
+    #[error("nothing was skipped, because no undelivered row has this id")]
+    NoRow,
+    #[error(
+        "{0} rows were discarded, because the application has just used this id again; have it write the later event anew"
+    )]
+    ReusedId(usize),
     #[error("the event's row was not discarded: {0}")]
     Database(String),
 }

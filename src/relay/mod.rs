@@ -74,7 +74,7 @@ pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
     BacklogReport, Planner, PolledOutboxes, TableGuard, check_polled_tables,
-    diagnose_polled_tables, expired_rows_finding, name_dead_rows, peek_pending_rows,
+    diagnose_polled_tables, discard_row, expired_rows_finding, name_dead_rows, peek_pending_rows,
     preview_retention,
 };
 pub(crate) use replay::StoredEvents;

@@ -4,7 +4,7 @@
 //! - `poll_loop` reads, sends and marks rows during one session.
 //! - `table` holds the state of one table, and `table_guard` excludes those of other connectors.
 //! - `unmarked` tracks the rows in flight.
-//! - `blocked` tracks blocked rows and keys.
+//! - `blocked` tracks blocked rows and keys, and `discard` gives one up.
 //! - `doubts` tracks the rows that a mapping detected by name cannot deliver.
 //! - `backoff` schedules the polls of an idle table, and `upkeep` the checks between them.
 //! - `backlog` judges the undelivered rows for `check` and `status`.
@@ -18,6 +18,7 @@ mod backoff;
 mod blocked;
 mod change_log;
 mod check;
+mod discard;
 mod doubts;
 mod event_columns;
 mod first_delivery;
@@ -41,6 +42,7 @@ mod upkeep;
 
 pub(crate) use backlog::{BacklogReport, name_dead_rows};
 pub(crate) use check::{check_polled_tables, diagnose_polled_tables};
+pub(crate) use discard::discard_row;
 pub(crate) use outboxes::{Planner, PolledOutboxes};
 pub(crate) use peek::peek_pending_rows;
 pub(super) use publisher::Publisher;

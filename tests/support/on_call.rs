@@ -24,15 +24,19 @@ impl OnCall<'_> {
         self.ask("find", &[id]).1["state"].take()
     }
 
-    /// Waits until `status` names the event, checks what `find` says about it and about a later one with
-    /// its key, and runs the printed command. Returns the blocker.
-    pub async fn release(&self, id: &str, follower: &str) -> Value {
+    pub async fn wait_for_blocker(&self, id: &str) {
         eventually("the instance names the blocker", async || {
             let (_, overview) = self.outboxd.get("/overview").await;
             let overview: Value = serde_json::from_str(&overview).ok()?;
             (overview["connectors"][0]["blockers"][0]["id"] == id).then_some(())
         })
         .await;
+    }
+
+    /// Waits until `status` names the event, checks what `find` says about it and about a later one with
+    /// its key, and runs the printed command. Returns the blocker.
+    pub async fn release(&self, id: &str, follower: &str) -> Value {
+        self.wait_for_blocker(id).await;
 
         let (code, mut status) = self.ask("status", &[]);
         assert!(

@@ -2,7 +2,7 @@
 
 use crate::driver::CommandError;
 use crate::model::TableName;
-use crate::relay::{Failure, PolledOutboxes};
+use crate::relay::{Failure, PolledOutboxes, discard_row};
 use crate::source::poll::{DeadRow, DeadSelection};
 
 /// A connection to the tables that can have dead rows.
@@ -45,23 +45,8 @@ impl DeadRows {
         let tables = &mut self.0.tables;
         tables.retain(|mapping| table.is_none_or(|name| mapping.name().to_string() == name));
 
-        let selection = DeadSelection::Ids(vec![id.to_owned()]);
-        let mut count = 0;
-        for table in &self.0.tables {
-            let rows = self.0.session.dead_rows(table, &selection, 2).await;
-            count += rows.map_err(Failure::from)?.len();
-        }
-
-        if count > 1 {
-            return Err(CommandError::failed(format!(
-                "nothing was skipped: several undelivered rows have the id {id}; add --table"
-            )));
-        }
-        if self.discard(&selection, reason).await?.is_empty() {
-            return Err(CommandError::failed(format!(
-                "nothing was skipped: no undelivered row has the id {id}"
-            )));
-        }
+        let discard = discard_row(&*self.0.session, tables, id, reason);
+        discard.await.map_err(CommandError::failed)?;
         Ok(format!("Skipped event {id}; 1 event was not sent."))
     }
 

@@ -31,7 +31,6 @@ use crate::source::poll::{
     Backlog, Batch, Cursor, PolledRow, ReadRequest, RowHandle, RowSet, Share, TableMapping,
 };
 use crate::source::table::FetchSize;
-use blockers::NamedDeadRows;
 use failures::Hold;
 
 /// The interval between full rescans, which find rows that were fixed or committed very late.
@@ -77,7 +76,8 @@ pub(super) struct PolledTable {
     retention: Retention,
     stranded: StrandedWatch,
     dead_log: ChangeLog,
-    named_dead_rows: NamedDeadRows,
+    /// The first dead rows.
+    named_dead_rows: Vec<Problem>,
 }
 
 impl PolledTable {
@@ -119,7 +119,7 @@ impl PolledTable {
             retention: Retention::new(config.common, now),
             stranded: StrandedWatch::new(search_budget, now),
             dead_log: ChangeLog::default(),
-            named_dead_rows: NamedDeadRows::default(),
+            named_dead_rows: Vec::new(),
         }
     }
 
@@ -377,7 +377,11 @@ impl PolledTable {
         };
         let finding = dead_rows_finding(&self.mapping, dead, polling);
         self.dead_log.report(self.mapping.name(), "dead", finding);
-        self.name_dead_rows(session, dead).await?;
+        if dead == 0 {
+            self.named_dead_rows.clear();
+        } else {
+            self.name_dead_rows(session).await?;
+        }
         if self.share.is_empty() {
             self.stranded.reset(clock::now());
         }

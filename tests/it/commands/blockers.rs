@@ -8,6 +8,7 @@ use serde_json::{Deserializer, Value};
 use super::message_options::connector;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::on_call::OnCall;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 
@@ -89,4 +90,28 @@ async fn status_and_find_take_all_connectors_whatever_their_ids() {
     assert_eq!(ask(&["status"], "pending_events"), [1, 1]);
     assert_eq!(ask(&["find", "7"], "id"), ["7"]);
     assert_eq!(ask(&["find", &uuid], "state"), ["pending"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dead_row_that_was_revived_is_no_longer_a_blocker() {
+    let (database, setup) = blocked_connector().await;
+    database.execute("UPDATE outbox SET attempts = 1000").await;
+    let outboxd = setup.start().await;
+    let address = outboxd.wait_for_http_address().await;
+    let on_call = OnCall {
+        setup: &setup,
+        outboxd: &outboxd,
+    };
+    on_call.wait_for_blocker("7").await;
+
+    // There is still one dead row, and event 7 now merely waits for it.
+    let sql = "UPDATE outbox SET attempts = 0;
+        INSERT INTO outbox (id, event_id, attempts, created_at) VALUES (0, 6, 1000, now() - interval '2 hours')";
+    database.execute(sql).await;
+
+    let skip = ["--id", "7", "--reason", "test", "--http", &address];
+    setup.run_command("skip", &skip).assert_exit(1, &[]);
+    on_call.wait_for_blocker("6").await;
+    let pending = "SELECT count(*)::text FROM outbox WHERE processed_at IS NULL";
+    assert_eq!(database.query_text(pending).await.unwrap(), "2");
 }

@@ -1,53 +1,35 @@
 //! Names the rows that hold back others, and discards one on an operator's order.
 
+use std::slice;
+
 use super::PolledTable;
 use crate::clock;
 use crate::model::Problem;
 use crate::ops::{SkipOrder, SkipRefusal};
 use crate::relay::error::Failure;
 use crate::relay::poll::backlog::name_dead_rows;
-use crate::source::DatabaseError;
-use crate::source::poll::DeadSelection;
+use crate::relay::poll::discard::discard_row;
 use crate::source::poll::interface::PollSession;
-
-/// The first dead rows, which are read again when their number changes.
-#[derive(Default)]
-pub(super) struct NamedDeadRows {
-    count: u64,
-    rows: Vec<Problem>,
-}
 
 impl PolledTable {
     pub(in crate::relay::poll) fn blocking_rows(&self) -> impl Iterator<Item = &Problem> {
-        self.named_dead_rows
-            .rows
-            .iter()
-            .chain(self.blocked.problems())
+        self.named_dead_rows.iter().chain(self.blocked.problems())
     }
 
     pub(super) async fn name_dead_rows(
         &mut self,
         session: &dyn PollSession,
-        count: u64,
     ) -> Result<(), Failure> {
-        if count == self.named_dead_rows.count {
-            return Ok(());
-        }
-
         let rows = name_dead_rows(session, &self.mapping).await;
         let mut rows = self
             .outlast_refusal(session, rows)
             .await?
             .unwrap_or_default();
         for row in &mut rows {
-            let earlier = self
-                .named_dead_rows
-                .rows
-                .iter()
-                .find(|earlier| *earlier == row);
+            let earlier = self.named_dead_rows.iter().find(|earlier| *earlier == row);
             row.continue_from(earlier);
         }
-        self.named_dead_rows = NamedDeadRows { count, rows };
+        self.named_dead_rows = rows;
         Ok(())
     }
 
@@ -57,23 +39,24 @@ impl PolledTable {
         session: &dyn PollSession,
         order: &SkipOrder,
     ) -> Result<(), SkipRefusal> {
-        let selection = DeadSelection::Ids(vec![order.event.id.clone()]);
-        let to_refusal = |error: DatabaseError| SkipRefusal::Database(error.to_string());
-        let rows = session.dead_rows(&self.mapping, &selection, 2).await;
-        if rows.map_err(to_refusal)?.len() > 1 {
-            return Err(SkipRefusal::SharedId);
+        let id = &order.event.id;
+        let is_event = |row: &Problem| row.blocker.iter().any(|blocker| blocker.id == *id);
+
+        // A dead row can have been retried since it was named.
+        if self.named_dead_rows.iter().any(is_event) {
+            let renewal = self.name_dead_rows(session).await;
+            renewal.map_err(|error| SkipRefusal::Database(error.to_string()))?;
+            if !self.blocking_rows().any(is_event) {
+                return Err(SkipRefusal::NoBlocker);
+            }
         }
+        discard_row(session, slice::from_ref(&self.mapping), id, &order.reason).await?;
 
-        let rows = session
-            .discard(&self.mapping, &selection, &order.reason)
-            .await
-            .map_err(to_refusal)?;
-
-        self.blocked.on_discarded(&order.event.id);
-        self.named_dead_rows = NamedDeadRows::default();
+        self.blocked.on_discarded(id);
+        self.named_dead_rows.retain(|row| !is_event(row));
         self.hold = None;
         self.is_stale = true;
         self.next_sweep = clock::now();
-        rows.first().map(drop).ok_or(SkipRefusal::NoBlocker)
+        Ok(())
     }
 }
