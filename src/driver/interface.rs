@@ -102,7 +102,7 @@ pub(crate) trait SourceDriver: Send + Sync {
             // There may be no store before the first start.
             Err(error) if !error.class().is_transient() || matches!(error, Failure::Unfit(_)) => {
                 tracing::warn!("Cannot tell which events were skipped: {error}");
-                Ok(LogHistory::default())
+                Ok(LogHistory::unreadable())
             }
             Err(error) => Err(error),
         }

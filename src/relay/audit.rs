@@ -163,6 +163,7 @@ impl Audit {
         let rows = Replay::open(config, selection).await?;
         let assumptions = Assumptions {
             skipped: history.skipped,
+            are_skips_unknown: history.is_unreadable,
             ..Assumptions::default()
         };
         Box::pin(Self::compare(config, rows, &assumptions, None, on_missing)).await
@@ -231,11 +232,12 @@ impl Audit {
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<(), Failure> {
         let absent = &search.absent;
-        narrow_selection(&mut self.rows, absent.keys().map(|row| row.id).collect()).await?;
+        let absent_ids = IdSet::new(absent.keys().map(|row| row.id).collect());
+        narrow_selection(&mut self.rows, &absent_ids).await?;
         if absent.is_empty() {
             return Ok(());
         }
-        self.decisions = decisions::read(&mut self.rows, &assumptions.skipped).await?;
+        self.decisions = decisions::read(&mut self.rows, &absent_ids, &assumptions.skipped).await?;
 
         let no_rows = HashSet::new();
         let superseded;
@@ -275,10 +277,10 @@ impl Audit {
                 return ControlFlow::Continue(());
             };
             let event = (row.table.table.name().clone(), row.digest.id);
-            let verdict = if self.decisions.contains_key(&event) {
-                Verdict::Discarded
-            } else {
-                judge.verdict(&row, *near_match)
+            let verdict = match self.decisions.get(&event) {
+                Some(decision) if decision.is_ambiguous => Verdict::Unknown(Doubt::MayBeDiscarded),
+                Some(_) => Verdict::Discarded,
+                None => judge.verdict(&row, *near_match),
             };
             self.verdicts.insert(row.digest, verdict);
             match verdict {
@@ -401,8 +403,7 @@ fn checksum<'d>(rows: impl Iterator<Item = &'d Digest>) -> u64 {
 }
 
 /// Restricts the selection to these ids, if there are few enough to list.
-async fn narrow_selection(rows: &mut Replay, ids: Vec<IdHash>) -> Result<(), Failure> {
-    let ids = IdSet::new(ids);
+async fn narrow_selection(rows: &mut Replay, ids: &IdSet) -> Result<(), Failure> {
     if ids.len() > rows.reader.max_listed_ids() {
         return Ok(());
     }

@@ -1,15 +1,16 @@
 //! The events that an operator has given up, and that no repair may send.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use super::proof::is_uuid;
 use super::rows::id_column;
 use crate::model::TableName;
 use crate::relay::error::Failure;
-use crate::relay::event::ids::IdHash;
+use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::ledger::Skipped;
 use crate::relay::replay::Replay;
 use crate::source::poll::TableMapping;
-use crate::source::table::{RowCondition, StoredRow};
+use crate::source::table::{RowCondition, RowSelection, StoredRow, Table, TableReader};
 
 /// What a log's ledger says about the events that its position has passed.
 #[derive(Default)]
@@ -17,64 +18,123 @@ pub(crate) struct LogHistory {
     pub(in crate::relay) skipped: Vec<Skipped>,
     /// Whether no gap is on record, although one would be.
     pub(in crate::relay) is_unbroken: bool,
+    pub(in crate::relay) is_unreadable: bool,
 }
 
-/// The operator's reason for each such event, by its table and ID.
-pub(super) type Decisions = HashMap<(TableName, IdHash), String>;
+impl LogHistory {
+    pub(crate) fn unreadable() -> Self {
+        Self {
+            is_unreadable: true,
+            ..Self::default()
+        }
+    }
+}
 
-/// Returns the decisions in a log's ledger, and in the error column of the selected rows.
-pub(super) async fn read(rows: &mut Replay, skipped: &[Skipped]) -> Result<Decisions, Failure> {
+/// The decision about each such event, by its table and ID.
+pub(super) type Decisions = HashMap<(TableName, IdHash), Decision>;
+
+pub(super) struct Decision {
+    pub(super) reason: String,
+    /// Whether the ID also has a row that may not have been meant.
+    pub(super) is_ambiguous: bool,
+}
+
+/// Returns the decisions in a log's ledger, and in the error column of the selected rows. `absent` has
+/// the IDs of the rows without a record.
+pub(super) async fn read(
+    rows: &mut Replay,
+    absent: &IdSet,
+    skipped: &[Skipped],
+) -> Result<Decisions, Failure> {
     let mut decisions = Decisions::new();
     for table in &rows.tables {
         let name = table.table.name();
-        let mut add = |id: Option<&str>, reason: Option<&str>| {
-            if let Some((id, reason)) = id.zip(reason) {
-                decisions.insert(
-                    (name.clone(), IdHash::new(id.as_bytes())),
-                    reason.to_owned(),
-                );
-            }
+        let column = id_column(&mut rows.translator, table)?;
+        let mut add = |id: IdHash, reason: String, is_ambiguous: bool| {
+            decisions.insert(
+                (name.clone(), id),
+                Decision {
+                    reason,
+                    is_ambiguous,
+                },
+            );
         };
-        skipped
-            .iter()
-            .for_each(|skip| add(skip.event_in(name), Some(&skip.reason)));
+
+        for skip in skipped {
+            if let Some(id) = skip.event_in(name) {
+                let is_shared = is_shared_id(&*rows.reader, &table.table, column, id).await?;
+                add(IdHash::new(id.as_bytes()), skip.reason.clone(), is_shared);
+            }
+        }
 
         let Some(polled) = &table.polled else {
             continue;
         };
+        let mut discarded = HashMap::new();
+        let mut others = HashSet::new();
         let mut on_row = |row: &StoredRow| {
+            let id = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
             let error = row.get(1)?.unwrap_or_default();
-            add(row.get(0)?, error.strip_prefix(TableMapping::DISCARDED));
+            if let Some(reason) = error.strip_prefix(TableMapping::DISCARDED) {
+                discarded.insert(id, reason.to_owned());
+            } else if absent.contains(id) {
+                others.insert(id);
+            }
             Ok(())
         };
-        let columns = (
-            id_column(&mut rows.translator, table)?,
-            polled.error.as_deref(),
-        );
+        let columns = (column, polled.error.as_deref());
         rows.reader
             .visit_errors(&table.table, columns, &table.selection, &mut on_row)
             .await?;
+        for (id, reason) in discarded {
+            add(id, reason, others.contains(&id));
+        }
     }
     Ok(decisions)
 }
 
-/// Removes a log's skipped events from the selection.
-pub(in crate::relay) fn exclude_skipped(
+/// Removes a log's skipped events from the selection, because they can be too large to read. Rows that
+/// share an ID remain.
+pub(in crate::relay) async fn exclude_skipped(
     rows: &mut Replay,
     skipped: &[Skipped],
 ) -> Result<(), Failure> {
     for table in &mut rows.tables {
-        let ids = skipped
-            .iter()
-            .filter_map(|skip| skip.event_in(table.table.name()));
-        let texts = Vec::from_iter(ids.map(str::to_owned));
-        if !texts.is_empty() {
+        for skip in skipped {
+            let Some(id) = skip.event_in(table.table.name()) else {
+                continue;
+            };
             let column = id_column(&mut rows.translator, table)?.to_owned();
-            table
-                .selection
-                .conditions
-                .push(RowCondition::NoneOf { column, texts });
+            if !is_shared_id(&*rows.reader, &table.table, &column, id).await? {
+                let texts = vec![id.to_owned()];
+                table
+                    .selection
+                    .conditions
+                    .push(RowCondition::NoneOf { column, texts });
+            }
         }
     }
     Ok(())
+}
+
+/// Returns whether several rows of the whole table have this ID.
+async fn is_shared_id(
+    reader: &dyn TableReader,
+    table: &Table,
+    column: &str,
+    id: &str,
+) -> Result<bool, Failure> {
+    if is_uuid(id.as_bytes()) {
+        return Ok(false);
+    }
+
+    let has_id = RowCondition::OneOf {
+        column: column.to_owned(),
+        texts: vec![id.to_owned()],
+    };
+    let selection = RowSelection {
+        conditions: vec![has_id],
+        order_by: Vec::new(),
+    };
+    Ok(reader.count(table, &selection).await? > 1)
 }

@@ -130,6 +130,7 @@ impl EventSearch {
         let assumptions = Assumptions {
             tolerates_unreadable: config.sink.records().is_err(),
             skipped: self.history.skipped.clone(),
+            are_skips_unknown: self.history.is_unreadable,
             ..Assumptions::default()
         };
         let mut on_missing = drop;
@@ -200,7 +201,9 @@ impl EventSearch {
         let discard = audit
             .decisions
             .get(&(table.clone(), IdHash::new(id.as_bytes())));
-        discard.or(skip.map(|skip| &skip.reason))
+        discard
+            .map(|decision| &decision.reason)
+            .or(skip.map(|skip| &skip.reason))
     }
 
     /// Judges a row that is no longer pending, and whose broker keeps no records.

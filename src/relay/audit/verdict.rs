@@ -45,6 +45,8 @@ pub(super) enum Doubt {
     Compacted,
     MayBeCompacted,
     Changed,
+    MayBeDiscarded,
+    SkipsUnknown,
 }
 
 impl Doubt {
@@ -56,6 +58,13 @@ impl Doubt {
                  replication slot (max_replication_slots), and audit again"
             }
             Self::Changed => "they were changed or deleted during the audit; audit again",
+            Self::MayBeDiscarded => {
+                "an operator has given up an event with this id, which several rows have; unique ids decide it"
+            }
+            Self::SkipsUnknown => {
+                "an operator may have skipped them, and the record of that is unreadable; `outboxd gaps list FILE` \
+                 shows why"
+            }
             Self::MayBeOlder => {
                 "they may have been written before the gap and only updated since; their creation time \
                  decides it"
@@ -94,6 +103,7 @@ impl Doubt {
 #[derive(Default)]
 pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) skipped: Vec<Skipped>,
+    pub(in crate::relay) are_skips_unknown: bool,
     /// No record of these rows was sent before this time, in Unix milliseconds.
     pub(in crate::relay) sent_after: Option<i64>,
     /// If set, a row may predate the selection unless its time column is at least this value.
@@ -174,6 +184,7 @@ impl Judge<'_> {
             None
         };
         match doubt {
+            None if self.assumptions.are_skips_unknown => Verdict::Unknown(Doubt::SkipsUnknown),
             None => Verdict::Missing,
             Some(_) if was_streamed => Verdict::Delivered,
             Some(doubt) => Verdict::Unknown(doubt),

@@ -99,8 +99,8 @@ async fn audit_since(
 ) -> Result<GapAudit, Failure> {
     let events = StoredEvents::Changes(config);
     let mut rows = Replay::open(&events, &Selection::default()).await?;
-    exclude_skipped(&mut rows, skipped)?;
     rows.tables.retain(|rows| gap.covers(rows.table.name()));
+    exclude_skipped(&mut rows, skipped).await?;
     let tables = Vec::from_iter(rows.tables.iter().map(|rows| rows.table.name().clone()));
 
     // The broker has acknowledged every row that still existed.
@@ -123,6 +123,7 @@ async fn audit_since(
     }
 
     let assumptions = Assumptions {
+        skipped: skipped.to_vec(),
         tolerates_unreadable: true,
         // A row that was never captured must not pass for a pending one.
         waits_for_capture: true,

@@ -115,3 +115,58 @@ async fn dead_row_that_was_revived_is_no_longer_a_blocker() {
     let pending = "SELECT count(*)::text FROM outbox WHERE processed_at IS NULL";
     assert_eq!(database.query_text(pending).await.unwrap(), "2");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn missing_row_is_not_hidden_by_a_discarded_one_with_its_id() {
+    let (database, setup) = blocked_connector().await;
+
+    let skip = setup.run_command("skip", &["--id", "7", "--reason", "test"]);
+    skip.assert_exit(0, &[]);
+    let audit = || setup.run_command("audit", &["--all"]);
+    audit().assert_exit(0, &["discarded      1"]);
+
+    let insert =
+        "INSERT INTO outbox (event_id, topic, processed_at) VALUES (7, current_database(), now())";
+    database.execute(insert).await;
+    audit().assert_exit(1, &["unknown        2"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipped_row_is_unknown_if_the_ledger_is_unreadable_or_its_id_is_shared() {
+    let database = TestDatabase::empty(Services::shared()).await;
+    let sql = "CREATE TABLE outbox (
+        id bigserial PRIMARY KEY, event_id int, aggregate_id text DEFAULT 'a', topic text, payload text DEFAULT '{}')";
+    database.execute(sql).await;
+    let setup = connector(
+        &database,
+        "log",
+        &[("topic", "{topic}"), ("id", "event_id")],
+    );
+    assert_eq!(setup.start().await.stop().await, 0);
+
+    database
+        .execute("INSERT INTO outbox (event_id, topic) VALUES (7, '*')")
+        .await;
+    let skip = setup.run_command("skip", &["--id", "7", "--reason", "test"]);
+    skip.assert_exit(0, &[]);
+    let audit = || setup.run_command("audit", &["--all"]);
+    audit().assert_exit(0, &["discarded      1"]);
+
+    // Without this function, the ledger cannot be read.
+    let privilege = "EXECUTE ON FUNCTION pg_postmaster_start_time";
+    database
+        .execute(&format!("REVOKE {privilege} FROM PUBLIC"))
+        .await;
+    audit().assert_exit(1, &["missing        0", "unknown        1"]);
+    database
+        .execute(&format!("GRANT {privilege} TO PUBLIC"))
+        .await;
+
+    database
+        .execute("INSERT INTO outbox (event_id, topic) VALUES (7, current_database())")
+        .await;
+    let advance = "SELECT pg_replication_slot_advance(slot_name, pg_current_wal_lsn())
+        FROM pg_replication_slots WHERE database = current_database() AND NOT temporary";
+    database.execute(advance).await;
+    audit().assert_exit(1, &["unknown        2"]);
+}

@@ -98,7 +98,7 @@ impl GapAudit {
                 None
             }
         };
-        let assumptions = assume(config, &gap, may_be_older, stream);
+        let assumptions = assume(config, &gap, &skipped, may_be_older, stream);
         let mut result = Self {
             doubt,
             scope: gap.scope.clone(),
@@ -244,7 +244,7 @@ async fn open_rows(
         config.source.snapshot_order = vec![OrderFacts::TRANSACTION.to_owned()];
     }
     let mut rows = Replay::open(&StoredEvents::Wal(&config), &Selection::default()).await?;
-    exclude_skipped(&mut rows, skipped)?;
+    exclude_skipped(&mut rows, skipped).await?;
     for table in &mut rows.tables {
         let transactions = skipped.iter().filter_map(|it| it.transaction);
         table
@@ -290,14 +290,15 @@ fn restrict(rows: &mut Replay, range: Option<(u32, Option<u32>)>, gap: &Gap) {
 fn assume(
     config: &PostgresSettings,
     gap: &Gap,
+    skipped: &[Skipped],
     may_be_older: bool,
     stream: Option<&Gaps>,
 ) -> Assumptions {
     let (streamed, is_complete) = stream.map(|gaps| gaps.streamed_during(gap)).unzip();
     let has_delivery_timestamps = config.router.timestamp_column.is_none();
     Assumptions {
-        // Their rows are not selected.
-        skipped: Vec::new(),
+        skipped: skipped.to_vec(),
+        are_skips_unknown: false,
         sent_after: gap.since.time.filter(|_| has_delivery_timestamps),
         new_since: may_be_older.then(|| gap.since.time.unwrap_or(i64::MAX)),
         streamed: streamed.unwrap_or_default(),
