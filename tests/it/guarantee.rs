@@ -156,6 +156,11 @@ cells! {
         binlog: cannot "There is no slot.",
         change_tables: cannot "There is no slot.",
     }
+    planned::slot_name_and_tables_change_at_once {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: cannot "There is no slot.",
+        change_tables: cannot "There is no slot.",
+    }
     planned::publication_is_renamed {
         wal: runs Wal::new(Publication::OfOutboxes),
         binlog: cannot "There is no publication.",

@@ -8,13 +8,14 @@ use super::slot_guard::recognise_destination;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, SlotName, advice, format_size, sql};
+use crate::relay::ledger::KnownTables;
 use crate::source::postgres::findings::idle_slot;
 use crate::source::postgres::{
     RecordedSlot, SlotFacts, SlotSession, SourceError, SourceOptions, StreamFacts,
     ignore_deferrable_error, slot_mark,
 };
 
-/// A slot on record for a connector that resembles this one.
+/// A slot on record that has no reader, or whose connector resembles this one.
 struct FormerSlot {
     record: RecordedSlot,
     stored: Stored,
@@ -22,6 +23,8 @@ struct FormerSlot {
     existing: Option<(SlotName, SlotFacts)>,
     /// Whether the same connector has read it, with the same publication and destination.
     is_own: bool,
+    /// Whether its connector differs from this one in at most one of its name, tables and destination.
+    is_similar: bool,
 }
 
 pub(crate) struct FormerSlots {
@@ -37,6 +40,17 @@ impl FormerSlot {
 
     fn position(&self) -> Option<Lsn> {
         self.facts()?.confirmed_flush_lsn
+    }
+
+    /// Returns whether it can have events of today's outboxes.
+    fn is_relevant(&self, stream: &StreamFacts) -> bool {
+        let has_outbox = |known: &KnownTables| {
+            stream
+                .tables
+                .iter()
+                .any(|outbox| known.contains(&outbox.table.name))
+        };
+        self.is_similar || self.stored.gaps.known_tables().is_some_and(has_outbox)
     }
 
     /// Returns the warning for a slot that nothing reads. `own` is the state of the configured one.
@@ -72,8 +86,7 @@ impl FormerSlot {
 }
 
 impl FormerSlots {
-    /// Finds the other slots whose connector differs from this one in at most one of its name, its
-    /// tables and its destination.
+    /// Finds the other slots that the connector may have used.
     pub(crate) async fn find(
         database: &dyn SlotSession,
         config: &PostgresSettings,
@@ -96,7 +109,8 @@ impl FormerSlots {
         asks_brokers: bool,
     ) -> Result<Self, SourceError> {
         let records = database.recorded_slots().await?;
-        let mut unrecorded = database.idle_slots().await?;
+        let idle = database.idle_slots().await?;
+        let mut unrecorded = idle.clone();
         for known in records
             .iter()
             .map(|record| &record.name)
@@ -108,17 +122,18 @@ impl FormerSlots {
         let own = config.identity();
         let mut slots = Vec::new();
         for mut record in records {
-            let difference = own.compare(&record.owner);
-            if record.name == config.source.slot || difference.name && difference.tables {
+            if record.name == config.source.slot {
                 continue;
             }
 
             let stored = Stored::parse(Some(&record.comment), &record.name);
-            if asks_brokers && !difference.rows {
+            if asks_brokers && !own.compare(&record.owner).rows {
                 recognise_destination(&mut record.owner, &stored, config).await;
             }
             let difference = own.compare(&record.owner);
-            if difference.destination && (difference.name || difference.tables) {
+            let changes = [difference.name, difference.tables, difference.destination];
+            let is_similar = changes.iter().filter(|has_changed| **has_changed).count() <= 1;
+            if !is_similar && !idle.contains(&record.name) {
                 continue;
             }
 
@@ -126,7 +141,8 @@ impl FormerSlots {
             // A connector with another name that is still running has not been renamed.
             let is_sibling = difference.name && existing.iter().any(|(_, facts)| facts.active);
             slots.push(FormerSlot {
-                is_own: !difference.rows && !difference.destination && !is_sibling,
+                is_similar,
+                is_own: is_similar && !difference.rows && !difference.destination && !is_sibling,
                 record,
                 stored,
                 existing,
@@ -168,7 +184,8 @@ impl FormerSlots {
             Some(former) if former.record.name == slot.record.name => describe(former, source),
             _ => slot.check_abandoned(&own),
         };
-        let mut findings = Vec::from_iter(self.recorded.iter().filter_map(check));
+        let relevant = self.recorded.iter().filter(|slot| slot.is_relevant(stream));
+        let mut findings = Vec::from_iter(relevant.filter_map(check));
 
         // A role that cannot alter the publication leaves no record, so any of these slots may be its own.
         if stream

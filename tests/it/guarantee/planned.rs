@@ -80,6 +80,22 @@ pub async fn slot_is_renamed_without_a_record(source: Box<dyn Source>) {
     deployment.wait_for_last_event().await;
 }
 
+pub async fn slot_name_and_tables_change_at_once(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    let former = deployment.relay.setup.connector.clone();
+    deployment.set("slot.name", &format!("{}_new", deployment.source.name()));
+    deployment.set("name", "successor");
+    deployment.list(&[OUTBOX, "later_outbox"]);
+    deployment.set("snapshot.mode", "no_data");
+    deployment.relay.spawn();
+    wait_for_problem(&deployment, "slot_abandoned").await;
+    deployment.stop().await;
+
+    deployment.relay.setup.connector = former;
+    deployment.start().await;
+    deployment.wait_for_last_event().await;
+}
+
 pub async fn publication_is_renamed(source: Box<dyn Source>) {
     let mut deployment = stopped_with_backlog(source).await;
     let old = deployment.source.name().to_owned();

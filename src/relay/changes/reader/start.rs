@@ -47,9 +47,9 @@ impl<'c> ChangeReader<'c> {
             return Err(Failure::NotYet(message));
         };
         if preflight.stored.is_none() {
-            tracing::info!(
+            tracing::warn!(
                 "This connector has not delivered any events yet. Starting after {start}. If it has in fact run \
-                 with another Kafka cluster or sink, run it with that one until it has caught up."
+                 with other settings, such as other brokers, run it with those until it has caught up."
             );
         }
         Box::pin(self.check_expiry(&mut *session, preflight.stored.is_some())).await?;
