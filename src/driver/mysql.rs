@@ -30,6 +30,10 @@ impl ChangeConfig for MySqlSettings {
 
 #[async_trait(?Send)]
 impl PolledDatabase for MySqlSettings {
+    fn change_log(&self) -> Option<&dyn ChangeConfig> {
+        Some(self)
+    }
+
     async fn set_up(
         &self,
         config: PollConfig<'_>,

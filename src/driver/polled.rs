@@ -15,6 +15,7 @@ use crate::config::PollConfig;
 use crate::model::SlotView;
 use crate::model::finding::{Finding, Severity};
 use crate::ops::ConnectorStatus;
+use crate::relay::changes::{ChangeConfig, check_abandoned_position};
 use crate::relay::{
     self, BacklogReport, Failure, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure,
     Stop, StoredEvents,
@@ -38,6 +39,11 @@ pub(super) trait PolledDatabase: Sync {
 
     /// Adds the database's own findings to those that every polled database has.
     async fn extend_findings(&self, _findings: &mut Vec<Finding>) {}
+
+    /// Returns the change log that the connector may have read before it polled.
+    fn change_log(&self) -> Option<&dyn ChangeConfig> {
+        None
+    }
 
     /// Returns whether every request is charged for, so that `run` makes none that it can avoid.
     fn is_metered(&self) -> bool {
@@ -100,6 +106,11 @@ impl SourceDriver for PolledDriver<'_> {
                     tracing::warn!("{finding}");
                 }
             }
+            if let Some(log) = self.database.change_log() {
+                for finding in Box::pin(check_abandoned_position(log)).await {
+                    tracing::warn!("{finding}");
+                }
+            }
             std::future::pending().await
         };
         tokio::select! {
@@ -115,6 +126,9 @@ impl SourceDriver for PolledDriver<'_> {
         self.database.extend_findings(&mut findings).await;
         if findings.iter().all(|it| it.severity < Severity::Wait) {
             findings.extend(Box::pin(relay::check_destinations(self.config, None)).await);
+        }
+        if let Some(log) = self.database.change_log() {
+            findings.extend(Box::pin(check_abandoned_position(log)).await);
         }
         (findings, routes)
     }

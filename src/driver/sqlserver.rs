@@ -14,10 +14,15 @@ use super::status::Summary;
 use super::takeover::Takeover;
 use super::{CommandError, Output, SetupRequest};
 use crate::config::{PollConfig, SqlServerSettings};
+use crate::relay::changes::ChangeConfig;
 use crate::source::sqlserver::{LogPosition, literal, quoted};
 
 #[async_trait(?Send)]
 impl PolledDatabase for SqlServerSettings {
+    fn change_log(&self) -> Option<&dyn ChangeConfig> {
+        Some(self)
+    }
+
     async fn set_up(
         &self,
         config: PollConfig<'_>,

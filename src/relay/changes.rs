@@ -45,6 +45,7 @@ pub(crate) use adopt::ChangeAdoption;
 pub(crate) use config::ChangeConfig;
 pub(super) use gaps::{ChangeLedger, LedgerAccess};
 pub(crate) use peek::peek_pending_changes;
+pub(crate) use predecessor::check_abandoned_position;
 pub(super) use preflight::Preflight;
 pub(crate) use preflight::{check_changes, diagnose};
 pub(super) use reader::ChangeReader;

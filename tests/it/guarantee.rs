@@ -176,6 +176,11 @@ cells! {
         binlog: runs Binlog::shared(Table),
         change_tables: runs ChangeTables::new(Table),
     }
+    planned::connector_switches_to_polling {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::shared(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
     planned::connector_is_renamed {
         wal: runs Wal::new(Publication::OfOutboxes),
         binlog: runs Binlog::shared(Topic),

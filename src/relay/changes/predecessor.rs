@@ -1,4 +1,4 @@
-//! The position that a connector has stored under another `name`, `topic.prefix` or offsets topic.
+//! The position that a connector has stored under another `name`, `topic.prefix`, offsets topic or mode.
 //!
 //! A first start would leave out the events that wait after that position. Each connector therefore
 //! stores its name in a record whose key says what it does: its database, tables and destination.
@@ -9,6 +9,7 @@ use openssl::sha::sha256;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
+use super::ChangeConfig;
 use super::gaps::{LedgerStore, Loaded};
 use super::planner::Planner;
 use super::store::Positions;
@@ -104,6 +105,45 @@ pub(super) async fn find(
             former.name
         ),
     }))
+}
+
+/// Warns a polling connector that has read the log before, for as long as it could return to it.
+pub(crate) async fn check_abandoned_position(config: &dyn ChangeConfig) -> Vec<Finding> {
+    let source = config.change_source();
+    let mut findings = Vec::new();
+    let search = async {
+        // Polling reports that failure itself.
+        let Ok(mut session) = source.connect().await else {
+            return Ok(false);
+        };
+        let mut planner = Planner::new(config.settings(), &*source, "")?;
+
+        // The account of a connector that has only ever polled cannot read the log.
+        let inspection = planner.inspect(&mut *session).await;
+        if !inspection.is_ok_and(|log| !log.tables.is_empty()) {
+            return Ok(false);
+        }
+        let positions = Positions::for_command(config.settings(), &*source);
+        positions.has_former(&mut *session, &mut findings).await
+    };
+
+    let fix = advice(
+        "unless the log had caught up before the switch, run the connector with outboxd.source.mode=log until it \
+         has; then revoke the account's access to the log",
+    );
+    match Box::pin(search).await {
+        Ok(false) => {}
+        Ok(true) => findings.push(Finding::warning(
+            "This connector has a position in the database's log. Polling does not send the later events whose \
+             rows were deleted.",
+            fix,
+        )),
+        Err(error) => findings.push(Finding::unknown(
+            format!("Cannot tell whether this connector has read the database's log before: {error}."),
+            fix,
+        )),
+    }
+    findings
 }
 
 /// Returns the settings with the key under which the position was last stored, if that is another one.

@@ -133,6 +133,19 @@ impl<'c> Positions<'c> {
         Ok(Some(session.decode_offset(&offset).await?))
     }
 
+    /// Returns whether any table or the topic has a position, for a connector that needs none now.
+    pub(super) async fn has_former(
+        &self,
+        session: &mut dyn ChangeSession,
+        findings: &mut Vec<Finding>,
+    ) -> Result<bool, Failure> {
+        Ok(session.former_offset().await?.is_some()
+            || self
+                .read_former_topic(&self.topic_name, findings)
+                .await?
+                .is_some())
+    }
+
     /// Reads the stores that a connector can have used before it had a table.
     async fn read_before_table(
         &self,

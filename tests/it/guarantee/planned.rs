@@ -141,6 +141,21 @@ pub async fn publication_is_renamed(source: Box<dyn Source>) {
     }
 }
 
+pub async fn connector_switches_to_polling(source: Box<dyn Source>) {
+    let mut deployment = stopped_with_backlog(source).await;
+    let polling = ["--set", "outboxd.source.mode=poll"];
+    let check = deployment.relay.setup.run_command("check", &polling);
+    assert!(
+        check
+            .stdout
+            .contains("with outboxd.source.mode=log until it"),
+        "{check}"
+    );
+
+    deployment.start().await;
+    deliver_one_more(&mut deployment).await;
+}
+
 pub async fn connector_is_renamed(source: Box<dyn Source>) {
     let mut deployment = stopped_with_backlog(source).await;
     deployment.set("name", "renamed");
