@@ -22,8 +22,7 @@ mod trace;
 pub(super) mod translation;
 pub(super) mod unsent;
 
-pub(crate) use decoder::{Comparison, RecordDecoder};
-pub(super) use neutral_text::to_neutral_text;
+pub(crate) use decoder::{Comparison, RecordDecoder, ValueForm};
 pub(crate) use preview::OwnedRecord;
 pub(super) use sender::EventSender;
 

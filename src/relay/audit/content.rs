@@ -13,7 +13,7 @@ use super::search::Search;
 use super::verdict::Assumptions;
 use crate::model::Record;
 use crate::relay::error::Failure;
-use crate::relay::event::Comparison;
+use crate::relay::event::{Comparison, ValueForm};
 use crate::relay::replay::{Replay, StoredEvents};
 use crate::sink::{Span, TimeWindow};
 
@@ -28,6 +28,8 @@ pub(super) struct ContentMatches {
     are_expected: bool,
     /// Whether the `id` header has a row's id. Otherwise, every record counts as having none.
     has_row_ids: bool,
+    /// Without the value, the content cannot tell the rows of a key apart.
+    is_value_ignored: bool,
 }
 
 /// Rows with the same content.
@@ -55,6 +57,7 @@ impl ContentMatches {
             are_expected: matches!(config, StoredEvents::Polled(_))
                 || search.survey.topic_without_ids.is_some(),
             has_row_ids: config.router.message().sends_id_column(),
+            is_value_ignored: ValueForm::of(&rows.translator) == ValueForm::Ignored,
             ..Self::default()
         };
         let is_needed = search.counts.without_id > 0 && assumptions.limits.is_none();
@@ -128,7 +131,7 @@ impl ContentMatches {
         let Output::Record(record) = &row.output else {
             return false;
         };
-        self.twins(record).is_some_and(|it| it.records >= it.rows)
+        !self.is_value_ignored && self.twins(record).is_some_and(|it| it.records >= it.rows)
     }
 
     /// Returns whether a record without an id may be that of a row that is not proven.

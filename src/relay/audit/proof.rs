@@ -2,7 +2,8 @@
 //!
 //! It does if it has the same connector, topic, id, key and value. `audit`, `find`, gap resolution
 //! and cleanup all use this definition. Avro keys and values are compared as decoded values, so a
-//! record whose schema is unknown proves nothing.
+//! record whose schema is unknown proves nothing. Except in cleanup, a value with `now()` or `uuid()` is
+//! not compared.
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, Hash};

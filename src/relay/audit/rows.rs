@@ -13,7 +13,7 @@ use crate::model::{Record, Relation, TypeOid, Value};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::ids::IdHash;
 use crate::relay::event::scan::RowScan;
-use crate::relay::event::{event_from_row, selected, to_neutral_text, unsent};
+use crate::relay::event::{ValueForm, event_from_row, selected, unsent};
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::router::ID_HEADER;
 use crate::source::table::{RowSelection, StoredRow};
@@ -176,15 +176,15 @@ fn with_record<T>(
     event: &Event<'_>,
     visit: impl FnOnce(Option<Record<'_>>) -> T,
 ) -> Result<Result<T, TranslationFailure>, Failure> {
-    let has_two_texts = translator.has_two_texts();
+    let form = ValueForm::of(translator);
     loop {
         let position = Position::outside_wal();
         let schema = match translator.translate_as(Form::Readable, event, position) {
             Ok(None) => return Ok(Ok(visit(None))),
             Ok(Some(translated)) => {
                 let record = translated.record();
-                let neutral = record.value.filter(|_| has_two_texts).map(to_neutral_text);
-                let value = neutral.as_deref().or(record.value);
+                let compared = record.value.map(|value| form.apply(value.into()));
+                let value = compared.as_deref();
                 return Ok(Ok(visit(Some(Record { value, ..record }))));
             }
             Err(TranslationFailure::Unresolved(schema)) => schema,

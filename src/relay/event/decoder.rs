@@ -6,11 +6,12 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::to_neutral_text;
+use super::neutral_text::to_neutral_text;
 use crate::convert::avro::{Flavour, ParsedSchema};
 use crate::model::{AvroConverter, AvroConverters};
 use crate::registry::{RegistryClient, RegistryError};
 use crate::relay::error::Failure;
+use crate::router::MessageOptions;
 use crate::translate::EventTranslator;
 use crate::translate::avro::{split_frame, to_readable};
 
@@ -26,8 +27,39 @@ const ENTRY_BYTES: usize = 128;
 pub(crate) struct RecordDecoder {
     key: Option<PartDecoder>,
     value: Option<PartDecoder>,
-    /// Whether values are compared as [neutral text](to_neutral_text).
-    has_two_texts: bool,
+    value_form: ValueForm,
+}
+
+/// The form in which the values of a row and a record are compared.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum ValueForm {
+    #[default]
+    Exact,
+    /// See [`to_neutral_text`].
+    Neutral,
+    /// The value has `now()` or `uuid()`, so it differs each time.
+    Ignored,
+}
+
+impl ValueForm {
+    pub(crate) fn of(translator: &EventTranslator) -> Self {
+        let value = translator.expression(MessageOptions::VALUE);
+        if value.is_some_and(|value| value.fresh_values() > 0) {
+            Self::Ignored
+        } else if translator.has_two_texts() {
+            Self::Neutral
+        } else {
+            Self::Exact
+        }
+    }
+
+    pub(crate) fn apply(self, value: Cow<'_, [u8]>) -> Cow<'_, [u8]> {
+        match self {
+            Self::Exact => value,
+            Self::Neutral => to_neutral_text(&value).into(),
+            Self::Ignored => Cow::default(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -50,20 +82,20 @@ struct PartDecoder {
 #[derive(Default)]
 pub(crate) struct Comparison {
     converters: AvroConverters,
-    has_two_texts: bool,
+    value_form: ValueForm,
 }
 
 impl Comparison {
     pub(crate) fn of(translator: &EventTranslator) -> Self {
         Self {
             converters: translator.avro_in_use(),
-            has_two_texts: translator.has_two_texts(),
+            value_form: ValueForm::of(translator),
         }
     }
 
     pub(crate) fn decoder(&self) -> RecordDecoder {
         RecordDecoder {
-            has_two_texts: self.has_two_texts,
+            value_form: self.value_form,
             ..RecordDecoder::new(&self.converters)
         }
     }
@@ -81,7 +113,7 @@ impl RecordDecoder {
         Self {
             key: converters.key.as_ref().map(build),
             value: converters.value.as_ref().map(build),
-            has_two_texts: false,
+            value_form: ValueForm::Exact,
         }
     }
 
@@ -94,10 +126,8 @@ impl RecordDecoder {
     where
         H: Iterator<Item = (&'h str, Option<&'h [u8]>)>,
     {
-        match self.decode_for(Purpose::Comparison, parts, headers) {
-            [key, Some(value)] if self.has_two_texts => [key, Some(to_neutral_text(&value).into())],
-            parts => parts,
-        }
+        let [key, value] = self.decode_for(Purpose::Comparison, parts, headers);
+        [key, value.map(|value| self.value_form.apply(value))]
     }
 
     /// Like [`Self::decode`], with every field of a selected schema in its place.

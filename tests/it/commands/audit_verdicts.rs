@@ -2,6 +2,7 @@
 //!
 //! Most tests lose events by writing them before the slot exists, which opens no gap.
 
+use super::message_options::{connector, read_records};
 use crate::support::database::TestDatabase;
 use crate::support::missing_events::delivered_keys;
 use crate::support::outboxd::{CommandOutput, Setup};
@@ -206,4 +207,33 @@ async fn without_free_slot_only_undelivered_rows_are_unknown() {
     setup
         .run_command("find", &[&pending])
         .assert_exit(1, &["its delivery is unknown"]);
+}
+
+/// Returns a stopped polling connector that has delivered key `a`. The row of `b` is marked, but unsent.
+async fn polled_with_missing_row(value: &str) -> (TestDatabase, Setup) {
+    let database = TestDatabase::empty(Services::shared()).await;
+    let sql = "CREATE TABLE outbox (
+        id bigserial PRIMARY KEY, aggregate_id text, payload text DEFAULT 'p', processed_at timestamptz)";
+    database.execute(sql).await;
+    topic::create(&database.services.kafka, &database.name, 1).await;
+    let setup = connector(
+        &database,
+        "poll",
+        &[("topic", &database.name), ("value", value)],
+    );
+
+    let sql = "INSERT INTO outbox (aggregate_id, processed_at) VALUES ('a', NULL), ('b', now())";
+    database.execute(sql).await;
+    let mut outboxd = setup.start().await;
+    read_records(&database.name, 1);
+    assert_eq!(outboxd.stop().await, 0);
+    (database, setup)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn value_that_differs_each_time_is_not_compared() {
+    let (_database, setup) = polled_with_missing_row("'{payload} {now()} {uuid()}'").await;
+
+    audit_and_send(&setup).assert_exit(0, &["delivered      1\n", "missing        1\n"]);
+    audit_and_send(&setup).assert_exit(0, &["delivered      2\n", "missing        0\n"]);
 }
