@@ -7,6 +7,7 @@
 //! - `content` matches the rest with the records that have no id.
 //! - `verdict` and `compaction` judge the rows that have no record.
 //! - `decisions` finds the events that an operator has given up, and `state` names an event's state.
+//! - `plausibility` checks that the settings fit the topics at all.
 //! - `limits` bounds the audits that run beside delivery.
 //! - `find` and `trace` locate individual events, and `latest` the most recent ones.
 
@@ -18,6 +19,7 @@ mod latest;
 mod ledger;
 mod limits;
 mod pending;
+mod plausibility;
 pub(super) mod proof;
 mod rows;
 mod search;

@@ -156,7 +156,7 @@ def audit_finds_the_newest_record_and_sends_a_missing_one(fixture: Fixture) -> N
     fixture.wait_until_streaming(outboxd)
 
     expect_check(options, [1], "missing        1", "audit --all")
-    expect_check(options, [0], "", "audit --all --send")
+    expect_check(options, [0], "", "audit --all --send --send-unmatched")
     fixture.expect_delivery(outboxd)
     expect_check(options, [0], "delivered      1", "audit --all")
 

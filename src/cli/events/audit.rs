@@ -13,7 +13,7 @@ use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_command_error, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
 use crate::driver;
-use crate::relay::{Audit, Gap, Progress, StoredGaps, recovery_command};
+use crate::relay::{Audit, Gap, Progress, Selection, StoredGaps, recovery_command};
 use report::{MissingList, format_counts, to_json};
 
 /// `outboxd audit`
@@ -43,6 +43,9 @@ pub(in crate::cli) struct AuditArgs {
     /// state the newest on a compacted topic.
     #[arg(long, requires = "send")]
     send_unknown: bool,
+    /// Send the missing events even if no row at all has a record, as after a topic was deleted.
+    #[arg(long, requires = "send")]
+    send_unmatched: bool,
     /// Maximum number of missing events to show.
     #[arg(short = 'n', value_name = "EVENTS", default_value_t = 20)]
     limit: usize,
@@ -76,6 +79,7 @@ impl AuditArgs {
         let mut on_missing = |event| missing.push(event);
         let events = driver.stored_events();
         let history = driver.log_history().await?;
+        let is_loss_expected = history.has_gap || self.confirms_loss(&selection);
         let audit = Box::pin(Audit::perform(
             &events,
             &selection,
@@ -89,12 +93,44 @@ impl AuditArgs {
                            if rows are deleted immediately, use outboxd status to see pending events and gaps";
             return Ok(print_error(&message, Exit::Failed));
         }
+
+        let would_send = self.send && audit.counts.missing > audit.counts.unsendable;
+        if would_send && !is_loss_expected && !Box::pin(audit.has_any_match(&events)).await? {
+            self.print_result(config, &audit, missing)?;
+            let message = "nothing was sent, because no row has a record, and no gap explains that\n\
+                           If the events went elsewhere, correct the topic or the brokers in the file.\n\
+                           If they are all missing indeed, add --send-unmatched.";
+            return Ok(print_error(&message, Exit::Failed));
+        }
+
         match (self.report(config, audit, missing).await?, driver.gaps()) {
             (Exit::Clean, Ok(stored)) if self.filter.is_all() => {
                 Box::pin(self.check_open_gaps(config, stored)).await
             }
             (exit, _) => Ok(exit),
         }
+    }
+
+    /// Returns whether the arguments say that events are missing. `--since-xid` is from the message about a
+    /// lost slot, which has no gap yet.
+    fn confirms_loss(&self, selection: &Selection) -> bool {
+        let names_events = !selection.ids.is_empty() || selection.since_xid.is_some();
+        names_events || self.send_unmatched || self.send_unknown
+    }
+
+    fn print_result(
+        &self,
+        config: &Connector,
+        audit: &Audit,
+        missing: MissingList,
+    ) -> anyhow::Result<()> {
+        if self.json {
+            print_data(&to_json(&config.name, audit, &missing));
+        } else {
+            print_line(&format_counts(audit, self.filter.is_all()));
+            missing.print(audit.counts.missing);
+        }
+        missing.finish()
     }
 
     /// Prints the result, and sends what the flags ask for.
@@ -104,14 +140,9 @@ impl AuditArgs {
         audit: Audit,
         missing: MissingList,
     ) -> anyhow::Result<Exit> {
+        self.print_result(config, &audit, missing)?;
+
         let counts = audit.counts.clone();
-        if self.json {
-            print_data(&to_json(&config.name, &audit, &missing));
-        } else {
-            print_line(&format_counts(&audit, self.filter.is_all()));
-            missing.print(counts.missing);
-        }
-        missing.finish()?;
         let unknown = counts.unknown_rows();
         let is_unknown_left = unknown > 0 && (!self.send_unknown || audit.has_changed_rows());
         let sent = match self.send_unknown {

@@ -18,6 +18,7 @@ pub(crate) struct LogHistory {
     pub(in crate::relay) skipped: Vec<Skipped>,
     /// Whether no gap is on record, although one would be.
     pub(in crate::relay) is_unbroken: bool,
+    pub(crate) has_gap: bool,
     pub(in crate::relay) is_unreadable: bool,
 }
 

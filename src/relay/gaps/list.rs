@@ -45,6 +45,7 @@ impl GapList {
     pub(crate) fn into_log_history(self) -> LogHistory {
         LogHistory {
             is_unbroken: self.is_stored && self.all().next().is_none() && self.dismissed.is_empty(),
+            has_gap: !self.open.is_empty(),
             is_unreadable: false,
             skipped: self.skipped,
         }

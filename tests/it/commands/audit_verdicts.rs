@@ -237,3 +237,19 @@ async fn value_that_differs_each_time_is_not_compared() {
     audit_and_send(&setup).assert_exit(0, &["delivered      1\n", "missing        1\n"]);
     audit_and_send(&setup).assert_exit(0, &["delivered      2\n", "missing        0\n"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_needs_a_matching_row_or_a_confirmation() {
+    let (database, mut setup) = polled_with_missing_row("payload").await;
+    let only_missing = setup.run_command("audit", &["--aggregate", "b", "--send"]);
+    only_missing.assert_exit(0, &["delivered      0\n", "missing        1\n"]);
+
+    let wrong_topic = format!("{}.wrong", database.name);
+    topic::create(&database.services.kafka, &wrong_topic, 1).await;
+    setup.set("outboxd.message.topic", &wrong_topic);
+    audit_and_send(&setup).assert_exit(1, &["missing        2\n"]);
+
+    let confirmed = setup.run_command("audit", &["--all", "--send", "--send-unmatched"]);
+    confirmed.assert_exit(0, &["missing        2\n"]);
+    assert_eq!(read_records(&wrong_topic, 2).len(), 2);
+}

@@ -176,7 +176,9 @@ async fn audit_counts_unread_and_uncaptured_events_as_pending() {
 
     let found = fixture.setup.run_command("find", &[&uncaptured]);
     found.assert_exit(0, &["is pending"]);
-    let sent = fixture.setup.run_command("audit", &["--all", "--send"]);
+    let sent = fixture
+        .setup
+        .run_command("audit", &["--all", "--send", "--send-unmatched"]);
     sent.assert_exit(0, &["pending        4\nmissing        2\n"]);
     fixture.written.push(uncaptured);
     fixture.mock.run_capture();

@@ -18,7 +18,7 @@ async fn pause_with_repaired_gap(fixture: &Fixture) -> Outboxd {
     fixture.run_unpublished(&insert("lost", 4)).await;
     fixture
         .setup
-        .run_command("audit", &["--all", "--send"])
+        .run_command("audit", &["--all", "--send", "--send-unmatched"])
         .assert_exit(0, &["missing        4\n"]);
     outboxd
 }
