@@ -17,6 +17,10 @@ pub(super) struct AdoptArgs {
     /// Connector configuration files. Defaults to the same locations as `outboxd run`.
     #[arg(value_name = "FILE")]
     connectors: Vec<PathBuf>,
+    /// Confirm that the polling worker makes these ids or times anew each time that it sends, e.g.
+    /// header.messageId,value.sentAt. The output names those that need it.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    fresh: Vec<String>,
     #[command(flatten)]
     sources: ConfigArgs,
 }
@@ -28,7 +32,7 @@ impl AdoptArgs {
             Ok(connectors) => connectors,
             Err(error) => return print_error(&error, Exit::Usage),
         };
-        let check = |connector| check_takeover(&self.sources, connector);
+        let check = |connector| check_takeover(&self.sources, connector, &self.fresh);
         let exit_codes = connectors.into_iter().map(check);
         exit_codes
             .max_by_key(|exit| *exit as u8)
@@ -36,7 +40,7 @@ impl AdoptArgs {
     }
 }
 
-fn check_takeover(sources: &ConfigArgs, connector: PathBuf) -> Exit {
+fn check_takeover(sources: &ConfigArgs, connector: PathBuf, fresh: &[String]) -> Exit {
     // A wrong assumption would change the records that consumers receive.
     let config = match sources.load_verified(connector) {
         Ok(loaded) => loaded.config,
@@ -45,7 +49,14 @@ fn check_takeover(sources: &ConfigArgs, connector: PathBuf) -> Exit {
     run_command(async {
         let takeover = match driver::select(&config).adopt().await? {
             Predecessor::Debezium(takeover) => takeover,
-            Predecessor::Worker(history, obstacles) => {
+            Predecessor::Worker(mut history, obstacles) => {
+                for difference in history
+                    .tables
+                    .iter_mut()
+                    .flat_map(|table| &mut table.differences)
+                {
+                    difference.accept_fresh(fresh);
+                }
                 return Ok(worker::report(&config, &history, obstacles).await);
             }
         };

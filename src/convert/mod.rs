@@ -9,6 +9,7 @@ pub(crate) mod avro;
 mod bytes;
 mod calendar;
 mod column;
+pub(crate) mod comparison;
 mod data;
 mod decimal;
 mod encoder;

@@ -4,6 +4,7 @@ mod address;
 mod avro;
 mod backoff;
 mod baggage;
+pub(crate) mod binary_uuid;
 mod blocker;
 pub(crate) mod bytea;
 mod capture;

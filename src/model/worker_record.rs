@@ -11,6 +11,8 @@ pub(crate) struct WorkerRecord {
     pub(crate) partition: i32,
     /// The number of partitions that the topic has now.
     pub(crate) partitions: i32,
+    /// The record's timestamp, in Unix milliseconds.
+    pub(crate) timestamp: Option<i64>,
     pub(crate) key: Option<Vec<u8>>,
     pub(crate) value: Option<Vec<u8>>,
     /// Headers, in the order in which they were sent.

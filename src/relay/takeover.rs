@@ -6,15 +6,13 @@
 //!
 //! - `sample` reads the newest delivered rows.
 //! - `topics` decides which topics to read first, and `search` reads their ends.
-//! - `json` and `fingerprint` reduce rows and records to hashes, by which `pairing` matches them.
-//! - `comparison` finds the differences within a pair, and `fresh` those that no sender could avoid.
+//! - `fingerprint` reduces rows and records to hashes, by which `pairing` matches them.
+//! - `comparison` finds the differences within a pair.
 //! - `destinations` only tests whether the topics of delivered rows exist.
 
 mod comparison;
 mod destinations;
 mod fingerprint;
-mod fresh;
-mod json;
 mod pairing;
 mod sample;
 mod search;
@@ -179,12 +177,13 @@ impl TableHistory {
             let count = topics.and_then(|topics| topics.get(&record.topic));
             let count = u32::try_from(count.copied().unwrap_or(1)).unwrap_or(1);
             let partition = row.message.iter().flatten().find_map(|it| place(it, count));
-            differences.add(&row.id, row.message.as_ref(), partition, &record);
+            differences.add(&row, partition, &record);
             history.records.push(WorkerRecord {
                 row: row.values,
                 topic: record.topic,
                 partition: record.partition.unwrap_or_default(),
                 partitions: i32::try_from(count).unwrap_or(1),
+                timestamp: record.timestamp,
                 key: record.key,
                 value: record.value,
                 headers: record.headers,

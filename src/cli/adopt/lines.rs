@@ -50,13 +50,13 @@ pub(super) fn print(config: &Connector, table: &TableHistory) {
 fn affects(key: &str, aspect: &Aspect) -> bool {
     match aspect {
         Aspect::Unsent => true,
-        Aspect::Fresh(_) => false,
+        Aspect::Fresh(_) | Aspect::Trace(_) => false,
         Aspect::Topic => [MessageOptions::TOPIC, TOPIC_MAP].contains(&key),
         Aspect::Partition => key == Partitioner::OPTION,
         // The partitions of differing keys are not compared.
         Aspect::Key => [MessageOptions::KEY, Partitioner::OPTION].contains(&key),
         Aspect::Value | Aspect::Formatting => key == MessageOptions::VALUE,
-        Aspect::MissingHeader(name) | Aspect::Header(name) => {
+        Aspect::MissingHeader(name) | Aspect::Header(name) | Aspect::HeaderFormatting(name) => {
             key == MessageOptions::HEADERS || key.strip_prefix(HEADER_PREFIX) == Some(name.as_str())
         }
         Aspect::ExtraHeader(name) => key.strip_prefix(HEADER_PREFIX) == Some(name.as_str()),

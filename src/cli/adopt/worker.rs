@@ -96,9 +96,18 @@ fn format_difference(difference: &Difference, compared: usize) -> String {
         Aspect::Key => "The key differs".to_owned(),
         Aspect::Value => "The value differs".to_owned(),
         Aspect::Formatting => "The value is equal as JSON, but not as bytes,".to_owned(),
-        Aspect::Fresh(name) => {
-            let part = name.as_deref().map_or("The value".to_owned(), header);
-            part + " differs only in the time of sending or a random id, as it should,"
+        Aspect::HeaderFormatting(name) => header(name) + " is equal as JSON, but not as bytes,",
+        Aspect::Fresh(names) => {
+            let basis = if difference.unproven.is_empty() {
+                "the records' timestamps show"
+            } else {
+                "--fresh says"
+            };
+            let names = escape_line(&names.join(" and "));
+            format!("The worker makes {names} as it sends, as {basis}. That differs")
+        }
+        Aspect::Trace(name) => {
+            header(name) + " has a trace that starts in the worker, and ends with the switch,"
         }
         Aspect::MissingHeader(name) => header(name) + " is sent only by the worker",
         Aspect::ExtraHeader(name) => header(name) + " is sent only by outboxd",
@@ -218,7 +227,10 @@ fn print_verdict(history: &WorkerHistory, obstacles: Obstacles) -> Exit {
         mut doubts,
     } = obstacles;
     for table in &history.tables {
-        if table.differences.iter().any(|it| it.aspect.is_blocker()) {
+        doubts.extend(table.differences.iter().filter_map(Difference::question));
+        let is_certain =
+            |found: &Difference| found.aspect.is_blocker() && found.question().is_none();
+        if table.differences.iter().any(is_certain) {
             blockers.push(format!(
                 "Consumers of {} would see the differences above. Change the file, and run this command again.",
                 table.relation.table

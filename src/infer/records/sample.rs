@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use super::fit::Fit;
 use super::reference::{Reference, Term};
 use super::target::{Place, Target};
+use crate::convert::Role;
 use crate::infer::dialect::Dialect;
 use crate::model::{Relation, Row, Value, WorkerRecord};
 use crate::router::{Expression, NOW, RANDOM_ID};
@@ -77,16 +78,16 @@ impl<'s> Sample<'s> {
     /// Compares an expression with the target. Returns `None` if more than `tolerance` records differ.
     pub(super) fn fit(&self, text: &str, target: &Target<'_>, tolerance: usize) -> Option<Fit> {
         let candidate = self.parse(target.place, text)?;
+        let role = match target.place {
+            Place::Topic | Place::Key => Role::Key,
+            Place::Value | Place::Member => Role::Value,
+            Place::Text => Role::Header,
+        };
+
         let mut fit = Fit::default();
         for (index, &expected) in target.values.iter().enumerate() {
-            let is_json = match target.place {
-                // Other bytes would select another partition.
-                Place::Topic | Place::Key => false,
-                Place::Value | Place::Member => true,
-                Place::Text => matches!(expected, Some([b'{' | b'[', ..])),
-            };
             match candidate.evaluate(index) {
-                Some(result) => fit.add(result.as_deref(), expected, is_json),
+                Some(result) => fit.add(role, result.as_deref(), expected),
                 None => fit.different += 1,
             }
             let is_hopeless = index + 1 == PROBED_RECORDS && fit.different == PROBED_RECORDS;

@@ -67,6 +67,8 @@ impl Event {
             topic: "events".to_owned(),
             partition: 0,
             partitions: 1,
+            // 04:00:00.200, just after the mark.
+            timestamp: Some(1_767_326_400_200),
             key: None,
             value: Some(payload.into_bytes()),
             headers: Vec::new(),

@@ -5,8 +5,9 @@ use std::borrow::Cow;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::json::{self, Node, hash};
+use crate::convert::comparison::json::{self, Node, hash};
 use crate::convert::parse_written_time;
+use crate::model::binary_uuid::UuidOrder;
 use crate::model::{Relation, TypeOid, bytea};
 use crate::relay::event::OwnedRecord;
 
@@ -91,6 +92,9 @@ impl RowPrint {
             let name = column.name.to_lowercase().replace('_', "");
             if column.is_key && has_simple_key || ID_NAMES.contains(&name.as_str()) {
                 print.add_id(bytes);
+                for id in UuidOrder::readings(bytes).filter(|_| is_binary) {
+                    print.add_id(id.to_string().as_bytes());
+                }
             }
             if print.add_json(bytes, &mut members) {
                 continue;

@@ -8,8 +8,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::fingerprint::{RecordPrint, RowPrint};
-use super::json::hash;
 use crate::config::ContextHeaders;
+use crate::convert::comparison::json::hash;
 use crate::relay::event::OwnedRecord;
 use crate::relay::event::ids::decode_id;
 use crate::router::ID_HEADER;

@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::fingerprint::RowPrint;
-use super::json::hash;
 use super::pairing::{Outcome, Pairing, Wanted, content, size};
+use crate::convert::comparison::json::hash;
 use crate::model::{Column, Relation};
 use crate::relay::audit::unix_millis;
 use crate::relay::error::{EventLocation, Failure};

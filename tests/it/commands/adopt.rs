@@ -98,30 +98,6 @@ async fn printed_lines_remove_the_differences_from_a_worker() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn time_of_sending_and_random_id_are_no_obstacle() {
-    let (database, mut setup) = delivered_outbox().await;
-    topic::create(&database.services.kafka, &database.name, 1).await;
-    let select = r#"SELECT order_id, format('{"id":"%s","at":1767326400123,"data":%s}', gen_random_uuid(), payload), type FROM outbox"#;
-    run_worker(&database, &database.name, select).await;
-    setup.set("outboxd.message.header.type", "type");
-    for (value, code) in [
-        (r#"{"id":{uuid()},"at":{now()|millis},"data":{payload}}"#, 0),
-        (
-            r#"{"id":{uuid()},"at":{now()|seconds},"data":{payload}}"#,
-            1,
-        ),
-        (
-            r#"{"id":{uuid()},"at":{created_at|millis},"data":{payload}}"#,
-            1,
-        ),
-    ] {
-        setup.set("outboxd.message.value", value);
-        let adopt = setup.run_command("adopt", &[]);
-        adopt.assert_exit(code, &["found the worker's record for 40"]);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn other_partitioner_shows_although_the_worker_deletes_its_rows() {
     let (database, mut setup) = delivered_outbox().await;
     topic::create(&database.services.kafka, &database.name, 3).await;

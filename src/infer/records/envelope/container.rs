@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 
 use super::{Json, member};
+use crate::convert::comparison::json;
 use crate::infer::dialect::Dialect;
-use crate::infer::records::fit::is_same_json;
 use crate::infer::records::reference::Reference;
 use crate::infer::records::sample::Sample;
 use crate::infer::records::search::Remarks;
@@ -56,7 +56,7 @@ impl<'j> Container<'j> {
     }
 
     fn has(&self, name: &str, value: &str) -> bool {
-        let is_same = |it: &str| it == value || is_same_json(it.as_bytes(), value.as_bytes());
+        let is_same = |it: &str| it == value || json::is_equal(it.as_bytes(), value.as_bytes());
         self.get(name).is_some_and(is_same)
     }
 

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 const MAX_DEPTH: usize = 32;
 
 /// A part of a document.
-pub(super) enum Node<'j> {
+pub(crate) enum Node<'j> {
     /// An object or an array. The document itself has depth 0.
     Container {
         digest: u64,
@@ -22,18 +22,24 @@ pub(super) enum Node<'j> {
     Scalar(&'j str),
 }
 
-pub(super) fn hash(value: impl Hash) -> u64 {
+pub(crate) fn hash(value: impl Hash) -> u64 {
     FixedState::default().hash_one(value)
 }
 
 /// Returns whether both are JSON documents with the same content.
-pub(super) fn is_equal(first: &[u8], second: &[u8]) -> bool {
+pub(crate) fn is_equal(first: &[u8], second: &[u8]) -> bool {
+    // This spares most of the candidates that `init` tries the parser.
+    let is_object = |json: &[u8]| json.trim_ascii_start().starts_with(b"{");
+    if is_object(first) != is_object(second) {
+        return false;
+    }
+
     let digest = |json| walk(json, &mut |_| {});
     digest(first).is_some_and(|first| Some(first) == digest(second))
 }
 
 /// Passes each part to `visit` and returns the document's digest, or `None` if it is not JSON.
-pub(super) fn walk(json: &[u8], visit: &mut dyn FnMut(Node<'_>)) -> Option<u64> {
+pub(crate) fn walk(json: &[u8], visit: &mut dyn FnMut(Node<'_>)) -> Option<u64> {
     let document: &RawValue = serde_json::from_slice(json).ok()?;
     Some(digest(document.get(), 0, visit))
 }
