@@ -63,6 +63,7 @@ mod words;
 mod workers;
 
 use self::clock::Clocks;
+use self::dialect::Dialect;
 pub(crate) use self::exchange::choose_exchange;
 pub(crate) use self::message::HEADER_PREFIX;
 use self::message::Message;
@@ -70,8 +71,10 @@ use self::role::Role;
 use self::setting::Setting;
 use self::state::State;
 pub(crate) use self::status::Meaning;
+use self::syntax::Syntax;
 use self::table::Field;
 pub(crate) use self::table::Table;
+use crate::model::{ColumnType, TypeOid};
 use crate::router::MessageOptions;
 use crate::source::table::survey::{ColumnKind, SurveyColumn};
 
@@ -241,20 +244,27 @@ impl Table<'_> {
         Message::infer(self).map_or(Vec::new(), |message| message.key_choices())
     }
 
-    /// Has the ids, keys and headers from GUID columns sent in lower case, as .NET formats them.
-    /// SQL Server prints them in upper case.
-    pub(crate) fn lower_guids(&self, settings: &mut [Setting]) {
-        let is_guid = |name: &&mut String| {
-            let mut fields = self.fields.iter();
-            fields.any(|field| field.kind == ColumnKind::Uuid && field.name == **name)
+    /// Has the UUIDs in ids, keys and headers sent as workers usually format them: as text in lower
+    /// case. SQL Server prints a GUID in upper case, and MySQL has only `BINARY(16)` for one.
+    pub(crate) fn spell_uuids(&self, settings: &mut [Setting]) {
+        let is_sql_server = matches!(self.dialect, Syntax::Sql(Dialect::SqlServer));
+        let filter_for = |name: &str| {
+            let field = self.fields.iter().find(|field| field.name == name)?;
+            if field.column_type == ColumnType::from_oid(TypeOid::BYTEA, 16) {
+                return Some("|uuid");
+            }
+            (is_sql_server && field.kind == ColumnKind::Uuid).then_some("|lower")
         };
+
         for setting in settings {
             let key = setting.key.as_str();
             if [MessageOptions::ID, MessageOptions::KEY].contains(&key)
                 || key.starts_with(HEADER_PREFIX)
             {
-                let names = setting.value.iter_mut().chain(&mut setting.choices);
-                names.filter(is_guid).for_each(|it| it.push_str("|lower"));
+                for name in setting.value.iter_mut().chain(&mut setting.choices) {
+                    let filter = filter_for(name);
+                    name.push_str(filter.unwrap_or_default());
+                }
             }
         }
     }

@@ -337,8 +337,8 @@ impl InitArgs {
         if let Some(key) = (draft.find_mut(MessageOptions::KEY)).filter(|_| self.delete_delivered) {
             key.choices = table.key_choices();
         }
-        if url.dialect == Dialect::SqlServer && draft.is_polled() {
-            table.lower_guids(&mut draft.0);
+        if draft.is_polled() {
+            table.spell_uuids(&mut draft.0);
         }
         // The answers tell which rows are delivered.
         write::ask(draft, |section| !section.is_message())?;
@@ -461,8 +461,8 @@ fn default_messages(url: &DatabaseUrl, mode: Mode, addressing: Addressing) -> Ve
     let table = Table::new(&survey, url.dialect);
     let settings = table.message_settings(&sanitize_name(&url.database), addressing);
     let mut settings = settings.expect("the default table has an id and a payload");
-    if (url.dialect, mode) == (Dialect::SqlServer, Mode::Poll) {
-        table.lower_guids(&mut settings);
+    if mode == Mode::Poll {
+        table.spell_uuids(&mut settings);
     }
     settings
 }

@@ -425,7 +425,7 @@ fn guids_are_lowered_in_ids_keys_and_headers() {
     let table = Table::new(&survey, Dialect::SqlServer);
     let mut settings = table.message_settings("db", Addressing::Topic).unwrap();
     settings[1].choices = table.key_choices();
-    table.lower_guids(&mut settings);
+    table.spell_uuids(&mut settings);
     let values = Vec::from_iter(settings.iter().filter_map(|it| it.value.as_deref()));
     assert_eq!(
         values.join(" "),

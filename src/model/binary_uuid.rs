@@ -15,6 +15,16 @@ pub(crate) enum UuidOrder {
 impl UuidOrder {
     pub(crate) const ALL: [Self; 3] = [Self::Standard, Self::Swapped, Self::DotNet];
 
+    /// Returns the order that an expression's filter names.
+    pub(crate) fn of_filter(name: &str) -> Option<Self> {
+        match name {
+            "uuid" => Some(Self::Standard),
+            "uuid-swapped" => Some(Self::Swapped),
+            "uuid-dotnet" => Some(Self::DotNet),
+            _ => None,
+        }
+    }
+
     /// Returns the UUID, or `None` unless there are 16 bytes.
     pub(crate) fn read(self, bytes: &[u8]) -> Option<Uuid> {
         let mut bytes = <[u8; 16]>::try_from(bytes).ok()?;

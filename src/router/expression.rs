@@ -68,7 +68,8 @@ pub(crate) enum ExpressionError {
     Json,
     #[error(
         "there is no filter {0:?}; the filters are lower, upper, base64, json, compact, string, iso, iso0, iso3, \
-         iso6, iso7, iso-java, iso-python, offset, local, millis, seconds, jackson and jackson-array"
+         iso6, iso7, iso-java, iso-python, offset, local, millis, seconds, jackson, jackson-array, uuid, \
+         uuid-swapped and uuid-dotnet"
     )]
     UnknownFilter(String),
     #[error("a topic or routing key can use only the filters lower and upper")]
@@ -111,7 +112,7 @@ impl Expression {
 
     /// Returns the number of times and random ids that are made with each message.
     pub(crate) fn fresh_values(&self) -> usize {
-        const CALLS: &str = "now() clock_timestamp() current_timestamp gen_random_uuid() newid() \
+        const CALLS: &str = "now( clock_timestamp() current_timestamp utc_timestamp uuid() newid() \
             sysutcdatetime() sysdatetimeoffset() getutcdate()";
         let sql = self.sql().unwrap_or_default().to_lowercase();
         let calls = CALLS.split(' ').map(|call| sql.matches(call).count());
@@ -130,13 +131,13 @@ impl Expression {
         }
     }
 
-    /// Returns the column if the expression gives its text, in any case.
+    /// Returns the column if the expression gives its text, in any case, or its bytes as a UUID.
     pub(crate) fn as_column(&self) -> Option<&str> {
         let reference = match &self.form {
             Form::Selected(reference) => reference,
             Form::Parts(parts) => match parts.as_slice() {
                 [Part::Text(reference)]
-                    if reference.changes_only_case() && !reference.is_fresh() =>
+                    if reference.changes_only_spelling() && !reference.is_fresh() =>
                 {
                     reference
                 }

@@ -79,6 +79,8 @@ pub(crate) enum ValueProblem {
     Json(#[from] JsonError),
     #[error("is not Base64")]
     NotBase64,
+    #[error("does not have the 16 bytes of a UUID")]
+    NotUuid,
     #[error("is not a time")]
     NotTime,
     #[error("is not text in UTF-8")]

@@ -19,6 +19,7 @@ const MAX_DEPTH: usize = 3;
 const TEXT_FILTERS: [&str; 4] = ["", "string", "lower", "upper"];
 const DOCUMENT_FILTERS: [&str; 5] = ["", "json", "compact", "string", "compact|string"];
 const BASE64_FILTERS: [&str; 4] = ["base64", "base64|json", "base64|compact", "base64|string"];
+const UUID_FILTERS: [&str; 4] = ["uuid", "uuid|upper", "uuid-swapped", "uuid-dotnet"];
 
 /// A column, or a field of one.
 pub(super) struct Reference {
@@ -96,6 +97,8 @@ impl Reference {
         };
         if field.is_timestamp() || is_time(example.as_bytes()) {
             filters.extend(TIME_FORMATS.iter().copied());
+        } else if is_column && field.kind == ColumnKind::Binary {
+            filters.extend(UUID_FILTERS);
         } else if example.len() >= 4 && example.bytes().all(is_base64) {
             filters.extend(BASE64_FILTERS);
         }

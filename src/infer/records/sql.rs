@@ -3,6 +3,7 @@
 use super::reference::{Reference, Term};
 use super::text::Piece;
 use crate::infer::dialect::Dialect;
+use crate::model::binary_uuid::UuidOrder;
 use crate::router::TIME_FORMATS;
 use crate::source::table::survey::ColumnKind;
 
@@ -15,7 +16,10 @@ pub(super) fn text(dialect: Dialect, term: Term<'_>) -> String {
             format!("{}->>{}", field(reference, parents), dialect.literal(last))
         }
         (Dialect::Postgres, None) => match reference.kind {
-            ColumnKind::Binary => format!("convert_from({column}, 'UTF8')"),
+            ColumnKind::Binary => match term.filters.split('|').find_map(UuidOrder::of_filter) {
+                Some(order) => uuid_text(&column, order),
+                None => format!("convert_from({column}, 'UTF8')"),
+            },
             _ if reference.is_timestamp() => return time(&column, term.filters),
             _ => format!("{column}::text"),
         },
@@ -84,6 +88,20 @@ pub(super) fn field(reference: &Reference, path: &[String]) -> String {
     path.iter().fold(document, |sql, name| {
         format!("{sql}->{}", dialect.literal(name))
     })
+}
+
+/// Returns PostgreSQL's SQL for the text of a UUID in a `bytea`.
+fn uuid_text(column: &str, order: UuidOrder) -> String {
+    let positions = match order {
+        UuidOrder::Standard => return format!("encode({column}, 'hex')::uuid::text"),
+        UuidOrder::Swapped => [5, 6, 7, 8, 3, 4, 1, 2],
+        UuidOrder::DotNet => [4, 3, 2, 1, 6, 5, 8, 7],
+    };
+    let start = positions.map(|position| format!("substr({column}, {position}, 1)"));
+    format!(
+        "encode({} || substr({column}, 9), 'hex')::uuid::text",
+        start.join(" || ")
+    )
 }
 
 fn is_time_format(filters: &str) -> bool {

@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::ExpressionError;
 use super::syntax::StringScanner;
 use super::time_format::{self, TimeFormat};
+use crate::model::binary_uuid::UuidOrder;
 use crate::model::{Column, JsonError, JsonPath, LetterCase, Row, Term, TypeOid, Value, bytea};
 use crate::router::Selector;
 use crate::router::selector::ValueProblem;
@@ -37,6 +38,7 @@ enum Filter {
     /// Removes the padding of a `char(n)`.
     TrimPadding,
     Base64,
+    Uuid(UuidOrder),
     Json,
     Compact,
     String,
@@ -61,6 +63,11 @@ impl Reference {
         let selector = Selector::parse(option, names.next().unwrap_or_default())?;
         let mut filters = Vec::new();
         for name in names {
+            if let Some(order) = UuidOrder::of_filter(name) {
+                filters.push(Filter::Uuid(order));
+                continue;
+            }
+
             let last_format = match filters.last() {
                 Some(Filter::Time(format)) => Some(*format),
                 _ => None,
@@ -102,6 +109,12 @@ impl Reference {
 
     pub(super) fn changes_only_case(&self) -> bool {
         self.filters.iter().all(|it| matches!(it, Filter::Case(_)))
+    }
+
+    /// Returns whether an id can still be recognised after the filters.
+    pub(super) fn changes_only_spelling(&self) -> bool {
+        let mut filters = self.filters.iter();
+        filters.all(|filter| matches!(filter, Filter::Case(_) | Filter::Uuid(UuidOrder::Standard)))
     }
 
     pub(super) fn trim_padding(&mut self) {
@@ -180,6 +193,7 @@ impl Filter {
                 let bytes = BASE64.decode(Vec::from_iter(digits));
                 Datum::Bytes(bytes.map_err(|_| ValueProblem::NotBase64)?)
             }
+            Self::Uuid(order) => owned(order.read(&text).ok_or(ValueProblem::NotUuid)?.to_string()),
             Self::Json => {
                 JsonPath::default().find(&text)?;
                 Datum::Json(text)

@@ -215,3 +215,16 @@ fn partitioner_is_recognised() {
     assert_eq!(round_robin.get("partitioner"), "");
     round_robin.assert_says("No known partitioner");
 }
+
+#[test]
+fn binary_uuid_is_recognised_in_each_order() {
+    assert_derived(
+        "key",
+        |event, start| event.key(&format!("{start}-8899-aabbccddee{:02}", event.index)),
+        "
+        3 ; 00112233-4455-6677 ; owner|uuid
+        3 ; 44556677-2233-0011 ; owner|uuid-swapped
+        3 ; 33221100-5544-7766 ; owner|uuid-dotnet
+    ",
+    );
+}

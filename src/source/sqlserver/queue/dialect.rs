@@ -2,7 +2,7 @@
 
 use super::Database;
 use super::time_zones::{now_in, offset_of};
-use crate::model::{JsonPath, TableName, Zone};
+use crate::model::{JsonPath, TableName, TypeOid, Zone};
 use crate::source::poll::TableMapping;
 use crate::source::sql::{Dialect, SqlDatabase};
 use crate::source::sqlserver::values::select_quoted;
@@ -96,6 +96,17 @@ impl Dialect for SqlServer {
 
     fn cast_to_text(&self, expression: &str) -> String {
         format!("CAST({expression} AS nvarchar(max))")
+    }
+
+    fn term(&self, table: &Table, column: String) -> String {
+        let mut columns = table.relation.columns.iter();
+        // `CONCAT` would read bytes as UTF-16, which need not be valid.
+        if columns
+            .any(|other| other.type_oid == TypeOid::BYTEA && self.quote(&other.name) == column)
+        {
+            return format!("CONVERT(varchar(max), {column}, 1)");
+        }
+        column
     }
 
     fn describe(&self, table: &str, expression: &str) -> String {
