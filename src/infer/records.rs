@@ -6,7 +6,7 @@
 //! - `reference`: a column or a field, with filters
 //! - `text` and `envelope`: a text or JSON template
 //! - `choice`: SQL that selects among references and constants, written with `sql`
-//! - `guess`: a substitute for what is not in the row, such as the time of sending
+//! - `guess`: a substitute for what is not in the row, such as the time of sending, or a question
 //!
 //! A sample cannot tell a constant from a column that has one value in it, so names decide that.
 
@@ -35,8 +35,8 @@ use crate::model::{Relation, WorkerRecord, list_names, quantity};
 use crate::router::MessageOptions;
 
 /// Returns `outboxd.message.topic`, `.key` and `.value`, the options for the worker's headers, and
-/// `outboxd.kafka.partitioner` unless the default fits. A part that no option reproduces has a guess
-/// or a note (a setting without a key) instead. Returns nothing if there are no records.
+/// `outboxd.kafka.partitioner` unless the default fits. A part that no option reproduces has a guess,
+/// a question or a note (a setting without a key) instead. Returns nothing if there are no records.
 pub(crate) fn derive(
     relation: &Relation,
     records: &[WorkerRecord],

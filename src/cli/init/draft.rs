@@ -396,6 +396,7 @@ mod tests {
             "outboxd.poll.due",
             "outboxd.poll.identity",
             "outboxd.message.topic",
+            "outboxd.message.header.eventId",
             "key.converter",
             "snapshot.mode",
         ] {

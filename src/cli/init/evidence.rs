@@ -105,6 +105,16 @@ impl InitArgs {
 fn replace_guesses(draft: &mut ConfigDraft, mut derived: Vec<Setting>) -> Vec<String> {
     let notes = derived.iter().filter(|setting| setting.key.is_empty());
     let mut notes = Vec::from_iter(notes.map(|setting| setting.comment.clone()));
+    // The summary does not show headers.
+    for setting in derived
+        .iter()
+        .filter(|setting| setting.key.starts_with(HEADER_PREFIX))
+    {
+        if setting.basis == Basis::Guess && setting.value.is_some() {
+            notes.push(format!("{} is a guess. {}", setting.key, setting.comment));
+        }
+    }
+
     let topic = draft.0.iter().find(|it| it.key == MessageOptions::TOPIC);
     if let Some(chosen) = topic.filter(|topic| topic.basis == Basis::Chosen) {
         let found = Setting::find(&derived, MessageOptions::TOPIC);

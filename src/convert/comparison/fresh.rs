@@ -48,7 +48,7 @@ impl Evidence {
             self.is_refuted |= is_computed || is_stored || !self.ids.insert(id);
         }
 
-        match parse_millis(value).zip(timestamp) {
+        match parse_time(value).map(|micros| micros / 1000).zip(timestamp) {
             Some((time, sent)) if time.abs_diff(sent) <= SENDING_MILLIS.unsigned_abs() => {
                 let distances = stored_times(row)
                     .into_iter()
@@ -85,8 +85,8 @@ fn contains_id(column: &str, id: Uuid) -> bool {
     text.contains(&id.simple().to_string()) || UuidOrder::readings(bytes).any(|stored| stored == id)
 }
 
-/// Returns a time in Unix milliseconds.
-fn parse_millis(value: &Value) -> Option<i64> {
+/// Returns a time in Unix microseconds.
+pub(crate) fn parse_time(value: &Value) -> Option<i64> {
     let text = match value {
         Value::String(text) => text.clone(),
         Value::Number(number) => number.to_string(),
@@ -99,7 +99,7 @@ fn parse_millis(value: &Value) -> Option<i64> {
         }
         _ => return None,
     };
-    Some(parse_written_time(&text)? / 1000)
+    parse_written_time(&text)
 }
 
 /// Returns the times in a row's columns and in their JSON, in Unix milliseconds.
@@ -180,7 +180,7 @@ fn form(value: &Value) -> Option<String> {
     if parse_id(value).is_some() {
         return Some(format!("id of {}", value.as_str()?.len()));
     }
-    parse_millis(value)?;
+    parse_time(value)?;
     if value.is_array() {
         return Some("fields".to_owned());
     }

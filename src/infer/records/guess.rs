@@ -1,13 +1,12 @@
-//! Recognises values that a worker makes up as it sends, and finds their equivalents.
+//! Finds a substitute for a value that no column gives, or asks where it comes from.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 
 use super::reference::{Reference, Term};
 use super::sample::Sample;
 use super::search::Remarks;
 use super::target::{Affinity, PAYLOAD, Place, Target};
-use crate::convert::parse_written_time;
+use crate::convert::comparison::fresh::{self, Freshness};
 use crate::router::format_time;
 use crate::source::table::survey::ColumnKind;
 
@@ -55,27 +54,73 @@ pub(super) fn substitute<'s>(
     target: &Target<'_>,
     remarks: &mut Remarks,
 ) -> Option<Term<'s>> {
-    let is_payload = target.place == Place::Member && target.words.has(PAYLOAD);
-    let (term, reason) = match target.place {
-        Place::Topic | Place::Value => return None,
-        _ if target.all_present(is_any_time) => (
-            time(sample, target)?,
-            "is a time that no column gives in this form",
-        ),
-        Place::Member | Place::Text if target.all_present(is_uuid) && is_distinct(target) => {
-            (sample.random_id.with(""), "is new in each record")
+    match target.place {
+        Place::Topic | Place::Value => None,
+        _ if target.all_present(is_any_time) => substitute_time(sample, target, remarks),
+        _ if target.all_present(is_uuid) => substitute_id(sample, target, remarks),
+        Place::Member if target.words.has(PAYLOAD) => {
+            let term = payload(sample)?;
+            remarks.doubt(format!(
+                "{} differs from every column, so {} is sent.",
+                target.name, term.reference.column
+            ));
+            Some(term)
         }
-        _ if target.all_present(is_uuid) => (id(sample)?, "is an id that the row does not have"),
-        _ if is_payload => (payload(sample)?, "differs from every column"),
-        _ => return None,
-    };
-    let (name, column) = (&target.name, &term.reference.column);
-    remarks.doubt(format!("{name} {reason}, so {column} is sent."));
-    Some(term)
+        _ => None,
+    }
 }
 
-fn is_distinct(target: &Target<'_>) -> bool {
-    BTreeSet::from_iter(target.present()).len() == target.present().count()
+fn substitute_id<'s>(
+    sample: &'s Sample<'_>,
+    target: &Target<'_>,
+    remarks: &mut Remarks,
+) -> Option<Term<'s>> {
+    let name = &target.name;
+    if sample.freshness(target) == Freshness::Refuted {
+        remarks.ask(format!(
+            "{name} is an id that no column gives, and that is not random."
+        ));
+        return None;
+    }
+
+    remarks.ask(format!(
+        "{name} is an id that the row does not have. Replace it with another only if your worker's code makes a random one each time that it sends."
+    ));
+    match target.place {
+        // A key must be the same each time that its row is sent.
+        Place::Key => id(sample),
+        _ => Some(sample.random_id.with("")),
+    }
+}
+
+fn substitute_time<'s>(
+    sample: &'s Sample<'_>,
+    target: &Target<'_>,
+    remarks: &mut Remarks,
+) -> Option<Term<'s>> {
+    let name = &target.name;
+    if let Some(reference) = time_column(sample, target) {
+        remarks.doubt(format!(
+            "{name} is a time that no column gives in this form, so {} is sent.",
+            reference.column
+        ));
+        return nearest_format(reference, target);
+    }
+    if target.place == Place::Key {
+        remarks.ask(format!("{name} is a time that the row does not have."));
+        return None;
+    }
+
+    if sample.freshness(target) == Freshness::Proven {
+        remarks.doubt(format!(
+            "{name} is the time of sending, as the records' timestamps show, so now() is sent in the nearest format."
+        ));
+    } else {
+        remarks.ask(format!(
+            "{name} is a time that a pending row does not have. Use now() only if your worker's code reads the clock as it sends."
+        ));
+    }
+    nearest_format(&sample.now, target)
 }
 
 /// Returns whether the target is a column's time, apart from its zone and precision.
@@ -89,30 +134,33 @@ fn is_shifted(sample: &Sample<'_>, target: &Target<'_>, reference: &Reference) -
             .copied()
             .flatten()
             .and_then(parse_time);
-        sent.zip(stored.and_then(parse_time))
-            .is_none_or(|(sent, stored)| {
+        match (sent, stored.and_then(parse_time)) {
+            (Some(sent), Some(stored)) => {
                 let precision = if sent % 1_000_000 == 0 {
                     1_000_000
                 } else {
                     1000
                 };
                 (stored - sent).rem_euclid(ZONE_STEP) < precision
-            })
+            }
+            (sent, stored) => sent == stored,
+        }
     };
     let candidate = sample.candidate(Place::Text, reference.with("iso"));
     candidate.is_some_and(|it| it.evaluate_all(fits).is_some())
 }
 
-/// Returns the column that has the target's time, or else the time of sending, in the nearest format.
-fn time<'s>(sample: &'s Sample<'_>, target: &Target<'_>) -> Option<Term<'s>> {
-    let times = sample.references.iter().filter(|it| it.is_timestamp());
-    // A key must be the same each time that its row is sent.
-    let times = times.filter(|it| target.place == Place::Key || is_shifted(sample, target, it));
-    let column = times.min_by_key(|it| {
-        let is_named = target.affinity(it) >= Affinity::Close && !it.is_state;
-        (!is_named, !it.is_creation_time, it.is_state)
-    });
-    let reference = column.unwrap_or(&sample.now);
+/// Returns the column that has the target's time.
+fn time_column<'s>(sample: &'s Sample<'_>, target: &Target<'_>) -> Option<&'s Reference> {
+    let times = sample.references.iter();
+    let times = times.filter(|column| column.is_timestamp() && is_shifted(sample, target, column));
+    times.min_by_key(|column| {
+        let is_named = target.affinity(column) >= Affinity::Close && !column.is_state;
+        (!is_named, !column.is_creation_time, column.is_state)
+    })
+}
+
+fn nearest_format<'r>(reference: &'r Reference, target: &Target<'_>) -> Option<Term<'r>> {
     // The worker's own format writes each of its times as it is.
     let distance = |term: &Term<'_>| {
         let distances = target.present().map(|value| {
@@ -136,7 +184,7 @@ fn unquote(value: &[u8]) -> &[u8] {
 }
 
 fn parse_time(value: &[u8]) -> Option<i64> {
-    parse_written_time(str::from_utf8(unquote(value)).ok()?)
+    fresh::parse_time(&fresh::parse(value)?)
 }
 
 /// Returns whether a time is a number, is an array, ends with Z, and has an offset.
@@ -159,10 +207,10 @@ fn id<'s>(sample: &'s Sample<'_>) -> Option<Term<'s>> {
         !it.is_field() && (it.is_row_key || is_named)
     });
     let id = ids.min_by_key(|it| (it.kind != ColumnKind::Uuid, it.kind != ColumnKind::Text))?;
-    Some(id.with(if id.kind == ColumnKind::Integer {
-        "string"
-    } else {
-        "lower"
+    Some(id.with(match id.kind {
+        ColumnKind::Integer => "string",
+        ColumnKind::Binary => "uuid",
+        _ => "lower",
     }))
 }
 

@@ -6,6 +6,7 @@ use super::reference::Reference;
 use super::sample::Sample;
 use super::search;
 use super::target::{PAYLOAD, Place, Target};
+use crate::convert::comparison::trace::{is_same_trace, is_trace_header};
 use crate::infer::setting::{Basis, Setting};
 use crate::infer::words::WordList;
 use crate::model::{WorkerRecord, list_names, quantity};
@@ -13,8 +14,6 @@ use crate::router::{ID_HEADER, MessageOptions, Selector};
 
 /// The number of headers for which an option is sought.
 const MAX_HEADERS: usize = 50;
-/// Words for the context that a tracer adds as the worker sends.
-const TRACING: WordList = "trace traceparent span b3 baggage datadog newrelic sw8 diagnostic";
 /// Words for a value that must not be copied to a file or a terminal.
 const SECRET: WordList =
     "authorization auth token secret password signature credentials apikey key";
@@ -80,7 +79,7 @@ fn setting(sample: &Sample<'_>, target: &Target<'_>) -> Option<Setting> {
         return None;
     }
     let is_secret = words.has(SECRET) && !words.has("type routing partition idempotency");
-    if words.has(TRACING) || is_secret {
+    if is_trace_header(name) || words.has("trace span") || is_secret {
         // Only a reference copies nothing from the records.
         search::nearest_term(sample, target)?;
     }
@@ -102,7 +101,8 @@ fn headers_beside<'r>(
         let document = record.row.get(reference.index)?.as_deref();
         let members = selector.headers(document.map(str::as_bytes)).ok()?;
         for (name, text) in &members {
-            if header(record, name) != Some(text.as_bytes()) {
+            let sent = header(record, name)?;
+            if sent != text.as_bytes() && !is_same_trace(name, sent, text.as_bytes()) {
                 return None;
             }
         }

@@ -6,6 +6,7 @@ use super::fit::Fit;
 use super::reference::{Reference, Term};
 use super::target::{Place, Target};
 use crate::convert::Role;
+use crate::convert::comparison::fresh::{self, Evidence, Freshness};
 use crate::infer::dialect::Dialect;
 use crate::model::{Relation, Row, Value, WorkerRecord};
 use crate::router::{Expression, NOW, RANDOM_ID};
@@ -47,6 +48,17 @@ impl<'s> Sample<'s> {
 
     pub(super) fn row_count(&self) -> usize {
         self.records.len()
+    }
+
+    /// Returns what the records show about whether the worker makes the target as it sends.
+    pub(super) fn freshness(&self, target: &Target<'_>) -> Freshness {
+        let mut evidence = Evidence::default();
+        for (record, value) in self.records.iter().zip(&target.values) {
+            if let Some(value) = value.and_then(fresh::parse) {
+                evidence.add(&value, &record.row, record.timestamp);
+            }
+        }
+        evidence.freshness()
     }
 
     /// Returns every term, those that suit the target best first.

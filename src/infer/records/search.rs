@@ -17,6 +17,7 @@ const OUTLIER_RATIO: usize = 10;
 pub(super) struct Remarks {
     sentences: Vec<String>,
     is_guess: bool,
+    is_question: bool,
 }
 
 impl Remarks {
@@ -26,6 +27,12 @@ impl Remarks {
         }
     }
 
+    /// Adds the reason why only the user can tell whether the expression is right.
+    pub(super) fn ask(&mut self, sentence: String) {
+        self.is_question = true;
+        self.add(sentence);
+    }
+
     /// Adds the reason why the expression is only a guess.
     pub(super) fn doubt(&mut self, sentence: String) {
         self.is_guess = true;
@@ -33,13 +40,21 @@ impl Remarks {
     }
 }
 
-/// Returns the option that gives the target, if any does, or a guess comes close.
+/// Returns the option that gives the target, a guess that comes close, or a question.
 pub(super) fn setting(sample: &Sample<'_>, target: &Target<'_>, key: &str) -> Option<Setting> {
     let mut remarks = Remarks::default();
-    let expression = expression(sample, target, &mut remarks)?;
-    if text::has_placeholder(&expression) {
-        return None;
+    let expression = expression(sample, target, &mut remarks);
+    let expression = expression.filter(|found| !text::has_placeholder(found));
+    if remarks.is_question {
+        let omission = (target.place != Place::Value).then(|| "none".to_owned());
+        let question = Setting::question(key, expression.into_iter().chain(omission).collect())
+            .explain("Where does your worker get what the row does not explain?")
+            .explain_all(remarks.sentences)
+            .explain("To send what it looks up elsewhere, use an SQL subquery, or add a column.");
+        return Some(question);
     }
+
+    let expression = expression?;
     let fit = sample.fit(&expression, target, sample.row_count());
     let records = quantity(sample.row_count(), "record", "records");
     let parsed = Expression::parse(target.place.option(), &expression);

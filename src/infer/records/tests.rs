@@ -84,7 +84,8 @@ impl Event {
     }
 
     /// Replaces `<COLUMN>` with its value, `<n>` with the index and `<time>` with the creation time
-    /// up to its seconds. `<compact>` is the payload as a parser would write it again.
+    /// up to its seconds. `<compact>` is the payload as a parser would write it again, and
+    /// `<random>` has 12 hexadecimal digits that are not in the row.
     fn fill(&self, text: &str) -> String {
         let columns = COLUMNS.iter().zip(&self.record.row);
         let text = columns.fold(text.to_owned(), |text, ((name, _), value)| {
@@ -92,6 +93,7 @@ impl Event {
         });
         let payload = self.record.row[4].as_deref().unwrap_or_default();
         text.replace("<n>", &self.index.to_string())
+            .replace("<random>", &format!("{:012x}", (self.index + 3).pow(7)))
             .replace("<time>", &format!("2026-01-02T03:04:{:02}", self.index))
             .replace("<compact>", &payload.replace(' ', ""))
     }
@@ -151,14 +153,18 @@ impl Derived {
     }
 
     /// Returns an option's value, followed by ` ?` if it is a guess, or nothing if it is not set.
+    /// For a question, returns `ask` and the choices.
     fn get(&self, name: &str) -> String {
         self.setting(name).map_or(String::new(), |setting| {
+            let Some(value) = &setting.value else {
+                return format!("ask {}", setting.choices.join(" or "));
+            };
             let doubt = if setting.basis == Basis::Guess {
                 " ?"
             } else {
                 ""
             };
-            format!("{}{doubt}", setting.value.as_deref().unwrap())
+            format!("{value}{doubt}")
         })
     }
 

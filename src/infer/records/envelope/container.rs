@@ -112,8 +112,8 @@ pub(super) fn derive(
         );
         if json.is_none() {
             unknown += 1;
-            remarks.doubt(format!(
-                "{subject} is not in the row, so null is sent instead."
+            remarks.ask(format!(
+                "{subject} is not in the row, so the possible value has null instead."
             ));
         }
         let is_optional = containers.iter().any(|it| it.get(name).is_none());

@@ -62,14 +62,15 @@ fn envelope_keeps_the_workers_text() {
 }
 
 #[test]
-fn member_that_is_not_in_the_row_makes_the_envelope_a_guess() {
+fn member_that_is_not_in_the_row_is_a_question_unless_it_is_the_time_of_sending() {
     assert_derived(
         "value",
         Event::value,
         r#"
-        3 ; {"sentAt":"2026-01-02T04:00:00.120Z","data":<body>} ; {"sentAt":{now()|iso3},"data":{body|json}} ?
-        3 ; {"sentAt":1767326400,"data":<body>} ; {"sentAt":{now()|seconds},"data":{body|json}} ?
-        3 ; {"id":"<id>","nonce":9<n>,"data":<body>} ; {"id":{id},"nonce":null,"data":{body|json}} ?
+        3 ; {"sentAt":"2026-01-02T04:00:00.190Z","data":<body>} ; {"sentAt":{now()|iso3},"data":{body|json}} ?
+        3 ; {"paidAt":1767320000,"data":<body>} ; ask {"paidAt":{now()|seconds},"data":{body|json}}
+        3 ; {"customerId":"ffffffff-0000-4000-8000-<random>","data":<body>} ; ask {"customerId":{uuid()},"data":{body|json}}
+        3 ; {"id":"<id>","nonce":9<n>,"data":<body>} ; ask {"id":{id},"nonce":null,"data":{body|json}}
         3 ; {"a":8<n>,"b":9<n>} ;
         3 ; {"a":1} ;
     "#,

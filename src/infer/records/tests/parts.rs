@@ -169,18 +169,24 @@ fn each_header_gets_its_own_option() {
 #[test]
 fn headers_that_are_not_in_the_row_spoil_nothing() {
     let derived = Derived::of(3, |event| {
-        let random = format!("{:012x}", (event.index + 3).pow(7));
-        event.header("traceparent", &format!("00-{random}-01"));
+        event.header("traceparent", "00-<random>-01");
         event.header("authorization", "Bearer hidden");
-        event.header("message-id", &format!("ffffffff-0000-4000-8000-{random}"));
+        event.header("message-id", "ffffffff-0000-4000-8000-<random>");
+        event.key("ffffffff-0000-4000-8000-<random>");
+        event.header(
+            "customer",
+            &format!("ffffffff-0000-4000-8000-{:012}", event.index % 7),
+        );
         // It equals the mark, which a pending row does not have yet.
         event.header("sent", "2026-01-02T04:00:00.123Z");
-        event.header("sent-ms", "1767326400123");
+        event.header("sent-ms", "1767326400199");
         event.header("id", "<id>");
     });
     for (name, expected) in [
-        ("header.message-id", "uuid() ?"),
-        ("header.sent", "now()|iso3 ?"),
+        ("header.message-id", "ask uuid() or none"),
+        ("header.customer", "ask none"),
+        ("key", "ask id|lower or none"),
+        ("header.sent", "ask now()|iso3 or none"),
         ("header.sent-ms", "now()|millis ?"),
         ("header.id", "id"),
         ("value", "payload"),
