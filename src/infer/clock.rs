@@ -10,11 +10,21 @@ use crate::source::table::survey::ColumnKind;
 
 /// A row that is at most this many seconds old in one zone shows that this zone is in use.
 const RECENT: i64 = 20 * 60;
+/// A time that seems to be older than this many seconds is not recent in any zone.
+const STALE: i64 = 12 * 60 * 60;
 pub(super) const CLOCK_QUESTION: &str =
     "In which time zone or unit does your application write times?";
 /// Zones without daylight saving time: the minutes east of UTC, and the names in PostgreSQL and in
 /// SQL Server.
-const EASTERN_ZONES: [(i64, &str, &str); 14] = [
+const FIXED_ZONES: [(i64, &str, &str); 22] = [
+    (-600, "Etc/GMT+10", "Hawaiian Standard Time"),
+    (-540, "Etc/GMT+9", "UTC-09"),
+    (-480, "Etc/GMT+8", "UTC-08"),
+    (-420, "Etc/GMT+7", "US Mountain Standard Time"),
+    (-360, "Etc/GMT+6", "Central America Standard Time"),
+    (-300, "Etc/GMT+5", "SA Pacific Standard Time"),
+    (-240, "Etc/GMT+4", "SA Western Standard Time"),
+    (-180, "Etc/GMT+3", "SA Eastern Standard Time"),
     (60, "Etc/GMT-1", "W. Central Africa Standard Time"),
     (120, "Etc/GMT-2", "South Africa Standard Time"),
     (180, "Etc/GMT-3", "Arab Standard Time"),
@@ -112,7 +122,7 @@ impl Clocks {
 
     /// Returns the option that gives `run` the same zone, if the definitions do not.
     pub(super) fn setting(&self, table: &Table<'_>) -> Option<Setting> {
-        let is_needed = !table.survey.clock.is_utc || self.is_zone_foreign;
+        let is_needed = !table.survey.clock.is_utc || self.is_zone_foreign || self.zones.len() > 1;
         if !is_needed || explicit_zones(table).next().is_some() || self.unsettled.is_empty() {
             return None;
         }
@@ -203,31 +213,65 @@ fn unsettled<'t, 's>(table: &'t Table<'s>) -> impl Iterator<Item = &'t Field<'s>
     fields.filter(|it| it.kind == ColumnKind::LocalTime && settled_zone(table, it).is_none())
 }
 
-/// Returns the newest sampled time of the past, read as UTC.
-fn newest_time(table: &Table<'_>) -> Option<i64> {
+/// Returns the newest sampled time of each column that records the past, read as UTC.
+fn newest_times(table: &Table<'_>) -> impl Iterator<Item = i64> {
     let past = unsettled(table)
         .filter(|field| matches!(field.role, Role::Created | Role::Occurred | Role::Mark));
-    past.flat_map(|field| table.rows().iter().filter_map(|row| field.seconds(row)))
-        .max()
+    past.filter_map(|field| {
+        table
+            .rows()
+            .iter()
+            .filter_map(|row| field.seconds(row))
+            .max()
+    })
 }
 
-/// Returns the two nearest zones in which no sampled time is in the future, or else UTC.
-fn eastern_zones(table: &Table<'_>) -> Vec<Zone> {
-    let ahead = newest_time(table).unwrap_or_default() - table.survey.clock.now - CLOCK_SKEW;
-    let fitting = EASTERN_ZONES.iter().filter(|zone| zone.0 * 60 >= ahead);
+/// Returns the two nearest zones on its side of UTC in which this time is not in the future.
+fn nearest_zones(table: &Table<'_>, time: i64) -> Vec<Zone> {
+    let ahead = time - table.survey.clock.now - CLOCK_SKEW;
+    let fitting = FIXED_ZONES
+        .iter()
+        .filter(|(minutes, ..)| minutes * 60 >= ahead && minutes.signum() == ahead.signum());
     let names = fitting
         .take(2)
         .map(|&(minutes, postgres, sql_server)| match table.dialect {
             Syntax::Sql(Dialect::SqlServer) => sql_server.to_owned(),
             // Many MySQL servers have no table of zone names.
-            Syntax::Sql(Dialect::MySql) => format!("+{:02}:{:02}", minutes / 60, minutes % 60),
+            Syntax::Sql(Dialect::MySql) => format!("{:+03}:{:02}", minutes / 60, minutes % 60),
             _ => postgres.to_owned(),
         });
-    let zones = Vec::from_iter(names.map(Zone::Named));
-    match zones.is_empty() {
-        true => vec![Zone::Utc],
-        false => zones,
-    }
+    names.map(Zone::Named).collect()
+}
+
+/// Returns the zones for times that seem to be in the future, or UTC if none fits.
+fn eastern_zones(table: &Table<'_>) -> Vec<Zone> {
+    let zones = newest_times(table)
+        .max()
+        .map(|time| nearest_zones(table, time));
+    zones
+        .filter(|zones| !zones.is_empty())
+        .unwrap_or_else(|| vec![Zone::Utc])
+}
+
+/// Returns the zones for a server in UTC, and the reason. An application west of it writes times that
+/// look like those of a table that has been idle for some hours.
+fn utc_or_western_zones(table: &Table<'_>) -> (Vec<Zone>, String) {
+    let times = newest_times(table).filter(|time| table.survey.clock.now - time <= STALE);
+    let mut zones = vec![Zone::Utc];
+    zones.extend(
+        times
+            .min()
+            .into_iter()
+            .flat_map(|time| nearest_zones(table, time)),
+    );
+
+    let reason = match zones.len() {
+        1 => "that is the server's zone",
+        _ => {
+            "a column's newest time is hours old in UTC. If your application has another zone, use its name, so that daylight saving time applies"
+        }
+    };
+    (zones, reason.to_owned())
 }
 
 /// Returns the possible values of [`Clock::zone`], and the reason.
@@ -256,8 +300,9 @@ fn infer_zone(table: &Table<'_>) -> (Vec<Zone>, String) {
         return (zones, reason);
     }
     // The age of the newest time if it is in UTC, and if it is in the server's zone.
-    let ages =
-        newest_time(table).map(|time| [clock.now - time, clock.now - time + clock.utc_offset]);
+    let ages = newest_times(table)
+        .max()
+        .map(|time| [clock.now - time, clock.now - time + clock.utc_offset]);
     let is_possible = ages.map_or([true; 2], |ages| ages.map(|age| age >= -CLOCK_SKEW));
     let is_recent = ages.map_or([false; 2], |ages| ages.map(|age| age <= RECENT));
     let sampled = "the newest sampled time fits only that zone".to_owned();
@@ -268,7 +313,7 @@ fn infer_zone(table: &Table<'_>) -> (Vec<Zone>, String) {
             Vec::new(),
             "sampled rows were written in the future".to_owned(),
         ),
-        _ if clock.is_utc => (vec![Zone::Utc], "that is the server's zone".to_owned()),
+        _ if clock.is_utc => utc_or_western_zones(table),
         ([true, false], _) | ([true, true], [true, false]) => (vec![Zone::Utc], sampled),
         ([false, true], _) | ([true, true], [false, true]) => (vec![Zone::Database], sampled),
         _ => match unsettled(table).find(is_server_time) {

@@ -481,3 +481,13 @@ fn mysql_gets_its_own_dialect() {
     );
     assert_eq!(Dialect::MySql.literal("a'$"), "_utf8mb4 X'612724'");
 }
+
+#[test]
+fn times_that_fit_a_western_zone_make_the_due_time_a_question() {
+    assert_options(&["due"], "
+        sent_at ts?, due_at ts, created ts / - @09 @07 / ?
+        sent_at ts?, due_at ts, created ts now() / @07 @07 @12 / ?
+        sent_at ts?, due_at ts, created ts / @12 @12 @12; @07 @07 @07 / due_at <= now() AT TIME ZONE 'UTC'
+        sent_at ts?, due_at tz, created ts / - @09 @07 / due_at <= now()
+    ");
+}
