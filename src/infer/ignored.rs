@@ -14,7 +14,14 @@ impl State<'_> {
             .and_then(|status| status.left_out_sql());
         let excluded = self.exclusions().into_iter();
         let excluded = excluded.map(|condition| format!("NOT ({})", condition.sql));
-        let conditions = Vec::from_iter(by_status.into_iter().chain(excluded));
+        let mut conditions = Vec::from_iter(by_status.into_iter().chain(excluded));
+
+        // This suits either answer, because a pending row is sent even if it is listed here.
+        if let Some(doubt) = self.doubt_about_failures()
+            && let [all, retried] = doubt.choices.as_slice()
+        {
+            conditions.push(format!("{all} AND NOT ({retried})"));
+        }
 
         let sql = if conditions.is_empty() {
             "1 = 0".to_owned()

@@ -68,12 +68,9 @@ impl State<'_> {
                 false => conditions.join(" AND "),
             }
         };
-        let failure_doubt = self
-            .doubt_about_attempts()
-            .or_else(|| self.doubt_about_errors());
         let doubt = self
             .doubt_about_marks()
-            .or_else(|| failure_doubt.filter(|_| !has_exclusions && !self.has_final_status()));
+            .or_else(|| self.doubt_about_failures());
         let Some(Doubt { reason, choices }) = doubt else {
             if !self.has_mark() {
                 evidence.push("No column records delivery.".to_owned());
@@ -246,6 +243,16 @@ impl State<'_> {
         let attempts = table.first(Role::Attempts)?.count_sql();
         let most = table.most_attempts(table.rows());
         (most > 1).then(|| format!("{condition} AND {attempts} < {most}"))
+    }
+
+    /// Returns a doubt if the worker may have given up rows that look pending. Its choices are the
+    /// conditions with and without those rows.
+    pub(super) fn doubt_about_failures(&self) -> Option<Doubt> {
+        if !self.exclusions().is_empty() || self.has_final_status() {
+            return None;
+        }
+        self.doubt_about_attempts()
+            .or_else(|| self.doubt_about_errors())
     }
 
     /// Returns a doubt if only the number of attempts could show that the worker gave up a row.

@@ -491,3 +491,13 @@ fn times_that_fit_a_western_zone_make_the_due_time_a_question() {
         sent_at ts?, due_at tz, created ts / - @09 @07 / due_at <= now()
     ");
 }
+
+#[test]
+fn rows_that_the_worker_gave_up_are_listed_as_ignored() {
+    assert_options(&["ignored"], "
+        status text / NEW; SENT; FAILED / status = 'FAILED'
+        sent_at tz?, failed_at tz? / - @10 / NOT (failed_at IS NULL)
+        sent_at tz?, tries int / @10 0; - 5 / sent_at IS NULL AND NOT (sent_at IS NULL AND tries < 5)
+        sent_at tz?, tries int / @10 0; - 0 / 1 = 0
+    ");
+}
