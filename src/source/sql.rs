@@ -19,6 +19,7 @@ mod dialect;
 pub(in crate::source) mod evaluator;
 mod held_rows;
 mod inspection;
+pub(in crate::source) mod stranded;
 pub(in crate::source) mod time_text;
 mod transitions;
 pub(in crate::source) mod validation;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::clock;
 use crate::config::{OnRefusal, Polling};
 use crate::model::finding::Finding;
 use crate::model::{Blocker, Cause, Outbox, Problem, advice, quantity};
@@ -35,6 +34,15 @@ impl BacklogReport {
         session: &dyn PollSession,
         table: &TableMapping,
     ) -> Result<Self, Failure> {
+        Self::fetch_within(session, table, SEARCH_TIME).await
+    }
+
+    /// Like [`Self::fetch`], with another limit on the search for stranded rows.
+    pub(crate) async fn fetch_within(
+        session: &dyn PollSession,
+        table: &TableMapping,
+        search_time: Duration,
+    ) -> Result<Self, Failure> {
         let table = &mut table.clone();
         if let Some(evaluator) = session.evaluator() {
             table.sample_failing_rows(evaluator).await?;
@@ -51,13 +59,9 @@ impl BacklogReport {
             0 => 0,
             _ => session.rejected_rows(table).await?,
         };
-        let (mut scan, started) = (StrandedScan::new(), clock::now());
-        let failure = loop {
-            match scan.advance(session, table).await {
-                Ok(false) if clock::elapsed(started) < SEARCH_TIME => {}
-                result => break result.err().map(|error| failed_search(table, &error)),
-            }
-        };
+        let mut scan = StrandedScan::new();
+        let outcome = scan.run_for(session, table, search_time).await;
+        let failure = outcome.err().map(|error| failed_search(table, &error));
         let found = scan
             .rows
             .to_finding(table)

@@ -108,6 +108,16 @@ impl Connection {
         &self.server
     }
 
+    /// Returns a SELECT statement in a form that the server cancels after this time.
+    pub(crate) fn with_time_limit(&self, query: &str, limit: Duration) -> String {
+        if self.server().is_mariadb {
+            let seconds = limit.as_secs_f64();
+            return format!("SET STATEMENT max_statement_time = {seconds} FOR {query}");
+        }
+        let hinted = format!("SELECT /*+ MAX_EXECUTION_TIME({}) */", limit.as_millis());
+        query.replacen("SELECT", &hinted, 1)
+    }
+
     /// Runs one or more statements, and returns the rows of all their results.
     ///
     /// # Errors

@@ -27,7 +27,7 @@ use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, Poll
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, MappableSource, NewestRow,
     Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
-    StrandedPage, TableMapping,
+    StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::{SqlDatabase, backlog, dead_rows, newest_rows};
 use crate::source::table::{RowCondition, TableReader};
@@ -224,6 +224,10 @@ impl PollSession for Session {
 
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64> {
         Ok(backlog::count_rejected(&self.database, table).await?)
+    }
+
+    async fn seek_stranded_rows(&self, table: &TableMapping) -> Result<Option<StrandedRows>> {
+        Ok(self.database.seek_stranded_rows(table).await?)
     }
 
     async fn find_stranded_rows(

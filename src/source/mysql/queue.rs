@@ -18,6 +18,7 @@ mod locks;
 mod pages;
 mod peers;
 mod rows;
+mod stranded;
 mod time_zones;
 mod writes;
 

@@ -227,17 +227,7 @@ impl MySqlSurveyor {
 
     /// Runs a query that may scan a table. Returns `None` if the server cancels it.
     async fn search(&self, sql: &str) -> Result<Option<Vec<TextRow>>, MySqlError> {
-        let sql = match self.connection.server().is_mariadb {
-            true => {
-                let seconds = SEARCH_TIMEOUT.as_secs();
-                format!("SET STATEMENT max_statement_time = {seconds} FOR {sql}")
-            }
-            false => {
-                let millis = SEARCH_TIMEOUT.as_millis();
-                let hinted = format!("SELECT /*+ MAX_EXECUTION_TIME({millis}) */");
-                sql.replacen("SELECT", &hinted, 1)
-            }
-        };
+        let sql = self.connection.with_time_limit(sql, SEARCH_TIMEOUT);
         match self.connection.query(&sql).await {
             Err(error) if error.code().is_some_and(|it| TIMEOUTS.contains(&it)) => Ok(None),
             result => result.map(Some),

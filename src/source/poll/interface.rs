@@ -13,7 +13,7 @@ use uuid::Uuid;
 use super::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, EventColumns, Instance, NewestRow,
     OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId,
-    Share, Sharing, StrandedPage, TableMapping,
+    Share, Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, RelationId};
@@ -236,6 +236,12 @@ pub(crate) trait PollSession: Send + Sync {
         position: Option<&RowId>,
         scale: u32,
     ) -> Result<StrandedPage>;
+
+    /// Counts all stranded rows without reading the delivered ones. Returns `None` if no index allows
+    /// that. It can take seconds, so a running instance reads pages instead.
+    async fn seek_stranded_rows(&self, _table: &TableMapping) -> Result<Option<StrandedRows>> {
+        Ok(None)
+    }
 
     /// Returns the long transactions that slow the polling of these tables.
     async fn open_transactions(&self, _tables: &[TableMapping]) -> Result<Vec<OpenTransaction>> {

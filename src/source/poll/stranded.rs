@@ -1,6 +1,6 @@
 //! The search for stranded rows, which are neither pending, delivered nor dead.
 //!
-//! No index can be expected to find them, so a scan reads the table in short pages.
+//! A scan reads the table in short pages, so it needs no index. A command first tries one on the mark.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -91,7 +91,7 @@ impl StrandedRows {
         if self.count == 0 {
             return self.is_partial.then(|| Finding::warning(
                 format!("It is unknown whether table {name} has stranded rows: the search was partial, and found none."),
-                advice("see the metric outboxd_stranded_rows; outboxd run searches SQL tables completely"),
+                advice("in a SQL table, create an index of all rows on the column that records delivery; or see the metric outboxd_stranded_rows, for which outboxd run searches SQL tables completely"),
             ));
         }
         let due = table
@@ -169,6 +169,24 @@ impl StrandedScan {
             scale: 1,
             slow_pages: 0,
         }
+    }
+
+    /// Searches through an index, or else page by page for up to this time.
+    pub(crate) async fn run_for(
+        &mut self,
+        session: &dyn PollSession,
+        table: &TableMapping,
+        limit: Duration,
+    ) -> Result<(), DatabaseError> {
+        // The pages report any failure that is not peculiar to this statement.
+        if let Ok(Some(rows)) = session.seek_stranded_rows(table).await {
+            self.rows = rows;
+            return Ok(());
+        }
+
+        let started = clock::now();
+        while !self.advance(session, table).await? && clock::elapsed(started) < limit {}
+        Ok(())
     }
 
     /// Examines the next page, and returns whether it was the last.

@@ -26,7 +26,7 @@ use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, Poll
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, MappableSource, Mapped,
     NewestRow, OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection,
-    RowHandle, RowId, Share, Sharing, StrandedPage, TableMapping,
+    RowHandle, RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::{PollSettings, inspect, newest_rows};
@@ -391,6 +391,10 @@ impl PollSession for Session {
 
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64> {
         Ok(count_rejected(&self.database, table).await?)
+    }
+
+    async fn seek_stranded_rows(&self, table: &TableMapping) -> Result<Option<StrandedRows>> {
+        Ok(table.seek_stranded_rows(&self.database).await?)
     }
 
     async fn find_stranded_rows(

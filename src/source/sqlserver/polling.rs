@@ -18,7 +18,7 @@ use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, Poll
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, EventColumns, MappableSource,
     NewestRow, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
-    Sharing, StrandedPage, TableMapping,
+    Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::{
@@ -274,6 +274,10 @@ impl PollSession for Session {
 
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64> {
         Ok(count_rejected(&self.database, table).await?)
+    }
+
+    async fn seek_stranded_rows(&self, table: &TableMapping) -> Result<Option<StrandedRows>> {
+        Ok(self.database.seek_stranded_rows(table).await?)
     }
 
     async fn find_stranded_rows(

@@ -406,3 +406,23 @@ async fn frozen_instance_is_replaced_and_then_stands_by() {
     });
     tokio::join!(Box::pin(mysql), Box::pin(mariadb));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn index_on_the_status_spares_the_search_the_delivered_rows() {
+    for server in [Server::shared(), Server::shared_mariadb()] {
+        for kind in ["varchar(10)", "enum('NEW', 'SENT', 'HELD')"] {
+            let ddl = format!(
+                "CREATE TABLE outbox (id int PRIMARY KEY, {EVENT}, status {kind}, INDEX (status));
+                 INSERT INTO outbox (id, status) VALUES (1, 'HELD'), (2, NULL), (1000, 'SENT')"
+            );
+            let mut polled = Polled::without_topic(&server, &ddl).await;
+            polled.set("pending", "status = 'NEW'");
+            polled.set("on.delivered", "status = 'SENT'");
+            // This overflows if the delivered row is examined.
+            polled.set("delivered", "EXP(id) > 0 AND status = 'SENT'");
+
+            let status = polled.setup.run_command("status", &[]);
+            status.assert_exit(1, &["2 rows (status 'HELD': 1, NULL: 1)"]);
+        }
+    }
+}

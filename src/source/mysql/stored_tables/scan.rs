@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use crate::model::{Zone, scale_limit};
 use crate::source::mysql::catalog::DataType;
@@ -23,7 +24,7 @@ const INDEXED_LIST_ROWS: usize = 10_000;
 const SORTED_LIST_ROWS: usize = 100_000;
 
 /// The time allowed for finding the newest rows, and the errors for exceeding it.
-const SEARCH_SECONDS: u32 = 2;
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 const TIMEOUT_ERRORS: [u16; 3] = [1028, 1969, 3024];
 
 pub(super) struct Scan {
@@ -155,13 +156,8 @@ impl Scan {
         connection: &Connection,
         limit: usize,
     ) -> Result<bool> {
-        let query = self.list_query(true, limit);
-        let sql = match connection.server().is_mariadb {
-            true => {
-                format!("SET STATEMENT max_statement_time = {SEARCH_SECONDS} FOR SELECT {query}")
-            }
-            false => format!("SELECT /*+ MAX_EXECUTION_TIME({SEARCH_SECONDS}000) */ {query}"),
-        };
+        let query = format!("SELECT {}", self.list_query(true, limit));
+        let sql = connection.with_time_limit(&query, SEARCH_TIMEOUT);
         self.has_listed_all = true;
         match self.list(connection, &sql).await {
             Err(error) if error.code().is_some_and(|it| TIMEOUT_ERRORS.contains(&it)) => Ok(false),

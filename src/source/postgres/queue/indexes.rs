@@ -36,9 +36,7 @@ impl RecommendedIndex {
         database: &Database,
         table: &TableMapping,
     ) -> Result<bool, SourceError> {
-        let existing = table.existing_indexes(database).await?;
-        let plan = explain(database, &self.query).await?;
-        Ok(plan.is_some_and(|plan| plan.is_selective(&existing, false)))
+        table.has_index_for(database, &self.query).await
     }
 }
 
@@ -122,6 +120,17 @@ impl TableMapping {
             self.sql().order_list(),
             predicate.map_or(String::new(), |predicate| format!(" WHERE {predicate}"))
         )
+    }
+
+    /// Returns whether a query can find its rows without reading the others.
+    pub(super) async fn has_index_for(
+        &self,
+        database: &Database,
+        query: &str,
+    ) -> Result<bool, SourceError> {
+        let existing = self.existing_indexes(database).await?;
+        let plan = explain(database, query).await?;
+        Ok(plan.is_some_and(|plan| plan.is_selective(&existing, false)))
     }
 
     async fn existing_indexes(

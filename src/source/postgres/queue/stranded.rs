@@ -1,11 +1,13 @@
-//! Counts stranded rows in ranges of blocks, from the end of the table.
+//! Counts stranded rows through an index on the mark, or in ranges of blocks from the end of the table.
 //!
-//! Following an index instead would read one block for each row if the key is random.
+//! Following the key instead would read one block for each row if it is random.
 
 use postgres_protocol::escape::escape_identifier;
 
 use crate::source::poll::{RowId, StrandedPage, StrandedRows, TableMapping};
 use crate::source::postgres::{Database, SourceError};
+use crate::source::sql::SqlDatabase;
+use crate::source::sql::stranded::UnmarkedSearch;
 
 const OPERATION: &str = "counting stranded rows in the outbox table";
 /// The number of blocks in the smallest page, which partitions share.
@@ -18,6 +20,29 @@ const SIZE_QUERY: &str = "SELECT coalesce(max(size), 0) / pg_catalog.current_set
     WHERE size > 0";
 
 impl TableMapping {
+    /// See [`PollSession::seek_stranded_rows`](crate::source::poll::interface::PollSession::seek_stranded_rows).
+    pub(in crate::source::postgres) async fn seek_stranded_rows(
+        &self,
+        database: &Database,
+    ) -> Result<Option<StrandedRows>, SourceError> {
+        let Some(search) = UnmarkedSearch::new(self.sql()) else {
+            return Ok(None);
+        };
+        // A B-tree does not support `<>`.
+        let is_unmarked =
+            search.condition(|column, mark| format!("{column} < {mark} OR {column} > {mark}"));
+        let query = search.query(&self.table.sql_target(), &is_unmarked);
+        if !self.has_index_for(database, &query).await? {
+            return Ok(None);
+        }
+
+        let sql = format!(
+            "SET LOCAL enable_seqscan = off; SET LOCAL statement_timeout = {}; {query}",
+            UnmarkedSearch::TIME_LIMIT.as_millis()
+        );
+        Ok(search.read(&database.fetch(OPERATION, &sql).await?))
+    }
+
     /// Examines one page. Its position consists of its end and the number of partitions.
     pub(in crate::source::postgres) async fn find_stranded_rows(
         &self,

@@ -24,6 +24,15 @@ pub(super) struct Index {
 }
 
 impl Index {
+    /// Returns whether the index has all rows, in the order of this column.
+    pub(super) fn starts_with(&self, column: &str) -> bool {
+        !self.has_filter && self.columns.first().is_some_and(|first| first == column)
+    }
+
+    pub(super) fn is_filtered_by(&self, condition: &str) -> bool {
+        self.filter.as_deref().map(normalise) == Some(normalise(condition))
+    }
+
     pub(super) fn has_hidden_filter(&self) -> bool {
         self.has_filter && self.filter.is_none()
     }

@@ -1,4 +1,4 @@
-//! Counts stranded rows in ranges of the table's unique key, from its highest value.
+//! Counts stranded rows through an index on the mark, or in descending ranges of the unique key.
 
 use super::Database;
 use super::catalog::number;
@@ -8,6 +8,7 @@ use super::parameters::Parameters;
 use crate::model::scale_limit;
 use crate::source::poll::{RowId, StrandedPage, StrandedRows, TableMapping};
 use crate::source::sql::SqlDatabase;
+use crate::source::sql::stranded::UnmarkedSearch;
 use crate::source::sqlserver::{SqlServerError, row_to_text};
 
 const OPERATION: &str = "counting stranded rows in the outbox table";
@@ -15,6 +16,36 @@ const OPERATION: &str = "counting stranded rows in the outbox table";
 const PAGE_ROWS: usize = 1000;
 
 impl Database {
+    /// See [`PollSession::seek_stranded_rows`](crate::source::poll::interface::PollSession::seek_stranded_rows).
+    pub(in crate::source::sqlserver) async fn seek_stranded_rows(
+        &self,
+        mapping: &TableMapping,
+    ) -> Result<Option<StrandedRows>, SqlServerError> {
+        let builder = Database::sql(mapping);
+        let Some(search) = UnmarkedSearch::new(builder) else {
+            return Ok(None);
+        };
+        let is_unmarked = search.condition(|column, mark| format!("{column} <> {mark}"));
+
+        let indexes = self.indexes(mapping.name()).await?;
+        let hints = if indexes
+            .iter()
+            .any(|index| index.starts_with(&search.column))
+        {
+            READ_HINTS.replace(')', ", FORCESEEK)")
+        } else if indexes
+            .iter()
+            .any(|index| index.is_filtered_by(&is_unmarked))
+        {
+            READ_HINTS.to_owned()
+        } else {
+            return Ok(None);
+        };
+
+        let query = search.query(&format!("{} {hints}", builder.table()), &is_unmarked);
+        Ok(search.read(&self.fetch(OPERATION, &query).await?))
+    }
+
     /// Examines the page of rows that sort before `position`.
     pub(in crate::source::sqlserver) async fn find_stranded_rows(
         &self,

@@ -88,3 +88,23 @@ async fn failed_search_is_unknown_and_does_not_stop_delivery() {
     let rows = outboxd.metric(r#"outboxd_stranded_rows,table="public.outbox""#);
     assert!(rows.await.unwrap().is_nan());
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn index_on_the_status_spares_the_delivered_rows() {
+    // This fails if a delivered row is examined.
+    let delivered = "CASE WHEN status = 'SENT' THEN 1 / attempts = 1 END";
+    let table = MappedTable::create(Shape::Partitioned, &[("delivered", delivered)]).await;
+    let sql = "ALTER TABLE outbox ALTER status DROP NOT NULL;
+        INSERT INTO outbox (payload, status) VALUES ('a1', 'FAILED'), ('b1', NULL), ('c1', 'WAITING'), ('d1', 'SENT')";
+    table.database.execute(sql).await;
+    assert_eq!(status(&table), json!([0, null, {}]));
+
+    table
+        .database
+        .execute("CREATE INDEX ON outbox (status, created_at)")
+        .await;
+    assert_eq!(
+        status(&table),
+        json!([1, 3, {"FAILED": 1, "NULL": 1, "WAITING": 1}])
+    );
+}

@@ -306,3 +306,26 @@ async fn stranded_rows_are_counted_once_with_any_key() {
         events.server.assert_no_unknown_statements();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn index_on_the_status_spares_the_search_the_delivered_rows() {
+    let events = Events::create(NUMBER_KEY).await;
+    events
+        .server
+        .run("CREATE INDEX [IX_Status] ON [dbo].[Events] ([Status]);")
+        .await;
+    events.insert_with("a", "Status = 'SENT', Tries = 7").await;
+    events
+        .insert_with("a", "Status = 'SENDING', Tries = 1")
+        .await;
+    let mut setup = events.setup();
+    // This fails if the delivered row is examined.
+    setup.set(
+        "outboxd.poll.delivered",
+        "1 / (Tries - 7) = 1 AND Status = 'SENT'",
+    );
+
+    let status = setup.run_command("status", &[]);
+    status.assert_exit(1, &["stranded        1 row (Status 'SENDING': 1)"]);
+    events.server.assert_no_unknown_statements();
+}
