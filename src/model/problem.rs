@@ -110,6 +110,8 @@ causes! {
     Unacknowledged: "unacknowledged", Page, Some("behind");
     /// The database withholds events until one of its standbys has received them.
     ReplicaLagging: "replica_lagging", Page, Some("failover");
+    /// A prepared XA transaction with events has held up MySQL's binlog for 30 s.
+    TransactionUndecided: "transaction_undecided", Page, Some("behind");
     /// Another connector, or a dead connection of this one, holds the slot or the table.
     SourceInUse: "source_in_use", Page, Some("two-relays");
     /// The start is waiting for a lock, a transaction or a free slot, or has taken two minutes

@@ -269,6 +269,12 @@ pub(crate) trait ChangeSession: Send + Sync {
         None
     }
 
+    /// Returns why the last [`read`](Self::read) has withheld entries, once that has lasted too long.
+    /// The problem holds until the position moves, also in later sessions.
+    fn holdup(&self) -> Option<Problem> {
+        None
+    }
+
     // Monitoring and audit
 
     /// Measures the delay of the log and the connector's lag. A session that is used for this is

@@ -208,6 +208,10 @@ impl ChangeReadLoop<'_, '_> {
         if !batch.has_more {
             self.delivery.send_gathered();
         }
+
+        if let Some(problem) = self.session.holdup() {
+            *self.obstacle = Some(problem);
+        }
         Ok(())
     }
 

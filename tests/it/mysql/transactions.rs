@@ -2,6 +2,7 @@
 
 mod large;
 pub(super) mod stops;
+mod xa;
 
 use crate::support::eventually;
 use crate::support::mysql::{Outbox, Server, insert_sql};
@@ -70,14 +71,7 @@ async fn only_committed_rows_are_sent() {
     outbox.execute(&seven).await;
     assert_eq!(outboxd.stop().await, 0);
     let outboxd = outbox.setup.spawn();
-    outboxd.wait_for_http_address().await;
-    eventually("the wait is reported", async || {
-        let retries = outboxd
-            .metric(r#"outboxd_errors_total,class="retry""#)
-            .await;
-        retries.filter(|count| *count > 0.0)
-    })
-    .await;
+    outboxd.wait_for_cause("transaction_undecided").await;
     assert_eq!(outbox.delivered_ids(), expected);
     manager.execute(&decide("COMMIT", "c")).await;
     expected.extend([6, 7]);

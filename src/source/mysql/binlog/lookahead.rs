@@ -3,9 +3,7 @@
 //! It answers two questions that the events up to a row cannot: what becomes of the row's
 //! transaction, and which migrations lie between the row and the catalog.
 
-use std::time::Duration;
-
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::columns::{Lineage, Outboxes};
 use super::event::{Body, Event};
@@ -13,15 +11,9 @@ use super::position::{BinlogFile, BinlogPosition, TransactionMark};
 use super::server::LogEnd;
 use super::statement::Statement;
 use super::stream::{DumpRequest, DumpStart, EventStream};
-use super::transaction::{Ending, Outcome, Transaction, is_boundary, to_statement};
-use crate::model::scale_interval;
+use super::transaction::{Transaction, is_boundary, to_statement};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
-
-/// The time for which a prepared XA transaction may stay undecided before that is reported.
-const XA_PATIENCE: Duration = Duration::from_secs(30);
-/// The shortest and the longest pause before the log is searched again for an XA decision.
-const XA_PAUSES: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
 /// A reader of the log from the start of a transaction. At the end of the log it disconnects, and
 /// can later go on from there.
@@ -42,8 +34,8 @@ struct Place {
 }
 
 /// How far [`Lookahead::read`] has come.
-pub(super) enum Progress<T> {
-    Found(T),
+pub(super) enum Progress {
+    Found,
     /// The time is up, or the stream has ended before the known end of the log.
     Unfinished,
     /// Everything that was in the log when the connection was opened has been read.
@@ -72,13 +64,13 @@ impl Lookahead {
         self.known_end = Some(end);
     }
 
-    /// Passes events to `visit` until it returns something.
-    pub(super) async fn read<T>(
+    /// Passes events to `visit`, with the name of the current file, until it returns `true`.
+    pub(super) async fn read(
         &mut self,
         options: &MySqlOptions,
         deadline: Instant,
-        visit: impl FnMut(&Event<'_>) -> Option<T> + Send,
-    ) -> Result<Progress<T>, MySqlError> {
+        visit: impl FnMut(&str, &Event<'_>) -> bool + Send,
+    ) -> Result<Progress, MySqlError> {
         match self.read_events(options, deadline, visit).await {
             // Before the first transaction is recognised, this may be another server's log.
             Err(error) if error.is_damage() && self.place.first.is_none() => Ok(Progress::Damaged),
@@ -86,12 +78,12 @@ impl Lookahead {
         }
     }
 
-    async fn read_events<T>(
+    async fn read_events(
         &mut self,
         options: &MySqlOptions,
         deadline: Instant,
-        mut visit: impl FnMut(&Event<'_>) -> Option<T> + Send,
-    ) -> Result<Progress<T>, MySqlError> {
+        mut visit: impl FnMut(&str, &Event<'_>) -> bool + Send,
+    ) -> Result<Progress, MySqlError> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
@@ -107,10 +99,8 @@ impl Lookahead {
         };
         loop {
             while let Some(event) = stream.try_next()? {
-                if self.place.pass(&event)?
-                    && let Some(found) = visit(&event)
-                {
-                    return Ok(Progress::Found(found));
+                if self.place.pass(&event)? && visit(&self.place.file, &event) {
+                    return Ok(Progress::Found);
                 }
             }
             if stream.is_at_end() {
@@ -159,100 +149,6 @@ impl Place {
             }
             _ => Ok(()),
         }
-    }
-}
-
-/// Finds the outcome of the first transaction in a sequence of events.
-#[derive(Default)]
-pub(super) struct OutcomeFinder {
-    transaction: Option<Transaction>,
-    is_prepared: bool,
-}
-
-impl OutcomeFinder {
-    pub(super) fn visit(&mut self, event: &Event<'_>) -> Option<Outcome> {
-        let statement = to_statement(&event.body);
-        if !self.is_prepared && self.transaction.is_some() && is_boundary(&event.body) {
-            return Some(Outcome::Unfinished);
-        }
-        let transaction = self
-            .transaction
-            .get_or_insert_with(|| Transaction::new(event));
-        if !self.is_prepared {
-            match transaction.advance(event, statement.as_ref())? {
-                Ending::Decided(outcome) => return Some(outcome),
-                Ending::Prepared => self.is_prepared = true,
-            }
-        }
-        match statement? {
-            Statement::XaDecision { id, is_committed }
-                if transaction.xa_id.as_ref() == Some(&id) =>
-            {
-                Some(match is_committed {
-                    true => transaction.commit(),
-                    false => Outcome::RolledBack,
-                })
-            }
-            // The identifier is free again, so the decision was not logged.
-            Statement::XaStart(id) if transaction.xa_id.as_ref() == Some(&id) => {
-                Some(Outcome::Unfinished)
-            }
-            _ => None,
-        }
-    }
-}
-
-/// The search for a transaction's outcome, which for a prepared one can be still to come.
-pub(super) struct OutcomeSearch {
-    lookahead: Lookahead,
-    finder: OutcomeFinder,
-    /// The transaction's position, for messages.
-    place: String,
-    /// The time at which the end of the log was first reached.
-    waiting_since: Option<Instant>,
-    next_read: Instant,
-}
-
-impl OutcomeSearch {
-    pub(super) fn new(position: &BinlogPosition, transaction: TransactionMark) -> Self {
-        Self {
-            lookahead: Lookahead::new(position, transaction),
-            finder: OutcomeFinder::default(),
-            place: position.transaction_at(transaction.start).to_string(),
-            waiting_since: None,
-            next_read: Instant::now(),
-        }
-    }
-
-    /// Searches until the deadline.
-    pub(super) async fn advance(
-        &mut self,
-        options: &MySqlOptions,
-        deadline: Instant,
-    ) -> Result<Option<Outcome>, MySqlError> {
-        if self.next_read > Instant::now() {
-            sleep_until(self.next_read.min(deadline)).await;
-            return Ok(None);
-        }
-        let visit = |event: &Event<'_>| self.finder.visit(event);
-        match self.lookahead.read(options, deadline, visit).await? {
-            Progress::Found(outcome) => return Ok(Some(outcome)),
-            Progress::Unfinished => return Ok(None),
-            Progress::Damaged => return Ok(Some(Outcome::Unfinished)),
-            Progress::EndOfLog => {}
-        }
-        let now = Instant::now();
-        let waited = now - *self.waiting_since.get_or_insert(now);
-        if waited >= scale_interval(XA_PATIENCE) {
-            return Err(MySqlError::NotYet(format!(
-                "the XA transaction at {} has outbox rows, and is prepared but neither committed \
-                 nor rolled back, so later events must wait; have its transaction manager finish \
-                 it, or find it with XA RECOVER and run XA COMMIT or XA ROLLBACK",
-                self.place
-            )));
-        }
-        self.next_read = now + (waited / 2).clamp(XA_PAUSES.0, XA_PAUSES.1);
-        Ok(None)
     }
 }
 
@@ -343,8 +239,9 @@ mod tests {
                 }),
             };
 
-            let (options, deadline) = (MySqlOptions::example(), Instant::now() + XA_PATIENCE);
-            let progress = lookahead.read(&options, deadline, |_| None::<()>).await;
+            let options = MySqlOptions::example();
+            let deadline = Instant::now() + std::time::Duration::from_secs(30);
+            let progress = lookahead.read(&options, deadline, |_, _| false).await;
             assert_eq!(matches!(progress.unwrap(), Progress::EndOfLog), is_complete);
             assert!(lookahead.stream.is_none());
         }

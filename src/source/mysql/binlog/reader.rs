@@ -3,12 +3,16 @@
 //! - `assembler` is the state machine. It is a function of the events, and asks for what they lack.
 //! - `maps` remembers what each table ID stands for.
 //! - `naming` answers its questions about columns, from the catalog and the log ahead.
+//! - `output` withholds the changes that follow an undecided XA transaction.
 //! - `reports` words the stops, the suspicions and the warnings.
+//! - `search` answers its questions about outcomes, from the log ahead.
 
 mod assembler;
 mod maps;
 mod naming;
+mod output;
 mod reports;
+mod search;
 #[cfg(test)]
 pub(super) mod tests;
 
@@ -18,16 +22,19 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use super::columns::Outboxes;
-use super::lookahead::OutcomeSearch;
-use super::position::BinlogPosition;
+use super::position::{BinlogPosition, TransactionMark};
 use super::resume::Located;
 use super::source::BinlogSource;
 use super::stream::EventStream;
+use crate::model::{Problem, scale_interval};
 use crate::source::DatabaseError;
 use crate::source::changes::{Batch, ChangeContext, EarlierRows, Result};
 use crate::source::mysql::connection::Connection;
+use crate::source::mysql::error::MySqlError;
 use assembler::{Assembler, Need};
 use naming::Naming;
+use reports::describe_undecided;
+use search::OutcomeSearch;
 
 /// The time after which a read that waits for the server returns, so that the loop can attend to
 /// acknowledgements and to its claim.
@@ -35,6 +42,8 @@ const TIME_SLICE: Duration = Duration::from_millis(50);
 /// The size of a read that suggests a backlog, and the time for which its next part is awaited.
 const BACKLOG_BYTES: u64 = 16 * 1024;
 const BACKLOG_WAIT: Duration = Duration::from_millis(1);
+/// The time for which a prepared XA transaction may stay undecided before that is reported.
+const XA_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Reads the changes after a position from a stream that starts there.
 pub(crate) struct BinlogReader {
@@ -42,6 +51,10 @@ pub(crate) struct BinlogReader {
     assembler: Assembler,
     naming: Naming,
     search: Option<Box<OutcomeSearch>>,
+    /// The XA transaction whose decision was last awaited, and since when.
+    undecided: Option<(TransactionMark, Instant)>,
+    /// The problem of that transaction, while its decision is overdue.
+    holdup: Option<Problem>,
     /// Whether the stream can be read without waiting.
     is_ready: bool,
     /// Whether the caller waits for new changes, instead of reading to the end of the log.
@@ -75,6 +88,8 @@ impl BinlogReader {
             assembler,
             naming: Naming::new(source.options.clone(), connection),
             search: None,
+            undecided: None,
+            holdup: None,
             is_ready: false,
             is_awaited: false,
             error: None,
@@ -91,6 +106,10 @@ impl BinlogReader {
     /// Returns the end of the last complete transaction, in the file that is being read.
     pub(crate) const fn position(&self) -> &BinlogPosition {
         self.assembler.position()
+    }
+
+    pub(crate) fn holdup(&self) -> Option<Problem> {
+        self.holdup.clone()
     }
 
     /// Returns the obstacle for the part of the log between [`Self::position`] and `next`, which
@@ -139,6 +158,8 @@ impl BinlogReader {
             Ok(_) => drop(timeout(BACKLOG_WAIT, self.wait_for_input()).await),
             Err(error) => self.error = Some(error),
         }
+        self.watch_undecided();
+
         let mut batch = self.assembler.take_batch();
         let is_held_up = self.error.is_some() || self.assembler.need().is_some();
         batch.has_more = match self.is_awaited {
@@ -160,7 +181,46 @@ impl BinlogReader {
             bytes = bytes.saturating_add(event.end.saturating_sub(event.start));
             self.assembler.on_event(&event)?;
         }
+
+        if self.stream.is_at_end() {
+            self.assembler.on_end_of_stream();
+        }
         Ok(bytes)
+    }
+
+    /// Reports an XA transaction that stays undecided. Delivery waits for it, and a command fails.
+    fn watch_undecided(&mut self) {
+        self.holdup = None;
+        let is_search_waiting = self
+            .search
+            .as_deref()
+            .is_some_and(OutcomeSearch::is_waiting);
+        let (position, mark) = match (
+            self.assembler.output.first_prepared(),
+            self.assembler.need(),
+        ) {
+            (Some(first), _) => (&first.position, first.transaction.mark),
+            (None, Some(Need::Outcome(mark))) if is_search_waiting => {
+                (self.assembler.position(), mark)
+            }
+            _ => return,
+        };
+
+        self.undecided.take_if(|(awaited, _)| *awaited != mark);
+        let (_, since) = self.undecided.get_or_insert_with(|| (mark, Instant::now()));
+        if since.elapsed() < scale_interval(XA_PATIENCE) {
+            return;
+        }
+
+        let problem = describe_undecided(&position.transaction_at(mark.start));
+        if is_search_waiting && self.is_awaited {
+            // Nothing reads the stream during a search, which can block commits (rule R11).
+            self.stream
+                .close("outboxd closed it while it waited for an XA transaction");
+        } else if is_search_waiting {
+            self.error = Some(MySqlError::NotYet(problem.to_string()).into());
+        }
+        self.holdup = Some(problem);
     }
 
     /// Works on the assembler's question for one slice of time.
@@ -172,12 +232,14 @@ impl BinlogReader {
                 self.naming.advance(assembler, context, deadline).await
             }
             Need::Outcome(transaction) => {
-                let position = self.assembler.position();
-                let start = || Box::new(OutcomeSearch::new(position, transaction));
+                let start = || Box::new(OutcomeSearch::new(&self.assembler, transaction));
                 let search = self.search.get_or_insert_with(start);
-                if let Some(outcome) = search.advance(self.naming.options(), deadline).await? {
+                search
+                    .advance(&mut self.assembler, self.naming.options(), deadline)
+                    .await?;
+
+                if self.assembler.need() != Some(need) {
                     self.search = None;
-                    self.assembler.on_outcome(outcome);
                 }
                 Ok(())
             }

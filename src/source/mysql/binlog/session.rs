@@ -382,6 +382,10 @@ impl ChangeSession for BinlogSession {
         self.standstill.lock().clone()
     }
 
+    fn holdup(&self) -> Option<Problem> {
+        self.reading.lock().as_ref()?.reader.holdup()
+    }
+
     async fn measure(&mut self, stored: Option<&SourcePosition>) -> Result<Option<CaptureView>> {
         let Some(stored) = stored.map(SourcePosition::get).transpose()? else {
             return Ok(None);

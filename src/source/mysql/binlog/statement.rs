@@ -50,7 +50,7 @@ pub(crate) enum Statement {
 }
 
 /// The identifier of an XA transaction, in the one form in which the server logs it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct XaId(Vec<u8>);
 
 impl Statement {

@@ -190,6 +190,11 @@ impl EventStream {
         self.decoder.try_next()
     }
 
+    /// Closes the connection. After the events that have arrived, reading fails with this reason.
+    pub(crate) fn close(&mut self, reason: &'static str) {
+        self.socket.close(io::Error::other(reason));
+    }
+
     /// Returns whether a stream that does not follow has returned all its events.
     pub(crate) fn is_at_end(&self) -> bool {
         self.decoder.state == State::Ended && !self.follows

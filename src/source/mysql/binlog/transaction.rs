@@ -136,7 +136,11 @@ impl Transaction {
             | (_, Some(Statement::Commit)) => {
                 return Some(Ending::Decided(self.commit()));
             }
-            (Body::XaPrepare { .. }, _) => return Some(Ending::Prepared),
+            (Body::XaPrepare { .. }, _) => {
+                // Many prepared transactions can wait at once (rule R5).
+                self.savepoints = VecDeque::new();
+                return Some(Ending::Prepared);
+            }
             (_, Some(Statement::Rollback)) => return Some(Ending::Decided(Outcome::RolledBack)),
             (Body::TableMap { .. }, _) | (_, Some(Statement::Begin)) => self.has_begun = true,
             (_, Some(Statement::XaStart(id))) => {
@@ -152,8 +156,22 @@ impl Transaction {
         None
     }
 
+    /// Returns the outcome of a prepared transaction, if this later statement decides it.
+    pub(super) fn decide(&mut self, statement: &Statement) -> Option<Outcome> {
+        let own = self.xa_id.as_ref()?;
+        match statement {
+            Statement::XaDecision { id, is_committed } if id == own && *is_committed => {
+                Some(self.commit())
+            }
+            Statement::XaDecision { id, .. } if id == own => Some(Outcome::RolledBack),
+            // The identifier is free again, so the decision was not logged.
+            Statement::XaStart(id) if id == own => Some(Outcome::Unfinished),
+            _ => None,
+        }
+    }
+
     /// Returns the outcome if the transaction is committed now.
-    pub(super) fn commit(&mut self) -> Outcome {
+    fn commit(&mut self) -> Outcome {
         match self.is_uncertain {
             true => Outcome::Uncertain,
             false => Outcome::Committed(std::mem::take(&mut self.undone)),

@@ -1,13 +1,16 @@
 //! The state machine that turns events into changes, without I/O.
 //!
 //! Outbox rows are held until their transaction ends, so that rolled-back ones are never returned.
-//! If they outgrow the budget, or the transaction is only prepared, the assembler asks for its
-//! outcome, and then streams the rest (rule R5). The position moves only when a transaction ends.
+//! If they outgrow the budget, the assembler asks for the transaction's outcome, and then streams
+//! the rest (rule R5). The position moves only when a transaction ends.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::maps::{Handling, MappedTable, TableMaps};
+use super::output::{CHANGE_BYTES, HeldRow, Output, Prepared};
 use super::reports::{Blockage, Warning, Warnings, describe_damage};
+use crate::model::finding::Finding;
 use crate::model::{RelationId, TableName, Timestamp};
 use crate::source::changes::{Batch, Change, LogOrder, SourcePosition, Suspicion};
 use crate::source::mysql::binlog::columns::{ColumnNames, KnownColumn, Outboxes};
@@ -19,17 +22,14 @@ use crate::source::mysql::binlog::transaction::{
 };
 use crate::source::mysql::catalog::TableDefinition;
 use crate::source::mysql::error::MySqlError;
-use crate::source::table::StoredRow;
-
-/// An estimate of the memory that a row takes besides its values.
-const ROW_OVERHEAD_BYTES: usize = 320;
 
 /// What the assembler must be told before it can take another event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Need {
     /// How to handle a table's rows; see [`Assembler::question`].
     Columns,
-    /// The outcome of the transaction that starts with this event.
+    /// The outcomes of the prepared transactions, of which the last starts with this event. If there
+    /// are none, the outcome of the open transaction, which does.
     Outcome(TransactionMark),
 }
 
@@ -57,13 +57,16 @@ pub(super) struct Assembler {
     /// Whether the position has moved since it was returned, other than by its own storage.
     has_moved: bool,
     open: Option<Open>,
-    /// The rows of the open transaction, each with the number of its event.
-    held: Vec<(u64, RelationId, StoredRow)>,
+    /// The rows of the open transaction.
+    held: Vec<HeldRow>,
     held_bytes: usize,
     /// The rows event that waits for [`Need::Columns`].
     waiting: Option<(u64, RowsKind, Vec<u8>)>,
-    batch: Batch,
-    batch_bytes: usize,
+    pub(super) output: Output,
+    findings: Vec<Finding>,
+    /// The ID under which each table's rows were last decoded.
+    relations: HashMap<TableName, RelationId>,
+    has_stream_ended: bool,
     max_bytes: usize,
     maps: TableMaps,
     outboxes: Outboxes,
@@ -87,8 +90,6 @@ struct Open {
     is_repeated: bool,
     /// The outcome, once it has been found ahead.
     outcome: Option<Outcome>,
-    /// Whether all its events have been read, and only the outcome is missing.
-    is_prepared: bool,
     has_returned_begin: bool,
     is_blocked: bool,
     changes_position_table: bool,
@@ -111,8 +112,10 @@ impl Assembler {
             held: Vec::new(),
             held_bytes: 0,
             waiting: None,
-            batch: Batch::default(),
-            batch_bytes: 0,
+            output: Output::default(),
+            findings: Vec::new(),
+            relations: HashMap::new(),
+            has_stream_ended: false,
             max_bytes,
             maps: TableMaps::default(),
             position_table: position_table.map(|name| outboxes.fold(name)),
@@ -152,25 +155,52 @@ impl Assembler {
     }
 
     pub(super) fn need(&self) -> Option<Need> {
+        let is_over_budget = self.held_bytes + self.output.withheld_bytes() >= self.max_bytes;
+        if let Some(last) = self.output.last_prepared()
+            && (is_over_budget || self.has_stream_ended || self.would_redefine_withheld_rows())
+        {
+            return Some(Need::Outcome(last.transaction.mark));
+        }
+
         let open = self.open.as_ref()?;
         if self.waiting.is_some() {
             return Some(Need::Columns);
         }
-        (open.is_prepared || self.held_bytes >= self.max_bytes)
-            .then_some(Need::Outcome(open.transaction.mark))
+        is_over_budget.then_some(Need::Outcome(open.transaction.mark))
+    }
+
+    /// Returns whether withheld rows depend on the definition that an answer would replace (rule R6).
+    fn would_redefine_withheld_rows(&self) -> bool {
+        let question = self.question();
+        let relation = question.and_then(|question| self.relations.get(&question.table.key));
+        relation.is_some_and(|relation| self.output.withholds_rows_of(*relation))
     }
 
     /// Returns whether there is neither a need nor a full batch.
     pub(super) fn wants_events(&self) -> bool {
-        let is_full = self.batch_bytes > 0 && self.batch_bytes + self.held_bytes >= self.max_bytes;
+        let ready_bytes = self.output.ready_bytes();
+        let bytes = ready_bytes + self.output.withheld_bytes() + self.held_bytes;
+        let is_full = ready_bytes > 0 && bytes >= self.max_bytes;
         !is_full && self.need().is_none()
     }
 
     pub(super) fn take_batch(&mut self) -> Batch {
-        self.return_position();
-        self.batch_bytes = 0;
+        // Otherwise the writes to other tables would fill the budget with positions.
+        if self.output.first_prepared().is_none() {
+            self.return_position();
+        }
+
         self.has_suspected_statements = false;
-        std::mem::take(&mut self.batch)
+        Batch {
+            changes: self.output.take_ready(),
+            findings: std::mem::take(&mut self.findings),
+            has_more: false,
+        }
+    }
+
+    /// Records that no event will follow to decide the prepared transactions.
+    pub(super) const fn on_end_of_stream(&mut self) {
+        self.has_stream_ended = true;
     }
 
     /// Passes the next event. There must be no need.
@@ -216,11 +246,10 @@ impl Assembler {
     /// Returns an obstacle for the log from the last complete transaction up to `next`, unless the
     /// open transaction has one, whose gap then covers that too.
     pub(super) fn on_damage(&mut self, next: &BinlogPosition) {
+        self.output.abandon_undecided();
         if self.open.take().is_none_or(|open| !open.is_blocked) {
             let obstacle = describe_damage(&self.position, next);
-            self.batch
-                .changes
-                .push(Change::Obstacle(Box::new(obstacle)));
+            self.output.push(Change::Obstacle(Box::new(obstacle)));
         }
     }
 
@@ -231,7 +260,6 @@ impl Assembler {
                 is_repeated: (transaction.gtid).is_some_and(|it| self.position.has_read(&it)),
                 transaction,
                 outcome: None,
-                is_prepared: false,
                 has_returned_begin: false,
                 is_blocked: false,
                 changes_position_table: false,
@@ -240,6 +268,10 @@ impl Assembler {
         });
         let statement = to_statement(&event.body);
         let ending = open.transaction.advance(event, statement.as_ref());
+        if let Some(statement) = &statement {
+            self.output.decide(statement);
+        }
+
         match (&event.body, statement) {
             _ if open.is_repeated => self.on_repeated_event(),
             (_, Some(statement)) => self.on_statement(statement),
@@ -257,14 +289,13 @@ impl Assembler {
             (Body::Unknown(kind), _) => self.block(&Blockage::UnknownEvent(*kind)),
             _ => {}
         }
-        match (ending, &mut self.open) {
-            (Some(Ending::Decided(outcome)), _) => self.finish(&outcome),
-            (Some(Ending::Prepared), Some(open)) if !self.held.is_empty() => {
-                open.is_prepared = true
-            }
+
+        match ending {
+            Some(Ending::Decided(outcome)) => self.finish(&outcome),
+            Some(Ending::Prepared) if !self.held.is_empty() => self.finish_prepared(),
             // There are no outbox rows, or they have been returned already.
-            (Some(Ending::Prepared), _) => self.finish(&Outcome::RolledBack),
-            (None, _) => {}
+            Some(Ending::Prepared) => self.finish(&Outcome::RolledBack),
+            None => {}
         }
     }
 
@@ -376,7 +407,7 @@ impl Assembler {
             Handling::Ignore | Handling::Position => {}
             Handling::Decode(relation, decoder) => {
                 let decoded = decoder.decode(rows.kind, rows.rest, |row| {
-                    self.held_bytes += row.size() + ROW_OVERHEAD_BYTES;
+                    self.held_bytes += row.size() + CHANGE_BYTES;
                     self.held.push((number, *relation, row));
                 });
                 let blockage = decoded
@@ -446,6 +477,9 @@ impl Assembler {
             return self.warn(&Warning::UnknownTable(name));
         };
 
+        if let Handling::Decode(relation, _) = &handling {
+            self.relations.insert(table.key.clone(), *relation);
+        }
         table.handling = handling;
         if let Some(definition) = definition {
             let is_unknown = self.position.tables.columns(&table.key).is_none();
@@ -470,11 +504,8 @@ impl Assembler {
         });
     }
 
-    /// Meets [`Need::Outcome`].
+    /// Meets [`Need::Outcome`] for the open transaction.
     pub(super) fn on_outcome(&mut self, outcome: Outcome) {
-        if self.open.as_ref().is_some_and(|open| open.is_prepared) {
-            return self.finish(&outcome);
-        }
         self.apply(&outcome);
         if let Some(open) = &mut self.open {
             open.outcome = Some(outcome);
@@ -483,12 +514,8 @@ impl Assembler {
 
     /// Returns the held rows that were committed, and discards the others.
     fn apply(&mut self, outcome: &Outcome) {
-        match outcome {
-            Outcome::Unfinished => self.block(&Blockage::Unfinished),
-            Outcome::Uncertain if !self.held.is_empty() => {
-                self.block(&Blockage::UncertainSavepoint)
-            }
-            _ => {}
+        if let Some(blockage) = Blockage::from_outcome(outcome, !self.held.is_empty()) {
+            self.block(&blockage);
         }
         self.release(|number| outcome.keeps(number));
     }
@@ -498,21 +525,49 @@ impl Assembler {
         for (_, relation, row) in self.held.drain(..).filter(|row| keeps(row.0)) {
             if !std::mem::replace(&mut open.has_returned_begin, true) {
                 let position = self.position.transaction_at(open.transaction.mark.start);
-                self.batch.changes.push(Change::Begin {
+                self.output.push(Change::Begin {
                     position: SourcePosition::new(position),
                     committed: open.transaction.committed,
                 });
                 self.has_moved = false;
             }
-            self.batch.changes.push(Change::Insert(relation, row));
+            self.output.push(Change::Insert(relation, row));
         }
-        self.batch_bytes += std::mem::take(&mut self.held_bytes);
+        self.held_bytes = 0;
     }
 
     /// Ends the open transaction.
     fn finish(&mut self, outcome: &Outcome) {
         self.apply(outcome);
         let Some(open) = self.open.take() else { return };
+
+        self.move_past(&open);
+        if open.has_returned_begin || open.is_blocked {
+            self.return_position();
+        }
+    }
+
+    /// Ends the open transaction, and leaves its rows to wait for their XA decision.
+    fn finish_prepared(&mut self) {
+        let Some(open) = self.open.take() else { return };
+        // Delivery may stop here, so the position must have come this far.
+        self.return_position();
+
+        let position = self.position.transaction_at(open.transaction.mark.start);
+        self.move_past(&open);
+
+        let prepared = Prepared {
+            transaction: open.transaction,
+            position,
+            rows: std::mem::take(&mut self.held),
+            is_blocked: open.is_blocked,
+        };
+        self.output
+            .push_prepared(prepared, std::mem::take(&mut self.held_bytes));
+        self.return_position();
+    }
+
+    fn move_past(&mut self, open: &Open) {
         let Transaction {
             mark,
             gtid,
@@ -524,16 +579,13 @@ impl Assembler {
         self.position.commit(mark, gtid.as_ref(), seconds, end);
         // Otherwise each stored position would be a reason to store another.
         self.has_moved |= open.changes_others || open.is_blocked || !open.changes_position_table;
-        if open.has_returned_begin || open.is_blocked {
-            self.return_position();
-        }
         self.maps.trim();
     }
 
     fn return_position(&mut self) {
         if std::mem::take(&mut self.has_moved) {
             let position = SourcePosition::new(self.position.clone());
-            self.batch.changes.push(Change::End(position));
+            self.output.push(Change::End(position));
         }
     }
 
@@ -547,9 +599,7 @@ impl Assembler {
         let place = self.position.transaction_at(open.transaction.mark.start);
         let obstacle = blockage.to_obstacle(place.to_string(), &open.transaction);
         self.return_position();
-        self.batch
-            .changes
-            .push(Change::Obstacle(Box::new(obstacle)));
+        self.output.push(Change::Obstacle(Box::new(obstacle)));
     }
 
     fn commit_time(&self) -> Option<Timestamp> {
@@ -562,9 +612,7 @@ impl Assembler {
             since,
             table,
         };
-        self.batch
-            .changes
-            .push(Change::Suspicion(Box::new(suspicion)));
+        self.output.push(Change::Suspicion(Box::new(suspicion)));
     }
 
     fn warn(&mut self, warning: &Warning) {
@@ -573,9 +621,7 @@ impl Assembler {
         };
         if self.warnings.is_due(warning, transaction.committed) {
             let place = self.position.transaction_at(transaction.mark.start);
-            self.batch
-                .findings
-                .push(warning.to_finding(&place.to_string()));
+            self.findings.push(warning.to_finding(&place.to_string()));
         }
     }
 }

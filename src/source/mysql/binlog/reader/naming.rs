@@ -146,7 +146,7 @@ impl Naming {
                 }))
             }
         };
-        let visit = |event: &Event<'_>| scan.finder.visit(event, outboxes);
+        let visit = |_: &str, event: &Event<'_>| scan.finder.visit(event, outboxes).is_some();
         let later = match scan.lookahead.read(&self.options, deadline, visit).await? {
             Progress::Unfinished => return Ok(None),
             Progress::EndOfLog if std::mem::take(&mut scan.finder.has_found_change) => {
@@ -159,7 +159,7 @@ impl Naming {
                 scan.lookahead.require(end);
                 return Ok(None);
             }
-            Progress::EndOfLog | Progress::Found(()) => {
+            Progress::EndOfLog | Progress::Found => {
                 scan.finder.lineage.trace_back(&scan.definitions)
             }
             // An unreadable part can have any migration, also one that was skipped before this row.

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 
 use crate::model::finding::Finding;
-use crate::model::{Cause, TableName, Timestamp, advice};
+use crate::model::{Cause, Problem, TableName, Timestamp, advice};
 use crate::source::changes::{LogOrder, Obstacle};
 use crate::source::mysql::binlog::columns::{ColumnNames, Doubt};
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::rows::RowError;
-use crate::source::mysql::binlog::transaction::Transaction;
+use crate::source::mysql::binlog::transaction::{Outcome, Transaction};
 
 /// The time in the log after which a warning about the same table is repeated.
 const WARNING_INTERVAL_MICROS: i64 = 3_600_000_000;
@@ -46,6 +46,14 @@ impl Blockage {
         match error {
             RowError::MissingColumn(column) => Self::MissingColumn(table.clone(), column),
             error => Self::Unreadable(table.clone(), error.to_string()),
+        }
+    }
+
+    pub(super) const fn from_outcome(outcome: &Outcome, has_rows: bool) -> Option<Self> {
+        match outcome {
+            Outcome::Unfinished => Some(Self::Unfinished),
+            Outcome::Uncertain if has_rows => Some(Self::UncertainSavepoint),
+            _ => None,
         }
     }
 
@@ -198,6 +206,15 @@ pub(super) fn describe_damage(place: &BinlogPosition, next: &BinlogPosition) -> 
         since: place.time(),
         cause: Cause::BinlogGap,
     }
+}
+
+pub(super) fn describe_undecided(place: &BinlogPosition) -> Problem {
+    let detail = format!(
+        "the XA transaction at {place} has outbox rows and is prepared, but neither its commit nor \
+         its rollback has been read, so later events must wait; have its transaction manager finish \
+         it, or find it with XA RECOVER and run XA COMMIT or XA ROLLBACK"
+    );
+    Problem::new(Cause::TransactionUndecided, detail)
 }
 
 fn describe_doubt(doubt: &Doubt) -> String {

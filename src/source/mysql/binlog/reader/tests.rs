@@ -4,11 +4,11 @@ use std::sync::LazyLock;
 
 use super::assembler::{Assembler, Need};
 use super::naming::Registrar;
+use super::search::OutcomeFinder;
 use crate::source::changes::{Change, ChangeContext, Result};
 use crate::source::mysql::binlog::columns::tests::{define, encode_map, table};
 use crate::source::mysql::binlog::columns::{ColumnNames, KnownTables, Outboxes};
 use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
-use crate::source::mysql::binlog::lookahead::OutcomeFinder;
 use crate::source::mysql::binlog::position::{BinlogFile, BinlogPosition};
 use crate::source::mysql::binlog::resume::{Located, LogStream};
 use crate::source::mysql::binlog::table_map::TableMap;
@@ -199,12 +199,13 @@ impl Run {
 
     fn meet(&mut self, need: Need, log: &str) {
         if let Need::Outcome(mark) = need {
-            let (mut finder, mut outcome) = (OutcomeFinder::default(), None);
+            let mut finder = OutcomeFinder::default();
+            let mut is_complete = false;
             for_each_event(log, mark.start, &mut |event| {
-                outcome = outcome.take().or_else(|| finder.visit(event));
+                is_complete = is_complete || finder.visit(event, &mut self.assembler);
             });
             self.lookaheads += 1;
-            return self.assembler.on_outcome(outcome.unwrap());
+            return assert!(is_complete);
         }
         let question = self.assembler.question().unwrap();
         let map = TableMap::parse(question.table.columns.as_ref().unwrap()).unwrap();
@@ -240,7 +241,7 @@ fn read(log: &str) -> String {
 /// Returns the delivered rows, which must not depend on whether they fit in the budget.
 #[track_caller]
 fn rows(log: &str) -> String {
-    let outputs = [1, SMALL_BUDGET, 1 << 20].map(|budget| {
+    let outputs = [1, SMALL_BUDGET, 2000, 4000, 1 << 20].map(|budget| {
         let output = Run::new(budget, "", false).read(log);
         let words = output
             .split(' ')
@@ -337,6 +338,84 @@ fn xa_rows_are_returned_only_once_committed() {
         assert_eq!(rows(&format!("{prepared}|{rest}")), expected, "{rest}");
     }
     assert_eq!(read("G|XA START X'78',X'',1|@t|P2"), "end:50");
+}
+
+/// Returns a prepared XA transaction, which has three further entries.
+fn prepare(id: &str, entries: &str) -> String {
+    format!("G|XA START {id}|{entries}|P2")
+}
+
+#[test]
+fn interleaved_xa_transactions_keep_their_order_without_a_look_ahead() {
+    let log = [
+        prepare("x", "+a|SAVEPOINT s|+undone|ROLLBACK TO s").as_str(),
+        &prepare("y", "+undone"),
+        "G|BEGIN|+b|X|G|XA ROLLBACK y",
+        &prepare("y", "+c"),
+        "G|XA COMMIT y|G|XA COMMIT x",
+        &prepare("x", "+d"),
+        "G|XA COMMIT x",
+    ]
+    .join("|");
+    assert_eq!(rows(&log), "a b c d");
+
+    let mut run = Run::new(1 << 20, "", false);
+    run.read(&log);
+    assert_eq!(run.lookaheads, 0);
+    assert_eq!(run.assembler.output.withheld_bytes(), 0);
+}
+
+#[test]
+fn nothing_passes_an_undecided_transaction() {
+    let log = format!("G|DROP USER u|{}|G|BEGIN|+b|X|G|!|>b.2", prepare("x", "+a"));
+    let mut run = Run::new(1 << 20, "", false);
+    assert_eq!(run.read(&log), "end:30");
+
+    let bytes = run.assembler.output.withheld_bytes();
+    assert_eq!(run.read("G|BEGIN|@t|X"), "");
+    assert_eq!(run.assembler.output.withheld_bytes(), bytes);
+
+    // A command must not take the end of its stream for the end of the pending events.
+    run.assembler.on_end_of_stream();
+    assert!(matches!(run.assembler.need(), Some(Need::Outcome(_))));
+}
+
+#[test]
+fn one_look_ahead_decides_all_transactions_that_fill_the_budget() {
+    let prepared = ["x", "y", "z"].map(|id| prepare(id, "+a")).join("|");
+    let others = "G|BEGIN|+b|X|".repeat(50);
+    let log = format!("{prepared}|{others}G|XA COMMIT x|G|XA ROLLBACK z|G|XA COMMIT y");
+
+    let mut run = Run::new(8000, "", false);
+    assert_eq!(run.read(&log).matches(" a ").count(), 2);
+    assert_eq!(run.lookaheads, 1);
+}
+
+#[test]
+fn withheld_rows_are_returned_before_their_table_is_redefined() {
+    let migration = "G|ALTER TABLE outbox RENAME COLUMN id TO other";
+    let log = format!(
+        "{}|{migration}|G|BEGIN|+b|X|G|XA COMMIT x",
+        prepare("x", "+a")
+    );
+
+    let mut run = Run::new(1 << 20, "", false);
+    run.read(&log);
+    assert_eq!(run.lookaheads, 1);
+    assert_eq!(rows(&log), "a b");
+}
+
+#[test]
+fn prepared_transaction_without_a_certain_outcome_is_an_obstacle() {
+    let uncertain = prepare("x", "+a|SAVEPOINT e|+b|ROLLBACK TO `é`");
+    assert_eq!(rows(&format!("{uncertain}|G|XA COMMIT x")), "stop:10");
+    assert_eq!(rows(&format!("{uncertain}|G|XA ROLLBACK x")), "");
+
+    let mut run = Run::new(1 << 20, "", false);
+    run.read(&format!("{}|G|BEGIN|+b|X", prepare("x", "+a")));
+    let next = BinlogPosition::new(BinlogFile::parse("b.2").unwrap(), 4);
+    run.assembler.on_damage(&next);
+    assert_eq!(run.read("~"), "stop:10 end:50 begin:50 b end:90 stop:90");
 }
 
 #[test]

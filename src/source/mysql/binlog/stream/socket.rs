@@ -47,6 +47,11 @@ impl Socket {
         }
     }
 
+    pub(super) fn close(&mut self, failure: io::Error) {
+        self.transport = Box::pin(tokio::io::empty());
+        self.failure = Some(failure);
+    }
+
     /// Appends what has arrived, up to a buffer's worth. Returns the number of bytes, never 0.
     pub(super) fn poll_fill(
         &mut self,
