@@ -19,12 +19,15 @@ async fn create_outbox(server: &Server) -> Outbox {
     outbox
 }
 
-async fn insert(outbox: &Outbox, id: u64) {
-    let sql = format!(
+fn insert_sql(id: u64) -> String {
+    format!(
         "INSERT INTO outbox (id, aggregatetype, aggregateid, payload) \
          VALUES ({id}, 'order', 'key {id}', 'payload {id}')"
-    );
-    outbox.execute(&sql).await;
+    )
+}
+
+async fn insert(outbox: &Outbox, id: u64) {
+    outbox.execute(&insert_sql(id)).await;
 }
 
 /// Inserts an event before each migration and after the last. Returns the last ID.
@@ -135,6 +138,61 @@ async fn backlog_that_spans_many_migrations_has_the_right_columns() {
     let last = migrate(&outbox, last + 1, MIGRATIONS).await;
     outbox.wait_for_id(last).await;
     assert_delivered(&outbox, last);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backlog_of_many_migrated_tenants_is_read_twice() {
+    const TENANTS: u64 = 12;
+    const BACKLOG_BYTES: u64 = 5_000_000;
+
+    let mut outbox = Outbox::with_table(
+        &Server::dedicated().start(),
+        "CREATE TABLE files (data longblob)",
+    )
+    .await;
+    for tenant in 1..=TENANTS {
+        outbox
+            .execute(&format!("CREATE TABLE outbox{tenant} ({COLUMNS})"))
+            .await;
+    }
+    let tables = format!("{}.outbox[0-9]+", outbox.name);
+    outbox.setup.set("table.include.list", &tables);
+    prepare(&mut outbox).await;
+
+    let migrations = [MIGRATIONS[0], SWAP_NAMES, GH_OST, PT_OSC];
+    for (tenant, migration) in (1..=TENANTS).zip(migrations.iter().cycle()) {
+        let sql = format!(
+            "{}; {migration}; {}",
+            insert_sql(2 * tenant - 1),
+            insert_sql(2 * tenant)
+        );
+        outbox
+            .execute(&sql.replace("outbox", &format!("outbox{tenant}")))
+            .await;
+        if tenant == TENANTS / 2 {
+            outbox.rotate_binlog().await;
+        }
+    }
+    let last = 2 * TENANTS + 1;
+    outbox
+        .execute(&format!(
+            "INSERT INTO files VALUES (REPEAT('x', {BACKLOG_BYTES}))"
+        ))
+        .await;
+    outbox
+        .execute(&insert_sql(last).replace("outbox", "outbox1"))
+        .await;
+
+    let count_sent_bytes = async || {
+        let rows = outbox.query("SHOW GLOBAL STATUS LIKE 'Bytes_sent'").await;
+        rows[0][1].as_ref().unwrap().parse::<u64>().unwrap()
+    };
+    let before = count_sent_bytes().await;
+    catch_up(&outbox, last).await;
+
+    // The server also counts queries, and what it has sent in vain to the checks of the position.
+    let sent = count_sent_bytes().await - before;
+    assert!(sent < 5 * BACKLOG_BYTES, "{sent}");
 }
 
 /// Returns an ALTER TABLE with up to three clauses, which the server may reject.

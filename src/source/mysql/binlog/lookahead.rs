@@ -3,15 +3,15 @@
 //! It answers two questions that the events up to a row cannot: what becomes of the row's
 //! transaction, and which migrations lie between the row and the catalog.
 
+use std::cmp::Ordering;
+
 use tokio::time::{Instant, timeout_at};
 
-use super::columns::{Lineage, Outboxes};
 use super::event::{Body, Event};
 use super::position::{BinlogFile, BinlogPosition, TransactionMark};
 use super::server::LogEnd;
-use super::statement::Statement;
 use super::stream::{DumpRequest, DumpStart, EventStream};
-use super::transaction::{Transaction, is_boundary, to_statement};
+use super::transaction::Transaction;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
 
@@ -28,7 +28,11 @@ pub(super) struct Lookahead {
 struct Place {
     /// The transaction that must come first, which proves that this is the connector's log.
     first: Option<TransactionMark>,
+    /// The UUID of the server that had it, which later connections must reach too.
+    server: Option<String>,
     file: String,
+    /// The time at which the file was created, which a reset of the log changes.
+    file_created: Option<u32>,
     /// The end of the latest event.
     offset: u64,
 }
@@ -38,7 +42,7 @@ pub(super) enum Progress {
     Found,
     /// The time is up, or the stream has ended before the known end of the log.
     Unfinished,
-    /// Everything that was in the log when the connection was opened has been read.
+    /// The log has been read to the required end, or else as far as the server has sent it.
     EndOfLog,
     /// A file is damaged or deleted, so what follows is unknown.
     Damaged,
@@ -51,7 +55,9 @@ impl Lookahead {
             stream: None,
             place: Place {
                 first: Some(first),
+                server: None,
                 file: position.file().name().to_owned(),
+                file_created: None,
                 offset: first.start,
             },
             known_end: None,
@@ -71,11 +77,17 @@ impl Lookahead {
         deadline: Instant,
         visit: impl FnMut(&str, &Event<'_>) -> bool + Send,
     ) -> Result<Progress, MySqlError> {
-        match self.read_events(options, deadline, visit).await {
+        let progress = match self.read_events(options, deadline, visit).await {
             // Before the first transaction is recognised, this may be another server's log.
-            Err(error) if error.is_damage() && self.place.first.is_none() => Ok(Progress::Damaged),
-            outcome => outcome,
+            Err(error) if error.is_damage() && self.place.first.is_none() => Progress::Damaged,
+            outcome => outcome?,
+        };
+
+        // A stream must not stay open unread (rule R11).
+        if !matches!(progress, Progress::Unfinished) {
+            self.stream = None;
         }
+        Ok(progress)
     }
 
     async fn read_events(
@@ -84,6 +96,12 @@ impl Lookahead {
         deadline: Instant,
         mut visit: impl FnMut(&str, &Event<'_>) -> bool + Send,
     ) -> Result<Progress, MySqlError> {
+        let known_end = self.known_end.as_ref();
+        let is_at_end = known_end.is_some_and(|end| self.place.compare(end).is_eq());
+        if is_at_end && self.stream.is_none() && self.place.first.is_none() {
+            return Ok(Progress::EndOfLog);
+        }
+
         let stream = match &mut self.stream {
             Some(stream) => stream,
             None => {
@@ -94,6 +112,7 @@ impl Lookahead {
                     follows: false,
                 };
                 let stream = Box::pin(EventStream::open(options, request)).await?;
+                self.place.verify_server(stream.server_uuid())?;
                 self.stream.insert(stream)
             }
         };
@@ -106,7 +125,7 @@ impl Lookahead {
             if stream.is_at_end() {
                 self.stream = None;
                 self.place.verify(None)?;
-                if (self.known_end.as_ref()).is_some_and(|end| self.place.precedes(end)) {
+                if known_end.is_some_and(|end| self.place.compare(end).is_lt()) {
                     return Ok(Progress::Unfinished);
                 }
                 return Ok(Progress::EndOfLog);
@@ -130,58 +149,45 @@ impl Place {
             self.verify(Some(event))?;
             self.offset = event.end;
         }
+
         if let Body::Rotate { file, offset } = event.body {
+            self.file_created = self.file_created.filter(|_| file == self.file);
             (self.file, self.offset) = (file.to_owned(), offset);
+        } else if matches!(event.body, Body::FormatDescription)
+            && *self.file_created.get_or_insert(event.timestamp) != event.timestamp
+        {
+            return Err(other_log());
         }
         Ok(is_logged)
     }
 
-    fn precedes(&self, end: &LogEnd) -> bool {
-        BinlogFile::parse(&self.file).is_none_or(|file| end.compare(&file, self.offset).is_gt())
+    fn compare(&self, end: &LogEnd) -> Ordering {
+        let file = BinlogFile::parse(&self.file);
+        file.map_or(Ordering::Less, |file| {
+            end.compare(&file, self.offset).reverse()
+        })
+    }
+
+    fn verify_server(&mut self, uuid: &str) -> Result<(), MySqlError> {
+        if self.server.get_or_insert_with(|| uuid.to_owned()).as_str() != uuid {
+            return Err(other_log());
+        }
+        Ok(())
     }
 
     /// Fails if the log starts with another event than the expected one, or with none.
     fn verify(&mut self, event: Option<&Event<'_>>) -> Result<(), MySqlError> {
         match self.first.take() {
             Some(first) if event.map(|it| Transaction::new(it).mark) != Some(first) => {
-                let message = "a second connection has reached a server with another binlog";
-                Err(MySqlError::NotYet(message.to_owned()))
+                Err(other_log())
             }
             _ => Ok(()),
         }
     }
 }
 
-/// Follows a table through the statements after the first transaction in a sequence of events.
-pub(super) struct MigrationFinder {
-    pub(super) lineage: Lineage,
-    /// Whether a statement has concerned the table since this was last cleared.
-    pub(super) has_found_change: bool,
-    boundaries: u64,
-}
-
-impl MigrationFinder {
-    pub(super) const fn new(lineage: Lineage) -> Self {
-        Self {
-            lineage,
-            has_found_change: false,
-            boundaries: 0,
-        }
-    }
-
-    /// Returns `Some` once further events can make no difference.
-    pub(super) fn visit(&mut self, event: &Event<'_>, outboxes: &Outboxes) -> Option<()> {
-        // A statement in the row's own transaction is the CREATE TABLE that precedes it.
-        self.boundaries += u64::from(self.boundaries == 0 || is_boundary(&event.body));
-        if self.boundaries > 1
-            && let Some(Statement::Ddl { changes, .. }) = to_statement(&event.body)
-        {
-            for change in changes {
-                self.has_found_change |= self.lineage.apply(&outboxes.fold_change(change));
-            }
-        }
-        self.lineage.is_lost().then_some(())
-    }
+fn other_log() -> MySqlError {
+    MySqlError::NotYet("a second connection has reached a server with another binlog".to_owned())
 }
 
 #[cfg(test)]
@@ -203,7 +209,9 @@ mod tests {
     fn place() -> Place {
         Place {
             first: Some(Transaction::new(&event(10, 20, 7, Body::Xid)).mark),
+            server: None,
             file: "b.1".to_owned(),
+            file_created: None,
             offset: 10,
         }
     }
@@ -212,6 +220,25 @@ mod tests {
     fn log_of_another_server_is_refused() {
         assert!(place().pass(&event(10, 20, 8, Body::Xid)).is_err());
         assert!(place().verify(None).is_err());
+    }
+
+    #[test]
+    fn later_connection_must_reach_the_same_server_and_file() {
+        let mut place = place();
+        assert!(place.verify_server("a").is_ok());
+        assert!(place.verify_server("b").is_err());
+
+        let mut enter = |file: &str, timestamp| {
+            place.pass(&event(4, 4, 0, Body::Rotate { file, offset: 4 }))?;
+            place.pass(&Event {
+                timestamp,
+                ..event(4, 4, 0, Body::FormatDescription)
+            })
+        };
+        assert!(enter("b.1", 1).is_ok());
+        assert!(enter("b.2", 2).is_ok());
+        assert!(enter("b.2", 2).is_ok());
+        assert!(enter("b.2", 3).is_err());
     }
 
     #[tokio::test(start_paused = true)]

@@ -2,13 +2,15 @@
 //!
 //! - `assembler` is the state machine. It is a function of the events, and asks for what they lack.
 //! - `maps` remembers what each table ID stands for.
-//! - `naming` answers its questions about columns, from the catalog and the log ahead.
+//! - `migrations` lists the changes to tables in the log ahead.
+//! - `naming` answers the assembler's questions about columns, from the catalog and the log ahead.
 //! - `output` withholds the changes that follow an undecided XA transaction.
 //! - `reports` words the stops, the suspicions and the warnings.
-//! - `search` answers its questions about outcomes, from the log ahead.
+//! - `search` answers the assembler's questions about outcomes, from the log ahead.
 
 mod assembler;
 mod maps;
+mod migrations;
 mod naming;
 mod output;
 mod reports;

@@ -7,14 +7,14 @@ use tokio::time::Instant;
 
 use super::assembler::{Answer, Assembler, Question};
 use super::maps::Handling;
+use super::migrations::Migrations;
 use super::reports::Blockage;
 use crate::model::{RelationId, TableName};
 use crate::source::changes::{ChangeContext, Result};
-use crate::source::mysql::binlog::columns::{
-    Doubt, Evidence, KnownColumn, Lineage, describe_settled,
-};
+use crate::source::mysql::binlog::columns::{Doubt, Evidence, KnownColumn, describe_settled};
 use crate::source::mysql::binlog::event::Event;
-use crate::source::mysql::binlog::lookahead::{Lookahead, MigrationFinder, Progress};
+use crate::source::mysql::binlog::lookahead::{Lookahead, Progress};
+use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::rows::RowDecoder;
 use crate::source::mysql::binlog::server::LogEnd;
 use crate::source::mysql::binlog::table_map::TableMap;
@@ -33,6 +33,8 @@ pub(super) struct Naming {
     connection: Arc<Connection>,
     registrar: Registrar,
     scan: Option<Box<Scan>>,
+    /// The last finished scan, from whose end the next one goes on.
+    previous_scan: Option<Box<Scan>>,
     /// For each table, the catalog's definition at the last scan, and what that scan established.
     /// The server reloads tables for many reasons, and a backlog is not scanned again for each.
     scanned: HashMap<TableName, (Option<TableDefinition>, TableDefinition)>,
@@ -47,11 +49,53 @@ pub(super) struct Naming {
 /// reading, that reading reflects exactly the migrations that were found.
 struct Scan {
     lookahead: Lookahead,
-    finder: MigrationFinder,
+    migrations: Migrations,
     /// The first reading of the row's own table.
     current: Option<TableDefinition>,
     /// The latest reading of the lineage's tables.
     definitions: Vec<Option<TableDefinition>>,
+}
+
+impl Scan {
+    fn new(
+        previous: Option<Box<Self>>,
+        position: &BinlogPosition,
+        question: &Question<'_>,
+        current: Option<TableDefinition>,
+    ) -> Self {
+        let table = &question.table.key;
+        let file = position.file().name();
+        let start = question.transaction.start;
+
+        let continued = previous.and_then(|previous| {
+            Some((
+                previous.lookahead,
+                previous.migrations.move_to(table, file, start)?,
+            ))
+        });
+        let (lookahead, migrations) = continued.unwrap_or_else(|| {
+            (
+                Lookahead::new(position, question.transaction),
+                Migrations::new(table, file, start),
+            )
+        });
+
+        Self {
+            lookahead,
+            migrations,
+            definitions: vec![current.clone()],
+            current,
+        }
+    }
+
+    async fn read_definitions(&mut self, connection: &Connection) -> Result<()> {
+        self.definitions.clear();
+        for name in self.migrations.lineage.names() {
+            self.definitions
+                .push(describe_settled(connection, &name).await?);
+        }
+        Ok(())
+    }
 }
 
 impl Naming {
@@ -61,6 +105,7 @@ impl Naming {
             connection,
             registrar: Registrar::default(),
             scan: None,
+            previous_scan: None,
             scanned: HashMap::new(),
             renamed: HashMap::new(),
         }
@@ -78,7 +123,7 @@ impl Naming {
         deadline: Instant,
     ) -> Result<()> {
         if let Some(answer) = self.answer(assembler, context, deadline).await? {
-            self.scan = None;
+            self.previous_scan = self.scan.take().or(self.previous_scan.take());
             assembler.on_answer(answer);
         }
         Ok(())
@@ -136,31 +181,36 @@ impl Naming {
                     let answer = registrar.register(&map, definition, &self.options, context);
                     return answer.map(Some);
                 }
-                let mut lookahead = Lookahead::new(assembler.position(), question.transaction);
-                lookahead.require(LogEnd::read(&self.connection).await?);
-                self.scan.insert(Box::new(Scan {
-                    lookahead,
-                    finder: MigrationFinder::new(Lineage::new(key.clone())),
-                    definitions: vec![current.clone()],
+
+                let previous = self.previous_scan.take();
+                let mut scan = Box::new(Scan::new(
+                    previous,
+                    assembler.position(),
+                    &question,
                     current,
-                }))
+                ));
+                // `current` reflects the migrations that earlier scans found, but for one name only.
+                if scan.migrations.lineage.names() != std::slice::from_ref(key) {
+                    scan.read_definitions(&self.connection).await?;
+                }
+                scan.lookahead
+                    .require(LogEnd::read(&self.connection).await?);
+                self.scan.insert(scan)
             }
         };
-        let visit = |_: &str, event: &Event<'_>| scan.finder.visit(event, outboxes).is_some();
+
+        let visit = |file: &str, event: &Event<'_>| scan.migrations.visit(file, event, outboxes);
         let later = match scan.lookahead.read(&self.options, deadline, visit).await? {
             Progress::Unfinished => return Ok(None),
-            Progress::EndOfLog if std::mem::take(&mut scan.finder.has_found_change) => {
-                scan.definitions.clear();
-                for name in scan.finder.lineage.names() {
-                    let definition = describe_settled(&self.connection, &name).await?;
-                    scan.definitions.push(definition);
-                }
-                let end = LogEnd::read(&self.connection).await?;
-                scan.lookahead.require(end);
+            _ if scan.migrations.lineage.is_lost() => None,
+            Progress::EndOfLog if std::mem::take(&mut scan.migrations.has_found_change) => {
+                scan.read_definitions(&self.connection).await?;
+                scan.lookahead
+                    .require(LogEnd::read(&self.connection).await?);
                 return Ok(None);
             }
             Progress::EndOfLog | Progress::Found => {
-                scan.finder.lineage.trace_back(&scan.definitions)
+                scan.migrations.lineage.trace_back(&scan.definitions)
             }
             // An unreadable part can have any migration, also one that was skipped before this row.
             // The stored list therefore counts only if the table still has those columns.
@@ -179,7 +229,7 @@ impl Naming {
                 self.scanned.insert(key.clone(), scanned);
             }
             Err(_) if !outboxes.contains(key) && scan.current.is_none() => {
-                if scan.finder.lineage.names().contains(key) {
+                if scan.migrations.lineage.names().contains(key) {
                     return Ok(Some(Answer::Invisible));
                 }
                 return Ok(Some(Answer::Vanished));

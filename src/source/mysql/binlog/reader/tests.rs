@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use super::assembler::{Assembler, Need};
+use super::migrations::Migrations;
 use super::naming::Registrar;
 use super::search::OutcomeFinder;
 use crate::source::changes::{Change, ChangeContext, Result};
@@ -502,4 +503,49 @@ fn case_of_table_names_matters_as_on_the_server() {
     let log = "G|BEGIN|+a|X|G|ALTER TABLE App.OUTBOX SHUFFLE|G|BEGIN|+b|X";
     assert!(Run::new(1 << 20, "", true).read(log).contains("stop:70"));
     assert!(!Run::new(1 << 20, "", false).read(log).contains("stop"));
+}
+
+/// Reads ahead of a row of `outbox` in the first transaction, through files with these entries.
+fn list_migrations(files: &[(&str, &str)]) -> Migrations {
+    let outboxes = Outboxes::new(OPTIONS.tables.clone(), false);
+    let mut migrations = Migrations::new(&table("outbox"), "b.1", 10);
+    for (file, log) in files {
+        for_each_event(log, 0, &mut |event| {
+            migrations.visit(file, event, &outboxes);
+        });
+    }
+    migrations
+}
+
+#[test]
+fn later_row_gets_only_the_listed_migrations_after_its_transaction() {
+    let files = [
+        ("b.1", "G|X|G|CREATE TABLE t (a int)|G|RENAME TABLE t TO u"),
+        ("a.1", "G|X|G|RENAME TABLE t TO v, u TO w|G|X"),
+    ];
+    for (file, start, expected) in [
+        ("b.1", 10, Some(vec![])),
+        ("b.1", 30, Some(vec![table("w")])),
+        ("a.1", 10, Some(vec![table("v")])),
+        ("a.1", 50, Some(vec![table("t")])),
+        ("a.1", 70, None),
+        ("a.2", 10, None),
+    ] {
+        let moved = list_migrations(&files).move_to(&table("t"), file, start);
+        assert_eq!(
+            moved.map(|moved| moved.lineage.names()),
+            expected,
+            "{file}:{start}"
+        );
+    }
+}
+
+#[test]
+fn overlong_list_of_migrations_serves_only_its_own_row() {
+    let drops = "t,".repeat(50_000);
+    let log = format!("G|X|G|DROP TABLE {drops}t|G|RENAME TABLE outbox TO last");
+    let migrations = list_migrations(&[("b.1", &log)]);
+
+    assert_eq!(migrations.lineage.names(), [table("last")]);
+    assert!(migrations.move_to(&table("outbox"), "b.1", 10).is_none());
 }
