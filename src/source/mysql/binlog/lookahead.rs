@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use super::event::{Body, Event};
 use super::position::{BinlogFile, BinlogPosition, TransactionMark};
 use super::server::LogEnd;
-use super::stream::{DumpRequest, DumpStart, EventStream};
+use super::stream::{DumpRequest, DumpStart, EventStream, Interest};
 use super::transaction::Transaction;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
@@ -117,7 +117,7 @@ impl Lookahead {
             }
         };
         loop {
-            while let Some(event) = stream.try_next()? {
+            while let Some(event) = stream.try_next(|_, _| Interest::HeaderOnly)? {
                 if self.place.pass(&event)? && visit(&self.place.file, &event) {
                     return Ok(Progress::Found);
                 }

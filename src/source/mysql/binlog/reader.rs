@@ -176,7 +176,8 @@ impl BinlogReader {
     fn pass_events(&mut self) -> Result<u64> {
         let mut bytes = 0_u64;
         while self.assembler.wants_events() {
-            let Some(event) = self.stream.try_next()? else {
+            let filter = |kind, table_id| self.assembler.on_large_rows(kind, table_id);
+            let Some(event) = self.stream.try_next(filter)? else {
                 self.is_ready = false;
                 break;
             };

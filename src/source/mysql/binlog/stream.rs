@@ -1,11 +1,13 @@
 //! The connection on which the server sends its binlog.
 //!
 //! The SQL library's stream copies each event, verifies no checksum, and inflates a compressed
-//! transaction whole. This one holds the largest single event, about 3 MiB of buffers, and zstd's
-//! window. It never announces semi-synchronous replication, so no commit waits for it (rule R11).
+//! transaction whole. This one holds the largest event that its reader needs, about 3 MiB of buffers,
+//! and zstd's window. It never announces semi-synchronous replication, so no commit waits for it
+//! (rule R11).
 
 mod decoder;
 mod handshake;
+mod omission;
 mod packets;
 mod payload;
 mod socket;
@@ -20,12 +22,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-use super::event::{Event, encode_set};
+use super::event::{Event, RowsKind, encode_set};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::gtid::GtidSet;
 use crate::source::mysql::login;
 use crate::source::mysql::options::MySqlOptions;
 use decoder::{Decoder, State};
+pub(crate) use omission::Interest;
 use packets::{BUFFER_BYTES, Packets};
 use socket::{Exchange, Socket};
 
@@ -173,21 +176,27 @@ impl EventStream {
     }
 
     /// Returns the next event if it has arrived. After about 256 KiB of events, it returns `None`
-    /// until [`Self::readable`] has been called.
+    /// until [`Self::readable`] has been called. `filter` gets the kind and the table ID of each rows
+    /// event above about 1 MiB.
     ///
     /// # Errors
     /// Fails if the server ends the stream with an error, or an event is damaged.
     #[inline]
-    pub(crate) fn try_next(&mut self) -> Result<Option<Event<'_>>, MySqlError> {
-        self.decoder.try_next()
+    pub(crate) fn try_next(
+        &mut self,
+        mut filter: impl FnMut(RowsKind, u64) -> Interest,
+    ) -> Result<Option<Event<'_>>, MySqlError> {
+        self.decoder.try_next(&mut filter)
     }
 
-    /// Waits for the next event. Returns `None` at the end of a stream that does not follow.
+    /// Waits for the next event, which may lack its rows. Returns `None` at the end of a stream that
+    /// does not follow.
     pub(crate) async fn next(&mut self) -> Result<Option<Event<'_>>, MySqlError> {
-        while !self.decoder.has_event()? && !self.is_at_end() {
+        let mut filter = |_: RowsKind, _: u64| Interest::HeaderOnly;
+        while !self.decoder.has_event(&mut filter)? && !self.is_at_end() {
             self.readable().await?;
         }
-        self.decoder.try_next()
+        self.decoder.try_next(&mut filter)
     }
 
     /// Closes the connection. After the events that have arrived, reading fails with this reason.
@@ -210,7 +219,7 @@ pub(super) fn decode_recording(
     let mut decoder = Decoder::new(Packets::default(), 0, true);
     let mut pieces = bytes.chunks(piece);
     loop {
-        while let Some(event) = decoder.try_next()? {
+        while let Some(event) = decoder.try_next(&mut |_, _| Interest::Whole)? {
             visit(event);
         }
         if decoder.state != State::Paused {

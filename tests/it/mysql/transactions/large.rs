@@ -38,3 +38,32 @@ async fn large_transactions_fit_in_64_mib_whether_compressed_or_not() {
     outbox.wait_until_stored().await;
     assert_eq!(topic::count(&outbox.kafka, &outbox.topic) as u64, written);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn large_row_is_kept_only_if_its_table_is_an_outbox() {
+    let mut outbox = Outbox::on(&Server::dedicated().start()).await;
+    // Only the catalog then shows which tables are outboxes.
+    outbox.setup.connector.remove("table.include.list");
+    let tables =
+        "CREATE TABLE files (title int, data longblob); ALTER TABLE outbox ADD data longblob";
+    outbox.execute(tables).await;
+    let outboxd = outbox.start().await;
+    outbox.wait_for_id(outbox.insert("k", "{}").await).await;
+    let idle = outboxd.peak_memory_kib();
+
+    let sql = "INSERT INTO files VALUES (1, REPEAT('x', 20000000)); FLUSH TABLES files; \
+        SET binlog_transaction_compression = ON; UPDATE files SET title = 2";
+    outbox.execute(sql).await;
+    outbox.wait_for_id(outbox.insert("k", "{}").await).await;
+    let added_kib = outboxd.peak_memory_kib().saturating_sub(idle);
+    assert!(added_kib < 10_000, "{added_kib}");
+
+    for compression in ["ON", "OFF"] {
+        let sql = format!(
+            "FLUSH TABLES outbox; SET binlog_transaction_compression = {compression}; \
+             INSERT INTO outbox VALUES (NULL, 'order', 'k', NULL, '{{}}', REPEAT('x', 5000000))"
+        );
+        outbox.execute(&sql).await;
+    }
+    assert_eq!(outbox.wait_for_id(4).await, [1, 2, 3, 4]);
+}

@@ -17,6 +17,7 @@ use crate::source::mysql::binlog::columns::{ColumnNames, KnownColumn, Outboxes};
 use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
 use crate::source::mysql::binlog::position::{BinlogPosition, TransactionMark};
 use crate::source::mysql::binlog::statement::{Statement, TableChange};
+use crate::source::mysql::binlog::stream::Interest;
 use crate::source::mysql::binlog::transaction::{
     Ending, Outcome, Transaction, is_boundary, to_statement,
 };
@@ -60,8 +61,8 @@ pub(super) struct Assembler {
     /// The rows of the open transaction.
     held: Vec<HeldRow>,
     held_bytes: usize,
-    /// The rows event that waits for [`Need::Columns`].
-    waiting: Option<(u64, RowsKind, Vec<u8>)>,
+    /// The rows event that waits for [`Need::Columns`]. The rows of a large one are still in the stream.
+    waiting: Option<(u64, RowsKind, Option<Vec<u8>>)>,
     pub(super) output: Output,
     findings: Vec<Finding>,
     /// The ID under which each table's rows were last decoded.
@@ -94,6 +95,13 @@ struct Open {
     is_blocked: bool,
     changes_position_table: bool,
     changes_others: bool,
+}
+
+impl Open {
+    fn ignores_rows(&self, kind: RowsKind, event_number: u64) -> bool {
+        let outcome = self.outcome.as_ref();
+        kind == RowsKind::Delete || outcome.is_some_and(|outcome| !outcome.keeps(event_number))
+    }
 }
 
 impl Assembler {
@@ -388,6 +396,25 @@ impl Assembler {
         self.maps.insert(id, table);
     }
 
+    /// Returns whether the next event's rows would be decoded. If that is not known, it becomes a need.
+    pub(super) fn on_large_rows(&mut self, kind: RowsKind, table_id: u64) -> Interest {
+        let Some(open) = &self.open else {
+            return Interest::Whole;
+        };
+        if open.is_repeated || open.ignores_rows(kind, open.transaction.event_number + 1) {
+            return Interest::HeaderOnly;
+        }
+
+        match self.maps.get(table_id).map(|table| &table.handling) {
+            Some(Handling::Ignore | Handling::Position) => Interest::HeaderOnly,
+            Some(Handling::Decode(..) | Handling::Block(_)) | None => Interest::Whole,
+            Some(Handling::Undecided) => {
+                self.waiting = Some((table_id, kind, None));
+                Interest::Undecided
+            }
+        }
+    }
+
     fn on_rows(&mut self, rows: Rows<'_>) {
         let Some(open) = &mut self.open else { return };
         let Some(table) = self.maps.get_mut(rows.table_id) else {
@@ -398,9 +425,7 @@ impl Assembler {
             _ => open.changes_others = true,
         }
         let number = open.transaction.event_number;
-        if rows.kind == RowsKind::Delete
-            || open.outcome.as_ref().is_some_and(|it| !it.keeps(number))
-        {
+        if open.ignores_rows(rows.kind, number) {
             return;
         }
         match &mut table.handling {
@@ -422,7 +447,7 @@ impl Assembler {
                 }
             }
             Handling::Undecided => {
-                self.waiting = Some((rows.table_id, rows.kind, rows.rest.to_vec()));
+                self.waiting = Some((rows.table_id, rows.kind, Some(rows.rest.to_vec())));
             }
             Handling::Block(blockage) => {
                 let blockage = Blockage::clone(blockage);
@@ -436,7 +461,7 @@ impl Assembler {
         let is_blocked = self.open.as_ref().is_some_and(|open| open.is_blocked);
         let table = self.maps.get(rows.table_id).filter(|_| !is_blocked);
         match table.and_then(|table| self.find_setting(table)) {
-            Some(_) => self.waiting = Some((rows.table_id, rows.kind, rows.rest.to_vec())),
+            Some(_) => self.waiting = Some((rows.table_id, rows.kind, Some(rows.rest.to_vec()))),
             None => self.block(blockage),
         }
     }
@@ -497,11 +522,13 @@ impl Assembler {
             let blockage = Blockage::clone(blockage);
             return self.block(&blockage);
         }
-        self.on_rows(Rows {
-            kind,
-            table_id,
-            rest: &rest,
-        });
+        if let Some(rest) = &rest {
+            self.on_rows(Rows {
+                kind,
+                table_id,
+                rest,
+            });
+        }
     }
 
     /// Meets [`Need::Outcome`] for the open transaction.

@@ -1,5 +1,6 @@
 //! Turns the bytes of a dump connection into verified events with 64-bit offsets. It does no I/O.
 
+use super::omission::{Interest, Omission, RowsFilter};
 use super::packets::{BUFFER_BYTES, Packets};
 use super::payload::{BAD_CHECKSUM, Defect, Inflater, Progress};
 use super::socket::parse_error;
@@ -11,9 +12,9 @@ use crate::source::mysql::error::{DumpRefusal, MySqlError};
 
 const CHECKSUM_BYTES: usize = 4;
 
-/// A compressed transaction up to this size is verified before its first event is returned, and a
-/// larger one before its last.
-const VERIFIED_PAYLOAD_BYTES: usize = 1024 * 1024;
+/// An event up to this size is gathered whole. A larger compressed transaction is verified only
+/// before its last event is returned, and the contents of other events may be omitted.
+const GATHERED_BYTES: usize = 1024 * 1024;
 
 pub(super) struct Decoder {
     pub(super) packets: Packets,
@@ -27,6 +28,8 @@ pub(super) struct Decoder {
     payload: Option<(u64, u64)>,
     /// The bytes that have been inflated in this turn.
     inflated: usize,
+    /// The event that is being passed over, in the payload if there is one.
+    omission: Option<Omission>,
     pub(super) state: State,
 }
 
@@ -34,7 +37,7 @@ pub(super) struct Decoder {
 pub(super) enum State {
     /// Another event may be in the buffer.
     Ready,
-    /// There is more to inflate, but other tasks must have a turn first.
+    /// There is more to do, but other tasks or the reader must have a turn first.
     Paused,
     NeedsInput,
     /// The server has ended the stream.
@@ -54,6 +57,7 @@ struct Place {
 enum Found {
     Packet(Header, (u64, u64)),
     Inflated(Header, (u64, u64)),
+    Omitted((u64, u64)),
 }
 
 impl Decoder {
@@ -70,6 +74,7 @@ impl Decoder {
             inflater: Inflater::default(),
             payload: None,
             inflated: 0,
+            omission: None,
             state: State::Ready,
         }
     }
@@ -85,14 +90,15 @@ impl Decoder {
     }
 
     /// Finds the next event without consuming it, or else sets the state to the reason why not.
-    fn find(&mut self) -> Result<Option<Found>, MySqlError> {
+    fn find(&mut self, filter: &mut RowsFilter<'_>) -> Result<Option<Found>, MySqlError> {
         while self.state == State::Ready {
             let has_all = self.packets.gather()?;
             let found = match self.payload {
-                Some(span) => self.find_in_payload(has_all, span),
+                Some(span) => self.find_in_payload(has_all, span, filter),
+                None if self.omission.is_some() => self.pass_omitted_packet(has_all),
                 None => match self.packets.peek() {
                     packet @ [0xFF, ..] if has_all => return Err(parse_error(packet)),
-                    _ => self.find_in_packet(has_all),
+                    _ => self.find_in_packet(has_all, filter),
                 },
             };
             if let Some(found) = found.map_err(|it| self.place.blame(it))? {
@@ -102,9 +108,13 @@ impl Decoder {
         Ok(None)
     }
 
-    fn find_in_packet(&mut self, has_all: bool) -> Result<Option<Found>, Defect> {
+    fn find_in_packet(
+        &mut self,
+        has_all: bool,
+        filter: &mut RowsFilter<'_>,
+    ) -> Result<Option<Found>, Defect> {
         let packet = self.packets.peek();
-        if !has_all && packet.len() <= VERIFIED_PAYLOAD_BYTES {
+        if !has_all && packet.len() <= GATHERED_BYTES {
             self.state = State::NeedsInput;
             return Ok(None);
         }
@@ -122,7 +132,13 @@ impl Decoder {
         }
         let is_payload = header.kind == TRANSACTION_PAYLOAD;
         if !has_all && !is_payload {
-            self.state = State::NeedsInput;
+            let omission = Omission::new(event, self.checksum_bytes());
+            match self.offer_omission(omission, filter) {
+                Interest::Whole => self.state = State::NeedsInput,
+                // The byte that gives the kind of the packet.
+                Interest::HeaderOnly => self.packets.consume(1),
+                Interest::Undecided => self.state = State::Paused,
+            }
             return Ok(None);
         }
         let span = self.place.locate(&header)?;
@@ -137,11 +153,96 @@ impl Decoder {
         Ok(None)
     }
 
+    const fn checksum_bytes(&self) -> usize {
+        if self.has_checksums {
+            CHECKSUM_BYTES
+        } else {
+            0
+        }
+    }
+
+    /// Returns the reader's interest in a large event, and begins its omission if that suffices.
+    fn offer_omission(
+        &mut self,
+        omission: Option<Omission>,
+        filter: &mut RowsFilter<'_>,
+    ) -> Interest {
+        let Some(omission) = omission else {
+            return Interest::Whole;
+        };
+
+        let interest = match omission.rows {
+            Some(rows) if self.place.offset >= self.first_offset => {
+                filter(rows.kind, rows.table_id)
+            }
+            _ => Interest::HeaderOnly,
+        };
+        self.omission = (interest == Interest::HeaderOnly).then_some(omission);
+        interest
+    }
+
+    /// Consumes what has arrived of an omitted event, except for its checksum, which it verifies.
+    fn pass_omitted_packet(&mut self, has_all: bool) -> Result<Option<Found>, Defect> {
+        let checksum_bytes = self.checksum_bytes();
+        let Some(omission) = &mut self.omission else {
+            return Ok(None);
+        };
+        let length = omission.pass(self.packets.peek());
+        self.packets.consume(length);
+
+        let stored = self.packets.peek();
+        if stored.len() > checksum_bytes || (has_all && !omission.is_complete()) {
+            return Err("does not fill its packet");
+        }
+        if !has_all {
+            self.state = State::NeedsInput;
+            return Ok(None);
+        }
+        if self.has_checksums && omission.checksum().to_le_bytes() != stored {
+            return Err(BAD_CHECKSUM);
+        }
+        Ok(Some(Found::Omitted(self.place.locate(&omission.header)?)))
+    }
+
+    fn take_omitted(&mut self, (start, end): (u64, u64)) -> Option<Event<'static>> {
+        let omission = self.omission.take()?;
+        if self.payload.is_none() {
+            self.packets.finish();
+            self.place.offset = end;
+        }
+
+        Some(Event {
+            timestamp: omission.header.timestamp,
+            server_id: omission.header.server_id,
+            start,
+            end,
+            checksum: omission.checksum(),
+            body: omission.rows.map_or(Body::Harmless, Body::Rows),
+        })
+    }
+
     fn find_in_payload(
         &mut self,
         has_all: bool,
         span: (u64, u64),
+        filter: &mut RowsFilter<'_>,
     ) -> Result<Option<Found>, Defect> {
+        if self.omission.is_none() && self.inflater.peek().len() > GATHERED_BYTES {
+            let omission = Omission::new(self.inflater.peek(), 0);
+            if self.offer_omission(omission, filter) == Interest::Undecided {
+                self.state = State::Paused;
+                return Ok(None);
+            }
+        }
+
+        if let Some(omission) = &mut self.omission {
+            let length = omission.pass(self.inflater.peek());
+            self.inflater.consume(length);
+            if omission.is_complete() {
+                return Ok(Some(Found::Omitted(span)));
+            }
+        }
+
         match self.inflater.advance(&mut self.packets, has_all)? {
             Progress::Event(header) => return Ok(Some(Found::Inflated(header, span))),
             Progress::Inflated(bytes) => {
@@ -151,20 +252,21 @@ impl Decoder {
                 }
             }
             Progress::NeedsInput => self.state = State::NeedsInput,
+            Progress::Done if self.omission.is_some() => return Err("ends inside an event"),
             Progress::Done => (self.place.offset, self.payload) = (span.1, None),
         }
         Ok(None)
     }
 
     /// Returns whether [`Self::try_next`] has an event, after discarding any before the start.
-    pub(super) fn has_event(&mut self) -> Result<bool, MySqlError> {
-        Ok(self.find_wanted()?.is_some())
+    pub(super) fn has_event(&mut self, filter: &mut RowsFilter<'_>) -> Result<bool, MySqlError> {
+        Ok(self.find_wanted(filter)?.is_some())
     }
 
     #[inline]
-    fn find_wanted(&mut self) -> Result<Option<Found>, MySqlError> {
+    fn find_wanted(&mut self, filter: &mut RowsFilter<'_>) -> Result<Option<Found>, MySqlError> {
         loop {
-            let found = self.find()?;
+            let found = self.find(filter)?;
             if self.place.offset >= self.first_offset || self.place.file.is_empty() {
                 return Ok(found);
             }
@@ -173,11 +275,11 @@ impl Decoder {
                 Some(Found::Packet(header, _)) if header.kind == FORMAT_DESCRIPTION => {
                     return Ok(found);
                 }
-                Some(Found::Packet(_, (_, end)) | Found::Inflated(_, (_, end)))
-                    if end > self.first_offset =>
-                {
-                    DumpRefusal::Unreadable
-                }
+                Some(
+                    Found::Packet(_, (_, end))
+                    | Found::Inflated(_, (_, end))
+                    | Found::Omitted((_, end)),
+                ) if end > self.first_offset => DumpRefusal::Unreadable,
                 Some(Found::Packet(header, (_, end))) if header.is_in_place() => {
                     self.packets.finish();
                     self.place.offset = end;
@@ -185,6 +287,10 @@ impl Decoder {
                 }
                 Some(Found::Inflated(header, _)) => {
                     self.inflater.take(&header);
+                    continue;
+                }
+                Some(Found::Omitted(span)) => {
+                    self.take_omitted(span);
                     continue;
                 }
                 _ => DumpRefusal::PastEnd,
@@ -195,9 +301,13 @@ impl Decoder {
     }
 
     #[inline]
-    pub(super) fn try_next(&mut self) -> Result<Option<Event<'_>>, MySqlError> {
-        let (header, (mut start, mut end), checksum, bytes) = match self.find_wanted()? {
+    pub(super) fn try_next(
+        &mut self,
+        filter: &mut RowsFilter<'_>,
+    ) -> Result<Option<Event<'_>>, MySqlError> {
+        let (header, (mut start, mut end), checksum, bytes) = match self.find_wanted(filter)? {
             None => return Ok(None),
+            Some(Found::Omitted(span)) => return Ok(self.take_omitted(span)),
             Some(Found::Inflated(header, span)) => {
                 let event = self.inflater.take(&header);
                 (header, span, crc32fast::hash(event), event)

@@ -89,7 +89,7 @@ impl Inflater {
         packets: &mut Packets,
         has_all: bool,
     ) -> Result<Progress, Defect> {
-        let pending = self.output.get(self.start..).unwrap_or_default();
+        let pending = self.peek();
         if let Some(header) = Header::parse(pending) {
             let size = header.size as usize;
             if !(HEADER_BYTES..=2 * MAX_PACKET_BYTES).contains(&size) {
@@ -166,6 +166,16 @@ impl Inflater {
     #[cfg(test)]
     pub(super) const fn buffer_bytes(&self) -> usize {
         self.output.capacity()
+    }
+
+    /// Returns the output that has not been consumed.
+    pub(super) fn peek(&self) -> &[u8] {
+        self.output.get(self.start..).unwrap_or_default()
+    }
+
+    /// Consumes the first bytes of what [`Self::peek`] returns.
+    pub(super) const fn consume(&mut self, length: usize) {
+        self.start += length;
     }
 
     /// Returns the event that [`Self::advance`] has announced.

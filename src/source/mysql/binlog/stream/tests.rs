@@ -151,14 +151,32 @@ struct Received {
 
 /// Reads the bytes, which arrive in pieces of at most `piece` bytes.
 async fn receive(start: DumpStart, bytes: Vec<u8>, piece: usize) -> Received {
+    receive_with(start, bytes, piece, Interest::Whole).await
+}
+
+/// Like [`receive`], for a reader that is undecided about large rows at first.
+async fn receive_with(
+    start: DumpStart,
+    bytes: Vec<u8>,
+    piece: usize,
+    interest: Interest,
+) -> Received {
+    let mut answer = Interest::Undecided;
     let (mut stream, mut server) = connect(start, false, piece);
     tokio::spawn(async move { server.write_all(&bytes).await });
     let mut received = Received::default();
     loop {
-        let event = match stream.next().await {
+        received.peak_bytes = received.peak_bytes.max(stream.decoder.buffer_bytes());
+        received.error = stream.readable().await.err();
+        if received.error.is_some() || stream.is_at_end() {
+            return received;
+        }
+
+        let event = match stream.try_next(|_, _| std::mem::replace(&mut answer, interest)) {
             Ok(Some(event)) => event,
-            end => {
-                received.error = end.err();
+            Ok(None) => continue,
+            Err(error) => {
+                received.error = Some(error);
                 return received;
             }
         };
@@ -175,7 +193,6 @@ async fn receive(start: DumpStart, bytes: Vec<u8>, piece: usize) -> Received {
             }
             _ => '?',
         });
-        received.peak_bytes = received.peak_bytes.max(stream.decoder.buffer_bytes());
     }
 }
 
@@ -226,6 +243,50 @@ async fn compressed_transaction_takes_bounded_memory() {
         let received = receive(from_file(4), script.end(), 100_000).await;
         assert!(received.kinds.ends_with("rXX") && received.images == images);
         assert!(received.peak_bytes < 3 << 20, "{}", received.peak_bytes);
+    }
+}
+
+#[tokio::test]
+async fn unwanted_contents_take_bounded_memory() {
+    // The first checksum spans two chunks.
+    let images = vec![0xFF; MAX_CHUNK_BYTES - (1 + 19 + 10 + 2)];
+    for has_checksums in [true, false] {
+        let mut script = Script::at(4, has_checksums);
+        script.event(31, &rows(&images)).event(29, &images);
+        let start = script.compressed(&images[..12_000_000], 2).offset;
+        let bytes = script.event(30, &rows(b"small")).end();
+
+        // The second stream discards the events before its start.
+        for (start, interest, kinds) in [
+            (4, Interest::HeaderOnly, "RFr-rrXr"),
+            (start, Interest::Whole, "RFr"),
+        ] {
+            let received = receive_with(from_file(start), bytes.clone(), 100_000, interest).await;
+            assert_eq!(received.kinds, kinds);
+            assert!(received.images == b"small");
+            assert_eq!(received.spans.last().unwrap().1, script.offset);
+            assert!(received.peak_bytes < 5 << 20, "{}", received.peak_bytes);
+        }
+    }
+}
+
+#[tokio::test]
+async fn damage_in_unwanted_contents_is_an_error() {
+    let body = rows(&vec![0; 5_000_000]);
+    let event = encode(30, 4 + 19 + body.len() as u64, 0, &body, 0);
+    let cut = &event[..event.len() - 1];
+
+    let mut scripts = [true, false, false, false].map(|has_checksums| Script::at(4, has_checksums));
+    scripts[0].event(30, &body).bytes[4_000_000] ^= 1;
+    scripts[1].packet(&[&[0][..], cut].concat());
+    scripts[2].packet(&[&[0][..], &event, &[0]].concat());
+    scripts[3].payload(&zstd::encode_all(cut, 1).unwrap());
+
+    for mut script in scripts {
+        let received =
+            receive_with(from_file(4), script.end(), 100_000, Interest::HeaderOnly).await;
+        assert_eq!(received.kinds, "RF");
+        assert!(matches!(received.error, Some(MySqlError::Protocol(_))));
     }
 }
 
