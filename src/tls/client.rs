@@ -4,11 +4,29 @@ use std::error::Error;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
+use openssl::error::ErrorStack;
 use openssl::pkey::{PKey, Private};
 use openssl::ssl::{SslConnector, SslMethod, SslVerifyMode, SslVersion};
 use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::{X509, X509VerifyResult};
+use parking_lot::Mutex;
 use secrecy::{ExposeSecret, SecretString};
+
+/// The number of contexts that are kept for later connections.
+const MAX_CONTEXTS: usize = 8;
+
+/// The latest contexts. Creating one takes about 0.1 s, because the library parses the system's CAs
+/// even if they are then replaced.
+static CONTEXTS: Mutex<Vec<(ContextKey, Handshake)>> = Mutex::new(Vec::new());
+
+/// Everything that a context depends on. The client's certificate determines its key.
+#[derive(PartialEq)]
+struct ContextKey {
+    roots: Vec<X509>,
+    chain: Option<(X509, Vec<X509>)>,
+    verifies_certificate: bool,
+    verifies_host_name: bool,
+}
 
 /// The certificates and checks for TLS.
 #[derive(Debug, Clone)]
@@ -38,7 +56,8 @@ pub(crate) struct Identity {
     pub(crate) key: PKey<Private>,
 }
 
-/// The settings for one handshake.
+/// The settings for one handshake, which must be kept until it has ended.
+#[derive(Clone)]
 pub(crate) struct Handshake {
     pub(crate) connector: SslConnector,
     /// Why the server's certificate was refused. The handshake's own error does not say.
@@ -88,15 +107,45 @@ impl TlsOptions {
 impl Handshake {
     /// Reads the certificates, so that each connection uses the current ones.
     pub(crate) fn prepare(options: &TlsOptions) -> Result<Self, Box<dyn Error + Send + Sync>> {
+        let roots = options.read_roots()?;
+        let identity = options.read_identity()?;
+        let key = ContextKey {
+            roots,
+            chain: (identity.as_ref())
+                .map(|identity| (identity.certificate.clone(), identity.issuers.clone())),
+            verifies_certificate: options.verifies_certificate,
+            verifies_host_name: options.verifies_host_name,
+        };
+
+        for (known, handshake) in CONTEXTS.lock().iter() {
+            if *known == key && handshake.is_reusable() {
+                return Ok(handshake.clone());
+            }
+        }
+
+        let handshake = Self::build(&key, identity)?;
+        let mut contexts = CONTEXTS.lock();
+        contexts.insert(0, (key, handshake.clone()));
+        contexts.truncate(MAX_CONTEXTS);
+        Ok(handshake)
+    }
+
+    /// Returns whether a refusal could only be that of the next handshake: there has been none, and
+    /// only [`CONTEXTS`] and the context's callback refer to it.
+    fn is_reusable(&self) -> bool {
+        Arc::strong_count(&self.refusal) == 2 && self.refusal.get().is_none()
+    }
+
+    fn build(key: &ContextKey, identity: Option<Identity>) -> Result<Self, ErrorStack> {
         let mut builder = SslConnector::builder(SslMethod::tls_client())?;
         builder.set_min_proto_version(Some(SslVersion::TLS1_2))?;
         let mut trust_store = X509StoreBuilder::new()?;
-        for certificate in options.read_roots()? {
+        for certificate in &key.roots {
             // Skip certificates that cannot be used.
-            let _ = trust_store.add_cert(certificate);
+            let _ = trust_store.add_cert(certificate.clone());
         }
         builder.set_cert_store(trust_store.build());
-        if let Some(identity) = options.read_identity()? {
+        if let Some(identity) = identity {
             builder.set_certificate(&identity.certificate)?;
             for certificate in identity.issuers {
                 builder.add_extra_chain_cert(certificate)?;
@@ -105,8 +154,8 @@ impl Handshake {
         }
         let refusal = Arc::new(OnceLock::new());
         let first_refusal = Arc::clone(&refusal);
-        let (checks_chain, checks_name) =
-            (options.verifies_certificate, options.verifies_host_name);
+        let checks_chain = key.verifies_certificate;
+        let checks_name = key.verifies_host_name;
         builder.set_verify_callback(SslVerifyMode::PEER, move |is_valid, context| {
             let is_checked = match context.error().as_raw() {
                 openssl_sys::X509_V_ERR_HOSTNAME_MISMATCH
@@ -147,5 +196,42 @@ fn read_certificates(pem: &Pem) -> Result<Vec<X509>, String> {
     match certificates.is_empty() {
         true => Err(format!("{} contains no PEM certificate", describe(pem))),
         false => Ok(certificates),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn context_is_reused_only_if_it_is_equal_idle_and_has_refused_nothing() {
+        let authorities = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/tests/config/stores/authorities.pem"
+        );
+        let options = TlsOptions {
+            ca: Some(Pem::File(authorities.into())),
+            identity: None,
+            key_password: None,
+            verifies_certificate: false,
+            verifies_host_name: true,
+        };
+        let identify =
+            |options: &TlsOptions| Arc::downgrade(&Handshake::prepare(options).unwrap().refusal);
+        let first = identify(&options);
+        assert!(first.ptr_eq(&identify(&options)));
+
+        let mut other = options.clone();
+        other.ca = None;
+        assert!(!first.ptr_eq(&identify(&other)));
+
+        let running = Handshake::prepare(&options).unwrap();
+        assert!(!running.is_reusable());
+        running
+            .refusal
+            .set(X509VerifyResult::APPLICATION_VERIFICATION)
+            .unwrap();
+        drop(running);
+        assert!(!first.ptr_eq(&identify(&options)));
     }
 }
