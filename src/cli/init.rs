@@ -337,6 +337,9 @@ impl InitArgs {
         if let Some(key) = (draft.find_mut(MessageOptions::KEY)).filter(|_| self.delete_delivered) {
             key.choices = table.key_choices();
         }
+        if self.delete_delivered {
+            notes.extend(offer_envelope(draft));
+        }
         if draft.is_polled() {
             table.spell_uuids(&mut draft.0);
         }
@@ -383,6 +386,21 @@ impl InitArgs {
             )),
         }
     }
+}
+
+/// Makes the guessed value a question on a terminal, for a worker whose records cannot be paired with
+/// rows because it deletes them. Returns a note.
+fn offer_envelope(draft: &mut ConfigDraft) -> Option<String> {
+    let setting = draft.find_mut(MessageOptions::VALUE)?;
+    let payload = setting.value.clone()?;
+    let question = format!("Does your worker send {payload} as it is, or within an envelope? ");
+    setting.comment.insert_str(0, &question);
+    setting.choices = vec![payload];
+
+    Some(format!(
+        "Deleted rows cannot be compared with their records, so an envelope or a header that your worker adds is not detected. Compare {} with its code.",
+        MessageOptions::VALUE
+    ))
 }
 
 /// Returns the option that keeps the history of a table with a mark out of the snapshot. If its

@@ -10,7 +10,7 @@ use crate::support::service_bus::MockServiceBus;
 use crate::support::{eventually, topic};
 
 /// Creates a table whose rows have all been delivered. Their types start with the database's name.
-async fn delivered_table() -> TestDatabase {
+pub(super) async fn delivered_table() -> TestDatabase {
     database_with(
         "CREATE TABLE outbox (id uuid PRIMARY KEY DEFAULT gen_random_uuid(), order_id int, buyer_id int, type text,
              payload text, created_at timestamptz NOT NULL DEFAULT clock_timestamp(), sent_at timestamptz);
@@ -77,15 +77,25 @@ async fn history_with_a_missing_topic_is_warned_of_but_delivery_goes_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn topic_and_key_are_asked_if_the_worker_deletes_its_rows() {
+async fn topic_key_and_value_are_asked_if_the_worker_deletes_its_rows() {
     let table =
         "CREATE TABLE outbox (id serial PRIMARY KEY, aggregate_id text, type text, payload text)";
     let database = database_with(table).await;
     let user = NewUser::new(&database);
-    let init = user.init_on_terminal("--delete-delivered", &["{type}", "3"]);
-    let questions = ["Which topic", ") {type}", "Which key", "3) none"];
+    let init = user.init_on_terminal("--delete-delivered", &["{type}", "3", "[{payload}]"]);
+    let questions = [
+        "Which topic",
+        ") {type}",
+        "Which key",
+        "3) none",
+        "within an envelope?",
+    ];
     init.assert_exit(0, &questions);
-    let lines = ["outboxd.message.topic={type}", "outboxd.message.key=none"];
+    let lines = [
+        "outboxd.message.topic={type}",
+        "outboxd.message.key=none",
+        "outboxd.message.value=[{payload}]",
+    ];
     assert_lines(&user, &lines);
 }
 
