@@ -1,6 +1,7 @@
 //! Following the instructions that `outboxd init` prints results in a delivered event.
 
 mod evidence;
+mod fresh;
 mod placeholders;
 mod questions;
 mod rabbitmq;

@@ -2,6 +2,8 @@
 
 use std::process::{Command, Stdio};
 
+use rdkafka::producer::BaseRecord;
+
 use crate::support::eventually;
 use crate::support::mysql::{Database, Server};
 use crate::support::outboxd::{CommandOutput, Setup};
@@ -73,7 +75,9 @@ async fn init(database: &Database, grants: &[&str], arguments: &[&str]) -> (Comm
     let file = scratch_dir("init").join("connector.properties");
     let services = Services::without_postgres();
     let destination = format!("{name}.events");
-    topic::create(&services.kafka, &destination, 1).await;
+    if !topic::exists(&services.kafka, &destination) {
+        topic::create(&services.kafka, &destination, 1).await;
+    }
     let url = format!("mysql://{name}@127.0.0.1:{}/{name}", database.server.port());
     let output = Command::new(env!("CARGO_BIN_EXE_outboxd"))
         .args(["init", "--database", &url, "--brokers", &services.kafka])
@@ -196,4 +200,39 @@ async fn table_without_mark_is_read_from_the_binlog_except_on_mariadb() {
     let insert = "INSERT INTO outbox VALUES (2, 'a', 'new')";
     database.execute(insert).await;
     assert_eq!(delivered(&database, 2), ["old", "new"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binary_uuids_are_sent_as_the_workers_text() {
+    let database = Database::create(&Server::shared()).await;
+    let table = "CREATE TABLE outbox (id binary(16) PRIMARY KEY, aggregate_id binary(16), payload text, sent bool NOT NULL);
+        INSERT INTO outbox SELECT UUID_TO_BIN(UUID()), UUID_TO_BIN(UUID(), 1), JSON_ARRAY(DATABASE(), n), n < 3
+        FROM (SELECT 1 AS n UNION SELECT 2 UNION SELECT 3) AS numbers";
+    database.execute(table).await;
+    let select = "SELECT BIN_TO_UUID(id), BIN_TO_UUID(aggregate_id, 1), payload FROM outbox ORDER BY payload";
+    let rows = database.query(select).await;
+    let text = |row: usize, column: usize| rows[row][column].as_deref().unwrap();
+
+    let kafka = Services::without_postgres().kafka;
+    let destination = format!("{}.events", database.name);
+    topic::create(&kafka, &destination, 1).await;
+    for row in 0..2 {
+        let record = BaseRecord::to(&destination).key(text(row, 1));
+        topic::write_record(&kafka, record.payload(text(row, 2)));
+    }
+
+    let (output, setup) = init(
+        &database,
+        &["SELECT, UPDATE ON outbox"],
+        &["--read-records"],
+    )
+    .await;
+    output.assert_exit(0, &["evidence  aggregate_id|uuid-swapped"]);
+    let mut outboxd = setup.spawn();
+    let records = topic::read_until(&kafka, &destination, |records| records.len() >= 3);
+    assert_eq!(records[2].id(), text(2, 0));
+    assert_eq!(records[2].key.as_deref(), Some(text(2, 1).as_bytes()));
+
+    assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+    setup.run_command("audit", &["--all"]).assert_exit(0, &[]);
 }

@@ -329,3 +329,17 @@ async fn index_on_the_status_spares_the_search_the_delivered_rows() {
     status.assert_exit(1, &["stranded        1 row (Status 'SENDING': 1)"]);
     events.server.assert_no_unknown_statements();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binary_uuid_can_be_the_key() {
+    let events = Events::create(&format!("Owner binary(16), {NUMBER_KEY}")).await;
+    events
+        .insert_with("a", "Owner = 0x00D82233445566778899AABBCCDDEEFF")
+        .await;
+    let mut setup = events.setup();
+    setup.set("outboxd.message.key", "Owner|uuid-dotnet");
+
+    let peek = setup.run_command("peek", &[]);
+    peek.assert_exit(0, &["3322d800-5544-7766-8899-aabbccddeeff"]);
+    events.server.assert_no_unknown_statements();
+}
