@@ -1,6 +1,7 @@
 //! `outboxd adopt`: checks whether outboxd can take over from Debezium or a polling worker.
 
 mod lines;
+mod verdict;
 mod worker;
 
 use std::path::PathBuf;
@@ -49,7 +50,7 @@ fn check_takeover(sources: &ConfigArgs, connector: PathBuf, fresh: &[String]) ->
     run_command(async {
         let takeover = match driver::select(&config).adopt().await? {
             Predecessor::Debezium(takeover) => takeover,
-            Predecessor::Worker(mut history, obstacles) => {
+            Predecessor::Worker(mut history, verdict) => {
                 for difference in history
                     .tables
                     .iter_mut()
@@ -57,7 +58,7 @@ fn check_takeover(sources: &ConfigArgs, connector: PathBuf, fresh: &[String]) ->
                 {
                     difference.accept_fresh(fresh);
                 }
-                return Ok(worker::report(&config, &history, obstacles).await);
+                return Ok(worker::report(&config, &history, verdict).await);
             }
         };
         print_line(&takeover.summary);

@@ -185,6 +185,9 @@ enum Command {
     /// Additional headers, and values that are equal as JSON, are shown but count as safe. The result
     /// is inconclusive if an event type or a recent row has no record, or the sink cannot be read back.
     ///
+    /// It also runs the checks of `outboxd check`, and compares the types of older and pending rows,
+    /// the selection, the mark, the order and the time zones. It lists what it has not compared.
+    ///
     /// The search reads the ends of the configured topics, then of the other topics, for at most 20
     /// seconds and 256 MiB. It needs the Read permission on the worker's topics. The output contains
     /// excerpts of events.

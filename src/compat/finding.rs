@@ -70,6 +70,7 @@ impl From<Finding> for finding::Finding {
             at_its_place: finding.at_its_place,
             cause: finding.runbook.and_then(Cause::for_runbook),
             may_be_consequence: false,
+            is_hazard: false,
         }
     }
 }

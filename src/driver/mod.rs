@@ -27,7 +27,7 @@ pub(crate) use interface::{CommandError, Output, SkipTarget, SourceDriver};
 pub(crate) use polled::DeadRows;
 pub(crate) use run::{run, run_all, run_on_thread};
 pub(crate) use setup::{SetupRequest, set_up};
-pub(crate) use takeover::{Obstacles, Predecessor, Takeover};
+pub(crate) use takeover::{Predecessor, Takeover};
 
 use crate::config::{Connector, PollConfig, SourceSettings};
 use changes::ChangeDriver;

@@ -3,6 +3,8 @@
 mod dead_rows;
 mod status;
 
+use std::time::Duration;
+
 use async_trait::async_trait;
 
 pub(crate) use dead_rows::DeadRows;
@@ -10,16 +12,20 @@ pub(crate) use dead_rows::DeadRows;
 use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
-use super::takeover::{Obstacles, Predecessor};
+use super::takeover::Predecessor;
 use crate::config::PollConfig;
 use crate::model::SlotView;
 use crate::model::finding::{Finding, Severity};
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::{ChangeConfig, check_abandoned_position};
+use crate::relay::findings::check_with_sink;
 use crate::relay::{
-    self, BacklogReport, Failure, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure,
-    Stop, StoredEvents,
+    self, Failure, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure, Stop,
+    StoredEvents,
 };
+
+/// The time for which `adopt` searches a table for stranded rows. Its verdict needs all of them.
+const STRANDED_SEARCH_TIME: Duration = Duration::from_secs(60);
 
 /// What the commands need from a polled database beyond the polling interface.
 #[async_trait(?Send)]
@@ -64,28 +70,6 @@ pub(super) struct PolledDriver<'c> {
 impl<'c> PolledDriver<'c> {
     pub(super) fn new(config: PollConfig<'c>, database: &'c dyn PolledDatabase) -> Self {
         Self { config, database }
-    }
-
-    /// Returns why `run` could not start, or would leave rows that the worker may send.
-    async fn find_obstacles(&self) -> Result<Obstacles, Failure> {
-        let outboxes = PolledOutboxes::open(self.config).await?;
-        let errors = outboxes
-            .findings
-            .iter()
-            .filter(|it| it.severity == Severity::Error);
-        let mut obstacles = Obstacles::default();
-        (obstacles.blockers).extend(errors.map(|finding| finding.what.clone()));
-        if obstacles.blockers.is_empty() {
-            for table in &outboxes.tables {
-                let report = BacklogReport::fetch(&*outboxes.session, table).await?;
-                let reasons = match report.stranded.count {
-                    0 => &mut obstacles.doubts,
-                    _ => &mut obstacles.blockers,
-                };
-                reasons.extend(report.stranded_findings.iter().map(Finding::to_string));
-            }
-        }
-        Ok(obstacles)
     }
 }
 
@@ -190,9 +174,24 @@ impl SourceDriver for PolledDriver<'_> {
     }
 
     async fn adopt(&self) -> Result<Predecessor, CommandError> {
-        let obstacles = Box::pin(self.find_obstacles()).await?;
-        let history = Box::pin(relay::find_worker_records(&self.stored_events())).await?;
-        Ok(Predecessor::Worker(Box::new(history), obstacles))
+        let mut backlogs = Vec::new();
+        let check = async {
+            let report = |wait: &str| tracing::warn!("{wait}");
+            let (mut findings, routes) = relay::check_with_backlogs(
+                self.config,
+                STRANDED_SEARCH_TIME,
+                &mut backlogs,
+                report,
+            )
+            .await;
+            self.database.extend_findings(&mut findings).await;
+            (findings, routes)
+        };
+        let findings = Box::pin(check_with_sink(self.config.common, None, check)).await;
+
+        let (history, verdict) =
+            Box::pin(relay::examine_takeover(self.config, findings, &backlogs)).await?;
+        Ok(Predecessor::Worker(Box::new(history), verdict))
     }
 
     async fn dead_rows(&self) -> Result<DeadRows, CommandError> {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::config::{OffsetStore, Settings};
 use crate::model::finding::Finding;
-use crate::relay::{OffsetLookup, WorkerHistory};
+use crate::relay::{OffsetLookup, WorkerHistory, WorkerVerdict};
 
 /// The description of a connector that does not deliver exactly once. Only the worker's settings,
 /// which may not be known, tell whether Debezium did.
@@ -15,16 +15,7 @@ pub(super) const GUARANTEE_ENDS: &str =
 pub(crate) enum Predecessor {
     Debezium(Takeover),
     /// The application's own polling worker, and what its tables show.
-    Worker(Box<WorkerHistory>, Obstacles),
-}
-
-/// What stands in the way of replacing a polling worker, as sentences.
-#[derive(Default)]
-pub(crate) struct Obstacles {
-    /// What must be resolved before `run` replaces it.
-    pub(crate) blockers: Vec<String>,
-    /// What could not be determined.
-    pub(crate) doubts: Vec<String>,
+    Worker(Box<WorkerHistory>, WorkerVerdict),
 }
 
 /// The judgement of whether a connector can take over from Debezium.

@@ -21,6 +21,8 @@ pub(crate) struct Finding {
     /// Whether the finding only says that something could not be examined, which a failure of the
     /// database or the broker would explain.
     pub(crate) may_be_consequence: bool,
+    /// Whether it is a [hazard](Finding::hazard).
+    pub(crate) is_hazard: bool,
 }
 
 /// The severity of a finding, in ascending order.
@@ -57,6 +59,7 @@ impl Finding {
             at_its_place: false,
             cause: None,
             may_be_consequence: false,
+            is_hazard: false,
         }
     }
 
@@ -73,6 +76,15 @@ impl Finding {
 
     pub(crate) fn warning(message: impl Into<String>, fix: Fix) -> Self {
         Self::with_fix(Severity::Warning, message, fix)
+    }
+
+    /// Creates a warning that the configuration may select, mark or delete the wrong rows. With it,
+    /// `adopt` does not call the replacement of a worker safe.
+    pub(crate) fn hazard(message: impl Into<String>, fix: Fix) -> Self {
+        Self {
+            is_hazard: true,
+            ..Self::warning(message, fix)
+        }
     }
 
     pub(crate) fn wait(message: impl Into<String>, fix: Fix) -> Self {
@@ -100,6 +112,7 @@ impl Finding {
             at_its_place: false,
             cause: None,
             may_be_consequence: false,
+            is_hazard: false,
         }
     }
 

@@ -73,7 +73,7 @@ pub(crate) use log::{Handover, Rollback, check_slot_owner, find_slot_owner, stre
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
-    BacklogReport, Planner, PolledOutboxes, TableGuard, check_polled_tables,
+    BacklogReport, Planner, PolledOutboxes, TableGuard, check_polled_tables, check_with_backlogs,
     diagnose_polled_tables, discard_row, expired_rows_finding, name_dead_rows, peek_pending_rows,
     preview_retention,
 };
@@ -83,8 +83,8 @@ pub use stop::Stop;
 pub use supervisor::ProcessMode;
 pub(crate) use supervisor::RunContext;
 pub(crate) use takeover::{
-    Aspect, Difference, RowKind, TableHistory, WorkerHistory, check_destinations,
-    find_worker_records, peek_delivered_row,
+    Aspect, Difference, Reason, RowKind, TableHistory, WorkerHistory, WorkerVerdict,
+    check_destinations, examine_takeover, find_worker_records, peek_delivered_row,
 };
 
 // Aliases for names from earlier releases.

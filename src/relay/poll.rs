@@ -41,7 +41,7 @@ mod unmarked;
 mod upkeep;
 
 pub(crate) use backlog::{BacklogReport, name_dead_rows};
-pub(crate) use check::{check_polled_tables, diagnose_polled_tables};
+pub(crate) use check::{check_polled_tables, check_with_backlogs, diagnose_polled_tables};
 pub(crate) use discard::discard_row;
 pub(crate) use outboxes::{Planner, PolledOutboxes};
 pub(crate) use peek::peek_pending_rows;

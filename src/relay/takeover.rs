@@ -4,27 +4,39 @@
 //! The search does not assume that the connector's message options are right. It only reads, and is
 //! bounded in rows, bytes and time.
 //!
-//! - `sample` reads the newest delivered rows.
+//! - `rows` reads rows, and `sample` chooses among the delivered ones.
 //! - `topics` decides which topics to read first, and `search` reads their ends.
 //! - `fingerprint` reduces rows and records to hashes, by which `pairing` matches them.
 //! - `comparison` finds the differences within a pair.
+//! - `examination` adds the pending rows as `evidence`, by which `selection`, `mark`, `order` and
+//!   `zones` judge the rest of the mapping. The result is a `verdict`.
 //! - `destinations` only tests whether the topics of delivered rows exist.
 
 mod comparison;
 mod destinations;
+mod evidence;
+mod examination;
 mod fingerprint;
+mod mark;
+mod order;
 mod pairing;
+mod rows;
 mod sample;
 mod search;
+mod selection;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod verdict;
+mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 
 pub(crate) use comparison::{Aspect, Difference};
 pub(crate) use destinations::{check_destinations, peek_delivered_row};
+pub(crate) use examination::examine_takeover;
+pub(crate) use verdict::{Reason, WorkerVerdict};
 
 use super::error::Failure;
 use super::event::OwnedRecord;
@@ -33,6 +45,7 @@ use super::replay::StoredEvents;
 use crate::model::{Relation, WorkerRecord};
 use crate::sink::{FixedPartition, RecordStore, partition_of};
 use comparison::Differences;
+use evidence::DeliveredRow;
 use pairing::{Outcome, Pairing};
 pub(crate) use sample::RowKind;
 use sample::TableSample;
@@ -42,6 +55,7 @@ use search::{SearchResult, TopicTail};
 const PREVIEWS: usize = 3;
 
 /// What the tables and topics show about the worker.
+#[derive(Default)]
 pub(crate) struct WorkerHistory {
     /// One entry for each polled table.
     pub(crate) tables: Vec<TableHistory>,
@@ -52,6 +66,8 @@ pub(crate) struct WorkerHistory {
     pub(crate) missing_topics: Vec<String>,
     /// The newest records of the topics that were read and have any, most plausible topic first.
     pub(crate) tails: Vec<TopicTail>,
+    /// The number of topics that were not searched.
+    pub(crate) skipped_topics: usize,
     /// What could not be read, as sentences.
     pub(crate) unread: Vec<String>,
     /// The messages of the first pending rows, if no table has a delivered row.
@@ -77,7 +93,11 @@ pub(crate) struct TableHistory {
     /// Their records may be the very ones that differ.
     pub(crate) unmatched_ids: Vec<String>,
     /// The other topics that hold the same events.
-    pub(crate) copies: BTreeSet<String>,
+    pub(crate) further_topics: BTreeSet<String>,
+    /// Whether a record was found for every type of delivered row that the newest rows lack.
+    pub(crate) has_older_kinds: bool,
+    /// The sampled rows that outboxd has not sent itself.
+    delivered: Vec<DeliveredRow>,
     pub(crate) differences: Vec<Difference>,
 }
 
@@ -111,6 +131,7 @@ pub(crate) async fn find_worker_records(
         topics,
         tails,
         problems,
+        skipped_topics,
     } = Box::pin(search::run(config, &samples, &configured, pairing)).await;
     unread.extend(problems);
     let is_missing = |topic: &String| topics.as_ref().is_some_and(|it| !it.contains_key(topic));
@@ -126,6 +147,7 @@ pub(crate) async fn find_worker_records(
         topics,
         missing_topics,
         tails,
+        skipped_topics,
         unread,
         pending,
     })
@@ -147,6 +169,32 @@ fn predict_partition(store: &dyn RecordStore, message: &OwnedRecord, count: u32)
 }
 
 impl TableHistory {
+    /// Returns the column from which the worker takes the partition, unless the connector already
+    /// chooses the same one.
+    pub(crate) fn partition_column(&self) -> Option<&str> {
+        let is_random = |sent: &DeliveredRow| {
+            sent.row
+                .record()
+                .is_some_and(|message| message.key.is_none() && message.partition.is_none())
+        };
+        let differs = self
+            .differences
+            .iter()
+            .any(|difference| difference.aspect == Aspect::Partition);
+        let partitions = BTreeSet::from_iter(self.records.iter().map(|record| record.partition));
+        if partitions.len() < 2 || !differs && !self.delivered.iter().any(is_random) {
+            return None;
+        }
+
+        let mut columns = self.relation.columns.iter().enumerate();
+        let (_, column) = columns.find(|(index, _)| {
+            self.records
+                .iter()
+                .all(|record| record.row.get(*index) == Some(&Some(record.partition.to_string())))
+        })?;
+        Some(&column.name)
+    }
+
     fn new(
         sample: TableSample,
         pairing: &mut Pairing,
@@ -154,8 +202,8 @@ impl TableHistory {
         place: &Placement<'_>,
         mut differences: Differences<'_>,
     ) -> Self {
-        let slots: Vec<usize> = sample.rows.iter().map(|row| row.slot).collect();
-        let pairs = pairing.take(&slots);
+        let recent_rows = sample.recent_rows();
+        let pairs = pairing.take(&sample.slots);
         let messages = sample.rows.iter().filter_map(|row| row.message.clone());
         let mut history = Self {
             previews: messages.take(PREVIEWS).collect(),
@@ -166,14 +214,24 @@ impl TableHistory {
             records: Vec::new(),
             own: 0,
             may_be_own: pairs.may_be_own,
-            copies: pairs.copies,
+            further_topics: pairs.further_topics,
+            has_older_kinds: sample.has_all_kinds,
+            delivered: Vec::new(),
             differences: Vec::new(),
         };
-        for (row, outcome) in sample.rows.into_iter().zip(pairs.outcomes) {
-            history.own += usize::from(matches!(outcome, Outcome::Own));
-            let Outcome::Found(record) = outcome else {
+        for (index, (row, outcome)) in sample.rows.into_iter().zip(pairs.outcomes).enumerate() {
+            if matches!(outcome, Outcome::Own) {
+                history.own += 1;
+                continue;
+            }
+
+            let delivered = DeliveredRow::new(&row, index < recent_rows, &outcome);
+            history.has_older_kinds &= delivered.is_recent || delivered.has_record;
+            history.delivered.push(delivered);
+            let Outcome::Found(record, _) = outcome else {
                 continue;
             };
+
             let count = topics.and_then(|topics| topics.get(&record.topic));
             let count = u32::try_from(count.copied().unwrap_or(1)).unwrap_or(1);
             let partition = row.message.iter().flatten().find_map(|it| place(it, count));

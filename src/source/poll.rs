@@ -45,12 +45,15 @@ pub use held::HeldRows;
 pub use interface::RequestCharge;
 pub(in crate::source) use listing::Listing;
 pub(crate) use mapped::{MappableSource, Mapped};
-pub(crate) use mapping::DoubtfulRow;
 #[cfg(test)]
 pub(in crate::source) use mapping::tests;
 pub(in crate::source) use mapping::{
     ColumnProperties, ColumnZone, Condition, ProcessedKind, TimeColumn, Transition, Value,
     ZoneBasis, fit_reason, state_columns,
+};
+pub(crate) use mapping::{
+    ColumnRole, ColumnUse, DoubtfulRow, Evaluated, NewRow, Rehearsal, Requirement,
+    is_claimed_status,
 };
 pub use mapping::{EventColumns, TableMapping};
 pub(crate) use narrowing::Narrowing;

@@ -1,55 +1,38 @@
 //! The output of `outboxd adopt` for a polled outbox.
 
-use super::lines;
+use super::{lines, verdict};
 use crate::cli::events::records::{RecordFormatter, escape_line};
 use crate::cli::{Exit, print_data, print_line};
 use crate::config::Connector;
-use crate::driver::Obstacles;
-use crate::model::{MAX_LISTED_NAMES, Partitioner, list_names, quantity};
-use crate::relay::{Aspect, Difference, TableHistory, WorkerHistory};
+use crate::model::{MAX_LISTED_NAMES, quantity};
+use crate::relay::{Aspect, Difference, TableHistory, WorkerHistory, WorkerVerdict};
 
 /// The number of bytes that an example shows, and of those before the first difference.
 const EXCERPT_BYTES: usize = 100;
 const CONTEXT_BYTES: usize = 30;
 const MAX_SHOWN_DIFFERENCES: usize = 20;
 
-const STEPS: &str = "\
-To switch:
-
-1. Stop every instance of the old worker, and let it finish its batch. If both run, both send the same rows.
-2. Check the configuration, start outboxd, and confirm that no rows stay pending:
-
-    outboxd check FILE
-    outboxd run FILE
-    outboxd status FILE
-
-To go back:
-
-1. Stop outboxd with SIGTERM. It marks the acknowledged rows before it exits.
-2. List the rows that it gave up on, which the worker may ignore:
-
-    outboxd dead list FILE
-
-3. Start the old worker. It continues with the rows that are still pending.";
-
-/// Prints the comparison, the verdict and the steps. With any `obstacles`, it is not "safe".
+/// Prints the comparison of the messages, and then the verdict with their differences added.
 pub(super) async fn report(
     config: &Connector,
     history: &WorkerHistory,
-    mut obstacles: Obstacles,
+    mut verdict: WorkerVerdict,
 ) -> Exit {
-    for table in &history.tables {
-        print_table(config, table);
-    }
     for problem in &history.unread {
         print_line(&format_args!("{problem}\n"));
     }
+    if history.topics.is_some() {
+        for table in &history.tables {
+            print_table(config, table);
+        }
+    }
     if history.tables.iter().all(|table| table.records.is_empty()) {
         print_tails(history);
-        obstacles.blockers.extend(find_moving_keys(config, history));
     }
     print_messages(config, history).await;
-    print_verdict(history, obstacles)
+
+    verdict::add_messages(config, history, &mut verdict);
+    verdict::print(config, &verdict)
 }
 
 fn print_table(config: &Connector, table: &TableHistory) {
@@ -62,12 +45,6 @@ fn print_table(config: &Connector, table: &TableHistory) {
         let rows = quantity(table.own, "row was", "rows were");
         print_line(&format_args!(
             "{rows} not compared, because outboxd seems to be the sender."
-        ));
-    }
-    if !table.copies.is_empty() {
-        print_data(&format_args!(
-            "Later copies of the events are in {}. If the worker itself sends those, outboxd will not.",
-            list_names(&table.copies)
         ));
     }
     if found > 0 && table.differences.is_empty() {
@@ -173,31 +150,13 @@ fn print_tails(history: &WorkerHistory) {
             true => "no headers".to_owned(),
             false => format!("headers {}", escape_line(&tail.header_names.join(", "))),
         };
+        let value = escape_line(tail.outline.as_deref().unwrap_or("null"));
         print_data(&format_args!(
-            "- {}: {} of {} with a key; {headers}",
+            "- {}: {} of {} with a key; {headers}; one value is {value}",
             tail.topic, tail.keyed, tail.records
         ));
     }
     print_line(&"");
-}
-
-/// Returns a blocker if the keys in the connector's topics are not where it would put them. That
-/// shows even if the worker deletes its rows.
-fn find_moving_keys(config: &Connector, history: &WorkerHistory) -> Option<String> {
-    let own = config.sink.records().ok()?.partitioner();
-    let mut tails = history.tails.iter().filter(|it| it.is_configured);
-    let tail = tails.find(|it| !it.partitioners.contains(&own))?;
-    let fix = match tail.partitioners.first() {
-        Some(other) => format!("Set {}={}.", Partitioner::OPTION, other.name()),
-        None => {
-            "No partitioner of outboxd fits, so let the consumers catch up before you start it."
-                .to_owned()
-        }
-    };
-    Some(format!(
-        "Keys of {} would move to other partitions. {fix}",
-        tail.topic
-    ))
 }
 
 /// Prints a few of the messages that could not be compared.
@@ -219,92 +178,6 @@ async fn print_messages(config: &Connector, history: &WorkerHistory) {
             Err(reason) => print_line(&format_args!("{number}. {reason}\n")),
         }
     }
-}
-
-fn print_verdict(history: &WorkerHistory, obstacles: Obstacles) -> Exit {
-    let Obstacles {
-        mut blockers,
-        mut doubts,
-    } = obstacles;
-    for table in &history.tables {
-        doubts.extend(table.differences.iter().filter_map(Difference::question));
-        let is_certain =
-            |found: &Difference| found.aspect.is_blocker() && found.question().is_none();
-        if table.differences.iter().any(is_certain) {
-            blockers.push(format!(
-                "Consumers of {} would see the differences above. Change the file, and run this command again.",
-                table.relation.table
-            ));
-        }
-    }
-    doubts.extend((history.tables.iter()).filter_map(|table| describe_doubt(table, history)));
-    if !history.missing_topics.is_empty() {
-        let topics = list_names(&history.missing_topics);
-        let has_pairs = history.tables.iter().any(|it| !it.records.is_empty());
-        let reasons = if has_pairs {
-            &mut blockers
-        } else {
-            &mut doubts
-        };
-        reasons.push(format!(
-            "outboxd would send to a topic that does not exist: {topics}. Check outboxd.message.topic."
-        ));
-    }
-    let heading = match (&blockers[..], &doubts[..]) {
-        ([], []) => {
-            if history.tables.iter().any(|table| table.may_be_own) {
-                print_line(
-                    &"Every record has outboxd's id header. If outboxd has already sent these rows itself, the comparison proves nothing.",
-                );
-            }
-            print_line(
-                &"Taking over is safe. Never run the worker and outboxd at the same time.\n",
-            );
-            print_line(&STEPS);
-            return Exit::Clean;
-        }
-        ([], _) => "Cannot tell whether consumers would see a difference:",
-        _ => "Taking over is NOT safe:",
-    };
-    print_line(&heading);
-    for reason in blockers.iter().chain(&doubts) {
-        print_line(&format_args!("- {reason}"));
-    }
-    if blockers.is_empty() {
-        print_line(&format_args!("\n{STEPS}"));
-    }
-    Exit::Failed
-}
-
-/// Returns the reason that some of a table's messages could not be compared.
-fn describe_doubt(table: &TableHistory, history: &WorkerHistory) -> Option<String> {
-    let name = &table.relation.table;
-    let reason = if history.topics.is_none() {
-        format!("The worker's records of {name} cannot be read.")
-    } else if table.sampled == 0 {
-        format!("No delivered row was found in {name}; the worker may delete its rows.")
-    } else if table.own == table.sampled {
-        format!("outboxd has sent all sampled rows of {name} itself.")
-    } else if table.records.is_empty() {
-        format!(
-            "No record has the id or the payload of a sampled row of {name}. The records may have expired, or be in \
-             other brokers."
-        )
-    } else if !table.unmatched_kinds.is_empty() {
-        let kinds = list_names(
-            table
-                .unmatched_kinds
-                .iter()
-                .map(|it| escape_line(&it.to_string())),
-        );
-        format!("No record was found for the rows of {name} with {kinds}.")
-    } else if !table.unmatched_ids.is_empty() {
-        let ids = list_names(table.unmatched_ids.iter().map(|it| escape_line(it)));
-        format!("No record was found for these recent rows of {name}: {ids}.")
-    } else {
-        return None;
-    };
-    Some(reason + " Compare outboxd's messages with the worker's code.")
 }
 
 #[cfg(test)]

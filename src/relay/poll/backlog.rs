@@ -14,7 +14,7 @@ use crate::source::poll::{
 };
 
 /// The time for which a command searches a table for stranded rows.
-const SEARCH_TIME: Duration = Duration::from_secs(5);
+pub(super) const SEARCH_TIME: Duration = Duration::from_secs(5);
 const MAX_NAMED_ROWS: usize = 5;
 
 /// The undelivered rows of a table.

@@ -1,12 +1,14 @@
 //! `outboxd check` for the database of a polling connector.
 
-use super::backlog::BacklogReport;
+use std::time::Duration;
+
+use super::backlog::{BacklogReport, SEARCH_TIME};
 use super::outboxes::Planner;
 use super::retention;
 use super::table_guard::TableGuard;
 use crate::config::{PollConfig, Polling};
-use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
+use crate::model::{RelationId, advice};
 use crate::relay::error::Failure;
 use crate::source::poll::interface::PollSession;
 use crate::source::poll::{OpenTransaction, TableMapping};
@@ -16,6 +18,16 @@ use crate::source::report_during;
 /// `report`.
 pub(crate) async fn check_polled_tables(
     config: PollConfig<'_>,
+    report: impl Fn(&str),
+) -> (Vec<Finding>, Vec<String>) {
+    check_with_backlogs(config, SEARCH_TIME, &mut Vec::new(), report).await
+}
+
+/// Like [`check_polled_tables`], and adds the report on each table's undelivered rows to `backlogs`.
+pub(crate) async fn check_with_backlogs(
+    config: PollConfig<'_>,
+    search_time: Duration,
+    backlogs: &mut Vec<(RelationId, BacklogReport)>,
     report: impl Fn(&str),
 ) -> (Vec<Finding>, Vec<String>) {
     let check = async {
@@ -28,7 +40,7 @@ pub(crate) async fn check_polled_tables(
         report_during(
             session.lock_waits().await?,
             report,
-            check_session(&*session, config),
+            check_session(&*session, config, search_time, backlogs),
         )
         .await
     };
@@ -48,6 +60,8 @@ pub(crate) fn diagnose_polled_tables(error: &Failure, config: PollConfig<'_>) ->
 async fn check_session(
     session: &dyn PollSession,
     config: PollConfig<'_>,
+    search_time: Duration,
+    backlogs: &mut Vec<(RelationId, BacklogReport)>,
 ) -> Result<(Vec<Finding>, Vec<String>), Failure> {
     let mut findings = session.check_server().await?;
     let mut planner = Planner::new(config, "")?;
@@ -61,8 +75,11 @@ async fn check_session(
     }
     let mut routes = Vec::new();
     for table in &inspection.tables {
-        match BacklogReport::fetch(session, table).await {
-            Ok(report) => findings.extend(describe_backlog(table, &report, config.polling)),
+        match BacklogReport::fetch_within(session, table, search_time).await {
+            Ok(report) => {
+                findings.extend(describe_backlog(table, &report, config.polling));
+                backlogs.push((table.relation().id, report));
+            }
             // The findings already report why the table cannot be read.
             Err(_) if has_errors => {}
             Err(error) => findings.push(unknown(

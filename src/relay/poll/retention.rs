@@ -145,7 +145,7 @@ fn finding(table: &TableMapping, rows: u64, is_configured: bool) -> Option<Findi
     );
     Some(match is_configured {
         true => Finding::ok(format!("{message} ({KEEP_DAYS}).")),
-        false => Finding::warning(
+        false => Finding::hazard(
             format!("{message}, because {KEEP_DAYS} is not set."),
             advice(format!(
                 "set {KEEP_DAYS}=forever to keep them, or {KEEP_DAYS}={days} to accept the deletion"
@@ -162,7 +162,7 @@ pub(crate) fn expired_rows_finding(
 ) -> Option<Finding> {
     match expired_count {
         Ok(rows) => finding(table, rows, config.is_set(KEEP_DAYS)),
-        Err(error) => Some(Finding::warning(
+        Err(error) => Some(Finding::hazard(
             format!(
                 "outboxd run will delete old delivered rows from table {}, but they could not be counted: {error}.",
                 table.name()

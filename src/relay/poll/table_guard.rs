@@ -72,7 +72,7 @@ impl TableGuard {
 
     /// Returns the warning for a search that has failed or is incomplete.
     pub(crate) fn unknown_peers(cause: &dyn Display) -> Finding {
-        Finding::warning(
+        Finding::hazard(
             format!(
                 "It is unknown whether another connector polls the same outbox: {}.",
                 cause.to_string().trim_end_matches('.')
@@ -97,7 +97,7 @@ impl TableGuard {
         let can_coexist = difference.is_some_and(|it| it.name && it.rows)
             && (self.instances == Instances::Any || !peer.has_claim);
         let finding = if can_coexist {
-            Finding::warning(
+            Finding::hazard(
                 format!(
                     "Another connector ({}) polls {name} with a different selection of rows.",
                     peer.location

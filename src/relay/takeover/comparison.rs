@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::sample::SampledRow;
+use super::rows::SampledRow;
 use crate::convert::Role;
 use crate::convert::comparison::fresh::{self, Evidence, Freshness};
 use crate::convert::comparison::{Likeness, trace};

@@ -8,16 +8,15 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::rows::{RowSource, SampledRow};
 use super::sample::select_delivered;
 use crate::config::PollConfig;
 use crate::model::finding::Finding;
 use crate::model::{TableName, advice, list_names};
 use crate::ops::ConnectorStatus;
-use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::{OwnedRecord, event_from_row};
+use crate::relay::error::Failure;
+use crate::relay::event::OwnedRecord;
 use crate::relay::replay::{Replay, Selection, StoredEvents};
-use crate::source::table::FetchSize;
-use crate::translate::Position;
 
 /// The limits on the rows of each table that are read.
 const MAX_ROWS: usize = 100;
@@ -42,32 +41,25 @@ async fn visit_messages(
     visit: &mut dyn FnMut(&TableName, Result<OwnedRecord, String>),
 ) -> Result<(), Failure> {
     let mut replay = Replay::open(&StoredEvents::Polled(config), &Selection::default()).await?;
-    let (reader, translator) = (&*replay.reader, &mut replay.translator);
     for selected in &replay.tables {
-        let (table, mut selection) = (&selected.table, select_delivered(selected));
+        let mut selection = select_delivered(selected);
         if which == Rows::Recent {
             selection.order_by.clear();
         }
-        translator.register_relation(&table.relation, &table.facts)?;
-        if !reader.open_newest(table, &selection, limit).await? {
-            continue;
-        }
-        let (mut fetch_size, mut count, mut bytes) = (FetchSize::new(MAX_BYTES), 0, 0);
-        while count < limit && bytes < MAX_BYTES {
-            let rows = reader.fetch(&mut fetch_size).await?;
-            if rows.is_empty() {
-                break;
+
+        let table = &selected.table;
+        let mut source = RowSource {
+            reader: &*replay.reader,
+            translator: &mut replay.translator,
+            table,
+            max_bytes: MAX_BYTES,
+        };
+        let mut visit_row = |row: SampledRow| {
+            if let Some(message) = row.message {
+                visit(table.name(), message);
             }
-            for row in rows.iter().take(limit - count) {
-                (count, bytes) = (count + 1, bytes + row.size());
-                let event = event_from_row(table.relation.id, row)?;
-                let (position, location) = (Position::outside_wal(), EventLocation::Table);
-                let message = OwnedRecord::from_event(translator, &event, position, location)?;
-                message.into_iter().for_each(|it| visit(table.name(), it));
-            }
-        }
-        reader.close().await?;
-        reader.release_locks().await?;
+        };
+        source.visit(&selection, limit, &mut visit_row).await?;
     }
     Ok(())
 }

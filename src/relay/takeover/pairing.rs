@@ -81,11 +81,13 @@ struct Candidate {
     /// Of equal records, the original is the first one that is not older than the row.
     rank: (Grade, bool, Reverse<Option<i64>>),
     record: OwnedRecord,
+    offset: i64,
 }
 
 /// The result for one row.
 pub(super) enum Outcome {
-    Found(OwnedRecord),
+    /// The record and its offset.
+    Found(OwnedRecord, i64),
     /// outboxd has sent the row's record.
     Own,
     /// A record equals the connector's message, but could be that of an identical row.
@@ -96,8 +98,8 @@ pub(super) enum Outcome {
 /// The result for the rows of one table.
 pub(super) struct Pairs {
     pub(super) outcomes: Vec<Outcome>,
-    /// The topics that hold copies of records in other topics.
-    pub(super) copies: BTreeSet<String>,
+    /// The topics, other than the connector's, of rows that have records in several.
+    pub(super) further_topics: BTreeSet<String>,
     /// Whether all records have the row's id in the header that outboxd sends.
     pub(super) may_be_own: bool,
 }
@@ -153,7 +155,7 @@ impl Pairing {
 
     /// Credits a record to at most one row, and returns whether there was one. Of equally good
     /// records, the one that was added first is kept.
-    pub(super) fn add_record(&mut self, record: OwnedRecord) -> bool {
+    pub(super) fn add_record(&mut self, record: OwnedRecord, offset: i64) -> bool {
         self.contents
             .entry(content(&record))
             .and_modify(|it| *it = true);
@@ -176,7 +178,11 @@ impl Pairing {
         let bytes = self.record_bytes - freed + size(&record);
         let fits = bytes <= MAX_RECORD_BYTES || self.record_bytes == freed;
         if fits && slot.best.as_ref().is_none_or(|best| rank > best.rank) {
-            slot.best = Some(Candidate { rank, record });
+            slot.best = Some(Candidate {
+                rank,
+                record,
+                offset,
+            });
             self.record_bytes = bytes;
         }
         true
@@ -248,6 +254,7 @@ impl Pairing {
         let slots = rows.iter().filter_map(|row| self.slots.remove(row));
         let mut slots: Vec<Slot> = slots.collect();
         let copies = find_copies(&slots);
+        let further_topics = find_further_topics(&slots);
         let is_strong = |slot: &&Slot| slot.grade() >= Some(Grade::Id);
         let proven = slots.iter().filter(is_strong).filter_map(Slot::record);
         let proven: HashSet<String> = proven.map(|record| record.topic.clone()).collect();
@@ -272,14 +279,14 @@ impl Pairing {
         let may_be_own = discard_trial_run(&mut slots);
         let is_seen = |content: u64| self.contents.get(&content) == Some(&true);
         let outcome = |slot: Slot| match slot.best {
-            Some(best) => Outcome::Found(best.record),
+            Some(best) => Outcome::Found(best.record, best.offset),
             None if slot.has_own_record => Outcome::Own,
             None if slot.wanted.content.is_some_and(is_seen) => Outcome::Equal,
             None => Outcome::NotFound,
         };
         Pairs {
             outcomes: slots.into_iter().map(outcome).collect(),
-            copies,
+            further_topics,
             may_be_own,
         }
     }
@@ -301,6 +308,15 @@ impl Slot {
             name == ID_HEADER && value.as_ref().is_some_and(is_id)
         })
     }
+}
+
+fn find_further_topics(slots: &[Slot]) -> BTreeSet<String> {
+    let mut further = BTreeSet::new();
+    for slot in slots.iter().filter(|slot| slot.topics.len() > 1) {
+        let is_further = |topic: &&String| slot.wanted.topic.as_ref() != Some(*topic);
+        further.extend(slot.topics.iter().filter(is_further).cloned());
+    }
+    further
 }
 
 /// Returns the topics that more often have a row's second record than its first.

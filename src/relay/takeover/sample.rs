@@ -1,28 +1,24 @@
-//! Reads the newest delivered rows, and keeps a varied sample of them.
+//! Keeps a varied sample of the newest delivered rows, and of older ones with other types.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 use std::time::Duration;
 
-use tokio::time::timeout;
-
 use super::fingerprint::RowPrint;
 use super::pairing::{Outcome, Pairing, Wanted, content, size};
+use super::rows::{Extent, MAX_KINDS, RowSource, SampledRow, values_by_column};
+use crate::clock;
 use crate::convert::comparison::json::hash;
 use crate::model::{Column, Relation};
 use crate::relay::audit::unix_millis;
-use crate::relay::error::{EventLocation, Failure};
-use crate::relay::event::{OwnedRecord, event_from_row};
+use crate::relay::error::Failure;
 use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
+use crate::source::table::RowSelection;
 use crate::source::table::survey::ColumnKind;
-use crate::source::table::{FetchSize, RowSelection, TableReader};
-use crate::translate::{EventTranslator, Position};
-use crate::{clock, convert};
 
 /// The limits on the rows that are read. Several tables share them.
 pub(super) const SCANNED_ROWS: usize = 2000;
-const SCANNED_BYTES: usize = 32 * 1024 * 1024;
-const FETCH_BYTES: usize = 1024 * 1024;
+pub(super) const SCANNED_BYTES: usize = 32 * 1024 * 1024;
 /// The limits on the rows that are kept, with their messages.
 const KEPT_ROWS: usize = 400;
 const KEPT_BYTES: usize = 6 * 1024 * 1024;
@@ -30,22 +26,10 @@ const KEPT_BYTES: usize = 6 * 1024 * 1024;
 const CONSECUTIVE_ROWS: usize = 100;
 const STRIDE: usize = 10;
 const ROWS_PER_KIND: usize = 5;
-/// A column with more values than this does not hold the event type.
-const MAX_KINDS: usize = 64;
-/// The time after which no further table is sampled, and the limit for each table.
+/// The time after which no further table is sampled.
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 /// The words in the names of columns that may select how a worker treats a row.
-const KIND_WORDS: &str =
-    "type topic kind destination routing queue subject channel exchange eventname";
-
-pub(super) struct SampledRow {
-    /// The row's number in the [`Pairing`].
-    pub(super) slot: usize,
-    pub(super) id: String,
-    pub(super) values: Vec<Option<String>>,
-    /// The connector's message or the reason that it cannot be sent, unless the row is dropped.
-    pub(super) message: Option<Result<OwnedRecord, String>>,
-}
+const KIND_WORDS: &str = "type topic kind destination routing queue subject channel exchange eventname transport listener";
 
 /// The rows with one value in a column, such as an event type, or with one topic.
 pub(crate) struct RowKind {
@@ -66,6 +50,12 @@ impl fmt::Display for RowKind {
 pub(super) struct TableSample {
     pub(super) relation: Relation,
     pub(super) rows: Vec<SampledRow>,
+    /// Each row's number in the [`Pairing`].
+    pub(super) slots: Vec<usize>,
+    /// The index of the first row that was read only for its type, if such rows were looked for.
+    first_older: Option<usize>,
+    /// Whether the table is known to have no delivered row of another type.
+    pub(super) has_all_kinds: bool,
     /// The time at which the rows were selected, in Unix milliseconds.
     pub(super) taken_at: i64,
     /// The creation time of the newest row.
@@ -75,6 +65,8 @@ pub(super) struct TableSample {
     /// The number of tables among which the limits are divided.
     tables: usize,
     offered: usize,
+    /// The hashes of the rows that were offered.
+    seen: HashSet<u64>,
     kept_bytes: usize,
     kept_kinds: HashMap<u64, usize>,
 }
@@ -91,18 +83,17 @@ pub(super) async fn read(
         let (relation, name) = (&table.table.relation, table.table.name());
         let time_column = table.time_column.as_deref();
         let mut sample = TableSample::new(relation.clone(), time_column, rows.tables.len());
-        let fill = sample.fill(&*rows.reader, &mut rows.translator, table, pairing);
-        let is_complete = match clock::elapsed(started_at) < TIME_LIMIT {
-            true => timeout(TIME_LIMIT, Box::pin(fill)).await.map_err(|_| {
-                Failure::NotYet(format!(
-                    "timed out reading the delivered rows of {name}; try again when it is not locked"
-                ))
-            })??,
-            false => {
-                drop(fill);
-                false
-            }
+        let mut source = RowSource {
+            reader: &*rows.reader,
+            translator: &mut rows.translator,
+            table: &table.table,
+            max_bytes: SCANNED_BYTES / sample.tables,
         };
+
+        let is_complete = clock::elapsed(started_at) < TIME_LIMIT
+            && sample
+                .fill(&mut source, &select_delivered(table), pairing)
+                .await?;
         if !is_complete {
             unread.push(format!(
                 "The search for delivered rows of {name} took too long."
@@ -111,6 +102,14 @@ pub(super) async fn read(
         samples.push(sample);
     }
     Ok(samples)
+}
+
+/// Returns the indexes of the columns that may hold an event type or a destination.
+pub(super) fn find_kind_columns(relation: &Relation) -> Vec<usize> {
+    let columns = relation.columns.iter().enumerate();
+    columns
+        .filter_map(|(index, column)| is_kind_column(column).then_some(index))
+        .collect()
 }
 
 fn is_kind_column(column: &Column) -> bool {
@@ -144,16 +143,19 @@ pub(super) fn select_delivered(table: &SelectedRows) -> RowSelection {
 impl TableSample {
     pub(super) fn new(relation: Relation, time_column: Option<&str>, tables: usize) -> Self {
         let columns = || relation.columns.iter().enumerate();
-        let kind_columns = columns().filter(|(_, column)| is_kind_column(column));
         Self {
-            kind_columns: kind_columns.map(|(index, _)| index).collect(),
+            kind_columns: find_kind_columns(&relation),
             time_column: columns().position(|(_, it)| Some(it.name.as_str()) == time_column),
             relation,
             rows: Vec::new(),
+            slots: Vec::new(),
+            first_older: None,
+            has_all_kinds: true,
             taken_at: 0,
             newest: None,
             tables: tables.max(1),
             offered: 0,
+            seen: HashSet::new(),
             kept_bytes: 0,
             kept_kinds: HashMap::new(),
         }
@@ -162,61 +164,59 @@ impl TableSample {
     /// Reads the rows. Returns `false` if the search was given up before it had found any.
     async fn fill(
         &mut self,
-        reader: &dyn TableReader,
-        translator: &mut EventTranslator,
-        selected: &SelectedRows,
+        source: &mut RowSource<'_>,
+        selection: &RowSelection,
         pairing: &mut Pairing,
     ) -> Result<bool, Failure> {
-        let (table, limit) = (&selected.table, (SCANNED_ROWS / self.tables).max(1));
-        translator.register_relation(&table.relation, &table.facts)?;
-        let selection = select_delivered(selected);
-        if !reader.open_newest(table, &selection, limit).await? {
-            return Ok(false);
-        }
+        let limit = (SCANNED_ROWS / self.tables).max(1);
+        let extent = source
+            .visit(selection, limit, &mut |row| self.offer(row, pairing))
+            .await?;
         self.taken_at = unix_millis(clock::wall_time());
-        let (mut fetch_size, mut bytes) = (FetchSize::new(FETCH_BYTES), 0);
-        while self.offered < limit && bytes < SCANNED_BYTES / self.tables {
-            let rows = reader.fetch(&mut fetch_size).await?;
-            if rows.is_empty() {
-                break;
-            }
-            for row in rows {
-                bytes += row.size();
-                let event = event_from_row(table.relation.id, &row)?;
-                let id = translator.identify(&event).map(|(id, _)| id);
-                let (position, location) = (Position::outside_wal(), EventLocation::Table);
-                let message = OwnedRecord::from_event(translator, &event, position, location)?;
-                let values = (0..table.relation.columns.len()).map(|index| {
-                    let text = row.get(index).ok().flatten();
-                    text.map(str::to_owned)
-                });
-                self.offer(id.unwrap_or_default(), values.collect(), message, pairing);
-            }
+
+        // A source may return fewer rows than it has, but not as few as this.
+        if extent == Extent::Newest || self.offered >= CONSECUTIVE_ROWS {
+            self.first_older = Some(self.rows.len());
+            let known = values_by_column(&self.rows, &self.kind_columns);
+            let mut offer = |row| self.offer(row, pairing);
+            let has_all_kinds = source
+                .visit_other_kinds(selection, known, &mut offer)
+                .await?;
+            self.has_all_kinds = has_all_kinds;
         }
-        reader.close().await?;
-        reader.release_locks().await?;
-        Ok(true)
+        Ok(extent != Extent::Nothing)
+    }
+
+    /// Returns the number of rows that are among the table's newest.
+    pub(super) fn recent_rows(&self) -> usize {
+        self.first_older.unwrap_or(self.rows.len())
+    }
+
+    /// Returns the creation times of the other rows.
+    pub(super) fn older_times(&self) -> impl Iterator<Item = i64> {
+        let older = self.rows.iter().skip(self.recent_rows());
+        older.filter_map(|row| row.time(self.time_column?))
     }
 
     /// Indexes the next older row, and keeps it if it adds to the sample.
-    pub(super) fn offer(
-        &mut self,
-        id: String,
-        values: Vec<Option<String>>,
-        message: Option<Result<OwnedRecord, String>>,
-        pairing: &mut Pairing,
-    ) {
-        let text = |index: &usize| values.get(*index)?.as_deref();
-        let written = self.time_column.as_ref().and_then(text);
-        let written = written.and_then(convert::unix_micros).map(|it| it / 1000);
+    pub(super) fn offer(&mut self, row: SampledRow, pairing: &mut Pairing) {
+        // A row that is indexed twice would have nothing that is unique to it.
+        let is_repeated = !self.seen.insert(hash(&row.values));
+        if is_repeated && self.first_older.is_some() {
+            return;
+        }
+
+        let text = |index: &usize| row.text(*index);
+        let written = self.time_column.and_then(|column| row.time(column));
         self.newest = self.newest.max(written);
-        let record = message.iter().flatten().next();
+        let record = row.record();
         let topic = record.map(|record| record.topic.clone());
         let kinds: Vec<_> = self.kind_columns.iter().map(text).collect();
         let kind = hash((self.relation.id, kinds, &topic));
 
         let of_kind = self.kept_kinds.get(&kind).copied().unwrap_or_default();
-        let is_regular = self.offered < CONSECUTIVE_ROWS || self.offered.is_multiple_of(STRIDE);
+        let is_regular = self.first_older.is_none()
+            && (self.offered < CONSECUTIVE_ROWS || self.offered.is_multiple_of(STRIDE));
         // Large rows of a common kind must leave room for the other kinds.
         let max_bytes = match of_kind {
             0 => KEPT_BYTES / self.tables,
@@ -228,9 +228,9 @@ impl TableSample {
         self.offered += 1;
 
         let value = record.and_then(|record| record.value.as_deref());
-        let print = RowPrint::new(&self.relation, &values, &id, value);
+        let print = RowPrint::new(&self.relation, &row.values, &row.id, value);
         let wanted = is_kept.then(|| Wanted {
-            id: id.clone(),
+            id: row.id.clone(),
             written,
             kind,
             topic,
@@ -239,14 +239,10 @@ impl TableSample {
         let slot = pairing.add_row(&print, wanted);
         if is_kept {
             *self.kept_kinds.entry(kind).or_default() += 1;
-            self.kept_bytes += values.iter().flatten().map(String::len).sum::<usize>();
+            self.kept_bytes += row.values.iter().flatten().map(String::len).sum::<usize>();
             self.kept_bytes += record.map_or(0, size);
-            self.rows.push(SampledRow {
-                slot,
-                id,
-                values,
-                message,
-            });
+            self.slots.push(slot);
+            self.rows.push(row);
         }
     }
 
@@ -261,20 +257,20 @@ impl TableSample {
     /// Returns the ids of the rows without a record that are newer than half of those with one.
     /// Partitions expire, and are read back, to different times, so older rows say nothing.
     pub(super) fn unmatched_ids(&self, outcomes: &[Outcome]) -> Vec<String> {
-        let found = outcomes.iter().enumerate();
-        let found = Vec::from_iter(found.filter(|(_, it)| matches!(it, Outcome::Found(_))));
+        let found = outcomes.iter().take(self.recent_rows()).enumerate();
+        let found = Vec::from_iter(found.filter(|(_, it)| matches!(it, Outcome::Found(..))));
         let recent = found.get(found.len() / 2).map_or(0, |(index, _)| *index);
         let rows = self.rows.iter().zip(outcomes).take(recent);
         let rows = rows.filter(|(_, outcome)| matches!(outcome, Outcome::NotFound));
         rows.map(|(row, _)| row.id.clone()).collect()
     }
 
-    /// Returns the event types and topics of which no row has a record of the worker.
+    /// Returns the event types and topics of which no recent row has a record of the worker.
     pub(super) fn unmatched_kinds(&self, outcomes: &[Outcome]) -> Vec<RowKind> {
         let unmatched = |column: Option<&String>,
                          value_of: &dyn Fn(&SampledRow) -> Option<String>| {
             let mut kinds = BTreeMap::<String, bool>::new();
-            for (row, outcome) in self.rows.iter().zip(outcomes) {
+            for (row, outcome) in self.rows.iter().zip(outcomes).take(self.recent_rows()) {
                 if let Some(value) = value_of(row).filter(|_| !matches!(outcome, Outcome::Own)) {
                     *kinds.entry(value).or_default() |= !matches!(outcome, Outcome::NotFound);
                 }

@@ -37,6 +37,12 @@ const MIN_PARTITION_RECORDS: usize = 4;
 /// The limits for reading a relevant topic. Other producers and transaction markers take a share.
 const DEEP_RECORDS: usize = 3 * SCANNED_ROWS;
 const DEEP_BYTES: usize = 32 * 1024 * 1024;
+/// The number of batches of unconfigured topics that are probed even if all records were found.
+const MIN_BATCHES: usize = 4;
+/// The milliseconds within which an older row is expected to have been sent, and the number of such
+/// times at which the topics are read.
+const SENDING_DELAY: i64 = 60_000;
+const MAX_OLDER_ANCHORS: usize = 8;
 const MAX_HEADER_NAMES: usize = 32;
 const MAX_KEY_BYTES: usize = 1024;
 
@@ -47,6 +53,8 @@ pub(crate) struct TopicTail {
     /// The number of those that have a key.
     pub(crate) keyed: usize,
     pub(crate) header_names: Vec<String>,
+    /// The form of one of the values.
+    pub(crate) outline: Option<String>,
     /// The partitioners that would have put every key where it is.
     pub(crate) partitioners: Vec<Partitioner>,
     /// Whether the connector sends to the topic.
@@ -58,6 +66,8 @@ pub(super) struct SearchResult {
     pub(super) pairing: Pairing,
     pub(super) topics: Option<BTreeMap<String, usize>>,
     pub(super) tails: Vec<TopicTail>,
+    /// The number of topics that were not read.
+    pub(super) skipped_topics: usize,
     /// What could not be read, as sentences.
     pub(super) problems: Vec<String>,
 }
@@ -69,6 +79,7 @@ struct Seen {
     bytes: usize,
     keyed: usize,
     header_names: BTreeSet<String>,
+    outline: Option<String>,
     /// The first few keys, each with its partition.
     keys: Vec<(Vec<u8>, i32)>,
     newest: Option<i64>,
@@ -125,11 +136,18 @@ pub(super) async fn run(
     // A busy topic moves on after the sample, and the sample can be older than the newest rows.
     let taken_at = samples.iter().map(|it| it.taken_at).max();
     let newest = samples.iter().filter_map(|it| it.newest).max();
+    let mut older = Vec::from_iter(samples.iter().flat_map(TableSample::older_times));
+    older.dedup_by(|next, kept| (*kept - *next).abs() < SENDING_DELAY);
+    let older = older
+        .into_iter()
+        .take(MAX_OLDER_ANCHORS)
+        .map(|time| time + SENDING_DELAY);
+
     let mut search = Search {
         reader,
         partitions: &partitions,
         pairing: Arc::new(Mutex::new(pairing)),
-        anchors: taken_at.into_iter().chain(newest).collect(),
+        anchors: taken_at.into_iter().chain(newest).chain(older).collect(),
         tails: Vec::new(),
         failures: BTreeMap::new(),
         finished_topics: 0,
@@ -146,12 +164,14 @@ pub(super) async fn run(
         format!("The search stopped at its limit of {limit}, after {finished} of {topics}.")
     }));
     let pairing = std::mem::take(&mut *search.pairing.lock());
+    let skipped_topics = partitions.len().saturating_sub(search.finished_topics);
     let mut tails = search.tails;
     (tails.iter_mut()).for_each(|it| it.is_configured = configured.contains(&it.topic));
     SearchResult {
         pairing,
         tails,
         problems,
+        skipped_topics,
         topics: Some(partitions),
     }
 }
@@ -164,15 +184,15 @@ async fn connect(
 }
 
 impl Search<'_> {
-    /// Reads at least one batch of the other topics, because a configured one may hold only copies.
+    /// Always reads some of the other topics, because the worker may send each row to several.
     async fn read_all(&mut self, configured: &[String], others: &[String]) {
         for batch in configured.chunks(BATCH_TOPICS) {
             self.read_batch(batch, batch.len()).await;
         }
         let mut likely = LIKELY_TOPICS;
-        for batch in others.chunks(BATCH_TOPICS) {
+        for (batch, count) in others.chunks(BATCH_TOPICS).zip(1..) {
             self.read_batch(batch, std::mem::take(&mut likely)).await;
-            if self.is_satisfied() || self.reader.is_exhausted() {
+            if count >= MIN_BATCHES && self.is_satisfied() || self.reader.is_exhausted() {
                 break;
             }
         }
@@ -227,6 +247,7 @@ impl Search<'_> {
                     topic: topic.clone(),
                     records: probe.records,
                     keyed: probe.keyed,
+                    outline: probe.outline,
                     header_names: probe.header_names.into_iter().collect(),
                 });
             }
@@ -303,8 +324,23 @@ impl Search<'_> {
     }
 }
 
+/// Describes the form of a value without its data, which is enough to reveal an envelope.
+fn outline(value: &[u8]) -> String {
+    match serde_json::from_slice::<serde_json::Value>(value) {
+        Ok(serde_json::Value::Object(members)) => {
+            let names = members.keys().take(MAX_HEADER_NAMES);
+            let names = Vec::from_iter(names.map(|name| format!("{name:.40}")));
+            format!("a JSON object with the members {}", names.join(", "))
+        }
+        Ok(_) => "JSON, but no object".to_owned(),
+        Err(_) if str::from_utf8(value).is_ok() => "text".to_owned(),
+        Err(_) => "binary".to_owned(),
+    }
+}
+
 fn visit((pairing, topics): &mut Visit, record: &ConsumedRecord<'_>) -> ControlFlow<()> {
     let own = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
+    let offset = record.offset();
     let headers = record.headers();
     let record = OwnedRecord {
         topic: record.topic().to_owned(),
@@ -325,12 +361,15 @@ fn visit((pairing, topics): &mut Visit, record: &ConsumedRecord<'_>) -> ControlF
     {
         seen.keys.push((key.clone(), partition));
     }
+    if seen.outline.is_none() {
+        seen.outline = record.value.as_deref().map(outline);
+    }
     seen.newest = seen.newest.max(record.timestamp);
     for (name, _) in &record.headers {
         if seen.header_names.len() < MAX_HEADER_NAMES && !seen.header_names.contains(name) {
             seen.header_names.insert(name.clone());
         }
     }
-    seen.is_relevant |= pairing.lock().add_record(record);
+    seen.is_relevant |= pairing.lock().add_record(record, offset);
     ControlFlow::Continue(())
 }

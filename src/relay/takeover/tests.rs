@@ -1,6 +1,9 @@
 //! Pairs and compares rows and records without servers.
 
+mod mapping;
+
 use super::pairing::Pairing;
+use super::rows::SampledRow;
 use super::sample::TableSample;
 use super::{Aspect, Differences, OwnedRecord, TableHistory};
 use crate::model::{Column, Relation, RelationId, TableName, TypeOid};
@@ -63,12 +66,17 @@ fn compare_records(rows: &[impl AsRef<str>], records: Vec<OwnedRecord>) -> Table
         };
         let message = record(&format!("orders|{key}|{payload}|id={id}"));
         let values = values.iter().map(|it| Some((*it).to_owned())).collect();
-        sample.offer(id.to_owned(), values, Some(Ok(message)), &mut pairing);
+        let row = SampledRow {
+            id: id.to_owned(),
+            values,
+            message: Some(Ok(message)),
+        };
+        sample.offer(row, &mut pairing);
     }
     // The order of reading must not matter.
     for (time, mut record) in records.into_iter().enumerate().rev() {
         record.timestamp = Some(time as i64);
-        pairing.add_record(record);
+        pairing.add_record(record, time as i64);
     }
     let options = MessageOptions::default();
     TableHistory::new(
@@ -174,7 +182,7 @@ fn later_copies_in_another_topic_are_not_the_workers_records() {
     ];
     let history = compare(&rows, &records);
     assert_eq!(pairs(&history), "2>shop");
-    assert_eq!(Vec::from_iter(history.copies), ["orders"]);
+    assert_eq!(Vec::from_iter(history.further_topics), ["shop"]);
 }
 
 #[test]

@@ -5,8 +5,11 @@ use time::OffsetDateTime;
 
 use super::{OutboxOptions, PatchOperation};
 use crate::model::{
-    Clock, Condition, DocumentOptions, DocumentStates, Operand, PropertyAssignment, PropertyPath,
+    Clock, Condition, DocumentOptions, DocumentStates, MappingOptions, Operand, PropertyAssignment,
+    PropertyPath,
 };
+use crate::source::poll::{NewRow, Rehearsal, Requirement};
+use crate::source::table::{DeliveredRows, RowCondition};
 
 /// The time of a document's last change. As the creation time, it means that documents have none.
 pub(crate) const MODIFIED_AT: &str = "_ts";
@@ -134,6 +137,47 @@ impl DocumentMapping {
     pub(super) fn sendable_sql(&self) -> Option<String> {
         (self.has_configured_states || self.due.is_some())
             .then(|| format!("({} OR {})", self.states.delivered.sql(), self.due_sql()))
+    }
+
+    /// Describes the mapping for `adopt`. The worker's events must have the constants of the mark.
+    pub(super) fn rehearse(&self) -> Rehearsal {
+        let rows = |sql: String| RowCondition::Delivered(DeliveredRows(format!("({sql})")));
+        let scheduled = |due: &Condition| {
+            rows(format!(
+                "{} AND {}",
+                self.pending_sql(),
+                due.complement_sql()
+            ))
+        };
+
+        let mut requirements = Vec::new();
+        let mut new_row = NewRow::Accounted;
+        for PropertyAssignment { property, operand } in &self.states.on_delivered {
+            if let Operand::Constant(value) = operand
+                && !value.is_null()
+                && *property != self.ttl
+            {
+                let is_marked = Condition::equals(property.clone(), value.clone());
+                requirements.push(Requirement {
+                    option: MappingOptions::ON_DELIVERED,
+                    sql: is_marked.sql(),
+                    violated: rows(is_marked.complement_sql()),
+                });
+                // Documents have no defaults that could show a status's first value.
+                if !value.is_boolean() && self.states.pending.uses(property) {
+                    new_row = NewRow::Unknown;
+                }
+            }
+        }
+
+        Rehearsal {
+            ready: Some(rows(self.due_sql())),
+            scheduled: self.due.as_ref().map(scheduled),
+            ignored: self.ignored.as_ref().map(|ignored| rows(ignored.sql())),
+            requirements,
+            new_row,
+            ..Rehearsal::default()
+        }
     }
 
     /// Returns the properties that outboxd changes, apart from the time to live.

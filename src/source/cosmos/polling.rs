@@ -14,8 +14,8 @@ use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, Poll
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, MappableSource, Mapped, NewestRow,
-    Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RequestCharge, RowHandle, RowId,
-    Share, Sharing, StrandedPage, TableMapping,
+    Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RequestCharge, RowHandle,
+    RowId, Share, Sharing, StrandedPage, TableMapping,
 };
 use crate::source::table::{DeliveredRows, RowCondition, TableReader};
 use crate::source::{DatabaseError, RowFailure, SourceOrigin};
@@ -307,6 +307,10 @@ impl PollSession for Session {
 
     async fn check_table(&self, _: &TableMapping) -> Result<Vec<Finding>> {
         Ok(vec![self.database.check_write_permissions().await])
+    }
+
+    async fn rehearse(&self, _: &TableMapping) -> Result<Rehearsal> {
+        Ok(self.database.outbox().mapping().rehearse())
     }
 
     fn delivered_condition(&self, _: &TableMapping) -> RowCondition {

@@ -26,10 +26,10 @@ use crate::source::poll::findings::{check_next_rows, still_pending};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, MappableSource, NewestRow,
-    Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share, Sharing,
-    StrandedPage, StrandedRows, TableMapping,
+    Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RowHandle, RowId, Share,
+    Sharing, StrandedPage, StrandedRows, TableMapping,
 };
-use crate::source::sql::{SqlDatabase, backlog, dead_rows, newest_rows};
+use crate::source::sql::{SqlDatabase, backlog, dead_rows, newest_rows, rehearse};
 use crate::source::table::{RowCondition, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
 
@@ -282,6 +282,10 @@ impl PollSession for Session {
             backlog::distinct_values(&self.database, table, &route, &pending, SAMPLE_ROUTES)
                 .await?,
         )
+    }
+
+    async fn rehearse(&self, table: &TableMapping) -> Result<Rehearsal> {
+        Ok(rehearse(&self.database, table).await?)
     }
 
     fn delivered_condition(&self, table: &TableMapping) -> RowCondition {

@@ -73,7 +73,7 @@ impl FailingRow {
             self.describe()
         );
         let fix = "correct the row or the expression, or discard the row with outboxd dead discard FILE --id ID";
-        Finding::warning(message, advice(fix)).with_cause(Cause::RowFailed)
+        Finding::hazard(message, advice(fix)).with_cause(Cause::RowFailed)
     }
 }
 

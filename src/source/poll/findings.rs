@@ -50,7 +50,7 @@ pub(in crate::source) fn unmatched_entries(
         )];
     }
     let unmatched = unmatched.iter().map(|unmatched| {
-        Finding::warning(
+        Finding::hazard(
             format!(
                 "Entry '{}' in {} does not match any table in database {database}, so events from the intended table will not be sent.",
                 unmatched.entry, unmatched.list

@@ -12,8 +12,8 @@ use uuid::Uuid;
 
 use super::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, EventColumns, Instance, NewestRow,
-    OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId,
-    Share, Sharing, StrandedPage, StrandedRows, TableMapping,
+    OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection,
+    RowHandle, RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, RelationId};
@@ -279,6 +279,11 @@ pub(crate) trait PollSession: Send + Sync {
     /// Returns additional findings about a table that only `check` needs.
     async fn check_table(&self, _table: &TableMapping) -> Result<Vec<Finding>> {
         Ok(Vec::new())
+    }
+
+    /// Determines what the mapping would do, for `adopt`. The default says that nothing is known.
+    async fn rehearse(&self, _table: &TableMapping) -> Result<Rehearsal> {
+        Ok(Rehearsal::default())
     }
 
     /// Returns a sample of the route column's values, so that `check` can look up their topics.

@@ -5,6 +5,7 @@ mod condition;
 mod detect;
 mod guards;
 mod keys;
+mod rehearsal;
 mod state_columns;
 mod state_values;
 mod states;
@@ -15,6 +16,9 @@ mod zones;
 
 pub(in crate::source) use condition::Condition;
 pub(crate) use guards::DoubtfulRow;
+pub(crate) use rehearsal::{
+    ColumnRole, ColumnUse, Evaluated, NewRow, Rehearsal, Requirement, is_claimed_status,
+};
 pub(in crate::source) use state_columns::state_columns;
 pub(in crate::source) use transition::{Transition, Value, fit_reason};
 pub(in crate::source) use zones::{ColumnZone, ZoneBasis};
@@ -123,7 +127,7 @@ pub(super) fn is_integer(column: &Column) -> bool {
     [TypeOid::INT2, TypeOid::INT4, TypeOid::INT8].contains(&column.type_oid)
 }
 
-fn is_timestamp(column: &Column) -> bool {
+pub(super) fn is_timestamp(column: &Column) -> bool {
     matches!(
         column.type_oid,
         TypeOid::TIMESTAMP | TypeOid::TIMESTAMPTZ | TypeOid::DATETIMEOFFSET
@@ -271,7 +275,7 @@ impl TableMapping {
     }
 
     /// Returns whether two events can have the same record key, so that their order matters.
-    pub(in crate::source) fn has_shared_keys(&self) -> bool {
+    pub(crate) fn has_shared_keys(&self) -> bool {
         let events = &self.events;
         match events.key_source {
             KeySource::Column => events.key.is_empty() || events.key != events.id,

@@ -25,11 +25,11 @@ use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_en
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, Instance, MappableSource, Mapped,
-    NewestRow, OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection,
-    RowHandle, RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
+    NewestRow, OpenTransaction, Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal,
+    Rejection, RowHandle, RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
-use crate::source::sql::{PollSettings, inspect, newest_rows};
+use crate::source::sql::{PollSettings, inspect, newest_rows, rehearse};
 use crate::source::table::{RowCondition, RowSecurity, TableReader};
 use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
 use coordination::{Coordination, TAKEOVER_TIMEOUT};
@@ -479,6 +479,10 @@ impl PollSession for Session {
         }
         let backend = self.database.backend().await?;
         Ok(lock_waits(&self.options, self.database.server(), backend).boxed())
+    }
+
+    async fn rehearse(&self, table: &TableMapping) -> Result<Rehearsal> {
+        Ok(rehearse(&self.database, table).await?)
     }
 
     fn delivered_condition(&self, table: &TableMapping) -> RowCondition {

@@ -2,7 +2,7 @@
 
 use super::QueueSql;
 use super::conditions::join;
-use crate::model::ValueKind;
+use crate::model::{Column, ValueKind};
 use crate::source::poll::{Rejection, TableMapping, Transition, Value, fit_reason};
 
 /// The steps that record a rejection, which a database applies to one row in one transaction.
@@ -31,19 +31,29 @@ impl QueueSql<'_> {
         let reason = format!("{}{reason}", transition.reason_prefix);
         let assignments = transition.assignments.iter().map(|(column, value)| {
             let name = self.dialect.quote(&column.name);
-            let mut reason = || text(&fit_reason(column, &reason));
-            let value = match value {
-                Value::Configured(it) if it.kind == ValueKind::Error => it.value(&reason()),
-                Value::Configured(it) => it.value(""),
-                Value::Now => self.dialect.now(self.zone_of(&column.name)),
-                Value::True => self.dialect.true_value().to_owned(),
-                Value::Zero => "0".to_owned(),
-                Value::Increment => format!("COALESCE({name}, 0) + 1"),
-                Value::Reason => reason(),
-            };
+            let value = self.value_sql(column, value, || text(&fit_reason(column, &reason)));
             format!("{name} = {value}")
         });
         Some(join(assignments, ", ")).filter(|list| !list.is_empty())
+    }
+
+    fn value_sql(&self, column: &Column, value: &Value, reason: impl FnOnce() -> String) -> String {
+        match value {
+            Value::Configured(sql) if sql.kind == ValueKind::Error => sql.value(&reason()),
+            Value::Configured(sql) => sql.value(""),
+            Value::Now => self.dialect.now(self.zone_of(&column.name)),
+            Value::True => self.dialect.true_value().to_owned(),
+            Value::Zero => "0".to_owned(),
+            Value::Increment => format!("COALESCE({}, 0) + 1", self.dialect.quote(&column.name)),
+            Value::Reason => reason(),
+        }
+    }
+
+    /// Returns the SQL that the mark assigns to a column, if it assigns any.
+    pub(super) fn marked_value(&self, column: &Column) -> Option<String> {
+        let mut assignments = self.mapping.mark_transition()?.assignments.iter();
+        let (_, value) = assignments.find(|(assigned, _)| assigned.name == column.name)?;
+        Some(self.value_sql(column, value, || self.dialect.literal("")))
     }
 
     /// Returns the assignments that mark a row as delivered, or `None` if it is deleted instead.

@@ -85,6 +85,7 @@ pub(in crate::source) async fn validate<D: SqlDatabase, V: Validator<D>>(
             // A single row may be at fault, which must not keep the others from being sent.
             findings.push(Finding {
                 severity: Severity::Warning,
+                is_hazard: true,
                 ..invalid_sql(&table.table, option, &reason)
             });
         }
@@ -105,6 +106,7 @@ pub(in crate::source) async fn validate<D: SqlDatabase, V: Validator<D>>(
             let finding = invalid(reason.or_else(|| check_nulls(table, transition))?);
             Some(Finding {
                 severity: V::UNFIT_VALUE,
+                is_hazard: true,
                 ..finding
             })
         };
@@ -174,7 +176,7 @@ async fn check_constraints<D: SqlDatabase>(
     let rows = marked_rows::<D>(table, mark, validator, &pending, CONSTRAINT_SAMPLE_ROWS);
     let violated = validator.find_violation(database, &rows).await?;
     Ok(violated.map(|(name, condition)| {
-        Finding::warning(
+        Finding::hazard(
             format!(
                 "A pending row of table {} would violate constraint {name} when it is marked, so it would be sent and then hold back its key.",
                 table.name()
@@ -217,7 +219,7 @@ async fn evaluate_mark<D: SqlDatabase>(
         return Ok(Some(ineffective_mark(table)));
     }
     Ok(has_state("other").then(|| {
-        Finding::warning(
+        Finding::hazard(
             format!(
                 "A row of table {} does not count as delivered after it is marked, so audit and retention ignore it.",
                 table.name()

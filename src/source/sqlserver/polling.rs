@@ -17,13 +17,13 @@ use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_en
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
     Backlog, Batch, Cursor, DeadRow, DeadSelection, Evaluator, EventColumns, MappableSource,
-    NewestRow, Peer, Polling, Purge, PurgedPage, ReadRequest, Rejection, RowHandle, RowId, Share,
-    Sharing, StrandedPage, StrandedRows, TableMapping,
+    NewestRow, Peer, Polling, Purge, PurgedPage, ReadRequest, Rehearsal, Rejection, RowHandle,
+    RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::{
     ColumnDefault, FixSyntax, Inspector, Mapping, PollSettings, SqlDatabase, TableReport, inspect,
-    newest_rows,
+    newest_rows, rehearse,
 };
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
@@ -340,6 +340,10 @@ impl PollSession for Session {
             .database
             .sample_values(table, &table.events.route)
             .await?)
+    }
+
+    async fn rehearse(&self, table: &TableMapping) -> Result<Rehearsal> {
+        Ok(rehearse(&self.database, table).await?)
     }
 
     fn delivered_condition(&self, table: &TableMapping) -> RowCondition {

@@ -1,11 +1,13 @@
 //! `adopt` and `audit` with the records of a polling worker.
 
+mod mapping;
+
 use rdkafka::ClientConfig;
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::services::Services;
 use crate::support::{WAIT_TIMEOUT, topic};
 
@@ -34,8 +36,8 @@ async fn delivered_outbox() -> (TestDatabase, Setup) {
 }
 
 /// Sends the key, value and `type` header that `select` returns, in one compressed transaction and
-/// with librdkafka's partitioner.
-async fn run_worker(database: &TestDatabase, topic: &str, select: &str) {
+/// with librdkafka's partitioner, unless a fourth column has the partition.
+pub(super) async fn run_worker(database: &TestDatabase, topic: &str, select: &str) {
     let rows = database.client.query(select, &[]).await.expect("the rows");
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &database.services.kafka);
@@ -50,11 +52,20 @@ async fn run_worker(database: &TestDatabase, topic: &str, select: &str) {
             key: "type",
             value: Some(kind),
         };
-        let record = BaseRecord::to(topic).key(key).payload(value);
+        let mut record = BaseRecord::to(topic).key(key).payload(value);
+        record.partition = row.try_get(3).ok();
         let sent = producer.send(record.headers(OwnedHeaders::new().insert(header)));
         sent.map_err(|(error, _)| error).unwrap();
     }
     producer.commit_transaction(WAIT_TIMEOUT).unwrap();
+}
+
+fn apply_printed_lines(setup: &mut Setup, output: &CommandOutput) {
+    let lines = output.stdout.lines();
+    let lines = Vec::from_iter(lines.filter(|line| line.starts_with("    \"")));
+    let lines = serde_json::from_str(&format!("{{{}}}", lines.join(",")));
+    let mut lines: serde_json::Map<_, _> = lines.expect("the lines should be JSON members");
+    setup.connector.append(&mut lines);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,12 +92,7 @@ async fn printed_lines_remove_the_differences_from_a_worker() {
     assert!(!before.stdout.contains("outboxd.message.key"), "{before}");
     assert!(!topic::exists(kafka, &database.name));
 
-    let lines = before.stdout.lines();
-    let lines = Vec::from_iter(lines.filter(|line| line.starts_with("    \"")));
-    assert!(lines.len() >= 5, "{before}");
-    let lines = serde_json::from_str(&format!("{{{}}}", lines.join(",")));
-    let mut lines: serde_json::Map<_, _> = lines.expect("the lines should be JSON members");
-    setup.connector.append(&mut lines);
+    apply_printed_lines(&mut setup, &before);
     setup.run_command("adopt", &[]).assert_exit(
         0,
         &[
@@ -110,7 +116,11 @@ async fn other_partitioner_shows_although_the_worker_deletes_its_rows() {
     adopt.assert_exit(1, &["NOT safe", r#"partitioner": "librdkafka""#]);
     setup.set("outboxd.kafka.partitioner", "librdkafka");
     let adopt = setup.run_command("adopt", &[]);
-    adopt.assert_exit(1, &["Cannot tell"]);
+    adopt.assert_exit(
+        1,
+        &["Cannot tell", "a JSON object with the members n, shop"],
+    );
+    assert!(!adopt.stdout.contains("NOT safe"), "{adopt}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -170,6 +180,15 @@ async fn sink_that_cannot_be_read_back_is_inconclusive() {
     let output = setup.run_command("adopt", &[]);
     output.assert_exit(1, &["cannot be read back", "Cannot tell", r#""n": 40"#]);
     assert!(!output.stdout.contains("safe"), "{output}");
+    assert!(
+        output.stdout.starts_with("Records cannot be read back"),
+        "{output}"
+    );
+
+    setup.set("outboxd.poll.order.by", "order_id");
+    setup
+        .run_command("adopt", &[])
+        .assert_exit(1, &["NOT safe"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -143,3 +143,33 @@ async fn own_time_to_live_is_kept_and_reported() {
     let check = setup.run_command("check", &[]);
     assert!(check.code == 0 && !check.stdout.contains(kept), "{check}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adopt_compares_the_mark_and_the_pending_types() {
+    let cosmos = MockCosmos::start(1, &[]);
+    let event =
+        |id: &str, state: &str| json!({"id": id, "OrderId": "A", "kind": id, "state": state});
+    cosmos
+        .insert_documents(&[event("Paid", "SENT"), event("Mailed", "NEW")])
+        .await;
+    let mut setup = cosmos.connector_setup();
+    for (key, value) in [
+        ("outboxd.sink.type", "null"),
+        ("outboxd.cosmos.events", "*"),
+        ("outboxd.cosmos.event.type", "kind"),
+        ("outboxd.cosmos.payload", "_document"),
+        ("outboxd.poll.column.created", "_ts"),
+        ("outboxd.poll.pending", "c.state = 'NEW'"),
+        ("outboxd.poll.due", "c.notBefore IS NULL"),
+        ("outboxd.poll.delivered", "c.state IN ('SENT', 'DONE')"),
+    ] {
+        setup.set(key, value);
+    }
+
+    for (mark, is_wrong) in [("c.state = 'SENT'", false), ("c.state = 'DONE'", true)] {
+        setup.set("outboxd.poll.on.delivered", mark);
+        let output = setup.run_command("adopt", &[]);
+        output.assert_exit(1, &[r#"= "Mailed""#]);
+        assert_eq!(output.stdout.contains("NOT safe"), is_wrong, "{output}");
+    }
+}

@@ -143,7 +143,16 @@ async fn verify(server: &Server, shape: &Shape) {
     let grants = ["SELECT, UPDATE, DELETE ON outbox_events"];
     let (output, setup) = init(&database, &grants, &arguments).await;
     output.assert_exit(0, &["pending          8", "First message:"]);
-    assert_eq!(select("true").await, all, "init should change nothing");
+    let adopt = setup.run_command("adopt", &["--set", "outboxd.sink.type=stdout"]);
+    adopt.assert_exit(
+        1,
+        &[
+            "the state of new rows",
+            "difference:\n- The worker's records",
+        ],
+    );
+    assert!(!adopt.stdout.contains("NOT safe"), "{adopt}");
+    assert_eq!(select("true").await, all, "neither should change anything");
     let mut outboxd = setup.spawn();
     write(28, None).await;
     let is_marked = shape.mark.map_or("false", |(_, condition)| condition);

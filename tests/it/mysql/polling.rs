@@ -426,3 +426,19 @@ async fn index_on_the_status_spares_the_search_the_delivered_rows() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_warns_of_tied_times_with_random_ids() {
+    for (definition, period) in [
+        ("datetime(6) DEFAULT CURRENT_TIMESTAMP(6)", "statement"),
+        ("datetime", "second"),
+    ] {
+        let ddl = format!(
+            "CREATE TABLE outbox (id binary(16) PRIMARY KEY, {EVENT}, created_at {definition} NOT NULL, processed_at datetime)"
+        );
+        let polled = Polled::without_topic(&Server::shared(), &ddl).await;
+        let warning = format!("warning: Table {}.outbox records no order", polled.name);
+        let check = polled.setup.run_command("check", &[]);
+        check.assert_exit(0, &[&warning, &format!("All rows of one {period}")]);
+    }
+}

@@ -45,13 +45,13 @@ impl Survey {
         if let Some(order) =
             order.filter(|_| self.observations.iter().any(|it| it.has_invalid_order))
         {
-            findings.push(Finding::warning(
+            findings.push(Finding::hazard(
                 format!("Events in container {name} may be sent out of order, because {order} is not always an ISO 8601 time or a number."),
                 advice("set outboxd.poll.order.by to another property, or to _ts for the order of insertion"),
             ));
         }
         if self.is_inconclusive {
-            findings.push(Finding::warning(
+            findings.push(Finding::hazard(
                 format!("It is unknown whether all events in container {name} match the configuration, because the search for others was too long."),
                 advice("add the properties that identify events and their state to the container's indexing policy"),
             ));
@@ -88,7 +88,7 @@ impl Survey {
             let Some(NameMismatch { wanted, found }) = event.misspellings.first() else {
                 return self.report_state(database, event, Severity::Warning);
             };
-            Some(Finding::warning(
+            Some(Finding::hazard(
                 format!(
                     "Document {} in container {} is not sent, because it uses '{}' instead of '{wanted}'. There may be others.",
                     event.id,

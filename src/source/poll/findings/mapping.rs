@@ -2,6 +2,7 @@
 
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Fix, MappingOptions, Predicate, TypeOid, advice};
+use crate::source::poll::mapping::is_timestamp;
 use crate::source::poll::{Keep, OnRefusal, Polling, TableMapping};
 
 /// Checks what the mapping says about order and row states.
@@ -45,6 +46,18 @@ fn check_order(table: &TableMapping) -> Option<Finding> {
         first.name, last.name
     );
     let default = table.table.facts.defaults.get(&first.name);
+    // Where the default's text is unknown, as on MySQL, it is the time at which the statement began.
+    let is_statement_time = default.is_none() && table.guards.with_default.contains(&first.name);
+    if is_timestamp(first) && (is_statement_time || first.type_modifier == 0) {
+        let period = if first.type_modifier == 0 {
+            "second"
+        } else {
+            "statement"
+        };
+        let message = format!("{message} All rows of one {period} have the same value.");
+        return Some(Finding::warning(message, fix));
+    }
+
     let is_transaction_time = default.is_some_and(|default| {
         let default = default.to_lowercase();
         [
@@ -112,6 +125,7 @@ fn check_mark(table: &TableMapping, pending: &Predicate) -> Option<Finding> {
     let is_unrelated = table.states.on_delivered.column_used_by(pending).is_none();
     (is_unrelated && table.keep() != Keep::NotAtAll).then(|| Finding {
         severity: Severity::Warning,
+is_hazard: true,
         what: format!(
             "{} assigns no column of table {} that {} uses. If a marked row is still pending, delivery stops.",
             MappingOptions::ON_DELIVERED,

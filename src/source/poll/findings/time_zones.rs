@@ -45,7 +45,7 @@ pub(in crate::source) fn check_zones(
     let unknown = list_columns(zones.iter().copied().filter(|zone| is_unknown(zone)));
     let unknown = unknown.zip(evidence.local_zone.as_ref());
     let unknown = unknown.map(|(columns, local_zone)| {
-        Finding::warning(
+        Finding::hazard(
             format!(
                 "The time zone of {columns} in table {name} is unknown. outboxd assumes UTC, but the database's zone \
                  is {local_zone}, so ages, leases and marks may be wrong by the difference."
@@ -58,7 +58,7 @@ pub(in crate::source) fn check_zones(
     let overridden = list_columns(zones.iter().copied().filter(is_from_sessions));
     let overridden = overridden.zip(evidence.other_writers.as_ref());
     let overridden = overridden.map(|(columns, roles)| {
-        Finding::warning(
+        Finding::hazard(
             format!(
                 "outboxd reads {columns} in table {name} in the database's time zone, but these roles have their \
                  own: {roles}."
@@ -69,7 +69,7 @@ pub(in crate::source) fn check_zones(
     let created = table.created_zone();
     let future = created.zip(evidence.lowest_age.filter(|age| *age < -CLOCK_SKEW));
     let future = future.map(|(zone, age)| {
-        Finding::warning(
+        Finding::hazard(
             format!(
                 "Column {} of table {name} has a value {:.0} minutes in the future if it is read in {}, so that is \
                  probably not its time zone.",
@@ -108,7 +108,7 @@ pub(in crate::source) fn check_zone_setting(
 ) -> Option<Finding> {
     let is_unused = |name: &&str| table.zones.columns.iter().all(|it| it.column != *name);
     let column = setting.columns().find(is_unused)?;
-    Some(Finding::warning(
+    Some(Finding::hazard(
         format!(
             "{} names column '{column}', but table {} has no such timestamp column without a time zone.",
             ZoneSetting::OPTION,

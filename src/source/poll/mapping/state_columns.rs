@@ -66,7 +66,7 @@ pub(super) enum StateKind {
 }
 
 /// Splits a name in snake or camel case into lower-case words.
-fn split_words(name: &str) -> Vec<String> {
+pub(super) fn split_words(name: &str) -> Vec<String> {
     let (mut words, mut follows_lower_case) = (String::new(), false);
     for character in name.chars() {
         if character.is_uppercase() && follows_lower_case {

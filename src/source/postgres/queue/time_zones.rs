@@ -121,7 +121,7 @@ impl TableMapping {
                 _ => local_zone.filter(|_| it.basis == ZoneBasis::Unknown)?,
             };
             (is_compared || is_assigned).then(|| {
-                Finding::warning(
+                Finding::hazard(
                     format!(
                         "Column {} of table {} has no time zone. outboxd evaluates the mapping's SQL in UTC, but the \
                          column's values may be in {zone}.",

@@ -206,7 +206,7 @@ pub(in crate::source::sqlserver) async fn check_policy_visibility(
     let row = rows.first().map(Vec::as_slice).unwrap_or_default();
     let user = text(row, 0);
     Ok((!is_true(row, 1)).then(|| {
-        Finding::warning(
+        Finding::hazard(
             format!(
                 "It is unknown whether row-level security hides outbox rows. User {user} lacks VIEW DEFINITION on the \
                  database, so it sees neither security policies nor the tables on which it has no privileges."

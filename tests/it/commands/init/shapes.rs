@@ -1,5 +1,7 @@
 //! `init` and `run` deliver and mark exactly the pending rows of other people's tables.
 
+mod adoption;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Map, Value};

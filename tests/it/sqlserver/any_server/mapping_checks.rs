@@ -166,3 +166,40 @@ async fn suggested_sql_adds_a_missing_unique_index_or_mark() {
         output.assert_exit(0, &["can be polled"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn adopt_compares_the_mapping_with_the_workers_rows() {
+    let events = Events::create(UUID_KEY).await;
+    events
+        .insert_with("a", "Status = 'SENT', SentAt = SYSUTCDATETIME()")
+        .await;
+    let mut setup = without_broker(events.setup());
+    setup.set("outboxd.poll.delivered", "Status = 'SENT'");
+    setup.set(
+        "outboxd.poll.due",
+        "AvailableAt IS NULL OR CreatedAt <= SYSUTCDATETIME()",
+    );
+
+    for (edit, reason) in [
+        ("pending=Status = 'PENDING'", "defaults is not pending"),
+        (
+            "on.delivered=Status = 'DONE', Tries = Tries + 1",
+            "unlike the worker's in Status.",
+        ),
+        (
+            "due=AvailableAt <= SYSDATETIMEOFFSET()",
+            "would never be due",
+        ),
+    ] {
+        let output = setup.run_command("adopt", &["--set", &format!("outboxd.poll.{edit}")]);
+        output.assert_exit(1, &[reason]);
+    }
+
+    events.insert("a").await;
+    let output = setup.run_command("adopt", &[]);
+    output.assert_exit(
+        1,
+        &["of 1 pending row", "difference:\n- The worker's records"],
+    );
+    assert!(!output.stdout.contains("NOT safe"), "{output}");
+}

@@ -1,0 +1,215 @@
+//! Completes and prints the verdict on replacing a polling worker.
+
+use super::lines;
+use crate::cli::events::records::escape_line;
+use crate::cli::{Exit, print_line};
+use crate::config::Connector;
+use crate::model::{Partitioner, list_names, quantity};
+use crate::relay::{Difference, Reason, TableHistory, WorkerHistory, WorkerVerdict};
+
+const STEPS: &str = "\
+To switch:
+
+1. Stop every instance of the old worker, and let it finish its batch. If both run, both send the same rows.
+2. Check the configuration, start outboxd, and confirm that no rows stay pending:
+
+    outboxd check FILE
+    outboxd run FILE
+    outboxd status FILE
+
+To go back:
+
+1. Stop outboxd with SIGTERM. It marks the acknowledged rows before it exits.
+2. List the rows that it gave up on, which the worker may ignore:
+
+    outboxd dead list FILE
+
+3. Start the old worker. It continues with the rows that are still pending.";
+
+/// Adds what the comparison of the messages has shown.
+pub(super) fn add_messages(
+    config: &Connector,
+    history: &WorkerHistory,
+    verdict: &mut WorkerVerdict,
+) {
+    for table in &history.tables {
+        verdict
+            .doubts
+            .extend(describe_doubt(table, history).map(Reason::from));
+        add_differences(table, verdict);
+        add_coverage(table, verdict);
+    }
+
+    let has_pairs = history.tables.iter().any(|table| !table.records.is_empty());
+    if !has_pairs {
+        verdict
+            .blockers
+            .extend(find_moving_keys(config, history).map(Reason::from));
+    }
+    if !history.missing_topics.is_empty() {
+        let reason = format!(
+            "outboxd would send to a topic that does not exist: {}. Check outboxd.message.topic.",
+            list_names(&history.missing_topics)
+        );
+        if has_pairs {
+            verdict.block(reason);
+        } else {
+            verdict.doubt(reason);
+        }
+    }
+
+    if history.skipped_topics > 0 {
+        let topics = quantity(history.skipped_topics, "other topic", "other topics");
+        verdict
+            .not_compared
+            .push(format!("the records of {topics}"));
+    }
+    if !history.unread.is_empty() {
+        verdict
+            .not_compared
+            .push("what could not be read, as described at the top".to_owned());
+    }
+    verdict.not_compared.push(
+        "the worker's code: its query, its retries, and whatever else it does with a row"
+            .to_owned(),
+    );
+}
+
+fn add_differences(table: &TableHistory, verdict: &mut WorkerVerdict) {
+    let name = &table.relation.table;
+    let questions = table.differences.iter().filter_map(Difference::question);
+    verdict.doubts.extend(questions.map(Reason::from));
+
+    if table.differences.iter().any(lines::is_certain) {
+        verdict.block(format!(
+            "Consumers of {name} would see the differences above."
+        ));
+    }
+    if let Some(column) = table.partition_column() {
+        verdict.block(format!("The worker takes the partition from column {column} of {name}. The lines above do the same."));
+    }
+    if !table.further_topics.is_empty() {
+        verdict.doubt(format!(
+            "Events of {name} are also in {}. If the worker sends them there, no line does the same, because \
+             outboxd sends each row to one topic. If a consumer copies them, this is harmless.",
+list_names(&table.further_topics)));
+    }
+}
+
+fn add_coverage(table: &TableHistory, verdict: &mut WorkerVerdict) {
+    let name = &table.relation.table;
+    if table.records.is_empty() {
+        return verdict
+            .not_compared
+            .insert(0, format!("the messages of {name}"));
+    }
+
+    let rows = quantity(table.records.len(), "delivered row", "delivered rows");
+    verdict.compared.insert(0, format!("the topic, partition, key, headers and value of {rows} of {name} with the worker's records"));
+    if !table.has_older_kinds {
+        verdict.not_compared.push(format!(
+            "any older types of {name} whose rows or records were not found"
+        ));
+    }
+    if table.may_be_own {
+        verdict.notes.push(format!(
+            "Every record of {name} has outboxd's id header. If outboxd has already sent these rows itself, the \
+             comparison proves nothing."
+));
+    }
+}
+
+/// Returns a blocker if the keys in the connector's topics are not where it would put them. That
+/// shows even if the worker deletes its rows.
+fn find_moving_keys(config: &Connector, history: &WorkerHistory) -> Option<String> {
+    let own = config.sink.records().ok()?.partitioner();
+    let mut tails = history.tails.iter().filter(|it| it.is_configured);
+    let tail = tails.find(|it| !it.partitioners.contains(&own))?;
+    let fix = match tail.partitioners.first() {
+        Some(other) => format!("Set {}={}.", Partitioner::OPTION, other.name()),
+        None => {
+            "No partitioner of outboxd fits, so let the consumers catch up before you start it."
+                .to_owned()
+        }
+    };
+    Some(format!(
+        "Keys of {} would move to other partitions. {fix}",
+        tail.topic
+    ))
+}
+
+/// Returns the reason that some of a table's messages could not be compared.
+fn describe_doubt(table: &TableHistory, history: &WorkerHistory) -> Option<String> {
+    let name = &table.relation.table;
+    let reason = if history.topics.is_none() {
+        format!("The worker's records of {name} cannot be read.")
+    } else if table.sampled == 0 {
+        format!("No delivered row was found in {name}; the worker may delete its rows.")
+    } else if table.own == table.sampled {
+        format!("outboxd has sent all sampled rows of {name} itself.")
+    } else if table.records.is_empty() {
+        format!(
+            "No record has the id or the payload of a sampled row of {name}. The records may have expired, or be in \
+             other brokers."
+        )
+    } else if !table.unmatched_kinds.is_empty() {
+        let kinds = list_names(
+            table
+                .unmatched_kinds
+                .iter()
+                .map(|it| escape_line(&it.to_string())),
+        );
+        format!("No record was found for the rows of {name} with {kinds}.")
+    } else if !table.unmatched_ids.is_empty() {
+        let ids = list_names(table.unmatched_ids.iter().map(|it| escape_line(it)));
+        format!("No record was found for these recent rows of {name}: {ids}.")
+    } else {
+        return None;
+    };
+    Some(reason + " Compare outboxd's messages with the worker's code.")
+}
+
+/// Prints what the verdict rests on, the verdict itself and, unless it is unsafe, the steps.
+pub(super) fn print(config: &Connector, verdict: &WorkerVerdict) -> Exit {
+    print_list("Compared:", &verdict.compared);
+    print_list("Not compared:", &verdict.not_compared);
+    print_list("No obstacle, but worth knowing:", &verdict.notes);
+
+    if verdict.blockers.is_empty() && verdict.doubts.is_empty() {
+        print_line(&"Taking over is safe. Never run the worker and outboxd at the same time.\n");
+        print_line(&STEPS);
+        return Exit::Clean;
+    }
+
+    print_reasons(config, "Taking over is NOT safe:", &verdict.blockers);
+    print_reasons(
+        config,
+        "Cannot tell whether consumers would see a difference:",
+        &verdict.doubts,
+    );
+    if verdict.blockers.is_empty() {
+        print_line(&STEPS);
+    }
+    Exit::Failed
+}
+
+fn print_list(heading: &str, items: &[String]) {
+    if !items.is_empty() {
+        print_line(&format_args!("{heading}\n- {}\n", items.join("\n- ")));
+    }
+}
+
+fn print_reasons(config: &Connector, heading: &str, reasons: &[Reason]) {
+    if reasons.is_empty() {
+        return;
+    }
+
+    print_line(&heading);
+    for reason in reasons {
+        print_line(&format_args!("- {}", reason.text));
+        for (key, value) in &reason.lines {
+            lines::print_option(config, key, value);
+        }
+    }
+    print_line(&"");
+}
