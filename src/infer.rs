@@ -206,7 +206,7 @@ impl Table<'_> {
         let failure = state.failure(&pending);
         let mut settings = vec![pending];
         settings.extend(state.due(&clocks));
-        settings.push(state.ignored());
+        settings.push(state.ignored(&clocks));
         match disposal {
             Disposal::Mark => {
                 settings.extend(state.mark_settings(&clocks));

@@ -20,6 +20,8 @@ pub(crate) struct Framework {
     pub(crate) statuses: &'static [(&'static str, Meaning)],
     pub(crate) pending: Option<&'static str>,
     pub(crate) due: Option<&'static str>,
+    /// The rows that it never sends, apart from those with a final status.
+    pub(crate) ignored: Option<&'static str>,
     pub(crate) order: Option<&'static str>,
     pub(crate) topic: Option<&'static str>,
     /// The exchange to which it publishes by default.
@@ -39,6 +41,7 @@ const fn framework(name: &'static str, table: &'static str, signature: WordList)
         statuses: &[],
         pending: None,
         due: None,
+        ignored: None,
         order: None,
         topic: None,
         exchange: None,
@@ -108,6 +111,7 @@ const FRAMEWORKS: &[Framework] = &[
     },
     Framework {
         pending: Some("{outboxid} IS NOT NULL"),
+        ignored: Some("{outboxid} IS NULL"),
         topic: Some("destinationaddress"),
         caveat: Some(
             "Only rows of the bus outbox are sent; consumers deliver their own. outboxd does not delete rows from OutboxState.",
@@ -150,6 +154,7 @@ const FRAMEWORKS: &[Framework] = &[
     Framework {
         statuses: &[("1", Pending), ("2", Delivered), ("-1", Failed)],
         due: Some("{expiresat} > {expiresat now}"),
+        ignored: Some("{expiresat} <= {expiresat now}"),
         ..framework(
             "django-outbox-pattern",
             "published",

@@ -2,12 +2,13 @@
 //!
 //! With that line in the file, a row in any other state is known to be waiting.
 
+use super::clock::Clocks;
 use super::setting::Setting;
 use super::state::State;
 use crate::model::MappingOptions;
 
 impl State<'_> {
-    pub(super) fn ignored(&self) -> Setting {
+    pub(super) fn ignored(&self, clocks: &Clocks) -> Setting {
         let by_status = self
             .status
             .as_ref()
@@ -15,6 +16,10 @@ impl State<'_> {
         let excluded = self.exclusions().into_iter();
         let excluded = excluded.map(|condition| format!("NOT ({})", condition.sql));
         let mut conditions = Vec::from_iter(by_status.into_iter().chain(excluded));
+
+        if let Some(template) = self.table.framework.and_then(|framework| framework.ignored) {
+            conditions.extend(clocks.render_record(|clock| self.table.expand(template, clock)));
+        }
 
         // This suits either answer, because a pending row is sent even if it is listed here.
         if let Some(doubt) = self.doubt_about_failures()

@@ -84,14 +84,7 @@ impl Shape {
         ));
         edits.push(format!("poll.order.by={column}"));
 
-        let mut setup = user.setup();
-        if let Some(ignored) = self.get("ignored") {
-            setup.arguments.extend([
-                "--set".to_owned(),
-                format!("outboxd.poll.ignored={ignored}"),
-            ]);
-        }
-
+        let setup = user.setup();
         let mut mistakes = Vec::new();
         let right = setup.run_command("adopt", &[]);
         if right.code != 0 {
