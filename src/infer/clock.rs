@@ -268,7 +268,8 @@ fn utc_or_western_zones(table: &Table<'_>) -> (Vec<Zone>, String) {
     let reason = match zones.len() {
         1 => "that is the server's zone",
         _ => {
-            "a column's newest time is hours old in UTC. If your application has another zone, use its name, so that daylight saving time applies"
+            "a column's newest time is hours old in UTC. If your application has another zone, \
+             use its name, so that daylight saving time applies"
         }
     };
     (zones, reason.to_owned())

@@ -86,13 +86,17 @@ fn add_differences(table: &TableHistory, verdict: &mut WorkerVerdict) {
         ));
     }
     if let Some(column) = table.partition_column() {
-        verdict.block(format!("The worker takes the partition from column {column} of {name}. The lines above do the same."));
+        verdict.block(format!(
+            "The worker takes the partition from column {column} of {name}. The lines above do \
+             the same."
+        ));
     }
     if !table.further_topics.is_empty() {
         verdict.doubt(format!(
             "Events of {name} are also in {}. If the worker sends them there, no line does the same, because \
              outboxd sends each row to one topic. If a consumer copies them, this is harmless.",
-list_names(&table.further_topics)));
+            list_names(&table.further_topics)
+        ));
     }
 }
 
@@ -105,7 +109,11 @@ fn add_coverage(table: &TableHistory, verdict: &mut WorkerVerdict) {
     }
 
     let rows = quantity(table.records.len(), "delivered row", "delivered rows");
-    verdict.compared.insert(0, format!("the topic, partition, key, headers and value of {rows} of {name} with the worker's records"));
+    let messages = format!(
+        "the topic, partition, key, headers and value of {rows} of {name} with the worker's records"
+    );
+    verdict.compared.insert(0, messages);
+
     if !table.has_older_kinds {
         verdict.not_compared.push(format!(
             "any older types of {name} whose rows or records were not found"
@@ -115,7 +123,7 @@ fn add_coverage(table: &TableHistory, verdict: &mut WorkerVerdict) {
         verdict.notes.push(format!(
             "Every record of {name} has outboxd's id header. If outboxd has already sent these rows itself, the \
              comparison proves nothing."
-));
+        ));
     }
 }
 

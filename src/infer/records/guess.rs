@@ -84,7 +84,8 @@ fn substitute_id<'s>(
     }
 
     remarks.ask(format!(
-        "{name} is an id that the row does not have. Replace it with another only if your worker's code makes a random one each time that it sends."
+        "{name} is an id that the row does not have. Replace it with another only if your \
+         worker's code makes a random one each time that it sends."
     ));
     match target.place {
         // A key must be the same each time that its row is sent.
@@ -117,7 +118,8 @@ fn substitute_time<'s>(
         ));
     } else {
         remarks.ask(format!(
-            "{name} is a time that a pending row does not have. Use now() only if your worker's code reads the clock as it sends."
+            "{name} is a time that a pending row does not have. Use now() only if your \
+             worker's code reads the clock as it sends."
         ));
     }
     nearest_format(&sample.now, target)

@@ -40,7 +40,7 @@ fn form_of<'v>(column: &ColumnUse, value: Option<&'v str>) -> Form<'v> {
         return Form::Null;
     };
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let is_state = matches!(column.role, ColumnRole::Status | ColumnRole::Delivered);
+    let is_state = column.is_state();
 
     match text {
         _ if column.kind == ColumnKind::Integer && digits >= TIME_DIGITS => Form::Epoch(digits),
@@ -85,7 +85,7 @@ impl Comparison<'_> {
 
     fn outcome(&self, has_status: bool) -> Outcome {
         let column = self.column;
-        let is_state = matches!(column.role, ColumnRole::Status | ColumnRole::Delivered);
+        let is_state = column.is_state();
 
         if let Some((_, value)) = &column.mark {
             let is_lease = matches!(column.role, ColumnRole::Claim | ColumnRole::DueTime);
@@ -223,14 +223,17 @@ fn report(
         verdict.doubts.push(with_fix(text, evidence, outcomes));
     }
 
-    verdict.notes.extend(columns_with(Outcome::Incidental).map(|columns| {
-        format!("outboxd's rows of {name} will differ from the worker's in {columns}, by which workers rarely select rows.")
-    }));
-    verdict.not_compared.extend(
-        columns_with(Outcome::Unknown).map(|columns| {
-            format!("the values that a marked row of {name} would have in {columns}")
-        }),
-    );
+    if let Some(columns) = columns_with(Outcome::Incidental) {
+        verdict.notes.push(format!(
+            "outboxd's rows of {name} will differ from the worker's in {columns}, by which \
+             workers rarely select rows."
+        ));
+    }
+    if let Some(columns) = columns_with(Outcome::Unknown) {
+        verdict.not_compared.push(format!(
+            "the values that a marked row of {name} would have in {columns}"
+        ));
+    }
 }
 
 /// Adds the mark that leaves the worker's values, or says that there is none.

@@ -217,7 +217,8 @@ pub(super) fn judge(evidence: &Evidence<'_>, key: Option<&str>, verdict: &mut Wo
     let is_unordered = orders.leading.is_empty() && orders.has_arbitrary_ties() && key.is_some();
     if orders.tied_pairs().is_empty() && (is_unordered || orders.has_tied_pending_rows()) {
         let text = format!(
-            "The order columns of {name} do not tell which of some rows with one key comes first, and no records show what the worker does."
+            "The order columns of {name} do not tell which of some rows with one key comes first, \
+             and no records show what the worker does."
         );
         verdict.doubts.push(with_fix(text, None));
     }

@@ -29,7 +29,8 @@ const ROWS_PER_KIND: usize = 5;
 /// The time after which no further table is sampled.
 const TIME_LIMIT: Duration = Duration::from_secs(15);
 /// The words in the names of columns that may select how a worker treats a row.
-const KIND_WORDS: &str = "type topic kind destination routing queue subject channel exchange eventname transport listener";
+const KIND_WORDS: &str = "type topic kind destination routing queue subject channel exchange \
+    eventname transport listener";
 
 /// The rows with one value in a column, such as an event type, or with one topic.
 pub(crate) struct RowKind {

@@ -77,7 +77,9 @@ fn judge_new_rows(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
             "No row of {name} is pending, and no default shows whether {option} matches a new row. Stop the worker \
              until the application has written one, and run this command again."
         )),
-        _ => verdict.compared.push(format!("the state of new rows of {name} with the file's selection")),
+        _ => verdict.compared.push(format!(
+            "the state of new rows of {name} with the file's selection"
+        )),
     }
 }
 

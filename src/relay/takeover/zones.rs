@@ -107,7 +107,8 @@ fn compare(
     };
     verdict.doubt(format!(
         "Unless the worker is that far behind, {subject} is about {}. outboxd's clock is at {}, so {effect}. No line \
-         can be derived, because an offset does not name a zone: name it in {}, and convert any clock in {option} to it.",
+         can be derived, because an offset does not name a zone: name it in {}, and convert any clock in \
+         {option} to it.",
         format_offset(found),
         format_offset(own),
         ZoneSetting::OPTION

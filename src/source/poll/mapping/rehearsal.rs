@@ -106,6 +106,11 @@ impl ColumnUse {
         matches!(self.kind, ColumnKind::Instant | ColumnKind::LocalTime)
     }
 
+    /// Returns whether the column's value says if a row has been delivered.
+    pub(crate) const fn is_state(&self) -> bool {
+        matches!(self.role, ColumnRole::Status | ColumnRole::Delivered)
+    }
+
     /// Returns whether the column appears to be written by the application, and not by a worker.
     pub(crate) const fn is_application_data(&self) -> bool {
         matches!(self.role, ColumnRole::Event | ColumnRole::Other)

@@ -5,7 +5,8 @@ use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::topic;
 
-const WORKER: &str = "SELECT order_id, payload::text, type FROM outbox WHERE processed_at IS NOT NULL ORDER BY (payload->>'n')::int";
+const WORKER: &str = "SELECT order_id, payload::text, type FROM outbox
+    WHERE processed_at IS NOT NULL ORDER BY (payload->>'n')::int";
 const INSERT: &str = "INSERT INTO outbox (type, order_id, payload) VALUES ('Paid', 'a', '{}')";
 
 /// Changes the table, and has the worker send its delivered rows.
