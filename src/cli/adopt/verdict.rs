@@ -120,9 +120,10 @@ fn add_coverage(table: &TableHistory, verdict: &mut WorkerVerdict) {
         ));
     }
     if table.may_be_own {
-        verdict.notes.push(format!(
-            "Every record of {name} has outboxd's id header. If outboxd has already sent these rows itself, the \
-             comparison proves nothing."
+        // Many workers send this header too, and no change to the file could remove a doubt.
+        verdict.not_compared.push(format!(
+            "who sent the records of {name}: each has an id header like outboxd's, so the \
+             verdict holds only if outboxd has not sent these rows itself"
         ));
     }
 }

@@ -45,6 +45,8 @@ impl WorkerVerdict {
             self.block(finding.to_string());
         } else if finding.is_hazard {
             self.doubt(finding.to_string());
+        } else if finding.severity == Severity::Unknown {
+            self.not_compared.push(finding.to_string());
         } else if finding.severity > Severity::Ok {
             self.notes.push(finding.to_string());
         }

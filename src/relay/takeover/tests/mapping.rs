@@ -1,7 +1,8 @@
 //! Judges selections, marks, orders and clocks without servers.
 
 use super::{record, relation};
-use crate::model::Column;
+use crate::model::finding::Finding;
+use crate::model::{Column, advice};
 use crate::relay::takeover::evidence::{DeliveredRow, Evidence};
 use crate::relay::takeover::pairing::Outcome;
 use crate::relay::takeover::rows::SampledRow;
@@ -231,6 +232,15 @@ fn order_that_offsets_contradict_or_cannot_show_is_reported() {
         case.rehearsal.order = vec![CREATED, TARGET];
         case.ready.push(row(30, "NEW"));
     });
+}
+
+#[test]
+fn check_that_could_not_tell_is_listed_as_not_compared() {
+    let mut verdict = WorkerVerdict::default();
+    verdict.add_finding(&Finding::unknown("Cannot tell.", advice("look")));
+
+    assert_eq!(verdict.not_compared.len(), 1);
+    assert!(verdict.notes.is_empty());
 }
 
 #[test]
