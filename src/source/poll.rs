@@ -52,8 +52,8 @@ pub(in crate::source) use mapping::{
     ZoneBasis, fit_reason, state_columns,
 };
 pub(crate) use mapping::{
-    ColumnRole, ColumnUse, DoubtfulRow, Evaluated, NewRow, Rehearsal, Requirement,
-    is_claimed_status,
+    ColumnRole, ColumnUse, DoubtfulRow, Evaluated, NewRow, Rehearsal, Requirement, TimeFault,
+    TimeTest, is_claimed_status,
 };
 pub use mapping::{EventColumns, TableMapping};
 pub(crate) use narrowing::Narrowing;

@@ -6,7 +6,7 @@ use super::evidence::Evidence;
 use super::rows::SampledRow;
 use super::verdict::WorkerVerdict;
 use crate::model::{MappingOptions, Relation, list_names, quantity};
-use crate::source::poll::{ColumnRole, NewRow};
+use crate::source::poll::{ColumnRole, NewRow, TimeFault, TimeTest};
 use crate::source::table::survey::ColumnKind;
 
 /// The number of rows from which a column counts as constant, or as different in most rows.
@@ -17,6 +17,7 @@ const LEFT_BEHIND_AFTER: i64 = 3_600_000;
 pub(super) fn judge(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
     judge_new_rows(evidence, verdict);
     judge_untested_columns(evidence, verdict);
+    judge_time_tests(evidence, verdict);
 
     let name = evidence.name;
     let unsendable = evidence
@@ -80,6 +81,31 @@ fn judge_new_rows(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
         _ => verdict.compared.push(format!(
             "the state of new rows of {name} with the file's selection"
         )),
+    }
+}
+
+fn judge_time_tests(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+    let name = evidence.name;
+    for TimeTest {
+        option,
+        column,
+        fault,
+    } in &evidence.rehearsal.time_tests
+    {
+        match fault {
+            TimeFault::Expires => verdict.doubt(format!(
+                "outboxd would never send a row of {name} whose {column} is long past. No line \
+                 can be derived: correct {option}, or list such rows in {} if they do expire.",
+                MappingOptions::IGNORED
+            )),
+            TimeFault::Mistimed => verdict.doubt(format!(
+                "outboxd would send a row of {name} well before or after its {column}. No line \
+                 can be derived: compare {option} with the worker's query."
+            )),
+            TimeFault::Unknown => verdict.not_compared.push(format!(
+                "how {option} treats past and future times in {column} of {name}"
+            )),
+        }
     }
 }
 

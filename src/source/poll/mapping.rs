@@ -17,7 +17,8 @@ mod zones;
 pub(in crate::source) use condition::Condition;
 pub(crate) use guards::DoubtfulRow;
 pub(crate) use rehearsal::{
-    ColumnRole, ColumnUse, Evaluated, NewRow, Rehearsal, Requirement, is_claimed_status,
+    ColumnRole, ColumnUse, Evaluated, NewRow, Rehearsal, Requirement, TimeFault, TimeTest,
+    is_claimed_status,
 };
 pub(in crate::source) use state_columns::state_columns;
 pub(in crate::source) use transition::{Transition, Value, fit_reason};

@@ -50,6 +50,8 @@ pub(in crate::source) trait Dialect: Sync {
 
     fn days_before(&self, time: &str, days: u32) -> String;
 
+    fn add_minutes(&self, time: &str, minutes: i32) -> String;
+
     /// Returns the time since a column's value, in milliseconds.
     fn age(&self, column: &str, zone: Option<&Zone>) -> String;
 

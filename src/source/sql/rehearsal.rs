@@ -3,12 +3,25 @@
 use super::conditions::join;
 use super::validation::OPERATION;
 use super::{ColumnDefault, Inspector, QueueSql};
-use crate::model::{Column, MappingOptions, Zone};
+use crate::model::{Column, MappingOptions, Predicate, Zone};
 use crate::source::poll::{
-    ColumnRole, ColumnUse, Evaluated, NewRow, Rehearsal, Requirement, TableMapping,
+    ColumnRole, ColumnUse, Evaluated, NewRow, Rehearsal, Requirement, TableMapping, TimeFault,
+    TimeTest,
 };
 use crate::source::table::RowCondition;
 use crate::source::table::survey::ColumnKind;
+
+/// The minutes between now and the invented times on which the selection is tested.
+const NEAR: i32 = 25;
+const FAR: i32 = 400 * 24 * 60;
+
+/// The value of a condition, from the least to the most permissive.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Truth {
+    False,
+    Null,
+    True,
+}
 
 /// See [`PollSession::rehearse`](crate::source::poll::interface::PollSession::rehearse).
 pub(in crate::source) async fn rehearse<D: Inspector>(
@@ -22,6 +35,7 @@ pub(in crate::source) async fn rehearse<D: Inspector>(
         columns.push(describe_column(database, table, column, role, &defaults).await?);
     }
     let new_row = examine_new_row(database, table, &columns, &defaults).await?;
+    let time_tests = test_times(database, table, &columns, &defaults).await?;
 
     let sql = D::sql(table);
     let scheduled = table.due_condition().map(|due| {
@@ -43,6 +57,7 @@ pub(in crate::source) async fn rehearse<D: Inspector>(
             .filter(|_| !is_due_marked(table))
             .map(rows),
         requirements: find_requirements(&sql, &columns),
+        time_tests,
         new_row,
         columns,
         order: table.keys.order.clone(),
@@ -96,14 +111,18 @@ fn mentions(sql: &str, column: &str) -> bool {
     sql.to_lowercase().contains(&column.to_lowercase())
 }
 
+/// Returns the options that decide whether a row is sent.
+fn selection(table: &TableMapping) -> Vec<(&'static str, &Predicate)> {
+    let mut predicates = Vec::from_iter(table.predicates());
+    predicates
+        .retain(|(option, _)| [MappingOptions::PENDING, MappingOptions::DUE].contains(option));
+    predicates
+}
+
 /// Returns the terms of the selection on which delivery has no effect, such as a test of the type.
 fn find_requirements(sql: &QueueSql<'_>, columns: &[ColumnUse]) -> Vec<Requirement> {
     let mut requirements = Vec::new();
-    for (option, predicate) in sql.mapping.predicates() {
-        if ![MappingOptions::PENDING, MappingOptions::DUE].contains(&option) {
-            continue;
-        }
-
+    for (option, predicate) in selection(sql.mapping) {
         for term in predicate.immutable_terms() {
             let mut used = columns.iter().filter(|column| mentions(term, &column.name));
             if !used.all(ColumnUse::is_application_data) {
@@ -198,6 +217,113 @@ fn find_clock(table: &TableMapping, column: &str) -> Option<Zone> {
     terms.into_iter().find_map(zone_of)
 }
 
+/// Tests the selection on invented times, because a healthy table rarely has a row that is postponed
+/// or has waited for long.
+async fn test_times<D: Inspector>(
+    database: &D,
+    table: &TableMapping,
+    columns: &[ColumnUse],
+    defaults: &[(String, ColumnDefault)],
+) -> Result<Vec<TimeTest>, D::Error> {
+    let mut tests = Vec::new();
+    for (option, predicate) in selection(table) {
+        let mut used = Vec::from_iter(columns);
+        used.retain(|column| predicate.uses_column(&column.name));
+        let is_due = option == MappingOptions::DUE;
+        let is_schedule = is_due && used.iter().all(|column| column.role == ColumnRole::DueTime);
+        used.retain(|column| column.is_time());
+
+        for column in used {
+            let name = &column.name;
+            let may_expire = table
+                .ignored
+                .iter()
+                .any(|ignored| ignored.uses_column(name));
+            let results = evaluate_at_times(database, table, predicate, column, defaults).await?;
+
+            let fault = if let [unset, long_ago, recently, soon, much_later] = results[..] {
+                let waits_for_null = is_due && long_ago == Truth::False && unset > long_ago;
+                let is_shifted = long_ago > much_later && recently == soon;
+                let never_waits = is_schedule && much_later == Truth::True;
+
+                if !may_expire && (long_ago < much_later.max(recently) || waits_for_null) {
+                    TimeFault::Expires
+                } else if column.role == ColumnRole::DueTime && (is_shifted || never_waits) {
+                    TimeFault::Mistimed
+                } else {
+                    continue;
+                }
+            } else {
+                TimeFault::Unknown
+            };
+            tests.push(TimeTest {
+                option,
+                column: name.clone(),
+                fault,
+            });
+        }
+    }
+    Ok(tests)
+}
+
+/// Evaluates a condition with NULL in a column, and then with four ascending times. The other columns
+/// are NULL, so that a test of the status neither selects nor excludes the row. Stops at an error.
+async fn evaluate_at_times<D: Inspector>(
+    database: &D,
+    table: &TableMapping,
+    predicate: &Predicate,
+    column: &ColumnUse,
+    defaults: &[(String, ColumnDefault)],
+) -> Result<Vec<Truth>, D::Error> {
+    let now = match find_clock(table, &column.name) {
+        Some(zone) => D::DIALECT.now(Some(&zone)),
+        None => column.now.clone(),
+    };
+
+    let mut results = Vec::new();
+    for minutes in [None, Some(-FAR), Some(-NEAR), Some(NEAR), Some(FAR)] {
+        let row = invent_row::<D>(table, defaults, |name, default| match minutes {
+            Some(minutes) if name == column.name => D::DIALECT.add_minutes(&now, minutes),
+            // This is NULL of the column's type.
+            _ => format!("CASE WHEN 1 = 0 THEN {default} END"),
+        });
+        let Some(row) = row else { break };
+
+        let truth =
+            format!("CASE WHEN {predicate} THEN 1 WHEN NOT {predicate} THEN 0 END FROM {row}");
+        results.push(match evaluate(database, &truth).await? {
+            Evaluated::Text(flag) if flag == "1" => Truth::True,
+            Evaluated::Text(_) => Truth::False,
+            Evaluated::Null => Truth::Null,
+            Evaluated::Unknown => break,
+        });
+    }
+    Ok(results)
+}
+
+/// Returns a derived table with one row of the columns that the options test, if there are any.
+/// `value_of` is given the name and the default of each.
+fn invent_row<D: Inspector>(
+    table: &TableMapping,
+    defaults: &[(String, ColumnDefault)],
+    value_of: impl Fn(&str, &str) -> String,
+) -> Option<String> {
+    let mut values = Vec::new();
+    for (name, default) in defaults {
+        let mut predicates = table.all_predicates();
+        let is_used = predicates.any(|(_, predicate)| predicate.uses_column(name));
+        if let ColumnDefault::Absent(default) | ColumnDefault::Declared(default) = default
+            && is_used
+        {
+            let value = value_of(name, default);
+            values.push(format!("{value} AS {}", D::DIALECT.quote(name)));
+        }
+    }
+
+    let alias = D::DIALECT.quote(&table.name().name);
+    (!values.is_empty()).then(|| format!("(SELECT {}) AS {alias}", values.join(", ")))
+}
+
 /// Evaluates the selection on a row that has only its defaults.
 async fn examine_new_row<D: Inspector>(
     database: &D,
@@ -205,19 +331,10 @@ async fn examine_new_row<D: Inspector>(
     columns: &[ColumnUse],
     defaults: &[(String, ColumnDefault)],
 ) -> Result<NewRow, D::Error> {
-    let mut values = Vec::new();
-    for (name, default) in defaults {
-        let mut predicates = table.all_predicates();
-        let is_used = predicates.any(|(_, predicate)| predicate.uses_column(name));
-        if let ColumnDefault::Absent(value) | ColumnDefault::Declared(value) = default
-            && is_used
-        {
-            values.push(format!("{value} AS {}", D::DIALECT.quote(name)));
-        }
-    }
-    if values.is_empty() || !table.has_sql_states() {
+    let row = invent_row::<D>(table, defaults, |_, default| default.to_owned());
+    let Some(row) = row.filter(|_| table.has_sql_states()) else {
         return Ok(NewRow::Accounted);
-    }
+    };
 
     let sql = D::sql(table);
     let ignored = table.ignored.as_ref().map(ToString::to_string);
@@ -226,9 +343,7 @@ async fn examine_new_row<D: Inspector>(
     let pending = sql.deliverable_condition();
     let state = format!(
         "CASE WHEN {never_due} THEN 'unknown' WHEN ({pending}) OR {ignored} THEN 'accounted' \
-         WHEN NOT ({pending}) THEN 'other' END FROM (SELECT {}) AS {}",
-        values.join(", "),
-        D::DIALECT.quote(&table.name().name)
+         WHEN NOT ({pending}) THEN 'other' END FROM {row}"
     );
 
     // A flag or a time has only one state besides the mark, but a status can have any.

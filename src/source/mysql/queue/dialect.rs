@@ -121,6 +121,10 @@ impl Dialect for MySql {
         format!("({time} - INTERVAL {days} DAY)")
     }
 
+    fn add_minutes(&self, time: &str, minutes: i32) -> String {
+        format!("({time} + INTERVAL {minutes} MINUTE)")
+    }
+
     fn age(&self, column: &str, zone: Option<&Zone>) -> String {
         match zone {
             Some(_) => format!(

@@ -25,6 +25,7 @@ pub(crate) struct Rehearsal {
     /// The rows that the passing of time will not make due.
     pub(crate) never_due: Option<RowCondition>,
     pub(crate) requirements: Vec<Requirement>,
+    pub(crate) time_tests: Vec<TimeTest>,
     pub(crate) new_row: NewRow,
     /// One entry for each column, or none if the state of an event is not part of its row.
     pub(crate) columns: Vec<ColumnUse>,
@@ -39,6 +40,23 @@ pub(crate) struct Requirement {
     pub(crate) option: &'static str,
     pub(crate) sql: String,
     pub(crate) violated: RowCondition,
+}
+
+/// An option that did not treat invented times in a column as a schedule should.
+pub(crate) struct TimeTest {
+    pub(crate) option: &'static str,
+    pub(crate) column: String,
+    pub(crate) fault: TimeFault,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TimeFault {
+    /// A row is left out once its time is long past.
+    Expires,
+    /// A row does not become due at about its due time.
+    Mistimed,
+    /// The server could not evaluate the option.
+    Unknown,
 }
 
 /// What the defaults say about a newly inserted row.

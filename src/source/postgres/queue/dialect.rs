@@ -50,6 +50,10 @@ impl Dialect for Postgres {
         format!("{time} - interval '{days} days'")
     }
 
+    fn add_minutes(&self, time: &str, minutes: i32) -> String {
+        format!("{time} + interval '{minutes} minutes'")
+    }
+
     fn age(&self, column: &str, zone: Option<&Zone>) -> String {
         let time = to_instant(column, zone);
         format!("extract(epoch FROM clock_timestamp() - ({time}))::float8 * 1000")

@@ -86,6 +86,10 @@ impl Dialect for SqlServer {
         format!("DATEADD(day, -{days}, {time})")
     }
 
+    fn add_minutes(&self, time: &str, minutes: i32) -> String {
+        format!("DATEADD(minute, {minutes}, {time})")
+    }
+
     fn age(&self, column: &str, zone: Option<&Zone>) -> String {
         format!("DATEDIFF_BIG(millisecond, {column}, {})", self.now(zone))
     }

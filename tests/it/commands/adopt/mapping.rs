@@ -148,6 +148,38 @@ async fn due_times_must_be_compared_in_the_applications_zone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn schedule_is_tested_although_no_row_is_postponed() {
+    let (_database, mut setup) = outbox_after(&format!(
+        "ALTER TABLE outbox ADD next_at timestamptz, ADD tries int DEFAULT 0; {INSERT}"
+    ))
+    .await;
+    for (due, reason) in [
+        ("next_at IS NULL OR next_at >= now()", "is long past"),
+        ("tries = 0 OR next_at >= now()", "is long past"),
+        ("next_at IS NULL", "is long past"),
+        ("created_at > now() - interval '1 day'", "is long past"),
+        (
+            "tries = 0 OR next_at::date <= current_date + 2",
+            "well before",
+        ),
+        ("next_at IS NULL OR next_at <> now()", "well before"),
+    ] {
+        setup.set("outboxd.poll.due", due);
+        assert_refused(&setup, &[reason]);
+    }
+
+    setup.set(
+        "outboxd.poll.due",
+        "(tries = 0 OR next_at <= now()) AND created_at > now() - interval '1 day'",
+    );
+    setup.set(
+        "outboxd.poll.ignored",
+        "created_at <= now() - interval '1 day'",
+    );
+    assert_safe(&setup);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn wrong_lines_are_found_although_the_worker_leaves_nothing_pending() {
     let (_database, mut setup) = outbox_after(&format!(
         "ALTER TABLE outbox ADD status text NOT NULL DEFAULT 'NEW', ADD send_at timestamptz; {INSERT};

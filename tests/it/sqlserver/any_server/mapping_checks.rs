@@ -190,6 +190,10 @@ async fn adopt_compares_the_mapping_with_the_workers_rows() {
             "due=AvailableAt <= SYSDATETIMEOFFSET()",
             "would never be due",
         ),
+        (
+            "due=AvailableAt IS NULL OR AvailableAt >= SYSDATETIMEOFFSET()",
+            "is long past",
+        ),
     ] {
         let output = setup.run_command("adopt", &["--set", &format!("outboxd.poll.{edit}")]);
         output.assert_exit(1, &[reason]);
