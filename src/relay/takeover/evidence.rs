@@ -9,8 +9,6 @@ use crate::relay::error::Failure;
 use crate::source::poll::{ColumnRole, ColumnUse, Rehearsal};
 use crate::source::table::{RowCondition, RowSelection};
 
-/// The number of newest delivered rows on which the selection is tested.
-const TESTED_ROWS: usize = 100;
 /// The number of characters that are kept of each value. Only states and types are compared.
 const MAX_VALUE_CHARS: usize = 400;
 
@@ -213,7 +211,7 @@ impl Queries<'_> {
         Ok(rows)
     }
 
-    /// Has the server test whether the connector would have selected the newest delivered rows, and
+    /// Has the server test whether the connector would have selected the sampled delivered rows, and
     /// whether it selects rows that the file leaves out.
     pub(super) async fn test_selection(
         &mut self,
@@ -241,8 +239,11 @@ impl Queries<'_> {
             _ => id_column,
         };
         let index = columns.iter().position(|column| column.name == id_column);
-        let ids = evidence.recent().filter_map(|sent| sent.row.text(index?));
-        let texts = Vec::from_iter(ids.take(TESTED_ROWS).map(str::to_owned));
+        let ids = evidence
+            .delivered
+            .iter()
+            .filter_map(|sent| sent.row.text(index?));
+        let texts = Vec::from_iter(ids.map(str::to_owned));
         if texts.is_empty() {
             return Ok(());
         }

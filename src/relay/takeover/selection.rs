@@ -113,17 +113,16 @@ fn judge_time_tests(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
 fn judge_untested_columns(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
     for (_, column) in evidence.columns().filter(|(_, column)| !column.is_tested) {
         let quoted = &column.quoted;
+        let withdraws_row = column.is_soft_deletion()
+            || column.role == ColumnRole::Abandoned && !evidence.has_status();
         let (option, test) = match column.role {
             ColumnRole::DueTime => (
                 MappingOptions::DUE,
                 format!("({quoted} IS NULL OR {quoted} <= {})", column.now),
             ),
-            ColumnRole::Abandoned if evidence.has_status() => continue,
-            ColumnRole::Abandoned if column.is_time() => {
-                (MappingOptions::PENDING, format!("{quoted} IS NULL"))
-            }
-            ColumnRole::Abandoned => (MappingOptions::PENDING, format!("{quoted} = '0'")),
-            _ => continue,
+            _ if !withdraws_row => continue,
+            _ if column.is_time() => (MappingOptions::PENDING, format!("{quoted} IS NULL")),
+            _ => (MappingOptions::PENDING, format!("{quoted} = '0'")),
         };
 
         verdict.doubt(format!(

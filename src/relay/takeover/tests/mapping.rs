@@ -181,6 +181,10 @@ fn rows_that_the_worker_may_treat_differently_are_reported() {
     assert_refused("ignores column due", |case| {
         case.rehearsal.columns[DUE].is_tested = false
     });
+    assert_refused("ignores column is_deleted", |case| {
+        case.rehearsal.columns[TARGET].name = "is_deleted".to_owned();
+        case.rehearsal.columns[TARGET].kind = ColumnKind::Boolean;
+    });
     assert_refused("in the future", |case| {
         case.set_pending(DUE, "2026-01-01 14:00:00")
     });

@@ -134,6 +134,14 @@ impl ColumnUse {
         matches!(self.role, ColumnRole::Event | ColumnRole::Other)
     }
 
+    /// Returns whether the application appears to delete rows by setting this flag or time.
+    pub(crate) fn is_soft_deletion(&self) -> bool {
+        let name = split_words(&self.name).concat();
+        self.role == ColumnRole::Other
+            && self.kind != ColumnKind::Text
+            && is_listed(&name, "deleted isdeleted deletedat deletedon")
+    }
+
     /// Returns whether this value says that a worker is busy with the row.
     pub(crate) fn shows_claim(&self, value: &str) -> bool {
         match self.role {

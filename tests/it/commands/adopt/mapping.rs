@@ -58,6 +58,9 @@ async fn type_that_the_newest_rows_lack_is_compared() {
     topic::create(&database.services.kafka, &billing, 1).await;
     run_worker(&database, &billing, &format!("{WORKER} LIMIT 9")).await;
     assert_fixed_by_lines(&mut setup, "The topic differs for 5 of");
+
+    setup.set("outboxd.poll.due", "type <> 'Invoiced'");
+    assert_refused(&setup, &["does not fit this part"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
