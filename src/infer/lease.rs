@@ -3,7 +3,7 @@
 use super::mark::Mark;
 use super::role::Role;
 use super::table::{Field, Table};
-use super::words::IN_PROGRESS;
+use super::words::{IN_PROGRESS, UPDATED};
 use crate::source::table::survey::ColumnKind;
 
 impl<'s> Table<'s> {
@@ -30,7 +30,7 @@ impl<'s> Table<'s> {
             "heartbeat",
             IN_PROGRESS,
             "started",
-            "updated update modified changed",
+            UPDATED,
             "attempt attempted",
         ];
         let named = |list| times.clone().find(|field| field.words.has(list));

@@ -7,6 +7,7 @@ use super::role::Role;
 use super::state::State;
 use super::syntax::Syntax;
 use super::table::Field;
+use super::words::UPDATED;
 use crate::source::table::survey::{ColumnKind, SampledRow};
 
 /// The columns that describe an attempt, and mean nothing once the row is delivered.
@@ -49,7 +50,7 @@ impl State<'_> {
     fn records_update(&self, field: &Field<'_>, delivered: &[&SampledRow]) -> bool {
         let has_known_unit = field.kind == ColumnKind::Integer && field.values().next().is_some();
         let is_named = field.role == Role::Unused
-            && field.words.has("updated update modified changed")
+            && field.words.has(UPDATED)
             && (field.is_timestamp() || has_known_unit && field.is_time());
         let mark = self.marks.iter().find(|mark| !mark.is_flag());
         let is_current = |row: &&SampledRow| {

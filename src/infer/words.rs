@@ -31,6 +31,7 @@ pub(super) const EXHAUSTED: WordList = "dead dlq dlt deadletter deadlettered aba
 /// Words for a row that the application has decided not to send.
 pub(super) const WITHDRAWN: WordList = "cancelled canceled discarded skipped ignored expired \
     rejected aborted superseded suppressed";
+pub(super) const UPDATED: WordList = "updated update modified changed";
 pub(super) const DELETED: WordList = "deleted archived removed";
 pub(super) const STATUS: WordList = "status state stage phase estado situacao";
 pub(super) const LOCK: WordList = "lock locked lease leased reserved reservation claim claimed \

@@ -8,7 +8,7 @@ use crate::infer::dialect::Dialect;
 use crate::infer::role::Role;
 use crate::infer::search::outline;
 use crate::infer::table::{Field, Table};
-use crate::infer::words::Words;
+use crate::infer::words::{UPDATED, Words};
 use crate::model::{JsonPath, JsonValue, Relation, WorkerRecord};
 use crate::router::{NOW, RANDOM_ID, TIME_FORMATS};
 use crate::source::table::survey::{ColumnKind, SAMPLE_VALUE_LENGTH, TableSurvey};
@@ -58,7 +58,11 @@ impl Reference {
         let survey = survey(relation, records);
         let table = Table::new(&survey, dialect);
         let (mut columns, mut fields) = (Vec::new(), Vec::new());
-        for field in table.fields.iter().filter(|it| !is_set_by_worker(it)) {
+        for field in table
+            .fields
+            .iter()
+            .filter(|field| !is_set_by_worker(&table, field))
+        {
             let values = records
                 .iter()
                 .filter_map(|it| it.row.get(field.index)?.as_deref());
@@ -207,10 +211,15 @@ fn add_fields(
 
 /// Returns whether the column got its value when the row was sent. It can equal a part of the
 /// worker's record, but has no such value when outboxd reads a pending row.
-fn is_set_by_worker(field: &Field<'_>) -> bool {
+fn is_set_by_worker(table: &Table<'_>, field: &Field<'_>) -> bool {
     match field.role {
         Role::Mark | Role::WeakMark | Role::MarkOrDue => true,
         Role::LeaseEnd | Role::LeaseStart | Role::LeaseHolder => true,
+        Role::Unused if field.is_time() && field.words.has(UPDATED) => {
+            table.survey.rows.iter().any(|row| {
+                field.seconds(row) > table.created().and_then(|created| created.seconds(row))
+            })
+        }
         Role::Unused => field.is_time() && field.words.has("attempt attempted retried started"),
         Role::Status => BTreeSet::from_iter(field.values()).len() <= 1,
         _ => false,

@@ -8,7 +8,7 @@ use crate::infer::dialect::Dialect;
 use crate::infer::setting::{Basis, Setting};
 use crate::model::{Column, Relation, RelationId, TableName, TypeOid, WorkerRecord};
 
-const COLUMNS: [(&str, TypeOid); 15] = [
+const COLUMNS: [(&str, TypeOid); 16] = [
     ("id", TypeOid::UUID),
     ("aggregate_type", TypeOid::TEXT),
     ("aggregate_id", TypeOid::TEXT),
@@ -24,6 +24,7 @@ const COLUMNS: [(&str, TypeOid); 15] = [
     ("created_at", TypeOid::TIMESTAMPTZ),
     ("published_at", TypeOid::TIMESTAMPTZ),
     ("owner", TypeOid::BYTEA),
+    ("updated_at", TypeOid::TIMESTAMPTZ),
 ];
 const ROWS: usize = 24;
 const TYPES: [(&str, &str); 3] = [
@@ -63,6 +64,7 @@ impl Event {
             Some(format!("2026-01-02 03:04:{index:02}.12+00")),
             Some("2026-01-02 04:00:00.123+00".to_owned()),
             Some(format!(r"\x00112233445566778899aabbccddee{index:02}")),
+            Some(format!("2026-01-02 03:59:{index:02}.123+00")),
         ];
         let record = WorkerRecord {
             row: row.into(),

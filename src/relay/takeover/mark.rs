@@ -189,6 +189,25 @@ pub(super) fn judge(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
         quantity(delivered.len(), "row", "rows")
     ));
     report(evidence, &outcomes, verdict);
+    judge_overwritten_columns(evidence, verdict);
+}
+
+/// Reports a mark that changes the event. Either the worker does not do that, or the compared messages
+/// were made from values that pending rows do not have yet.
+fn judge_overwritten_columns(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+    for (index, column) in evidence.columns() {
+        let has_values = evidence.recent().any(|sent| sent.row.text(index).is_some());
+        if column.is_of_event && column.mark.is_some() && has_values {
+            verdict.doubt(format!(
+                "outboxd's mark overwrites {} of {}, which is also a part of the event. No line \
+                 can be derived: remove the column from {}, or from the message if the worker \
+                 sets it too.",
+                column.name,
+                evidence.name,
+                MappingOptions::ON_DELIVERED
+            ));
+        }
+    }
 }
 
 fn forms<'r>(column: &ColumnUse, index: usize, rows: &[&'r SampledRow]) -> Vec<Form<'r>> {

@@ -185,17 +185,31 @@ fn with_fix(text: String, better: Option<String>) -> Reason {
     }
 }
 
-/// Returns the first order column if it is the key, the mark or a document. Delivered rows can be in
-/// perfect order of such a column, which says nothing about later ones.
+/// Returns the first order column if it is the key, a type, a document, always NULL or set on delivery.
+/// A topic's records can be in perfect order of such a column, which says nothing about later rows.
 fn find_meaningless_order<'e>(evidence: &Evidence<'e>, key: Option<&str>) -> Option<&'e ColumnUse> {
     let order = &evidence.rehearsal.order;
     let index = *order.first()?;
     let column = evidence.rehearsal.columns.get(index)?;
 
     let is_key = key == Some(column.name.as_str()) && order.len() > 1;
-    let mut values = evidence.recent().filter_map(|sent| sent.row.text(index));
-    let is_document = values.any(|value| value.starts_with('{'));
-    (is_key || is_document || column.role == ColumnRole::Delivered).then_some(column)
+    let is_marked = match column.role {
+        ColumnRole::Delivered => true,
+        ColumnRole::Claim | ColumnRole::Bookkeeping => column.is_time() || column.mark.is_some(),
+        _ => false,
+    };
+
+    let delivered = evidence.recent().map(|sent| &sent.row);
+    let rows = Vec::from_iter(delivered.chain(evidence.pending()));
+    let values: HashSet<&str> = rows.iter().filter_map(|row| row.text(index)).collect();
+    let is_unset = values.is_empty() && !rows.is_empty();
+    let is_document = values.iter().any(|value| value.starts_with('{'));
+    let is_type = column.role == ColumnRole::Event
+        && evidence.created != Some(index)
+        && !is_sequential(column)
+        && values.len() * 2 < rows.len();
+
+    (is_key || is_marked || is_unset || is_document || is_type).then_some(column)
 }
 
 /// `key` is the name of the key's column, if several rows can have the same key.

@@ -31,8 +31,7 @@ pub(in crate::source) async fn rehearse<D: Inspector>(
     let defaults = database.column_defaults(table).await?;
     let mut columns = Vec::new();
     for (index, column) in table.relation().columns.iter().enumerate() {
-        let role = table.role_of(index, column);
-        columns.push(describe_column(database, table, column, role, &defaults).await?);
+        columns.push(describe_column(database, table, index, column, &defaults).await?);
     }
     let new_row = examine_new_row(database, table, &columns, &defaults).await?;
     let time_tests = test_times(database, table, &columns, &defaults).await?;
@@ -155,12 +154,13 @@ async fn evaluate<D: Inspector>(database: &D, expression: &str) -> Result<Evalua
 async fn describe_column<D: Inspector>(
     database: &D,
     table: &TableMapping,
+    index: usize,
     column: &Column,
-    role: ColumnRole,
     defaults: &[(String, ColumnDefault)],
 ) -> Result<ColumnUse, D::Error> {
     let sql = D::sql(table);
     let name = &column.name;
+    let role = table.role_of(index, column);
     let is_state = matches!(role, ColumnRole::Status | ColumnRole::Delivered);
 
     let default = match defaults.iter().find(|(other, _)| other == name) {
@@ -191,6 +191,7 @@ async fn describe_column<D: Inspector>(
         is_tested: predicates.any(|(_, predicate)| predicate.uses_column(name))
             || table.lease_column.as_ref() == Some(name)
             || table.mark_column_name() == Some(name.as_str()),
+        is_of_event: table.is_of_event(index),
         default,
         mark,
         now: D::DIALECT.now(sql.zone_of(name)),

@@ -179,6 +179,10 @@ fn headers_that_are_not_in_the_row_spoil_nothing() {
         );
         // It equals the mark, which a pending row does not have yet.
         event.header("sent", "2026-01-02T04:00:00.123Z");
+        event.header(
+            "updated",
+            &format!("2026-01-02T03:59:{:02}.123Z", event.index),
+        );
         event.header("sent-ms", "1767326400199");
         event.header("id", "<id>");
     });
@@ -187,6 +191,7 @@ fn headers_that_are_not_in_the_row_spoil_nothing() {
         ("header.customer", "ask none"),
         ("key", "ask id|lower or none"),
         ("header.sent", "ask now()|iso3 or none"),
+        ("header.updated", "ask now()|iso3 or none"),
         ("header.sent-ms", "now()|millis ?"),
         ("header.id", "id"),
         ("value", "payload"),

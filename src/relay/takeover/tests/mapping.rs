@@ -53,6 +53,7 @@ impl Case {
             kind,
             role,
             is_tested: matches!(role, ColumnRole::Status | ColumnRole::DueTime),
+            is_of_event: role == ColumnRole::Event,
             default: Evaluated::Null,
             mark: None,
             now: "now()".to_owned(),
@@ -218,6 +219,31 @@ fn mark_unlike_the_workers_gets_its_line() {
         for sent in &mut case.delivered {
             sent.row.values[SENT] = Some(NOON.to_string());
         }
+    });
+}
+
+#[test]
+fn mark_must_not_change_the_event() {
+    assert_refused("overwrites created", |case| {
+        case.mark(CREATED, "2026-01-01 12:00:00");
+    });
+    assert_refused("overwrites sent", |case| {
+        case.rehearsal.columns[SENT].is_of_event = true;
+    });
+}
+
+#[test]
+fn order_that_fits_only_delivered_rows_is_reported() {
+    assert_refused("in order of due", |case| {
+        case.rehearsal.order = vec![DUE, ID];
+    });
+    assert_refused("in order of sent", |case| {
+        case.rehearsal.columns[SENT].role = ColumnRole::Bookkeeping;
+        case.rehearsal.order = vec![SENT, ID];
+    });
+    assert_refused("in order of target", |case| {
+        case.rehearsal.columns[TARGET].role = ColumnRole::Event;
+        case.rehearsal.order = vec![TARGET, ID];
     });
 }
 

@@ -78,6 +78,8 @@ pub(crate) struct ColumnUse {
     pub(crate) role: ColumnRole,
     /// Whether the column decides if a row is pending or due.
     pub(crate) is_tested: bool,
+    /// Whether it is a part of the message, the row's identity or its creation time.
+    pub(crate) is_of_event: bool,
     pub(crate) default: Evaluated,
     /// The SQL that the mark assigns, and its value.
     pub(crate) mark: Option<(String, Evaluated)>,
@@ -154,16 +156,19 @@ impl ColumnUse {
 }
 
 impl TableMapping {
+    pub(in crate::source) fn is_of_event(&self, index: usize) -> bool {
+        self.events.used.contains(&index)
+            || self.keys.identity.contains(&index)
+            || self.created() == Some(index)
+    }
+
     pub(in crate::source) fn role_of(&self, index: usize, column: &Column) -> ColumnRole {
         let words = split_words(&column.name);
         let has_word = |list| words.iter().any(|word| is_listed(word, list));
         let is_written = self.written_columns().contains(&column.name.as_str());
-        let is_of_event = self.events.used.contains(&index)
-            || self.keys.identity.contains(&index)
-            || self.created() == Some(index);
 
         match state_kind(&self.table, column) {
-            _ if is_of_event && !is_written => ColumnRole::Event,
+            _ if self.is_of_event(index) && !is_written => ColumnRole::Event,
             Some(StateKind::Delivered) => ColumnRole::Delivered,
             Some(StateKind::Status) => ColumnRole::Status,
             _ if self.status_column() == Some(column.name.as_str()) => ColumnRole::Status,
