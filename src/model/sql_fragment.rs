@@ -58,6 +58,8 @@ pub(crate) struct Predicate {
     text: String,
     identifiers: Vec<Identifier>,
     immutable_terms: Vec<String>,
+    /// The terms of the conjunction that have no subquery.
+    pub(crate) row_terms: Vec<String>,
     pub(crate) future: FutureCondition,
 }
 
@@ -76,6 +78,8 @@ impl Predicate {
             .iter()
             .any(|word| tokens.iter().any(|token| token.is_top_level(word)));
         let terms = tokens.split(|token| !is_single_term && token.is_top_level("and"));
+        let is_select = |token: &Token<'_>| token.text.eq_ignore_ascii_case("select");
+        let row_terms = terms.clone().filter(|term| !term.iter().any(is_select));
         let identifiers = tokens.iter();
         Ok(Self {
             text,
@@ -83,6 +87,7 @@ impl Predicate {
             identifiers: identifiers
                 .filter_map(|token| Identifier::from_token(token, database))
                 .collect(),
+            row_terms: row_terms.map(join).collect(),
             immutable_terms: terms.filter(|term| is_immutable(term)).map(join).collect(),
         })
     }

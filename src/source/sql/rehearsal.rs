@@ -122,9 +122,14 @@ fn selection(table: &TableMapping) -> Vec<(&'static str, &Predicate)> {
 fn find_requirements(sql: &QueueSql<'_>, columns: &[ColumnUse]) -> Vec<Requirement> {
     let mut requirements = Vec::new();
     for (option, predicate) in selection(sql.mapping) {
-        for term in predicate.immutable_terms() {
+        for term in &predicate.row_terms {
+            // A comparison with the clock may have had another result when the row was sent.
+            let is_immutable = predicate.immutable_terms().contains(term);
+            let is_stable = |column: &ColumnUse| {
+                column.is_application_data() && (is_immutable || !column.is_time())
+            };
             let mut used = columns.iter().filter(|column| mentions(term, &column.name));
-            if !used.all(ColumnUse::is_application_data) {
+            if !used.all(is_stable) {
                 continue;
             }
 

@@ -59,7 +59,7 @@ async fn type_that_the_newest_rows_lack_is_compared() {
     run_worker(&database, &billing, &format!("{WORKER} LIMIT 9")).await;
     assert_fixed_by_lines(&mut setup, "The topic differs for 5 of");
 
-    setup.set("outboxd.poll.due", "type <> 'Invoiced'");
+    setup.set("outboxd.poll.due", "left(type, 3) <> 'Inv'");
     assert_refused(&setup, &["does not fit this part"]);
 }
 
