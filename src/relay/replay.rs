@@ -71,6 +71,8 @@ pub struct Replay {
     pub(in crate::relay) reader: Box<dyn TableReader>,
     pub(in crate::relay) translator: EventTranslator,
     pub(in crate::relay) tables: Vec<SelectedRows>,
+    /// Whether the connector has several outboxes, even if `tables` has been narrowed to one.
+    pub(in crate::relay) has_several_outboxes: bool,
     pub(in crate::relay) total: u64,
     /// An optional filter that further restricts the selected rows.
     pub(in crate::relay) filter: Option<Box<RowFilter>>,
@@ -154,6 +156,7 @@ impl Replay {
             translator: build_translator(&config, origin, &new_run_id().to_string())?,
             config,
             reader,
+            has_several_outboxes: tables.len() > 1,
             tables,
             total: 0,
             filter: None,

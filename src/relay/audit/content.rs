@@ -8,7 +8,7 @@ use std::ops::ControlFlow::Continue;
 
 use super::proof::{Evidence, hash};
 use super::read_error;
-use super::rows::{AuditedRow, Output, for_all_rows};
+use super::rows::{AuditedRow, Output, for_all_rows, has_row_ids};
 use super::search::Search;
 use super::verdict::Assumptions;
 use crate::model::Record;
@@ -29,7 +29,7 @@ pub(super) struct ContentMatches {
     /// Whether the `id` header has a row's id. Otherwise, every record counts as having none.
     has_row_ids: bool,
     /// Without the value, the content cannot tell the rows of a key apart.
-    is_value_ignored: bool,
+    pub(super) is_value_ignored: bool,
 }
 
 /// Rows with the same content.
@@ -56,7 +56,7 @@ impl ContentMatches {
         let mut matches = Self {
             are_expected: matches!(config, StoredEvents::Polled(_))
                 || search.survey.topic_without_ids.is_some(),
-            has_row_ids: config.router.message().sends_id_column(),
+            has_row_ids: has_row_ids(rows),
             is_value_ignored: ValueForm::of(&rows.translator) == ValueForm::Ignored,
             ..Self::default()
         };

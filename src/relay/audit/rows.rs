@@ -251,7 +251,7 @@ pub(super) async fn survey(
 ) -> Result<(Survey, Ledger), Failure> {
     let (mut survey, mut entries) = (Survey::default(), Vec::new());
     let now = unix_millis(clock::wall_time());
-    let has_row_ids = rows.config.router.message().sends_id_column();
+    let has_row_ids = has_row_ids(rows);
     for_all_rows(rows, |row| {
         survey.rows += 1;
         match &row.output {
@@ -289,6 +289,14 @@ pub(super) async fn survey(
     })
     .await?;
     Ok((survey, Ledger::new(entries, *shard)))
+}
+
+/// Returns whether a record can be traced to its row by the `id` header. Rows of two tables can have the
+/// same id and key, and only their values tell those apart.
+pub(super) fn has_row_ids(rows: &Replay) -> bool {
+    let is_ambiguous =
+        rows.has_several_outboxes && ValueForm::of(&rows.translator) == ValueForm::Ignored;
+    rows.config.router.message().sends_id_column() && !is_ambiguous
 }
 
 /// Returns the name of a table's id column.

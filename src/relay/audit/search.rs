@@ -7,7 +7,7 @@ use super::ledger::{Ledger, NearMatch, Shard};
 use super::limits::Omission;
 use super::pending::Bookmark;
 use super::proof::{Digest, Evidence, connector_name};
-use super::rows::{AuditedRow, Survey, for_all_rows, survey};
+use super::rows::{AuditedRow, Survey, for_all_rows, has_row_ids, survey};
 use super::trace::Trace;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, Counts, MAX_ROWS, open_topics, read_error};
@@ -39,6 +39,7 @@ pub(super) struct Search {
     pub(super) has_early_records: bool,
     pub(super) trace: Option<Trace>,
     comparison: Comparison,
+    has_row_ids: bool,
 }
 
 /// The state of a read, which runs on another thread.
@@ -75,6 +76,7 @@ impl Search {
         let mut search = Self {
             trace,
             comparison: Comparison::of(&rows.translator),
+            has_row_ids: has_row_ids(rows),
             ..Self::default()
         };
         let mut shard = Shard::ALL;
@@ -245,7 +247,7 @@ impl Search {
         let matcher = Matcher {
             ledger,
             connector: connector_name(config),
-            has_row_ids: config.router.message().sends_id_column(),
+            has_row_ids: self.has_row_ids,
             decoder: self.comparison.decoder(),
             trace: self.trace.take(),
         };

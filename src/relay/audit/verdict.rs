@@ -41,6 +41,7 @@ pub(super) enum Doubt {
     OtherContent,
     SharedId,
     WithoutId,
+    FreshValue,
     Expired,
     Compacted,
     MayBeCompacted,
@@ -82,6 +83,10 @@ impl Doubt {
             Self::WithoutId => {
                 "the topic has records without an id, which may be theirs with another key or value; \
                  `outboxd adopt FILE` shows how an earlier worker's records differ, and --since can exclude its rows"
+            }
+            Self::FreshValue => {
+                "now() or uuid() changes the value each time, and no id header identifies one row; only the \
+                 consumers know whether they arrived"
             }
             Self::Expired => {
                 "their records may have been removed by the topic's retention; --since or --time-column can \
@@ -187,6 +192,9 @@ impl Judge<'_> {
             None if self.assumptions.are_skips_unknown => Verdict::Unknown(Doubt::SkipsUnknown),
             None => Verdict::Missing,
             Some(_) if was_streamed => Verdict::Delivered,
+            Some(Doubt::WithoutId) if self.by_content.is_value_ignored => {
+                Verdict::Unknown(Doubt::FreshValue)
+            }
             Some(doubt) => Verdict::Unknown(doubt),
         }
     }

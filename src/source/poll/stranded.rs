@@ -91,7 +91,10 @@ impl StrandedRows {
         if self.count == 0 {
             return self.is_partial.then(|| Finding::warning(
                 format!("It is unknown whether table {name} has stranded rows: the search was partial, and found none."),
-                advice("in a SQL table, create an index of all rows on the column that records delivery; or see the metric outboxd_stranded_rows, for which outboxd run searches SQL tables completely"),
+                advice(
+                    "in a SQL table, create an index of all rows on the column that records delivery; or see the \
+                     metric outboxd_stranded_rows, for which outboxd run searches SQL tables completely",
+                ),
             ));
         }
         let due = table

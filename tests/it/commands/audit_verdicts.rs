@@ -232,10 +232,16 @@ async fn polled_with_missing_row(value: &str) -> (TestDatabase, Setup) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn value_that_differs_each_time_is_not_compared() {
-    let (_database, setup) = polled_with_missing_row("'{payload} {now()} {uuid()}'").await;
+    let (database, mut setup) = polled_with_missing_row("'{payload} {now()} {uuid()}'").await;
 
     audit_and_send(&setup).assert_exit(0, &["delivered      1\n", "missing        1\n"]);
     audit_and_send(&setup).assert_exit(0, &["delivered      2\n", "missing        0\n"]);
+
+    // A record could now be that of another table's row with the same id and key.
+    let sql = "CREATE TABLE other (LIKE outbox INCLUDING ALL); GRANT ALL ON other TO PUBLIC";
+    database.execute(sql).await;
+    setup.set("table.include.list", "public.outbox,public.other");
+    audit_and_send(&setup).assert_exit(1, &["delivered      0\n", "unknown        2"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
