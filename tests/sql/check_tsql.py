@@ -53,6 +53,8 @@ def main(directory: Path) -> list[str]:
         elif errors and mock_error not in SYNTAX_ERRORS and mock_error != UNKNOWN_FUNCTION:
             problems.append("\n".join([*errors, batch[:2000]]))
     texts = [collapse_whitespace(batch) for batch, error in collected.items() if error not in SYNTAX_ERRORS]
+    # The dialect inserts the limit into a finished query.
+    texts += [re.sub(r" TOP \(\d+\)", "", text) for text in texts if " TOP (" in text]
     templates = list(find_templates(ROOT, SOURCES, KEYWORDS))
     for template in templates:
         if not any(map(template.matches, texts)):

@@ -27,7 +27,10 @@ pub(super) fn record(setup: &Setup, subcommand: &[&str], output: &CommandOutput)
         ["check" | "adopt"] => {
             let fixes = output.suggested_sql();
             let is_command = |line: &str| line.starts_with("curl") || line.starts_with("outboxd ");
-            let lines = fixes.lines().filter(|line| !is_command(line));
+            let is_option = |line: &str| line.starts_with("outboxd.");
+            let lines = fixes
+                .lines()
+                .filter(|line| !is_command(line) && !is_option(line));
             statement_log::record(&lines.collect::<Vec<_>>().join("\n"), None);
         }
         ["status"] => {
