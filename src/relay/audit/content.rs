@@ -8,7 +8,7 @@ use std::ops::ControlFlow::Continue;
 
 use super::proof::{Evidence, hash};
 use super::read_error;
-use super::rows::{AuditedRow, Output, for_all_rows, has_row_ids};
+use super::rows::{AuditedRow, Output, for_all_rows};
 use super::search::Search;
 use super::verdict::Assumptions;
 use crate::model::Record;
@@ -56,7 +56,7 @@ impl ContentMatches {
         let mut matches = Self {
             are_expected: matches!(config, StoredEvents::Polled(_))
                 || search.survey.topic_without_ids.is_some(),
-            has_row_ids: has_row_ids(rows),
+            has_row_ids: search.has_row_ids,
             is_value_ignored: ValueForm::of(&rows.translator) == ValueForm::Ignored,
             ..Self::default()
         };

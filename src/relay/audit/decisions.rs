@@ -62,7 +62,9 @@ pub(super) async fn read(
         };
 
         for skip in skipped {
-            if let Some(id) = skip.event_in(name) {
+            if let Some(id) = skip.event_in(name)
+                && absent.contains(IdHash::new(id.as_bytes()))
+            {
                 let is_shared = is_shared_id(&*rows.reader, &table.table, column, id).await?;
                 add(IdHash::new(id.as_bytes()), skip.reason.clone(), is_shared);
             }

@@ -39,7 +39,7 @@ pub(super) struct Search {
     pub(super) has_early_records: bool,
     pub(super) trace: Option<Trace>,
     comparison: Comparison,
-    has_row_ids: bool,
+    pub(super) has_row_ids: bool,
 }
 
 /// The state of a read, which runs on another thread.
