@@ -25,7 +25,8 @@ pub fn enable(setup: &mut Setup, database: &TestDatabase) {
 }
 
 pub fn position_topic(database: &TestDatabase) -> String {
-    format!("{}.offsets", database.name)
+    // With "offset" in its name, other tests' first starts would wait for its open transactions.
+    format!("{}.positions", database.name)
 }
 
 pub fn transactional_id(database: &TestDatabase) -> String {

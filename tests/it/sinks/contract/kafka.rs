@@ -43,7 +43,7 @@ impl<const IS_EXACTLY_ONCE: bool> Fixture for Kafka<IS_EXACTLY_ONCE> {
         if IS_EXACTLY_ONCE {
             setup.set("exactly.once.support", "required");
             setup.set("outboxd.exactly.once.fallback", "none");
-            setup.set("offsets.storage.topic", &format!("{}.offsets", self.name));
+            setup.set("offsets.storage.topic", &format!("{}.positions", self.name));
             (setup.arguments).extend(["--set".to_owned(), format!("group.id={}", self.name)]);
         }
         match &self.dedicated {
