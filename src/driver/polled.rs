@@ -27,6 +27,9 @@ use crate::relay::{
 /// The time for which `adopt` searches a table for stranded rows. Its verdict needs all of them.
 const STRANDED_SEARCH_TIME: Duration = Duration::from_secs(60);
 
+/// The pause before `run` looks for a position in the log again.
+const POSITION_RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
 /// What the commands need from a polled database beyond the polling interface.
 #[async_trait(?Send)]
 pub(super) trait PolledDatabase: Sync {
@@ -91,9 +94,7 @@ impl SourceDriver for PolledDriver<'_> {
                 }
             }
             if let Some(log) = self.database.change_log() {
-                for finding in Box::pin(check_abandoned_position(log)).await {
-                    tracing::warn!("{finding}");
-                }
+                Box::pin(warn_about_abandoned_position(log)).await;
             }
             std::future::pending().await
         };
@@ -108,11 +109,18 @@ impl SourceDriver for PolledDriver<'_> {
         let check = relay::check_polled_tables(self.config, |it| output.notice(&it));
         let (mut findings, routes) = check.await;
         self.database.extend_findings(&mut findings).await;
-        if findings.iter().all(|it| it.severity < Severity::Wait) {
+        let can_start = findings
+            .iter()
+            .all(|finding| finding.severity < Severity::Wait);
+        if can_start {
             findings.extend(Box::pin(relay::check_destinations(self.config, None)).await);
         }
         if let Some(log) = self.database.change_log() {
-            findings.extend(Box::pin(check_abandoned_position(log)).await);
+            // The search fails for the same reasons as polling.
+            let finding = Box::pin(check_abandoned_position(log)).await;
+            findings.extend(
+                finding.filter(|finding| can_start || finding.severity != Severity::Unknown),
+            );
         }
         (findings, routes)
     }
@@ -196,5 +204,16 @@ impl SourceDriver for PolledDriver<'_> {
 
     async fn dead_rows(&self) -> Result<DeadRows, CommandError> {
         Ok(DeadRows(PolledOutboxes::open(self.config).await?))
+    }
+}
+
+/// Repeats the check until it can tell, because a relay may start before its database.
+async fn warn_about_abandoned_position(log: &dyn ChangeConfig) {
+    while let Some(finding) = check_abandoned_position(log).await {
+        tracing::warn!("{finding}");
+        if finding.severity != Severity::Unknown {
+            return;
+        }
+        tokio::time::sleep(POSITION_RETRY_INTERVAL).await;
     }
 }

@@ -24,6 +24,9 @@ use crate::source::changes::{ChangeSession, ChangeSource, SideRecord, SourcePosi
 /// The time for which a start waits for the brokers to identify themselves.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The time for which a polling connector looks for a position.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The content of [`SideRecord::Name`].
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 struct Name {
@@ -107,43 +110,38 @@ pub(super) async fn find(
     }))
 }
 
-/// Warns a polling connector that has read the log before, for as long as it could return to it.
-pub(crate) async fn check_abandoned_position(config: &dyn ChangeConfig) -> Vec<Finding> {
+/// Warns a polling connector that has read the log before, whether or not its account still may.
+pub(crate) async fn check_abandoned_position(config: &dyn ChangeConfig) -> Option<Finding> {
     let source = config.change_source();
-    let mut findings = Vec::new();
     let search = async {
-        // Polling reports that failure itself.
-        let Ok(mut session) = source.connect().await else {
-            return Ok(false);
-        };
-        let mut planner = Planner::new(config.settings(), &*source, "")?;
-
-        // The account of a connector that has only ever polled cannot read the log.
-        let inspection = planner.inspect(&mut *session).await;
-        if !inspection.is_ok_and(|log| !log.tables.is_empty()) {
-            return Ok(false);
-        }
-        let positions = Positions::for_command(config.settings(), &*source);
-        positions.has_former(&mut *session, &mut findings).await
+        let mut session = source.connect().await?;
+        let positions = Positions::for_delivery(config.settings(), &*source);
+        positions.has_former(&mut *session).await
     };
+    let timed_out = |_| {
+        Err(Failure::NotYet(
+            "the database or the brokers have not responded".to_owned(),
+        ))
+    };
+    let outcome = timeout(SEARCH_TIMEOUT, Box::pin(search)).await;
 
-    let fix = advice(
-        "unless the log had caught up before the switch, run the connector with outboxd.source.mode=log until it \
-         has; then revoke the account's access to the log",
-    );
-    match Box::pin(search).await {
-        Ok(false) => {}
-        Ok(true) => findings.push(Finding::warning(
+    match outcome.unwrap_or_else(timed_out) {
+        Ok(false) => None,
+        Ok(true) => Some(Finding::warning(
             "This connector has a position in the database's log. Polling does not send the later events whose \
              rows were deleted.",
-            fix,
+            advice(
+                "unless the log had caught up before the switch, run the connector with outboxd.source.mode=log until it \
+                 has; to end this warning, poll under another name",
+            ),
         )),
-        Err(error) => findings.push(Finding::unknown(
-            format!("Cannot tell whether this connector has read the database's log before: {error}."),
-            fix,
+        Err(error) => Some(Finding::unknown(
+            format!(
+                "Cannot tell whether this connector has read the database's log before: {error}."
+            ),
+            advice("if it has, make sure that the log had caught up before the switch"),
         )),
     }
-    findings
 }
 
 /// Returns the settings with the key under which the position was last stored, if that is another one.

@@ -137,13 +137,19 @@ impl<'c> Positions<'c> {
     pub(super) async fn has_former(
         &self,
         session: &mut dyn ChangeSession,
-        findings: &mut Vec<Finding>,
     ) -> Result<bool, Failure> {
-        Ok(session.former_offset().await?.is_some()
-            || self
-                .read_former_topic(&self.topic_name, findings)
-                .await?
-                .is_some())
+        if session.former_offset().await?.is_some() {
+            return Ok(true);
+        }
+        let Some(topic) = &self.topic else {
+            return Ok(false);
+        };
+
+        let read = self.read_topic(&self.topic_name, &**topic);
+        Ok(read_former(read, self.is_delivering)
+            .await?
+            .flatten()
+            .is_some())
     }
 
     /// Reads the stores that a connector can have used before it had a table.

@@ -213,3 +213,33 @@ async fn position_table_is_quiet_when_idle_and_keeps_a_correction() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
     assert_eq!(outbox.binlog_end().await, end);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn polling_account_without_log_access_is_warned_about_the_position() {
+    let mut outbox = Outbox::new().await;
+    assert_eq!(outbox.start().await.stop().await, 0);
+
+    let name = outbox.name.clone();
+    let user = &name[name.len().saturating_sub(30)..];
+    let sql = format!(
+        "ALTER TABLE outbox ADD processed_at DATETIME(6), ADD INDEX (processed_at, id); \
+         CREATE USER {user} IDENTIFIED BY 'p'; GRANT SELECT, UPDATE, DELETE ON {name}.outbox TO {user}"
+    );
+    outbox.execute(&sql).await;
+    outbox.setup.set("outboxd.source.mode", "poll");
+    outbox.setup.set("database.user", user);
+    outbox.setup.set("database.password", "p");
+
+    let warning = "has a position in the database's log";
+    outbox
+        .setup
+        .run_command("check", &[])
+        .assert_exit(0, &[warning]);
+
+    outbox.setup.set("name", "polling");
+    let check = outbox.setup.run_command("check", &[]);
+    assert!(
+        check.code == 0 && !check.stdout.contains(warning),
+        "{check}"
+    );
+}
