@@ -334,6 +334,15 @@ macro_rules! forward_session {
                 wait_for_locks(|| self.0.mark_delivered(table, rows)).await
             }
 
+            async fn discard(
+                &self,
+                table: &TableMapping,
+                selection: &DeadSelection,
+                reason: &str,
+            ) -> Result<Vec<DeadRow>> {
+                self.0.discard(table, selection, reason, None).await
+            }
+
             async fn record_rejection(
                 &self,
                 table: &TableMapping,
@@ -408,9 +417,6 @@ forward_session! {
             table: &TableMapping, selection: &DeadSelection, limit: usize
         ) -> Result<Vec<DeadRow>>;
         async fn retry(table: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>>;
-        async fn discard(
-            table: &TableMapping, selection: &DeadSelection, reason: &str
-        ) -> Result<Vec<DeadRow>>;
         async fn sample_routes(table: &TableMapping) -> Result<Vec<String>>;
         async fn lock_waits() -> Result<BoxStream<'static, String>>;
     }

@@ -37,10 +37,6 @@ pub(crate) enum SkipRefusal {
     SharedId,
     #[error("nothing was skipped, because no undelivered row has this id")]
     NoRow,
-    #[error(
-        "{0} rows were discarded, because the application has just used this id again; have it write the later event anew"
-    )]
-    ReusedId(usize),
     #[error("the event's row was not discarded: {0}")]
     Database(String),
 }

@@ -58,7 +58,11 @@ impl DeadRows {
     ) -> Result<Vec<DeadRow>, Failure> {
         let mut affected_rows = Vec::new();
         for table in &self.0.tables {
-            let rows = self.0.session.discard(table, selection, reason).await?;
+            let rows = self
+                .0
+                .session
+                .discard(table, selection, reason, None)
+                .await?;
             for row in &rows {
                 tracing::warn!(
                     "Event {} in {} was discarded and will never be sent: {reason}",

@@ -15,10 +15,16 @@ pub(crate) async fn discard_row(
     let selection = DeadSelection::Ids(vec![id.to_owned()]);
     let to_refusal = |error: DatabaseError| SkipRefusal::Database(error.to_string());
 
+    let has_row = async |table: &TableMapping| {
+        let rows = session.dead_rows(table, &selection, 1).await;
+        rows.map(|rows| !rows.is_empty()).map_err(to_refusal)
+    };
+
     let mut owners = Vec::new();
     for table in tables {
-        let rows = session.dead_rows(table, &selection, 2).await;
-        owners.extend(rows.map_err(to_refusal)?.iter().map(|_| table));
+        if has_row(table).await? {
+            owners.push(table);
+        }
     }
     let table = match owners[..] {
         [] => return Err(SkipRefusal::NoRow),
@@ -26,10 +32,12 @@ pub(crate) async fn discard_row(
         _ => return Err(SkipRefusal::SharedId),
     };
 
-    let rows = session.discard(table, &selection, reason).await;
-    match rows.map_err(to_refusal)?.len() {
-        0 => Err(SkipRefusal::NoRow),
-        1 => Ok(()),
-        count => Err(SkipRefusal::ReusedId(count)),
+    let rows = session.discard(table, &selection, reason, Some(1)).await;
+    if !rows.map_err(to_refusal)?.is_empty() {
+        Ok(())
+    } else if has_row(table).await? {
+        Err(SkipRefusal::SharedId)
+    } else {
+        Err(SkipRefusal::NoRow)
     }
 }

@@ -407,7 +407,7 @@ poll_session! {
     fn backlog(table: &TableMapping) -> Backlog, for id(table);
     fn dead_rows(table: &TableMapping, selection: &DeadSelection, limit: usize) -> Vec<DeadRow>, for id(table);
     fn retry(table: &TableMapping, selection: &DeadSelection) -> Vec<DeadRow>, for id(table);
-    fn discard(table: &TableMapping, selection: &DeadSelection, reason: &str) -> Vec<DeadRow>, for id(table);
+    fn discard(table: &TableMapping, selection: &DeadSelection, reason: &str, max_rows: Option<usize>) -> Vec<DeadRow>, for id(table);
 }
 
 #[async_trait]

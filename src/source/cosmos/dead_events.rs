@@ -41,7 +41,7 @@ impl Database {
         selection: &DeadSelection,
         reason: &str,
     ) -> Result<Vec<DeadRow>, CosmosError> {
-        self.discard_dead(None, selection, reason).await
+        self.discard_dead(None, selection, reason, None).await
     }
 
     /// Like [`Self::dead_rows`], with the ids and keys that `columns` select.
@@ -62,7 +62,7 @@ impl Database {
         selection: &DeadSelection,
     ) -> Result<Vec<DeadRow>, CosmosError> {
         let attempts = &self.outbox().mapping().attempts;
-        self.patch_selected(columns, selection, |_| vec![(attempts, json!(0))])
+        self.patch_selected(columns, selection, None, |_| vec![(attempts, json!(0))])
             .await
     }
 
@@ -72,6 +72,7 @@ impl Database {
         columns: Option<&EventColumns>,
         selection: &DeadSelection,
         reason: &str,
+        max_rows: Option<usize>,
     ) -> Result<Vec<DeadRow>, CosmosError> {
         let (mapping, now) = (self.outbox().mapping(), OffsetDateTime::now_utc());
         let changes = |target: &PatchTarget| {
@@ -82,17 +83,24 @@ impl Database {
             ));
             changes
         };
-        self.patch_selected(columns, selection, changes).await
+        self.patch_selected(columns, selection, max_rows, changes)
+            .await
     }
 
     async fn patch_selected<'m>(
         &self,
         columns: Option<&EventColumns>,
         selection: &DeadSelection,
+        max_rows: Option<usize>,
         changes: impl Fn(&PatchTarget) -> Changes<'m>,
     ) -> Result<Vec<DeadRow>, CosmosError> {
+        let selected = self.find_selected(columns, selection, usize::MAX).await?;
+        if max_rows.is_some_and(|max| selected.len() > max) {
+            return Ok(Vec::new());
+        }
+
         let mut patched_rows = Vec::new();
-        for (row, event) in self.find_selected(columns, selection, usize::MAX).await? {
+        for (row, event) in selected {
             let patch = event.target.operations(&changes(&event.target));
             let outcome = self
                 .container()

@@ -297,11 +297,12 @@ impl PollSession for Session {
         table: &TableMapping,
         selection: &DeadSelection,
         reason: &str,
+        max_rows: Option<usize>,
     ) -> Result<Vec<DeadRow>> {
         let columns = Some(&table.events);
         Ok(self
             .database
-            .discard_dead(columns, selection, reason)
+            .discard_dead(columns, selection, reason, max_rows)
             .await?)
     }
 

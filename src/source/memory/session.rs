@@ -268,7 +268,13 @@ impl PollSession for MemorySession {
         table: &TableMapping,
         selection: &DeadSelection,
         reason: &str,
+        max_rows: Option<usize>,
     ) -> Result<Vec<DeadRow>> {
+        let selected = self.dead_rows(table, selection, usize::MAX).await?;
+        if max_rows.is_some_and(|max| selected.len() > max) {
+            return Ok(Vec::new());
+        }
+
         Ok(self.update_selected(table, selection, |row| {
             row.is_delivered = true;
             row.error = Some(reason.to_owned());

@@ -262,8 +262,17 @@ impl PollSession for Session {
         table: &TableMapping,
         selection: &DeadSelection,
         reason: &str,
+        max_rows: Option<usize>,
     ) -> Result<Vec<DeadRow>> {
-        Ok(dead_rows::discard(&self.database, table, &table.events.id, selection, reason).await?)
+        Ok(dead_rows::discard(
+            &self.database,
+            table,
+            &table.events.id,
+            selection,
+            reason,
+            max_rows,
+        )
+        .await?)
     }
 
     async fn check_server(&self) -> Result<Vec<Finding>> {

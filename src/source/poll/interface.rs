@@ -263,12 +263,14 @@ pub(crate) trait PollSession: Send + Sync {
     /// Resets the attempt count of the selected rows and returns them.
     async fn retry(&self, table: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>>;
 
-    /// Marks or deletes rows without sending them, and returns them.
+    /// Marks or deletes rows without sending them, and returns them. If the selection has more than
+    /// `max_rows`, none changes. That must hold even while the application inserts rows.
     async fn discard(
         &self,
         table: &TableMapping,
         selection: &DeadSelection,
         reason: &str,
+        max_rows: Option<usize>,
     ) -> Result<Vec<DeadRow>>;
 
     /// Returns findings about the server, for `check`.

@@ -29,7 +29,7 @@ use crate::source::poll::{
     Rejection, RowHandle, RowId, Share, Sharing, StrandedPage, StrandedRows, TableMapping,
 };
 use crate::source::sql::backlog::count_rejected;
-use crate::source::sql::{PollSettings, inspect, newest_rows, rehearse};
+use crate::source::sql::{PollSettings, dead_rows, inspect, newest_rows, rehearse};
 use crate::source::table::{RowCondition, RowSecurity, TableReader};
 use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
 use coordination::{Coordination, TAKEOVER_TIMEOUT};
@@ -451,10 +451,17 @@ impl PollSession for Session {
         table: &TableMapping,
         selection: &DeadSelection,
         reason: &str,
+        max_rows: Option<usize>,
     ) -> Result<Vec<DeadRow>> {
-        Ok(table
-            .discard(&self.database, &table.events.id, selection, reason)
-            .await?)
+        Ok(dead_rows::discard(
+            &self.database,
+            table,
+            &table.events.id,
+            selection,
+            reason,
+            max_rows,
+        )
+        .await?)
     }
 
     async fn check_server(&self) -> Result<Vec<Finding>> {

@@ -15,6 +15,8 @@ pub(in crate::source) struct Change {
     pub(in crate::source) condition: String,
     /// The condition that no changed row may meet afterwards.
     pub(in crate::source) old_state: String,
+    /// The number of rows above which none is changed.
+    pub(in crate::source) max_rows: Option<usize>,
 }
 
 /// A session with a SQL database.

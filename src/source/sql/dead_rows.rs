@@ -89,6 +89,7 @@ pub(in crate::source) async fn retry<D: SqlDatabase>(
             assignments,
             condition: selection_condition(&sql, id, selection),
             old_state: sql.dialect.is_not_true(&sql.deliverable_condition()),
+            max_rows: None,
         },
     };
     change_rows(database, "retrying dead rows", table, id, &change)
@@ -104,12 +105,14 @@ pub(in crate::source) async fn discard<D: SqlDatabase>(
     id: &str,
     selection: &DeadSelection,
     reason: &str,
+    max_rows: Option<usize>,
 ) -> Result<Vec<DeadRow>, D::Error> {
     let sql = D::sql(table);
     let change = Change {
         assignments: sql.discard_assignments(reason),
         condition: selection_condition(&sql, id, selection),
         old_state: sql.render(&table.states.undelivered),
+        max_rows,
     };
     let operation = "discarding rows from the outbox table";
     let rows = change_rows(database, operation, table, id, &change).await?;

@@ -22,8 +22,8 @@ use crate::source::poll::{
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::{
-    ColumnDefault, FixSyntax, Inspector, Mapping, PollSettings, SqlDatabase, TableReport, inspect,
-    newest_rows, rehearse,
+    ColumnDefault, FixSyntax, Inspector, Mapping, PollSettings, SqlDatabase, TableReport,
+    dead_rows, inspect, newest_rows, rehearse,
 };
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 use crate::source::{DatabaseError, SourceOrigin};
@@ -316,11 +316,17 @@ impl PollSession for Session {
         table: &TableMapping,
         selection: &DeadSelection,
         reason: &str,
+        max_rows: Option<usize>,
     ) -> Result<Vec<DeadRow>> {
-        Ok(self
-            .database
-            .discard(table, &table.events.id, selection, reason)
-            .await?)
+        Ok(dead_rows::discard(
+            &self.database,
+            table,
+            &table.events.id,
+            selection,
+            reason,
+            max_rows,
+        )
+        .await?)
     }
 
     async fn check_server(&self) -> Result<Vec<Finding>> {

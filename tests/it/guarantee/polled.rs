@@ -52,6 +52,12 @@ cells! {
         sqlserver: Detected,
         cosmos: Detected,
     }
+    skipped_id_is_shared: one_row::skipped_id_is_shared {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: Detected,
+        cosmos: Detected,
+    }
     topic_is_missing: one_row::topic_is_missing {
         postgres: Mapped,
         mysql: Detected,

@@ -97,6 +97,7 @@ impl Database {
             assignments: builder.mark_assignments(),
             condition: builder.pending_condition(),
             old_state: builder.pending_condition(),
+            max_rows: None,
         };
         let rows = rows.iter().map(target).collect();
         let write = Write::of_change(table, rows, &change, OnLock::Fail);
@@ -157,6 +158,10 @@ impl Database {
             .iter()
             .filter_map(|row| Some((identity.read(row)?, row)));
         let listed = Vec::from_iter(listed);
+        if change.max_rows.is_some_and(|max| listed.len() > max) {
+            return Ok(Some(Vec::new()));
+        }
+
         let targets = listed.iter().map(|(id, _)| (id.clone(), None)).collect();
         let written = self
             .write(&Write::of_change(table, targets, change, OnLock::Wait))

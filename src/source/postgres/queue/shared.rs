@@ -51,11 +51,19 @@ impl SqlDatabase for Database {
     ) -> Result<Option<Vec<TextRow>>, SourceError> {
         let (condition, old_state) = (&change.condition, &change.old_state);
         let (target, raise) = (table.table.sql_target(), raise_error());
+        // The count and the write use the same snapshot.
+        let rows = match change.max_rows {
+            Some(max) => format!(
+                "{condition} AND (SELECT count(*) FROM {target} WHERE {condition}) <= {max}"
+            ),
+            None => condition.clone(),
+        };
+
         let mut sql = match &change.assignments {
             Some(assignments) => format!(
-                "UPDATE {target} SET {assignments} WHERE {condition} RETURNING {columns}, CASE WHEN {old_state} THEN {raise} END"
+                "UPDATE {target} SET {assignments} WHERE {rows} RETURNING {columns}, CASE WHEN {old_state} THEN {raise} END"
             ),
-            None => format!("DELETE FROM {target} WHERE {condition} RETURNING {columns}"),
+            None => format!("DELETE FROM {target} WHERE {rows} RETURNING {columns}"),
         };
         if table.has_write_hooks {
             // RETURNING does not show what a trigger does after the write.
@@ -147,6 +155,6 @@ impl TableMapping {
         selection: &DeadSelection,
         reason: &str,
     ) -> Result<Vec<DeadRow>, SourceError> {
-        dead_rows::discard(database, self, id, selection, reason).await
+        dead_rows::discard(database, self, id, selection, reason, None).await
     }
 }

@@ -103,6 +103,7 @@ SELECT @result"
                 assignments: builder.mark_assignments(),
                 condition: builder.pending_condition(),
                 old_state: builder.pending_condition(),
+                max_rows: None,
             };
             let selection = (&*rows, &*versions);
             let mark =

@@ -65,6 +65,10 @@ impl SqlDatabase for Database {
         };
         let listed = self.fetch(operation, &sql).await?.into_iter();
         let listed: Vec<(RowId, TextRow)> = listed.filter_map(identify).collect();
+        if change.max_rows.is_some_and(|max| listed.len() > max) {
+            return Ok(Some(Vec::new()));
+        }
+
         let mut changed = Vec::new();
         for batch in listed.chunks(identity.max_rows()) {
             let mut parameters = Parameters::default();
@@ -174,6 +178,6 @@ impl Database {
         selection: &DeadSelection,
         reason: &str,
     ) -> Result<Vec<DeadRow>, SqlServerError> {
-        dead_rows::discard(self, mapping, id, selection, reason).await
+        dead_rows::discard(self, mapping, id, selection, reason, None).await
     }
 }

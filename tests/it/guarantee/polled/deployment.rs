@@ -13,7 +13,7 @@ use crate::support::topic::{self, TopicReader};
 pub const OUTBOX: &str = "outbox";
 pub const SECOND: &str = "invoices";
 /// The aggregate type of ordinary events, whose topic exists.
-const ORDER: &str = "order";
+pub const ORDER: &str = "order";
 
 /// The way in which the file describes the row states.
 #[derive(Clone, Copy, PartialEq, Eq)]

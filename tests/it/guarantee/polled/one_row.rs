@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::deployment::{Deployment, Flaw, OUTBOX};
+use super::deployment::{Deployment, Flaw, ORDER, OUTBOX};
 use crate::guarantee::oracle::Promise;
 use crate::support::topic;
 
@@ -228,4 +228,24 @@ pub async fn row_stays_in_another_state(mut deployment: Deployment) {
         .connector
         .remove("outboxd.poll.ignored");
     deployment.run("status").assert_exit(0, &["Stranded rows"]);
+}
+
+pub async fn skipped_id_is_shared(mut deployment: Deployment) {
+    deployment.start().await;
+    deployment.write("a").await;
+    deployment.assert_delivered().await;
+    deployment.relay.stop().await;
+
+    deployment.write("b").await;
+    deployment.write("b").await;
+    let id_option = format!("outboxd.message.id={}", deployment.source.type_column());
+    let skip = ["--id", ORDER, "--reason", "test", "--set", &id_option];
+    let output = deployment.relay.setup.run_command("skip", &skip);
+    assert!(
+        output.code == 1 && output.stderr.contains("several undelivered rows"),
+        "{output}"
+    );
+
+    deployment.start().await;
+    deployment.assert_delivered().await;
 }

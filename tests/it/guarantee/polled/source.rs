@@ -66,6 +66,10 @@ pub trait Source {
         SECOND
     }
 
+    fn type_column(&self) -> &'static str {
+        "aggregatetype"
+    }
+
     async fn create_tables(&self) {
         let Syntax { time, now, .. } = self.syntax();
         for table in [OUTBOX, SECOND] {

@@ -49,6 +49,10 @@ impl Source for Cosmos {
         OUTBOX
     }
 
+    fn type_column(&self) -> &'static str {
+        "EventType"
+    }
+
     async fn create_tables(&self) {}
 
     fn options(&self, columns: Columns) -> Vec<(&'static str, String)> {
