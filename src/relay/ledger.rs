@@ -17,6 +17,7 @@ pub(crate) use coverage::{KnownTables, Origin};
 pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapKind, Mark, Scope};
 pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
 
+use crate::clock;
 use crate::config::Settings;
 use crate::model::{GapView, TableName};
 
@@ -57,9 +58,11 @@ pub(crate) struct Dismissal {
 pub(crate) struct Skipped {
     pub(crate) event: Option<String>,
     pub(crate) transaction: Option<u32>,
-    /// Releases before 0.1.4 store neither the table nor the reason.
+    /// Releases before 0.1.4 store none of the following.
     pub(crate) table: Option<String>,
     pub(crate) reason: String,
+    /// Unix seconds.
+    pub(crate) time: Option<u64>,
 }
 
 impl Skipped {
@@ -69,6 +72,7 @@ impl Skipped {
             transaction: None,
             table: Some(table.to_owned()),
             reason: reason.chars().take(MAX_REASON_CHARS).collect(),
+            time: Some(clock::unix_time().as_secs()),
         }
     }
 
@@ -133,7 +137,11 @@ impl GapLedger {
     }
 
     pub(crate) fn add_skip(&mut self, skipped: &Skipped) {
-        self.skipped.retain(|earlier| earlier != skipped);
+        self.skipped.retain(|earlier| {
+            earlier.event != skipped.event
+                || earlier.table != skipped.table
+                || earlier.transaction != skipped.transaction
+        });
         self.skipped.push(skipped.clone());
         keep_last(&mut self.skipped, MAX_SKIPS);
     }

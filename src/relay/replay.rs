@@ -20,7 +20,7 @@ pub use selection::Selection;
 pub(super) use selection::sole_timestamp_column;
 
 use crate::config::{PoisonPolicy, PollConfig, PostgresSettings, Settings};
-use crate::model::{KeySource, TopicName};
+use crate::model::{KeySource, TopicName, TypeOid};
 use crate::ops;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
@@ -89,6 +89,32 @@ pub(in crate::relay) struct SelectedRows {
     /// The condition that identifies delivered rows in a polled table.
     pub(in crate::relay) delivered_condition: Option<RowCondition>,
     pub(in crate::relay) polled: Option<PolledColumns>,
+}
+
+impl SelectedRows {
+    /// Returns the type of the creation time, if the table has one that can be compared.
+    pub(in crate::relay) fn time_type(&self) -> Option<TypeOid> {
+        const TIME_TYPES: [TypeOid; 3] = [
+            TypeOid::TIMESTAMP,
+            TypeOid::TIMESTAMPTZ,
+            TypeOid::DATETIMEOFFSET,
+        ];
+        let name = self.time_column.as_ref()?;
+        let mut columns = self.table.relation.columns.iter();
+        let column = columns.find(|column| column.name == *name)?;
+        Some(column.type_oid).filter(|type_oid| TIME_TYPES.contains(type_oid))
+    }
+
+    /// Returns the condition that a row's creation time, read as UTC, is not before this one.
+    pub(in crate::relay) fn created_since(&self, unix_millis: i64) -> Option<RowCondition> {
+        self.time_type()?;
+        let earliest = time::OffsetDateTime::from_unix_timestamp(unix_millis / 1000).ok()?;
+        let (hour, minute, second) = earliest.to_hms();
+        Some(RowCondition::Since {
+            column: self.time_column.clone()?,
+            text: format!("{} {hour:02}:{minute:02}:{second:02}", earliest.date()),
+        })
+    }
 }
 
 /// The columns and the condition that say more about a polled row than whether it is delivered.

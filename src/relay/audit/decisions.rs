@@ -4,11 +4,12 @@ use std::collections::{HashMap, HashSet};
 
 use super::proof::is_uuid;
 use super::rows::id_column;
-use crate::model::TableName;
+use super::{CLOCK_SKEW_MS, TIME_ZONE_MS};
+use crate::model::{TableName, TypeOid};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::ledger::Skipped;
-use crate::relay::replay::Replay;
+use crate::relay::replay::{Replay, SelectedRows};
 use crate::source::poll::TableMapping;
 use crate::source::table::{RowCondition, RowSelection, StoredRow, Table, TableReader};
 
@@ -65,8 +66,13 @@ pub(super) async fn read(
             if let Some(id) = skip.event_in(name)
                 && absent.contains(IdHash::new(id.as_bytes()))
             {
-                let is_shared = is_shared_id(&*rows.reader, &table.table, column, id).await?;
-                add(IdHash::new(id.as_bytes()), skip.reason.clone(), is_shared);
+                let is_ambiguous =
+                    may_be_reused(&*rows.reader, table, column, id, skip.time).await?;
+                add(
+                    IdHash::new(id.as_bytes()),
+                    skip.reason.clone(),
+                    is_ambiguous,
+                );
             }
         }
 
@@ -97,7 +103,7 @@ pub(super) async fn read(
 }
 
 /// Removes a log's skipped events from the selection, because they can be too large to read. Rows that
-/// share an ID remain.
+/// may merely have the same ID remain.
 pub(in crate::relay) async fn exclude_skipped(
     rows: &mut Replay,
     skipped: &[Skipped],
@@ -108,7 +114,7 @@ pub(in crate::relay) async fn exclude_skipped(
                 continue;
             };
             let column = id_column(&mut rows.translator, table)?.to_owned();
-            if !is_shared_id(&*rows.reader, &table.table, &column, id).await? {
+            if !may_be_reused(&*rows.reader, table, &column, id, skip.time).await? {
                 let texts = vec![id.to_owned()];
                 table
                     .selection
@@ -120,14 +126,18 @@ pub(in crate::relay) async fn exclude_skipped(
     Ok(())
 }
 
-/// Returns whether several rows of the whole table have this ID.
-async fn is_shared_id(
+/// Returns whether a row with a skipped ID can be another event: the table has several, or one that may
+/// have been written after the skip.
+async fn may_be_reused(
     reader: &dyn TableReader,
-    table: &Table,
+    rows: &SelectedRows,
     column: &str,
     id: &str,
+    skipped_at: Option<u64>,
 ) -> Result<bool, Failure> {
-    if is_uuid(id.as_bytes()) {
+    let is_key = is_primary_key(&rows.table, column);
+    let is_random = is_uuid(id.as_bytes());
+    if is_key && is_random {
         return Ok(false);
     }
 
@@ -135,9 +145,37 @@ async fn is_shared_id(
         column: column.to_owned(),
         texts: vec![id.to_owned()],
     };
-    let selection = RowSelection {
+    let mut selection = RowSelection {
         conditions: vec![has_id],
         order_by: Vec::new(),
     };
-    Ok(reader.count(table, &selection).await? > 1)
+    if !is_key && reader.count(&rows.table, &selection).await? > 1 {
+        return Ok(true);
+    }
+
+    let margin = match rows.time_type() {
+        Some(TypeOid::TIMESTAMP) => TIME_ZONE_MS,
+        _ => CLOCK_SKEW_MS,
+    };
+    let cutoff = skipped_at.and_then(|seconds| {
+        i64::try_from(seconds)
+            .ok()?
+            .checked_mul(1000)?
+            .checked_add(margin)
+    });
+    let Some(is_later) = cutoff.and_then(|cutoff| rows.created_since(cutoff)) else {
+        return Ok(!is_key && !is_random);
+    };
+    selection.conditions.push(is_later);
+    Ok(reader.count(&rows.table, &selection).await? > 0)
+}
+
+fn is_primary_key(table: &Table, column: &str) -> bool {
+    let is_in_key = |name: &&str| {
+        table
+            .facts
+            .column(name)
+            .is_some_and(|facts| facts.in_primary_key)
+    };
+    table.value_names().filter(is_in_key).eq([column])
 }

@@ -17,7 +17,7 @@ use super::list::GapList;
 use super::resolver::AuditedLog;
 use crate::clock;
 use crate::config::Settings;
-use crate::model::{ExponentialBackoff, TableName, TypeOid, scale_interval};
+use crate::model::{ExponentialBackoff, TableName, scale_interval};
 use crate::relay::audit::{
     Assumptions, Limits, MissingEvent, Omission, TIME_ZONE_MS, exclude_skipped,
 };
@@ -154,21 +154,7 @@ async fn audit_since(
 /// Returns the condition for the rows that can have been committed after a time, in Unix milliseconds.
 /// Its margin covers any time zone that the column may have, and transactions of up to two hours.
 fn written_since(rows: &SelectedRows, time: Option<i64>) -> Option<RowCondition> {
-    const TIME_TYPES: [TypeOid; 3] = [
-        TypeOid::TIMESTAMP,
-        TypeOid::TIMESTAMPTZ,
-        TypeOid::DATETIMEOFFSET,
-    ];
-    let name = rows.time_column.as_ref()?;
-    let mut columns = rows.table.relation.columns.iter();
-    columns.find(|column| column.name == *name && TIME_TYPES.contains(&column.type_oid))?;
-
-    let earliest = time::OffsetDateTime::from_unix_timestamp((time? - TIME_ZONE_MS) / 1000).ok()?;
-    let (hour, minute, second) = earliest.to_hms();
-    Some(RowCondition::Since {
-        column: name.clone(),
-        text: format!("{} {hour:02}:{minute:02}:{second:02}", earliest.date()),
-    })
+    rows.created_since(time? - TIME_ZONE_MS)
 }
 
 /// Returns the limit that the selected rows exceed, if any.
