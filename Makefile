@@ -123,6 +123,7 @@ fuzz: ## fuzzes the parsers for MINUTES=10 each; TARGET=name selects one
 	dev/install build
 	@dev/fuzz --minutes $(or $(MINUTES),10) $(TARGET)
 
+bench: export DEBEZIUM_POSTGRES_VERSION ?= 3.7.1.Final
 bench: ## benchmarks throughput, CPU, memory, latency and crash recovery against Debezium (hours); BENCH="--runs 1 --only drain" runs a subset, BENCH=--help lists the options
 	dev/install converter registry network mysql connect-mysql rabbitmq debezium-server $(or $(OUTBOXD_TEST_PG_VERSION),17)
 	cargo bench --bench compare --no-run

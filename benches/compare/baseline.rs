@@ -3,34 +3,29 @@
 //! Each runs as a separate process, so that its CPU time can be measured.
 
 use std::io::BufRead as _;
-use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
-use outboxd::config::{self, Environment};
-use outboxd::source::postgres::pgoutput::{self, Message};
-use outboxd::source::postgres::walmsg::{self, WalMessage};
-use outboxd::source::postgres::{Database, ReplicationStream, StreamEvent};
 use rdkafka::message::{Header, OwnedHeaders};
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
 use serde::{Deserialize, Serialize};
 
-use crate::contender::{Contender, Relay, RelaySpec};
+use crate::contender::{Contender, RelaySpec};
 use crate::support::WAIT_TIMEOUT;
 use crate::testbed::{client_config, open_session};
-use crate::{machine, mysql, rabbitmq, sql_reader};
+use crate::{machine, mysql, rabbitmq, sql_reader, stream_reader};
 
 #[derive(Debug, Subcommand)]
 pub enum Baseline {
-    /// Reads the given number of rows from a connector's slot.
+    /// Reads the given number of rows from a slot's replication stream.
     #[command(hide = true)]
     Read {
-        connector: PathBuf,
-        worker: PathBuf,
+        connection: String,
+        slot: String,
         rows: u64,
-        /// The pause between reads. If omitted, the reader blocks on the socket.
-        pause_ms: Option<u64>,
+        #[arg(long)]
+        small_window: bool,
     },
     /// Reads the given number of rows from a slot with the SQL decoding functions.
     #[command(hide = true)]
@@ -74,22 +69,20 @@ pub struct Timing {
 const MAX_ROWS_TO_SEND: u64 = 500_000;
 
 impl Baseline {
-    /// Returns the command-line arguments and the row count for a baseline contender. `relay`
-    /// supplies the files from which a reader of the stream takes its settings.
+    /// Returns the command-line arguments and the row count for a baseline contender.
     pub fn arguments(
         contender: Contender,
-        relay: &Relay,
+
         spec: &RelaySpec<'_>,
         mut rows: u64,
     ) -> Option<(Vec<String>, u64)> {
         let testbed = spec.testbed;
-        let file = |name| relay.file(name).to_string_lossy().into_owned();
+        let connection = testbed.connection(spec.link, spec.database, testbed.ssl_mode());
         let mut arguments: Vec<String> = match contender {
             Contender::EagerReader | Contender::PacedReader => {
-                vec!["read".into(), file("connector"), file("worker")]
+                vec!["read".into(), connection, spec.slot.into()]
             }
             Contender::SqlReader => {
-                let connection = testbed.connection(spec.link, spec.database, testbed.ssl_mode());
                 vec!["peek".into(), connection, spec.slot.into()]
             }
             Contender::Producer => {
@@ -106,7 +99,7 @@ impl Baseline {
         };
         arguments.push(rows.to_string());
         if contender == Contender::PacedReader {
-            arguments.push("10".into());
+            arguments.push("--small-window".into());
         }
         Some((arguments, rows))
     }
@@ -114,19 +107,11 @@ impl Baseline {
     pub async fn run(self) {
         match self {
             Self::Read {
-                connector,
-                worker,
+                connection,
+                slot,
                 rows,
-                pause_ms,
-            } => {
-                read(
-                    &connector,
-                    &worker,
-                    rows,
-                    pause_ms.map(Duration::from_millis),
-                )
-                .await
-            }
+                small_window,
+            } => report_timing(&stream_reader::read(&connection, &slot, rows, small_window)),
             Self::Peek {
                 connection,
                 slot,
@@ -180,47 +165,6 @@ pub async fn run(arguments: &[String]) -> (Timing, Option<f64>) {
     drop(child.stdin.take());
     child.wait().expect("the baseline exits");
     (timing, backend_cpu)
-}
-
-async fn read(connector: &Path, worker: &Path, rows: u64, pause: Option<Duration>) {
-    let environment = Environment::default();
-    let loaded = config::load(connector, Some(worker), &[], &environment).expect("settings");
-    let config = loaded.config.into_postgres();
-    let source = config.expect("a PostgreSQL connector").source;
-    let database = Database::connect(&source).await.expect("a session");
-    let result = ReplicationStream::start(&source, database.server(), None).await;
-    let (mut stream, mut inbound, _) = result.expect("the stream");
-    let (start, cpu_before) = (Instant::now(), own_cpu());
-    let mut inserts = 0;
-    while inserts < rows {
-        while let Some(data) = stream.data(&inbound).expect("data") {
-            if let Ok(WalMessage::XLogData(change)) = walmsg::parse(data)
-                && let Ok(Message::Insert { .. }) = pgoutput::decode(change.data)
-            {
-                inserts += 1;
-            }
-            inbound.consume_copy_data().expect("data");
-        }
-        match stream.event(&mut inbound).expect("an event") {
-            StreamEvent::NeedsMore => {}
-            StreamEvent::Passed => continue,
-            StreamEvent::Ended => panic!("the server ended the stream"),
-        }
-        if inserts < rows {
-            let bytes = stream.receive(&mut inbound).await.expect("more data");
-            // Pause only after the socket has been drained.
-            if let Some(pause) = pause
-                && bytes < 32 * 1024
-            {
-                std::thread::sleep(pause);
-            }
-        }
-    }
-    report_timing(&Timing {
-        seconds: start.elapsed().as_secs_f64(),
-        cpu_seconds: own_cpu() - cpu_before,
-        backend: stream.backend_pid().try_into().ok(),
-    });
 }
 
 async fn peek(connection: &str, slot: &str, rows: u64) {

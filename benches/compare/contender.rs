@@ -33,7 +33,7 @@ pub enum Contender {
     DebeziumExactlyOnce,
     /// A reader that discards the slot's data and blocks on the socket.
     EagerReader,
-    /// A reader that discards the slot's data and reads every 10 ms.
+    /// A reader that discards the slot's data, has a small window, and pauses when it has read all.
     PacedReader,
     /// A reader that discards the slot's data, which it gets from the SQL decoding functions.
     SqlReader,
@@ -63,7 +63,11 @@ impl Contender {
 
     /// Returns whether the contender runs with every round trip.
     pub fn is_main(self) -> bool {
-        !self.is_exactly_once() && !matches!(self, Self::DebeziumDefault | Self::Producer)
+        !self.is_exactly_once()
+            && !matches!(
+                self,
+                Self::DebeziumDefault | Self::PacedReader | Self::Producer
+            )
     }
 
     fn is_tuned(self) -> bool {

@@ -242,9 +242,8 @@ async fn run_baseline(backlog: &Backlog<'_>, link: &Link, contender: Contender) 
     let testbed = backlog.testbed();
     let run = backlog.begin_run().await;
     let spec = run.relay_spec(link, &backlog.database, Goal::Throughput);
-    let relay = Relay::new(Contender::Outboxd, &spec);
-    let (arguments, events) = Baseline::arguments(contender, &relay, &spec, backlog.shape.events)
-        .expect("a baseline contender");
+    let (arguments, events) =
+        Baseline::arguments(contender, &spec, backlog.shape.events).expect("a baseline contender");
     let temporary_before = backlog.temporary_bytes().await;
     let (before, forwarder_cpu) = (CpuSnapshot::now(testbed), link.watch_forwarder());
     let (timing, walsender_cpu) = baseline::run(&arguments).await;

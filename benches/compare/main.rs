@@ -41,6 +41,7 @@ mod ratios;
 mod report;
 mod run;
 mod sql_reader;
+mod stream_reader;
 mod summary;
 mod testbed;
 
@@ -76,7 +77,8 @@ struct BenchOptions {
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Backlogs to drain: single, fifty, million, 1k, 10k, foreign, single-5m, topics-50, topics-500,
-    /// avro, avro-expanded; for rabbitmq: keys, hot-key; for mysql: single, single-5m, million. Default: all.
+    /// avro, avro-expanded; for rabbitmq: keys, hot-key; for mysql: single, single-5m, million, xa,
+    /// small, tenants-30, tenants-300, large-row. Default: all.
     #[arg(long, value_delimiter = ',')]
     backlog: Vec<String>,
     /// Rates at which to measure latency, in events per second. Default: 100, 1000 and, except for
@@ -91,8 +93,8 @@ struct BenchOptions {
     /// The others get only the main contenders, the backlog `single` and 1000 events per second.
     #[arg(long, value_delimiter = ',', default_value = "0,1,5,30")]
     round_trip: Vec<u32>,
-    /// Keep PostgreSQL in the relays' network namespace for drain, latency, crash and idle, as it
-    /// is for the other benchmarks.
+    /// Keep the databases in the relays' network namespace, as they always are for polling, changes and
+    /// audit.
     #[arg(long, conflicts_with = "round_trip")]
     loopback: bool,
     /// Use TLS over loopback too.
@@ -108,8 +110,7 @@ struct BenchOptions {
     /// updated as the benchmark progresses.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// Update the tables in benches/README.md, and the summary in docs/operate/performance.md and
-    /// README.md.
+    /// Update the tables in benches/README.md, docs/operate/performance.md and README.md, and the chart.
     #[arg(long)]
     docs: bool,
 }
@@ -178,20 +179,21 @@ async fn measure(options: &BenchOptions) {
     let mut testbed = Testbed::start(options).await;
     let mut report = Report::new(&testbed);
     polling::measure(&testbed, options, &mut report).await;
-    mapped::measure(&testbed, options, &mut report).await;
     if options.includes_benchmark("changes") {
         changes::measure(&testbed, options).await;
     }
     if options.includes_benchmark("audit") {
         audit::measure(&testbed, options).await;
     }
+
+    testbed.move_server().await;
+    mapped::measure(&testbed, options, &mut report).await;
     if options.includes_benchmark("rabbitmq") {
         rabbitmq::measure(&testbed, options, &mut report).await;
     }
     if options.includes_benchmark("mysql") {
         mysql::measure(&testbed, options, &mut report).await;
     }
-    testbed.move_server().await;
     if options.includes_benchmark("latency") {
         latency::measure(&testbed, options, &mut report).await;
         report.save(options);

@@ -10,17 +10,16 @@ use std::time::{Duration, Instant};
 
 use tokio_postgres::Client;
 
-use self::results::Scenario;
-pub use self::results::{MappedResult, write_tables};
+pub use self::results::{MappedResult, Scenario, write_tables};
 use self::table::{IdType, Table};
 use crate::BenchOptions;
 use crate::contender::RelayProcess;
-use crate::machine;
 use crate::report::Report;
 use crate::support::WAIT_TIMEOUT;
 use crate::support::database::execute;
 use crate::support::services::scratch_dir;
 use crate::testbed::{EVENT_TYPES, PARTITIONS, Testbed};
+use crate::{machine, sql_reader};
 
 const DATABASE: &str = "bench_mapped";
 const BACKLOG_ROWS: f64 = 200_000.0;
@@ -149,7 +148,9 @@ impl<'b> Bench<'b> {
 
     /// Reads and marks the backlog on one connection, and discards the rows.
     async fn run_bare_sql(&self, table: &Table, rows: u64) -> Usage {
-        let session = self.testbed.session(DATABASE).await;
+        let testbed = self.testbed;
+        let connection = testbed.connection(&testbed.own_link, DATABASE, testbed.ssl_mode());
+        let session = sql_reader::connect(&connection).await;
         let own_cpu =
             || machine::cpu_seconds(std::process::id()).expect("the benchmark's CPU time");
         machine::wait_until_idle(0.3).await;

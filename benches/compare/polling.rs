@@ -185,10 +185,11 @@ pub fn connector_properties(
     prefix: &str,
 ) -> String {
     let (port, kafka) = (testbed.port(), testbed.kafka.address());
+    let host = &testbed.own_link.host;
     format!(
         "connector.class=io.debezium.connector.postgresql.PostgresConnector
 outboxd.source.mode=poll
-database.hostname=127.0.0.1
+database.hostname={host}
 database.port={port}
 database.user=postgres
 database.password=postgres

@@ -42,7 +42,7 @@ pub struct Testbed {
     admin: Client,
     has_tls: bool,
     /// The link of the benchmark's own sessions.
-    own_link: Link,
+    pub own_link: Link,
     /// The server's namespace after [`Self::move_server`].
     network: Option<Network>,
     /// The links over which the relays read the WAL. The first is the main one.
@@ -144,15 +144,19 @@ impl Testbed {
 
     pub fn versions(&self) -> String {
         let version = postgres_version();
+        let debezium = std::env::var("DEBEZIUM_POSTGRES_VERSION");
+        let debezium = debezium.unwrap_or_else(|_| "as in the tests".to_owned());
         if self.network.is_some() {
             return format!(
-                "PostgreSQL {version}, whose WAL is read with TLS from another network namespace \
+                "Debezium's PostgreSQL connector {debezium}; PostgreSQL {version}, read with TLS from another network namespace \
                  (round trip: {}, unless stated)",
                 self.main_link().name
             );
         }
         let tls = if self.has_tls { "with" } else { "without" };
-        format!("PostgreSQL {version} over loopback {tls} TLS")
+        format!(
+            "Debezium's PostgreSQL connector {debezium}; PostgreSQL {version} over loopback {tls} TLS"
+        )
     }
 
     pub async fn session(&self, database: &str) -> Client {

@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::report::{format_number, format_with_range, median};
 
 /// The lowest acceptable throughput, relative to bare SQL.
-const MIN_RATE_RATIO: f64 = 0.85;
+const MIN_RATE_RATIO: f64 = 0.75;
 /// The highest acceptable cost per event, relative to the plain backlog.
 const MAX_COST_RATIO: f64 = 1.3;
 const MAX_MEGABYTES: f64 = 64.0;

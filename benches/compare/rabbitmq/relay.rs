@@ -39,7 +39,7 @@ impl Relay {
             "debezium.source.connector.class=io.debezium.connector.postgresql.PostgresConnector
 debezium.source.offset.storage.file.filename=offsets.dat
 debezium.source.plugin.name=pgoutput
-debezium.source.database.hostname=127.0.0.1
+debezium.source.database.hostname={host}
 debezium.source.database.port={postgres_port}
 debezium.source.database.sslmode={ssl_mode}
 debezium.source.database.user=postgres
@@ -68,6 +68,7 @@ debezium.sink.rabbitmq.connection.username=admin
 debezium.sink.rabbitmq.connection.password=admin
 debezium.sink.rabbitmq.exchange={name}
 ",
+            host = testbed.main_link().host,
             postgres_port = testbed.port(),
             ssl_mode = testbed.ssl_mode(),
             database = backlog.database,
