@@ -34,6 +34,8 @@ pub struct ComparedDrain {
     pub broker_cpu: Option<f64>,
     pub server_cpu: Option<f64>,
     pub peak_megabytes: Option<f64>,
+    /// The bytes that the database has sent, relative to the size of the backlog.
+    pub read_ratio: Option<f64>,
 }
 
 impl ComparedDrain {
@@ -49,6 +51,7 @@ impl ComparedDrain {
             broker_cpu: None,
             server_cpu: None,
             peak_megabytes: None,
+            read_ratio: None,
         }
     }
 
@@ -85,7 +88,7 @@ type Figure = fn(&ComparedDrain) -> Option<f64>;
 /// Writes a table of figures and one of ratios, unless they would be empty.
 pub fn write_tables(text: &mut String, part: &Comparison, results: &[ComparedDrain]) {
     // Each column's heading, figure and decimal places.
-    let columns: [(&str, Figure, usize); 7] = [
+    let columns: [(&str, Figure, usize); 8] = [
         ("Events/s", |run| Some(run.per_second), 0),
         ("Events/s, warm", |run| run.second_half_per_second, 0),
         ("CPU", |run| Some(run.cpu), 1),
@@ -93,6 +96,7 @@ pub fn write_tables(text: &mut String, part: &Comparison, results: &[ComparedDra
         ("Broker CPU", |run| run.broker_cpu, 1),
         (part.server_heading, |run| run.server_cpu, 1),
         ("Peak MB", |run| run.peak_megabytes, 0),
+        ("Read / backlog", |run| run.read_ratio, 2),
     ];
     let (mut figures, mut ratios) = (String::new(), String::new());
     for shape in part.shapes {

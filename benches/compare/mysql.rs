@@ -19,12 +19,24 @@ use crate::support::services::scratch_dir;
 use crate::testbed::Testbed;
 use crate::{BenchOptions, baseline, machine};
 
-/// The last two show outboxd's growth with the size of a backlog and of a transaction, so the other
-/// contenders drain only the first.
-const SHAPES: [BacklogShape; 3] = [
+/// Only outboxd drains the backlogs after the first. `xa` is compared with `single`, and the last three
+/// with `small`.
+const SHAPES: [BacklogShape; 8] = [
     shape("single", "1 per transaction", 500_000, "300", 1, 0),
     shape("single-5m", "1 per transaction", 5_000_000, "300", 1, 0),
     shape("million", "1 transaction", 1_000_000, "300", 0, 0),
+    shape("xa", "1 per XA transaction", 500_000, "300", 1, 0),
+    shape("small", "1 per transaction", 10_000, "300", 1, 0),
+    shape("tenants-30", "30 migrated tenants", 10_000, "300", 1, 0),
+    shape("tenants-300", "300 migrated tenants", 10_000, "300", 1, 0),
+    shape(
+        "large-row",
+        "Another table's 60 MB row",
+        10_000,
+        "300",
+        1,
+        0,
+    ),
 ];
 const CONTENDERS: [Contender; 5] = [
     Contender::Outboxd,
@@ -54,22 +66,25 @@ pub async fn measure(testbed: &Testbed, options: &BenchOptions, report: &mut Rep
             continue;
         }
         let shape = shape.scaled(options.share);
-        let contenders = &CONTENDERS[..if index == 0 { CONTENDERS.len() } else { 2 }];
-        server.create_tables();
+        let contenders = &CONTENDERS[..if index == 0 { CONTENDERS.len() } else { 1 }];
+        server.create_tables(shape);
         let mut turns = Vec::new();
         for contender in options.contenders(contenders).repeat(options.runs) {
             let is_relay = Contender::RELAYS.contains(&contender);
             let relay = is_relay.then(|| prepare_relay(testbed, &server, contender));
             turns.push((contender, OptionFuture::from(relay).await));
         }
-        server.fill(shape);
+        let backlog_bytes = server.fill(shape);
         for (contender, relay) in turns {
             machine::wait_until_idle(0.3).await;
-            let result = match (relay, contender) {
+            let sent_before = server.bytes_sent();
+            let mut result = match (relay, contender) {
                 (Some((run, relay)), _) => run_relay(run, &relay, &server, shape).await,
                 (None, Contender::Producer) => run_producer(&rows).await,
                 (None, _) => run_reader(&server, shape).await,
             };
+            result.read_ratio = (contender != Contender::Producer)
+                .then(|| (server.bytes_sent() - sent_before) / backlog_bytes);
             println!("{result}");
             report.mysql.push(result);
             report.save(options);
@@ -119,7 +134,7 @@ database.user=debezium
 database.password=dbz
 database.server.id=184054
 snapshot.mode=no_data
-table.include.list=bench.outbox
+table.include.list=bench.outbox[0-9]*
 schema.history.internal=io.debezium.storage.file.history.FileSchemaHistory
 schema.history.internal.file.filename={}
 ",

@@ -84,6 +84,7 @@ impl Drain {
             broker_cpu: None,
             server_cpu: None,
             peak_megabytes: self.peak_megabytes,
+            read_ratio: None,
         }
     }
 }

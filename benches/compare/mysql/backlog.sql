@@ -1,7 +1,7 @@
 -- The shop of ../backlog.sql, with payloads of about 270 bytes.
 CREATE DATABASE bench;
 USE bench;
-CREATE TABLE business (id bigint AUTO_INCREMENT PRIMARY KEY, aggregate_id varchar(36), amount decimal(12, 2), note text);
+CREATE TABLE business (id bigint AUTO_INCREMENT PRIMARY KEY, aggregate_id varchar(36), amount decimal(12, 2), note longtext);
 CREATE TABLE outbox (
     id varchar(36) PRIMARY KEY,
     aggregate_type varchar(64) NOT NULL,
@@ -14,7 +14,7 @@ CREATE TABLE outbox (
 -- `per` events in each transaction, and beside them a row of the business. The relays need not parse this.
 SET sql_log_bin = 0;
 DELIMITER //
-CREATE PROCEDURE fill(events bigint, per int)
+CREATE PROCEDURE fill(events bigint, per int, is_xa bool)
 BEGIN
     DECLARE n bigint DEFAULT 0;
     DECLARE kind, aggregate varchar(36);
@@ -22,7 +22,7 @@ BEGIN
         SET kind = ELT(1 + n % 8, 'order', 'payment', 'invoice', 'shipment', 'customer', 'claim', 'policy', 'stock'),
             aggregate = BIN_TO_UUID(UNHEX(SUBSTRING(SHA2(FLOOR(RAND() * 100000), 256), 1, 32)));
         IF n % per = 0 THEN
-            START TRANSACTION;
+            IF is_xa THEN XA START 'bench'; ELSE START TRANSACTION; END IF;
             INSERT INTO business (aggregate_id, amount, note) VALUES (aggregate, n % 1000, 'by the web shop');
         END IF;
         INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
@@ -33,7 +33,7 @@ BEGIN
             '.49, "name": "Desk Lamp"}]}'));
         SET n = n + 1;
         IF n % per = 0 THEN
-            COMMIT;
+            IF is_xa THEN XA END 'bench'; XA PREPARE 'bench'; XA COMMIT 'bench'; ELSE COMMIT; END IF;
         END IF;
     END WHILE;
 END//

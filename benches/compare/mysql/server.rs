@@ -63,17 +63,52 @@ impl Server {
     }
 
     /// Starts again with empty tables and an empty binlog.
-    pub fn create_tables(&self) {
+    pub fn create_tables(&self, shape: BacklogShape) {
         self.execute("DROP DATABASE IF EXISTS bench; RESET BINARY LOGS AND GTIDS");
         self.execute(SCHEMA);
+        self.for_each_tenant(shape, |table| format!("CREATE TABLE {table} LIKE outbox;"));
     }
 
-    pub fn fill(&self, shape: BacklogShape) {
-        let (events, per) = match shape.per_transaction {
-            0 => (shape.events, shape.events),
-            per => (shape.events, per),
+    /// Writes the backlog, and returns its size in the binlog.
+    pub fn fill(&self, shape: BacklogShape) -> f64 {
+        let before = self.sum("SHOW BINARY LOGS");
+        let tenants = self.for_each_tenant(shape, |table| {
+            format!("INSERT INTO {table} VALUES (UUID(), 'order', 'a', 'b', '{{}}', NOW()); ALTER TABLE {table} ADD note int;")
+        });
+        if shape.name == "large-row" {
+            self.execute("INSERT INTO bench.business (note) VALUES (REPEAT('x', 60000000))");
+        }
+
+        let events = shape.events - tenants;
+        let per = match shape.per_transaction {
+            0 => events,
+            per => per,
         };
-        self.execute(&format!("CALL bench.fill({events}, {per})"));
+        let is_xa = shape.name == "xa";
+        self.execute(&format!("CALL bench.fill({events}, {per}, {is_xa})"));
+        self.sum("SHOW BINARY LOGS") - before
+    }
+
+    /// Runs SQL for the table of each tenant that the shape has, and returns their number.
+    fn for_each_tenant(&self, shape: BacklogShape, sql: impl Fn(String) -> String) -> u64 {
+        let count = shape
+            .name
+            .strip_prefix("tenants-")
+            .map_or(0, |count| count.parse().unwrap());
+        let statements = String::from_iter((0..count).map(|number| sql(format!("outbox{number}"))));
+        self.execute(&format!("USE bench; {statements}"));
+        count
+    }
+
+    pub fn bytes_sent(&self) -> f64 {
+        self.sum("SHOW GLOBAL STATUS LIKE 'Bytes_sent'")
+    }
+
+    /// Returns the sum of a result's second column.
+    fn sum(&self, sql: &str) -> f64 {
+        let rows = self.run("client", &["--batch", "--skip-column-names", "-e", sql]);
+        let value = |row: &str| row.split('\t').nth(1)?.parse::<f64>().ok();
+        rows.lines().map(|row| value(row).expect("a number")).sum()
     }
 
     pub fn address(&self) -> String {
