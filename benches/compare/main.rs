@@ -34,6 +34,7 @@ mod machine;
 mod mapped;
 mod mysql;
 mod network;
+mod overview;
 mod polling;
 mod progress;
 mod rabbitmq;

@@ -13,6 +13,7 @@ use crate::backlog::{BacklogShape, SHAPES};
 use crate::comparison::{self, ComparedDrain};
 use crate::contender::Contender;
 use crate::mapped::{self, MappedResult};
+use crate::overview::Overview;
 use crate::polling::{self, IdleQueries};
 use crate::testbed::Testbed;
 use crate::{exactly_once, machine, mysql, rabbitmq, ratios};
@@ -352,8 +353,17 @@ impl Report {
                 column(|run| run.first_seconds, 2),
                 column(|run| run.stop_seconds, 2),
             ];
-            let (backlog, name, cells) = (shape.description, contender.name(), cells.join(" | "));
-            let _ = writeln!(text, "| {backlog} | {link} | {name} | {cells} |");
+            let backlog = format!(
+                "{}, {} rows",
+                shape.description,
+                format_number(runs[0].events as f64, 0)
+            );
+            let _ = writeln!(
+                text,
+                "| {backlog} | {link} | {} | {} |",
+                contender.name(),
+                cells.join(" | ")
+            );
         }
     }
 
@@ -485,8 +495,13 @@ impl Report {
         }
         if options.docs {
             replace_generated_section("benches/README.md", &self.tables());
-            replace_generated_section("docs/operate/performance.md", &self.summary());
             replace_generated_section("README.md", &self.summary());
+
+            let overview = Overview::of(self);
+            let table = format!("{}\n\n{}", self.provenance(), overview.table());
+            replace_generated_section("docs/operate/performance.md", &table);
+            let chart = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operate/performance.svg");
+            std::fs::write(chart, overview.chart()).expect("the chart is written");
         }
     }
 

@@ -1,5 +1,4 @@
-//! The summary table in README.md and docs/operate/performance.md: one metric per row, for outboxd
-//! and tuned Debezium.
+//! The summary table in README.md: one metric per row, for outboxd and tuned Debezium.
 
 use std::fmt::Write as _;
 
