@@ -4,6 +4,7 @@
 //! keeps retrying is dropped from the sink, so that no other has to be sent again.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use super::{Delivery, RowPosition};
 use crate::model::{Blocker, Cause, Outbox, Problem, Sequence};
@@ -23,7 +24,7 @@ pub(super) struct Blockers {
 
 struct NamedEvent {
     id: String,
-    outbox: Outbox,
+    outbox: Arc<Outbox>,
     location: EventLocation,
 }
 
@@ -32,6 +33,14 @@ impl Blockers {
         Self {
             passed,
             ..Self::default()
+        }
+    }
+
+    /// Lets consecutive records share the name of their outbox.
+    fn share(&self, outbox: Outbox) -> Arc<Outbox> {
+        match self.in_flight.back() {
+            Some((_, last)) if *last.outbox == outbox => Arc::clone(&last.outbox),
+            _ => Arc::new(outbox),
         }
     }
 
@@ -54,7 +63,7 @@ impl Delivery {
         let identity = can_block.then(identify).flatten();
         self.blockers.next = identity.map(|(id, outbox)| NamedEvent {
             id,
-            outbox,
+            outbox: self.blockers.share(outbox),
             location,
         });
     }
