@@ -20,6 +20,7 @@ pub enum Request {
     AddPartitions,
     Events,
     Position,
+    RepeatedPosition,
     Commit,
     Abort,
 }
@@ -63,6 +64,8 @@ struct Faults {
     armed: Vec<RequestFault>,
     /// The late requests, with the number of answers that each still waits for.
     kept: Vec<(RequestFault, Vec<u8>)>,
+    /// The end of the last request with a position, from its record's key on.
+    last_position: Vec<u8>,
     drops_lookups: bool,
     ends_early: bool,
     /// The delay of metadata requests, and the text that exempts a request.
@@ -176,7 +179,7 @@ impl State {
 
     fn classify(&self, frame: &[u8]) -> Option<Request> {
         Some(match api_key(frame) {
-            0 if contains(frame, &self.position_topic) => Request::Position,
+            0 if contains(frame, &self.position_topic) => self.faults().classify_position(frame),
             0 => Request::Events,
             22 => Request::InitProducer,
             24 => Request::AddPartitions,
@@ -189,6 +192,19 @@ impl State {
 }
 
 impl Faults {
+    fn classify_position(&mut self, frame: &[u8]) -> Request {
+        const KEY_FIELD: &[u8] = br#""server":"#;
+        let start = frame
+            .windows(KEY_FIELD.len())
+            .rposition(|bytes| bytes == KEY_FIELD);
+        let position = &frame[start.unwrap_or_default()..];
+        if std::mem::replace(&mut self.last_position, position.to_vec()) == position {
+            Request::RepeatedPosition
+        } else {
+            Request::Position
+        }
+    }
+
     fn apply(&mut self, request: Request, frame: &[u8]) -> Option<Action> {
         let index = self.armed.iter().position(|it| it.request == request)?;
         let fault = self.armed.remove(index);

@@ -36,11 +36,13 @@ use crate::sink::{
     DeliveryFailure, DeliveryReport, Reports, SinkDriver, SinkError, SinkProducer, StoredValue,
     TransactionControl,
 };
-use transactions::{Client, POSITION, Transactions};
+use transactions::{Client, POSITION, REPEATED_POSITION, Transactions};
 
 /// The field that marks a stored position as outboxd's, and gives its format.
 const FORMAT_FIELD: &str = "outboxd_format";
 const FORMAT: u64 = 1;
+/// The size above which a position is not worth repeating.
+const MAX_REPEATED_BYTES: usize = 1024;
 
 /// What a source has sent, from which the position is built.
 pub(crate) trait Journal: Any + Send + Sync {
@@ -124,14 +126,21 @@ impl Client for SinkClient<'_> {
     }
 
     fn enqueue_position(&mut self) -> Result<(), SinkError> {
-        let record = Record {
-            topic: &self.guarantee.topic.name,
-            partition: Some(self.stored.partition),
-            key: Some(&self.guarantee.topic.key),
-            value: Some(self.sealed),
-            ..Record::EMPTY
-        };
+        let record = position_record(self.guarantee, self.stored, self.sealed);
         self.sink.enqueue(POSITION, &record)
+    }
+
+    fn repeat_position(&mut self) -> Result<(), SinkError> {
+        let Some(value) = self
+            .stored
+            .value
+            .as_deref()
+            .filter(|value| value.len() <= MAX_REPEATED_BYTES)
+        else {
+            return Ok(());
+        };
+        let record = position_record(self.guarantee, self.stored, value);
+        self.sink.enqueue(REPEATED_POSITION, &record)
     }
 
     fn reject(&mut self, sequence: Sequence, failure: DeliveryFailure) {
@@ -153,6 +162,20 @@ impl Client for SinkClient<'_> {
             self.stored.value = Some(std::mem::take(self.sealed));
         }
         is_committed
+    }
+}
+
+fn position_record<'r>(
+    guarantee: &'r Guarantee,
+    stored: &StoredValue,
+    value: &'r [u8],
+) -> Record<'r> {
+    Record {
+        topic: &guarantee.topic.name,
+        partition: Some(stored.partition),
+        key: Some(&guarantee.topic.key),
+        value: Some(value),
+        ..Record::EMPTY
     }
 }
 

@@ -44,6 +44,8 @@ pub(in crate::simulation) struct Coordinator {
     added: BTreeSet<(Ticket, u64)>,
     /// Every committed position. The last is the current one.
     pub(in crate::simulation) positions: Vec<Vec<u8>>,
+    /// The position that was committed last, even if a fault has removed it.
+    last_committed: Vec<u8>,
 }
 
 struct OpenTransaction {
@@ -105,14 +107,19 @@ impl Broker {
         if open.ticket != ticket {
             world.on_effect("broker", Fault::PrematureCommit);
         }
+
+        let has_new_position = positions
+            .iter()
+            .any(|position| position.value != self.coordinator.last_committed);
         for record in &events {
-            if open.ticket != ticket && positions.is_empty() {
+            if open.ticket != ticket && !has_new_position {
                 world.oracle().on_committed_early(record);
             }
             self.store(world, record);
         }
         for position in positions {
             world.record("broker", "stores a position");
+            self.coordinator.last_committed.clone_from(&position.value);
             self.coordinator.positions.push(position.value);
         }
         Ok(())

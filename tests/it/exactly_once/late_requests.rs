@@ -85,6 +85,16 @@ async fn late_commit_after_the_position_loses_no_event() {
         testbed.suffer(fault).await;
     }
     testbed.outbox.assert_delivered_once("claim").await;
+
+    // The previous position goes out with the events, and can be committed without them.
+    testbed
+        .suffer(RequestFault {
+            late_after: (1, Request::RepeatedPosition),
+            ..fault
+        })
+        .await;
+    let (_, anomalies) = testbed.outbox.verify("claim").await;
+    assert_eq!((anomalies.missing, anomalies.out_of_order), (0, 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -27,6 +27,9 @@ use crate::sink::{DeliveryFailure, DeliveryReport, SinkError};
 /// The sequence number of every position record.
 pub(super) const POSITION: Sequence = Sequence(u64::MAX);
 
+/// The sequence number of a repeated position. The new one follows it in the same partition.
+pub(super) const REPEATED_POSITION: Sequence = Sequence(u64::MAX - 1);
+
 /// The number of records, and their size, that are a backlog and do not wait for the commit interval.
 const BACKLOG_RECORDS: usize = 1000;
 const BACKLOG_BYTES: usize = 1 << 20;
@@ -44,6 +47,10 @@ pub(super) trait Client {
 
     /// Adds the captured position to the open transaction, with the number [`POSITION`].
     fn enqueue_position(&mut self) -> Result<(), SinkError>;
+
+    /// May add the last committed position again, with the number [`REPEATED_POSITION`]. Its partition then
+    /// joins the transaction together with those of the records, which saves a round trip.
+    fn repeat_position(&mut self) -> Result<(), SinkError>;
 
     /// Has a record reported as failed, which fails the producer.
     fn reject(&mut self, sequence: Sequence, failure: DeliveryFailure);
@@ -80,6 +87,8 @@ pub(super) struct Transactions {
     /// The number of those records that have not been delivered.
     undelivered: usize,
     is_position_delivered: bool,
+    /// Whether this producer has stored a position.
+    has_committed: bool,
     queue: VecDeque<QueuedRecord>,
     /// The topics whose first record needs no trial.
     known_topics: HashSet<String>,
@@ -114,6 +123,7 @@ impl Transactions {
             records: 0..0,
             undelivered: 0,
             is_position_delivered: false,
+            has_committed: false,
             queue: VecDeque::new(),
             known_topics,
             max_queued_bytes: max_record_bytes,
@@ -199,6 +209,7 @@ impl Transactions {
             let started_at = self.started_at.take().unwrap_or_else(clock::now);
             self.phase = Phase::Resting(started_at + self.commit_interval);
             self.is_position_delivered = false;
+            self.has_committed = true;
         }
         if !client.has_failed() {
             self.step(client);
@@ -210,6 +221,7 @@ impl Transactions {
     fn on_report(&mut self, report: &DeliveryReport) -> bool {
         let Sequence(number) = report.sequence;
         match &report.outcome {
+            _ if report.sequence == REPEATED_POSITION => {}
             Ok(()) if report.sequence == POSITION => self.is_position_delivered = true,
             Ok(()) => self.undelivered = self.undelivered.saturating_sub(1),
             Err(_) if report.sequence == POSITION => {}
@@ -242,7 +254,10 @@ impl Transactions {
         };
         if is_complete {
             let outcome = client.capture_position().map(|bytes| self.close(bytes));
-            is_accepted(client, POSITION, outcome);
+            if is_accepted(client, POSITION, outcome) && self.should_repeat_position() {
+                let outcome = client.repeat_position();
+                is_accepted(client, REPEATED_POSITION, outcome);
+            }
         }
         match self.phase {
             Phase::Closed if self.undelivered == 0 => self.seal(client),
@@ -254,6 +269,11 @@ impl Transactions {
             }
             _ => {}
         }
+    }
+
+    /// A quiet connector, or one with a commit interval, would gain too little for the extra record.
+    fn should_repeat_position(&self) -> bool {
+        self.has_committed && self.undelivered > 1 && self.commit_interval.is_zero()
     }
 
     fn close(&mut self, position_bytes: usize) {

@@ -67,6 +67,14 @@ impl Client for Model {
         self.add(POSITION, Entry::Position(self.captured))
     }
 
+    fn repeat_position(&mut self) -> Result<(), SinkError> {
+        assert!(!self.is_committing && !self.committed.is_empty());
+        // This report must count neither for a record nor for the new position.
+        self.reports
+            .push(DeliveryReport::delivered(REPEATED_POSITION));
+        Ok(())
+    }
+
     fn reject(&mut self, sequence: Sequence, failure: DeliveryFailure) {
         self.has_failed = true;
         let outcome = Err(failure);
