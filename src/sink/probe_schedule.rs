@@ -51,6 +51,10 @@ impl ProbeSchedule {
         self.0.lock().pauses.get(&hash(destination, route)).copied()
     }
 
+    pub(super) fn has_pauses(&self) -> bool {
+        !self.0.lock().pauses.is_empty()
+    }
+
     pub(super) fn set_pause(&self, destination: &str, route: &str, pause: Option<Pause>) {
         let key = hash(destination, route);
         let pauses = &mut self.0.lock().pauses;

@@ -60,6 +60,10 @@ impl<M: Message> HeldRoutes<M> {
     /// Returns a message that has not been sent yet, unless its route keeps it. An unroutable route
     /// keeps none, because an attempt leaves no copy, and an exchange can route by headers.
     pub(super) fn admit(&mut self, pending: PendingMessage<M>) -> Option<PendingMessage<M>> {
+        if self.routes.is_empty() && !self.schedule.has_pauses() {
+            return Some(pending);
+        }
+
         let name = pending.message.route();
         if !self.routes.contains_key(name)
             && let Some(inherited) = self.schedule.pause(&self.destination, name)

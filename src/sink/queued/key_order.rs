@@ -4,10 +4,12 @@
 //! A message waits here until no other destination has an earlier one with its key. Each destination
 //! keeps the order of the messages that it has been given.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
+use foldhash::fast::FixedState;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::sync::mpsc::Sender;
 
 use super::pending::PendingMessage;
@@ -21,14 +23,15 @@ pub(super) struct Destination<M> {
 pub(super) struct KeyOrder<M>(Mutex<State<M>>);
 
 struct State<M> {
-    keys: BTreeMap<Box<[u8]>, KeyMessages<M>>,
+    /// The fixed seed keeps the simulation repeatable.
+    keys: HashMap<Box<[u8]>, KeyMessages<M>, FixedState>,
     /// The destinations that do not exist, and therefore hold back no other.
     missing: BTreeSet<String>,
 }
 
 /// The pending messages of one key.
 struct KeyMessages<M> {
-    started: Vec<Started<M>>,
+    started: SmallVec<[Started<M>; 1]>,
     waiting: VecDeque<(Arc<Destination<M>>, PendingMessage<M>)>,
 }
 
@@ -43,7 +46,7 @@ struct Started<M> {
 impl<M> KeyOrder<M> {
     pub(super) fn new() -> Self {
         Self(Mutex::new(State {
-            keys: BTreeMap::new(),
+            keys: HashMap::default(),
             missing: BTreeSet::new(),
         }))
     }
@@ -57,11 +60,15 @@ impl<M> KeyOrder<M> {
     ) {
         let State { keys, missing } = &mut *self.0.lock();
         let messages = keys.entry(key).or_insert_with(|| KeyMessages {
-            started: Vec::new(),
+            started: SmallVec::new(),
             waiting: VecDeque::new(),
         });
-        messages.waiting.push_back((destination, pending));
-        messages.advance(missing);
+
+        if messages.waiting.is_empty() && !messages.holds_back(&destination, missing) {
+            messages.start(destination, pending);
+        } else {
+            messages.waiting.push_back((destination, pending));
+        }
     }
 
     /// Records that a message is no longer pending.
@@ -120,24 +127,30 @@ impl<M> KeyMessages<M> {
     /// Passes on the waiting messages that no other destination holds back.
     fn advance(&mut self, missing: &BTreeSet<String>) {
         while let Some((destination, pending)) = self.waiting.pop_front() {
-            let holds_back = |other: &Started<M>| {
-                let name = &other.destination.name;
-                *name != destination.name && !other.is_unroutable && !missing.contains(name)
-            };
-            if self.started.iter().any(holds_back) {
+            if self.holds_back(&destination, missing) {
                 return self.waiting.push_front((destination, pending));
             }
+            self.start(destination, pending);
+        }
+    }
 
-            // A sender exits only after a permanent rejection, which ends the producer.
-            let _ = destination.channel.try_send(pending);
-            match self.started_at(&destination.name) {
-                Some(started) => started.count += 1,
-                None => self.started.push(Started {
-                    destination,
-                    count: 1,
-                    is_unroutable: false,
-                }),
-            }
+    fn holds_back(&self, destination: &Destination<M>, missing: &BTreeSet<String>) -> bool {
+        self.started.iter().any(|other| {
+            let name = &other.destination.name;
+            *name != destination.name && !other.is_unroutable && !missing.contains(name)
+        })
+    }
+
+    fn start(&mut self, destination: Arc<Destination<M>>, pending: PendingMessage<M>) {
+        // A sender exits only after a permanent rejection, which ends the producer.
+        let _ = destination.channel.try_send(pending);
+        match self.started_at(&destination.name) {
+            Some(started) => started.count += 1,
+            None => self.started.push(Started {
+                destination,
+                count: 1,
+                is_unroutable: false,
+            }),
         }
     }
 }

@@ -3,8 +3,9 @@
 //! Only the first message of each key can be sent. If the broker refuses it, it waits with its route,
 //! and the other routes continue.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
+use foldhash::HashMap;
 use tokio::time::Instant;
 
 use super::held_routes::{HeldRoutes, Released};
@@ -39,7 +40,7 @@ impl<M: Message> Lanes<M> {
             ready: VecDeque::new(),
             suspects: VecDeque::new(),
             held,
-            followers: HashMap::new(),
+            followers: HashMap::default(),
             refusals: BTreeMap::new(),
         }
     }
