@@ -18,6 +18,7 @@ mod error_chain;
 pub(crate) mod finding;
 mod gap;
 mod identity;
+mod inline_text;
 mod java_pattern;
 pub(crate) mod java_properties;
 mod json_path;
@@ -78,6 +79,7 @@ pub use finding::Fix;
 pub(crate) use finding::{advice, sql};
 pub(crate) use gap::{GapAuditOptions, GapState, GapView};
 pub(crate) use identity::{ConnectorIdentity, short_digest};
+pub(crate) use inline_text::InlineText;
 pub use java_pattern::{
     Case, JavaPattern, JavaReplacement, MatchError, PatternError, ReplacementError,
 };

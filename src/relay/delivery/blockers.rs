@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{Delivery, RowPosition};
-use crate::model::{Blocker, Cause, Outbox, Problem, Sequence};
+use crate::model::{Blocker, Cause, InlineText, Outbox, Problem, Sequence};
 use crate::ops::SkipOrder;
 use crate::relay::error::EventLocation;
 
@@ -23,7 +23,7 @@ pub(super) struct Blockers {
 }
 
 struct NamedEvent {
-    id: String,
+    id: InlineText,
     outbox: Arc<Outbox>,
     location: EventLocation,
 }
@@ -62,7 +62,7 @@ impl Delivery {
             || location.is_in_log() && self.sink.can_drop_records();
         let identity = can_block.then(identify).flatten();
         self.blockers.next = identity.map(|(id, outbox)| NamedEvent {
-            id,
+            id: id.as_str().into(),
             outbox: self.blockers.share(outbox),
             location,
         });
@@ -90,7 +90,8 @@ impl Delivery {
         let NamedEvent { id, outbox, .. } = event;
         let blocker = Blocker::new(id, outbox, Some(topic), &problem.detail);
         let detail = format!(
-            "{problem}. Event {id} from {outbox} is waiting; to give it up, run `{}`",
+            "{problem}. Event {} from {outbox} is waiting; to give it up, run `{}`",
+            blocker.id,
             blocker.skip_command()
         );
         Problem {

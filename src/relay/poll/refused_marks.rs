@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use crate::model::{Cause, Problem, TableName, scale_interval, scale_limit};
+use crate::model::{Cause, InlineText, Problem, TableName, scale_interval, scale_limit};
 use crate::source::RowFailure;
 use crate::source::poll::{RowHandle, RowId};
 
@@ -29,8 +29,8 @@ const MAX_ROWS: usize = 10_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SentRow {
     pub(super) handle: RowHandle,
-    pub(super) key: Option<Box<str>>,
-    pub(super) event: Box<str>,
+    pub(super) key: Option<InlineText>,
+    pub(super) event: InlineText,
 }
 
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub(super) struct RefusedMarks {
     /// The oldest refusal is the first.
     refusals: Vec<Refusal>,
     /// The keys that are held back, each with its rows that were delivered after the refused one.
-    held_keys: HashMap<Box<str>, Vec<SentRow>>,
+    held_keys: HashMap<InlineText, Vec<SentRow>>,
     count: usize,
 }
 
@@ -62,7 +62,7 @@ impl RefusedMarks {
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
-        self.held_keys.keys().map(AsRef::as_ref)
+        self.held_keys.keys().map(|key| &**key)
     }
 
     /// Remembers a row whose mark has been refused for the first time.
@@ -149,7 +149,7 @@ impl RefusedMarks {
         };
         let detail = format!(
             "event {} from {table} was delivered, but its row cannot be marked: {failure}. {effect}; {fix}",
-            row.event
+            &*row.event
         );
         Some(Problem::new(Cause::RowFailed, detail))
     }
@@ -163,7 +163,7 @@ mod tests {
         SentRow {
             handle: RowHandle::new(RowId::from_bytes(&[id]), 0),
             key: Some(key.into()),
-            event: id.to_string().into(),
+            event: id.to_string().as_str().into(),
         }
     }
 
