@@ -91,7 +91,16 @@ impl PollLoop<'_, '_> {
     ) -> Result<(), Failure> {
         let can_overlap = self.marking == Marking::Overlapping;
         let timeout = self.session.stall_timeout();
+        let follows_read = can_overlap && table.is_some() && !marks.is_empty();
         let write = write_marks(self.session, marks, self.marking.holds_locks());
+        let write = async {
+            if follows_read {
+                // This lets the read go out, so that it runs while the mark's statement is being built.
+                tokio::task::yield_now().await;
+            }
+            write.await
+        };
+
         let mut write = pin!(maybe_done(Box::pin(write)));
         if !can_overlap {
             let watched = self.health.watch_stall(timeout, write.as_mut());
