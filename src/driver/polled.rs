@@ -17,7 +17,9 @@ use crate::config::PollConfig;
 use crate::model::SlotView;
 use crate::model::finding::{Finding, Severity};
 use crate::ops::ConnectorStatus;
-use crate::relay::changes::{ChangeConfig, check_abandoned_position};
+use crate::relay::changes::{
+    ChangeConfig, check_abandoned_position, warn_about_abandoned_position,
+};
 use crate::relay::findings::check_with_sink;
 use crate::relay::{
     self, Failure, Guarantee, PolledOutboxes, ProcessMode, RunContext, RunFailure, Stop,
@@ -26,9 +28,6 @@ use crate::relay::{
 
 /// The time for which `adopt` searches a table for stranded rows. Its verdict needs all of them.
 const STRANDED_SEARCH_TIME: Duration = Duration::from_secs(60);
-
-/// The pause before `run` looks for a position in the log again.
-const POSITION_RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What the commands need from a polled database beyond the polling interface.
 #[async_trait(?Send)]
@@ -204,16 +203,5 @@ impl SourceDriver for PolledDriver<'_> {
 
     async fn dead_rows(&self) -> Result<DeadRows, CommandError> {
         Ok(DeadRows(PolledOutboxes::open(self.config).await?))
-    }
-}
-
-/// Repeats the check until it can tell, because a relay may start before its database.
-async fn warn_about_abandoned_position(log: &dyn ChangeConfig) {
-    while let Some(finding) = check_abandoned_position(log).await {
-        tracing::warn!("{finding}");
-        if finding.severity != Severity::Unknown {
-            return;
-        }
-        tokio::time::sleep(POSITION_RETRY_INTERVAL).await;
     }
 }

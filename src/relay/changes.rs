@@ -8,6 +8,7 @@
 //! - `progress` maps the ack window's checkpoints to the source's positions.
 //! - `store` loads and stores the position, and `gaps` the gaps, in a table or through `topic`.
 //! - `predecessor` finds them again after the connector or its topic was renamed.
+//! - `abandoned` finds the position that a switch to polling has left behind.
 //! - `writer` stores both in the right order, and `recorder` decides when.
 //! - `snapshot` sends the rows that predate the position.
 //! - `obstacle` reports the places at which delivery stops.
@@ -17,6 +18,7 @@
 //! - `status`, `peek`, `adopt` and `undelivered` implement the inspection commands, using `scan`.
 //! - `skip` skips poison events and obstacles.
 
+mod abandoned;
 mod adopt;
 mod config;
 mod gaps;
@@ -41,11 +43,11 @@ mod undelivered;
 mod watch;
 mod writer;
 
+pub(crate) use abandoned::{check_abandoned_position, warn_about_abandoned_position};
 pub(crate) use adopt::ChangeAdoption;
 pub(crate) use config::ChangeConfig;
 pub(super) use gaps::{ChangeLedger, LedgerAccess};
 pub(crate) use peek::peek_pending_changes;
-pub(crate) use predecessor::check_abandoned_position;
 pub(super) use preflight::Preflight;
 pub(crate) use preflight::{check_changes, diagnose};
 pub(super) use reader::ChangeReader;

@@ -1,4 +1,4 @@
-//! The position that a connector has stored under another `name`, `topic.prefix`, offsets topic or mode.
+//! The position that a connector has stored under another `name`, `topic.prefix` or offsets topic.
 //!
 //! A first start would leave out the events that wait after that position. Each connector therefore
 //! stores its name in a record whose key says what it does: its database, tables and destination.
@@ -9,7 +9,6 @@ use openssl::sha::sha256;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::ChangeConfig;
 use super::gaps::{LedgerStore, Loaded};
 use super::planner::Planner;
 use super::store::Positions;
@@ -23,9 +22,6 @@ use crate::source::changes::{ChangeSession, ChangeSource, SideRecord, SourcePosi
 
 /// The time for which a start waits for the brokers to identify themselves.
 const CLUSTER_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The time for which a polling connector looks for a position.
-const SEARCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The content of [`SideRecord::Name`].
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
@@ -108,40 +104,6 @@ pub(super) async fn find(
             former.name
         ),
     }))
-}
-
-/// Warns a polling connector that has read the log before, whether or not its account still may.
-pub(crate) async fn check_abandoned_position(config: &dyn ChangeConfig) -> Option<Finding> {
-    let source = config.change_source();
-    let search = async {
-        let mut session = source.connect().await?;
-        let positions = Positions::for_delivery(config.settings(), &*source);
-        positions.has_former(&mut *session).await
-    };
-    let timed_out = |_| {
-        Err(Failure::NotYet(
-            "the database or the brokers have not responded".to_owned(),
-        ))
-    };
-    let outcome = timeout(SEARCH_TIMEOUT, Box::pin(search)).await;
-
-    match outcome.unwrap_or_else(timed_out) {
-        Ok(false) => None,
-        Ok(true) => Some(Finding::warning(
-            "This connector has a position in the database's log. Polling does not send the later events whose \
-             rows were deleted.",
-            advice(
-                "unless the log had caught up before the switch, run the connector with outboxd.source.mode=log until it \
-                 has; to end this warning, poll under another name",
-            ),
-        )),
-        Err(error) => Some(Finding::unknown(
-            format!(
-                "Cannot tell whether this connector has read the database's log before: {error}."
-            ),
-            advice("if it has, make sure that the log had caught up before the switch"),
-        )),
-    }
 }
 
 /// Returns the settings with the key under which the position was last stored, if that is another one.

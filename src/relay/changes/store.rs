@@ -134,6 +134,9 @@ impl<'c> Positions<'c> {
     }
 
     /// Returns whether any table or the topic has a position, for a connector that needs none now.
+    ///
+    /// # Errors
+    /// Fails if a store is unreadable, because the connector may have had another login then.
     pub(super) async fn has_former(
         &self,
         session: &mut dyn ChangeSession,
@@ -145,11 +148,16 @@ impl<'c> Positions<'c> {
             return Ok(false);
         };
 
-        let read = self.read_topic(&self.topic_name, &**topic);
-        Ok(read_former(read, self.is_delivering)
-            .await?
-            .flatten()
-            .is_some())
+        let name = &self.topic_name;
+        match self.read_topic(name, &**topic).await {
+            Ok(offset) => Ok(offset.is_some()),
+            Err(TransactionSetupError::Transient(reason)) => Err(Failure::NotYet(reason)),
+            Err(TransactionSetupError::Unsupported(reason)) => Err(Failure::Unusable(reason)),
+            // The denial's own advice would also grant writes.
+            Err(TransactionSetupError::Denied(_)) => Err(Failure::Unusable(format!(
+                "the Kafka client is not authorised to read topic {name}"
+            ))),
+        }
     }
 
     /// Reads the stores that a connector can have used before it had a table.

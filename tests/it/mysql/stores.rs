@@ -214,11 +214,8 @@ async fn position_table_is_quiet_when_idle_and_keeps_a_correction() {
     assert_eq!(outbox.binlog_end().await, end);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn polling_account_without_log_access_is_warned_about_the_position() {
-    let mut outbox = Outbox::new().await;
-    assert_eq!(outbox.start().await.stop().await, 0);
-
+/// Makes the connector poll, with an account that cannot read the binlog.
+async fn switch_to_polling(outbox: &mut Outbox) {
     let name = outbox.name.clone();
     let user = &name[name.len().saturating_sub(30)..];
     let sql = format!(
@@ -229,6 +226,36 @@ async fn polling_account_without_log_access_is_warned_about_the_position() {
     outbox.setup.set("outboxd.source.mode", "poll");
     outbox.setup.set("database.user", user);
     outbox.setup.set("database.password", "p");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn polling_does_not_take_a_denied_offsets_topic_for_an_empty_one() {
+    let kafka = DedicatedKafka::shared_without_topic_creation();
+    let services = Services::without_postgres().with_kafka(&kafka);
+    let mut outbox = Outbox::with_services(&Server::shared(), OUTBOX_DDL, services).await;
+    assert_eq!(outbox.start().await.stop().await, 0);
+
+    switch_to_polling(&mut outbox).await;
+
+    let topic = &outbox.offsets_topic;
+    let rule = format!("--add --allow-principal User:* --operation Describe --topic {topic}");
+    kafka.run_tool("acls", &Vec::from_iter(rule.split(' ')));
+
+    // The broker applies the rule a moment later.
+    let check = eventually("the position is no longer found", async || {
+        let check = outbox.setup.run_command("check", &[]);
+        (!check.stdout.contains("has a position in")).then_some(check)
+    })
+    .await;
+    check.assert_exit(0, &["Cannot tell whether", "not authorised to read topic"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn polling_account_without_log_access_is_warned_about_the_position() {
+    let mut outbox = Outbox::new().await;
+    assert_eq!(outbox.start().await.stop().await, 0);
+
+    switch_to_polling(&mut outbox).await;
 
     let warning = "has a position in the database's log";
     outbox
