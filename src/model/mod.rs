@@ -38,6 +38,7 @@ mod record;
 mod registration;
 mod renewal;
 mod row;
+mod row_checksum;
 mod schema_metadata;
 mod shell_word;
 mod size;
@@ -108,6 +109,7 @@ pub(crate) use registration::{
 pub use renewal::Renewal;
 pub(crate) use row::RowDefect;
 pub use row::{Column, Relation, RelationId, Row, TypeOid, Value};
+pub(crate) use row_checksum::RowChecksum;
 pub(crate) use schema_metadata::{RecordMetadata, SchemaMetadata};
 pub use shell_word::shell_word;
 pub(crate) use size::format_size;

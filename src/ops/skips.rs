@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::ConnectorStatus;
 use crate::clock;
-use crate::model::{Blocker, UnsentReason};
+use crate::model::{Blocker, RowChecksum, UnsentReason};
 
 /// The time for which a request waits for the relay.
 pub(crate) const SKIP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,6 +46,8 @@ pub(crate) enum SkipRefusal {
 pub(crate) struct SkipOrder {
     pub(crate) event: Blocker,
     pub(crate) reason: String,
+    /// Set by the loop that carries the order out in a log.
+    pub(crate) checksum: Option<RowChecksum>,
     answer: oneshot::Sender<Result<(), SkipRefusal>>,
 }
 
@@ -107,6 +109,7 @@ impl ConnectorStatus {
         let order = SkipOrder {
             event: blocker.ok_or(SkipRefusal::NoBlocker)?,
             reason: reason.to_owned(),
+            checksum: None,
             answer,
         };
 

@@ -5,14 +5,12 @@
 //! - `trace` starts its span.
 //! - `unsent` handles a rejected event.
 //! - `registry` waits for an event's schema ID, and `decoder` reads Avro records back.
-//! - `neutral_text` makes values comparable whose text depends on how their rows were read.
 //! - `selected` requests the Avro schemas that a comparison of rows with records needs.
 //! - `preview` shows an event without sending it.
 //! - `scan` reads whole tables.
 
 mod decoder;
 pub(super) mod ids;
-mod neutral_text;
 mod preview;
 mod registry;
 pub(super) mod scan;

@@ -17,9 +17,8 @@ pub(crate) use coverage::{KnownTables, Origin};
 pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapKind, Mark, Scope};
 pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
 
-use crate::clock;
 use crate::config::Settings;
-use crate::model::{GapView, TableName};
+use crate::model::{GapView, RowChecksum, TableName};
 
 /// The number of open gaps of one kind beyond which the last one is extended, to keep the ledger small.
 pub(crate) const MAX_GAPS: usize = 8;
@@ -61,18 +60,23 @@ pub(crate) struct Skipped {
     /// Releases before 0.1.4 store none of the following.
     pub(crate) table: Option<String>,
     pub(crate) reason: String,
-    /// Unix seconds.
-    pub(crate) time: Option<u64>,
+    /// Absent for a logical message, which has no row.
+    pub(crate) checksum: Option<RowChecksum>,
 }
 
 impl Skipped {
-    pub(crate) fn event(id: &str, table: &str, reason: &str) -> Self {
+    pub(crate) fn event(
+        id: &str,
+        table: &str,
+        reason: &str,
+        checksum: Option<RowChecksum>,
+    ) -> Self {
         Self {
             event: Some(id.to_owned()),
             transaction: None,
             table: Some(table.to_owned()),
             reason: reason.chars().take(MAX_REASON_CHARS).collect(),
-            time: Some(clock::unix_time().as_secs()),
+            checksum,
         }
     }
 

@@ -92,8 +92,8 @@ pub(in crate::relay) struct SelectedRows {
 }
 
 impl SelectedRows {
-    /// Returns the type of the creation time, if the table has one that can be compared.
-    pub(in crate::relay) fn time_type(&self) -> Option<TypeOid> {
+    /// Returns the condition that a row's creation time, read as UTC, is not before this one.
+    pub(in crate::relay) fn created_since(&self, unix_millis: i64) -> Option<RowCondition> {
         const TIME_TYPES: [TypeOid; 3] = [
             TypeOid::TIMESTAMP,
             TypeOid::TIMESTAMPTZ,
@@ -101,17 +101,12 @@ impl SelectedRows {
         ];
         let name = self.time_column.as_ref()?;
         let mut columns = self.table.relation.columns.iter();
-        let column = columns.find(|column| column.name == *name)?;
-        Some(column.type_oid).filter(|type_oid| TIME_TYPES.contains(type_oid))
-    }
+        columns.find(|column| column.name == *name && TIME_TYPES.contains(&column.type_oid))?;
 
-    /// Returns the condition that a row's creation time, read as UTC, is not before this one.
-    pub(in crate::relay) fn created_since(&self, unix_millis: i64) -> Option<RowCondition> {
-        self.time_type()?;
         let earliest = time::OffsetDateTime::from_unix_timestamp(unix_millis / 1000).ok()?;
         let (hour, minute, second) = earliest.to_hms();
         Some(RowCondition::Since {
-            column: self.time_column.clone()?,
+            column: name.clone(),
             text: format!("{} {hour:02}:{minute:02}:{second:02}", earliest.date()),
         })
     }

@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use super::error::Failure;
 use super::ledger::Skipped;
+use crate::model::Blocker;
 use crate::ops::ConnectorStatus;
 
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,7 +20,9 @@ pub(super) async fn store_skips_during<T>(
     let store_all = async {
         loop {
             for order in status.skips().wait_for_unstored().await {
-                let skipped = Skipped::event(&order.event.id, &order.event.table, &order.reason);
+                let Blocker { id, table, .. } = &order.event;
+                let skipped = Skipped::event(id, table, &order.reason, order.checksum);
+
                 let result = timeout(STORE_TIMEOUT, store(skipped)).await;
                 let timed_out = |_| Err(Failure::NotYet("the store has not responded".to_owned()));
                 if let Err(error) = result.unwrap_or_else(timed_out) {

@@ -8,8 +8,8 @@ use super::outbox_table::OutboxTable;
 use super::problem::TranslateError;
 use super::record::EventRow;
 use super::{EventTranslator, StreamTable};
-use crate::convert::{BinaryMode, Kind, Schema};
-use crate::model::{KeySource, Outbox, RelationId, TopicName, Value};
+use crate::convert::{BinaryMode, Kind, Schema, to_neutral_text};
+use crate::model::{KeySource, Outbox, RelationId, RowChecksum, TopicName, Value};
 use crate::router::{Expression, RoutingKey};
 
 /// A row or logical decoding message that may be an event.
@@ -151,6 +151,22 @@ impl EventTranslator {
             },
             Event::Message(message) => (None, Some(message.content.into())),
         }
+    }
+
+    /// Returns the checksum of an outbox row, which is the same in the log and in the table.
+    pub(crate) fn row_checksum(&self, event: &Event<'_>) -> Option<RowChecksum> {
+        let Event::Row(row) = event else {
+            return None;
+        };
+        let table = self.outbox_table(row)?;
+
+        let used_columns = (0..row.row.len()).filter(|column| table.plan.uses_column(*column));
+        let values = used_columns.map(|column| text(row, column));
+        Some(if table.has_two_texts {
+            RowChecksum::of(values.map(|value| value.map(to_neutral_text)))
+        } else {
+            RowChecksum::of(values)
+        })
     }
 
     fn outbox_table(&self, row: &EventRow<'_>) -> Option<&OutboxTable> {

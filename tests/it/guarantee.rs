@@ -145,6 +145,11 @@ cells! {
         binlog: runs Binlog::shared(Table),
         change_tables: runs ChangeTables::new(Topic),
     }
+    one_row::skipped_id_is_used_again_and_lost {
+        wal: runs Wal::new(Publication::OfOutboxes),
+        binlog: runs Binlog::dedicated(Topic),
+        change_tables: runs ChangeTables::new(Table),
+    }
 
     planned::slot_is_renamed {
         wal: runs Wal::new(Publication::OfOutboxes),

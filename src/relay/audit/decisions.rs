@@ -2,16 +2,19 @@
 
 use std::collections::{HashMap, HashSet};
 
+use super::limits::{Limits, Omission};
 use super::proof::is_uuid;
 use super::rows::id_column;
-use super::{CLOCK_SKEW_MS, TIME_ZONE_MS};
-use crate::model::{TableName, TypeOid};
+use crate::config::DeliveryOptions;
+use crate::model::TableName;
 use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
+use crate::relay::event::scan::RowScan;
 use crate::relay::ledger::Skipped;
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::source::poll::TableMapping;
-use crate::source::table::{RowCondition, RowSelection, StoredRow, Table, TableReader};
+use crate::source::table::{RowCondition, RowSelection, StoredRow, TableReader};
+use crate::translate::EventTranslator;
 
 /// What a log's ledger says about the events that its position has passed.
 #[derive(Default)]
@@ -48,37 +51,45 @@ pub(super) async fn read(
     absent: &IdSet,
     skipped: &[Skipped],
 ) -> Result<Decisions, Failure> {
+    let mut decisions = read_skips(rows, absent, skipped).await?;
+    decisions.extend(read_discards(rows, absent).await?);
+    Ok(decisions)
+}
+
+/// Returns the decisions in a log's ledger about these IDs.
+pub(super) async fn read_skips(
+    rows: &mut Replay,
+    ids: &IdSet,
+    skipped: &[Skipped],
+) -> Result<Decisions, Failure> {
     let mut decisions = Decisions::new();
     for table in &rows.tables {
-        let name = table.table.name();
-        let column = id_column(&mut rows.translator, table)?;
-        let mut add = |id: IdHash, reason: String, is_ambiguous: bool| {
-            decisions.insert(
-                (name.clone(), id),
-                Decision {
-                    reason,
-                    is_ambiguous,
-                },
-            );
-        };
-
-        for skip in skipped {
-            if let Some(id) = skip.event_in(name)
-                && absent.contains(IdHash::new(id.as_bytes()))
-            {
-                let is_ambiguous =
-                    may_be_reused(&*rows.reader, table, column, id, skip.time).await?;
-                add(
-                    IdHash::new(id.as_bytes()),
-                    skip.reason.clone(),
-                    is_ambiguous,
-                );
+        for (id, skip) in skips_in(table, skipped) {
+            let hash = IdHash::new(id.as_bytes());
+            if !ids.contains(hash) {
+                continue;
             }
-        }
 
+            let row = SkippedRow { table, id, skip };
+            let is_proven =
+                row.is_proven(&*rows.reader, &mut rows.translator, rows.config.delivery);
+            let decision = Decision {
+                reason: skip.reason.clone(),
+                is_ambiguous: !is_proven.await?,
+            };
+            decisions.insert((table.table.name().clone(), hash), decision);
+        }
+    }
+    Ok(decisions)
+}
+
+async fn read_discards(rows: &mut Replay, absent: &IdSet) -> Result<Decisions, Failure> {
+    let mut decisions = Decisions::new();
+    for table in &rows.tables {
         let Some(polled) = &table.polled else {
             continue;
         };
+
         let mut discarded = HashMap::new();
         let mut others = HashSet::new();
         let mut on_row = |row: &StoredRow| {
@@ -91,91 +102,120 @@ pub(super) async fn read(
             }
             Ok(())
         };
-        let columns = (column, polled.error.as_deref());
+        let columns = (
+            id_column(&mut rows.translator, table)?,
+            polled.error.as_deref(),
+        );
         rows.reader
             .visit_errors(&table.table, columns, &table.selection, &mut on_row)
             .await?;
+
         for (id, reason) in discarded {
-            add(id, reason, others.contains(&id));
+            let decision = Decision {
+                reason,
+                is_ambiguous: others.contains(&id),
+            };
+            decisions.insert((table.table.name().clone(), id), decision);
         }
     }
     Ok(decisions)
 }
 
-/// Removes a log's skipped events from the selection, because they can be too large to read. Rows that
-/// may merely have the same ID remain.
+/// Removes a log's skipped events from the selection. Rows that may merely have the same ID remain,
+/// except that a row beyond the limits is left out unread, and reported as an omission.
 pub(in crate::relay) async fn exclude_skipped(
     rows: &mut Replay,
     skipped: &[Skipped],
-) -> Result<(), Failure> {
+    limits: Option<Limits>,
+) -> Result<Option<Omission>, Failure> {
+    let mut omission = None;
     for table in &mut rows.tables {
-        for skip in skipped {
-            let Some(id) = skip.event_in(table.table.name()) else {
+        let column = id_column(&mut rows.translator, table)?.to_owned();
+        let mut excluded = Vec::new();
+
+        for (id, skip) in skips_in(table, skipped) {
+            let mut selection = table.selection.clone();
+            selection.conditions.push(has_id(&column, id));
+            if rows.reader.count(&table.table, &selection).await? == 0 {
                 continue;
-            };
-            let column = id_column(&mut rows.translator, table)?.to_owned();
-            if !may_be_reused(&*rows.reader, table, &column, id, skip.time).await? {
-                let texts = vec![id.to_owned()];
-                table
-                    .selection
-                    .conditions
-                    .push(RowCondition::NoneOf { column, texts });
             }
+
+            let row = SkippedRow { table, id, skip };
+            if limits.is_some_and(|limits| row.exceeds(limits)) {
+                omission = Some(Omission::Memory);
+            } else if !row
+                .is_proven(&*rows.reader, &mut rows.translator, rows.config.delivery)
+                .await?
+            {
+                continue;
+            }
+            excluded.push(id.to_owned());
+        }
+
+        if !excluded.is_empty() {
+            let is_other = RowCondition::NoneOf {
+                column,
+                texts: excluded,
+            };
+            table.selection.conditions.push(is_other);
         }
     }
-    Ok(())
+    Ok(omission)
 }
 
-/// Returns whether a row with a skipped ID can be another event: the table has several, or one that may
-/// have been written after the skip.
-async fn may_be_reused(
-    reader: &dyn TableReader,
-    rows: &SelectedRows,
-    column: &str,
-    id: &str,
-    skipped_at: Option<u64>,
-) -> Result<bool, Failure> {
-    let is_key = is_primary_key(&rows.table, column);
-    let is_random = is_uuid(id.as_bytes());
-    if is_key && is_random {
-        return Ok(false);
-    }
+/// Returns the skips of a table's events, with their IDs.
+fn skips_in<'s>(table: &SelectedRows, skipped: &'s [Skipped]) -> Vec<(&'s str, &'s Skipped)> {
+    let with_id = |skip: &'s Skipped| Some((skip.event_in(table.table.name())?, skip));
+    skipped.iter().filter_map(with_id).collect()
+}
 
-    let has_id = RowCondition::OneOf {
+fn has_id(column: &str, id: &str) -> RowCondition {
+    RowCondition::OneOf {
         column: column.to_owned(),
         texts: vec![id.to_owned()],
-    };
-    let mut selection = RowSelection {
-        conditions: vec![has_id],
-        order_by: Vec::new(),
-    };
-    if !is_key && reader.count(&rows.table, &selection).await? > 1 {
-        return Ok(true);
     }
-
-    let margin = match rows.time_type() {
-        Some(TypeOid::TIMESTAMP) => TIME_ZONE_MS,
-        _ => CLOCK_SKEW_MS,
-    };
-    let cutoff = skipped_at.and_then(|seconds| {
-        i64::try_from(seconds)
-            .ok()?
-            .checked_mul(1000)?
-            .checked_add(margin)
-    });
-    let Some(is_later) = cutoff.and_then(|cutoff| rows.created_since(cutoff)) else {
-        return Ok(!is_key && !is_random);
-    };
-    selection.conditions.push(is_later);
-    Ok(reader.count(&rows.table, &selection).await? > 0)
 }
 
-fn is_primary_key(table: &Table, column: &str) -> bool {
-    let is_in_key = |name: &&str| {
-        table
-            .facts
-            .column(name)
-            .is_some_and(|facts| facts.in_primary_key)
-    };
-    table.value_names().filter(is_in_key).eq([column])
+/// A row that has the ID of a skipped event.
+struct SkippedRow<'r> {
+    table: &'r SelectedRows,
+    id: &'r str,
+    skip: &'r Skipped,
+}
+
+impl SkippedRow<'_> {
+    fn exceeds(&self, limits: Limits) -> bool {
+        let checksum = self.skip.checksum;
+        checksum.is_some_and(|checksum| checksum.bytes as usize > limits.row_bytes)
+    }
+
+    /// Returns whether the row is that event: no other row has the ID, and its values are those that
+    /// were skipped.
+    async fn is_proven(
+        &self,
+        reader: &dyn TableReader,
+        translator: &mut EventTranslator,
+        limits: DeliveryOptions,
+    ) -> Result<bool, Failure> {
+        let table = &self.table.table;
+        let selection = RowSelection {
+            conditions: vec![has_id(id_column(translator, self.table)?, self.id)],
+            order_by: self.table.selection.order_by.clone(),
+        };
+        if reader.count(table, &selection).await? > 1 {
+            return Ok(false);
+        }
+
+        // Earlier releases have stored only the ID.
+        let Some(checksum) = self.skip.checksum else {
+            return Ok(is_uuid(self.id.as_bytes()));
+        };
+
+        let mut scan = RowScan::new(reader, [(table, &selection)].into_iter(), limits);
+        let mut checksums = Vec::new();
+        while let Some(row) = scan.next(translator).await? {
+            checksums.push(translator.row_checksum(&row.event()?));
+        }
+        Ok(checksums == [Some(checksum)])
+    }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow::{Break, Continue};
 use std::time::Duration;
 
+use super::decisions::read_skips;
 use super::latest::read_latest;
 use super::proof::Digest;
 use super::rows::{AuditedRow, Order, Output, for_each_row};
@@ -126,6 +127,9 @@ impl EventSearch {
         let ids = ids.map(|id| IdHash::new(id.as_bytes()));
         trace.ids = IdSet::new(ids.chain(digests.iter().map(|row| row.id)).collect());
 
+        // A log has a skip even before its position has passed the event.
+        let skips = Box::pin(read_skips(&mut rows, &trace.ids, &self.history.skipped)).await?;
+
         let polled_rows = Box::pin(read_polled_rows(&mut rows, &self.blockers)).await?;
         let assumptions = Assumptions {
             tolerates_unreadable: config.sink.records().is_err(),
@@ -136,6 +140,9 @@ impl EventSearch {
         let mut on_missing = drop;
         let audit = Audit::compare(config, rows, &assumptions, Some(trace), &mut on_missing);
         let mut audit = Box::pin(audit).await?;
+        audit.decisions.extend(skips);
+        audit.decisions.retain(|_, decision| !decision.is_ambiguous);
+
         let Trace {
             records, values, ..
         } = audit.trace.take().unwrap_or_default();
@@ -173,8 +180,8 @@ impl EventSearch {
             Some(Verdict::Unknown(doubt)) => unknown(doubt.explanation()),
             _ if !event.places.is_empty() => return None,
             Some(Verdict::Delivered) => unknown("a record has its content, but no id"),
-            _ if let Some(reason) = self.find_decision(audit, table, &event.id) => {
-                EventState::Discarded(reason.clone())
+            _ if let Some(decision) = audit.decisions.get(&(table.clone(), digest.id)) => {
+                EventState::Discarded(decision.reason.clone())
             }
             _ if audit.dead.contains(digest.id) => EventState::Dead,
             _ if self.blockers.iter().any(is_blocker) => EventState::Blocking,
@@ -184,26 +191,6 @@ impl EventSearch {
                 (None, None) => EventState::Pending,
             },
         })
-    }
-
-    /// Returns an operator's reason. A log has it even before its position has passed the event.
-    fn find_decision<'a>(
-        &'a self,
-        audit: &'a Audit,
-        table: &TableName,
-        id: &str,
-    ) -> Option<&'a String> {
-        let skip = self
-            .history
-            .skipped
-            .iter()
-            .find(|skip| skip.event_in(table) == Some(id));
-        let discard = audit
-            .decisions
-            .get(&(table.clone(), IdHash::new(id.as_bytes())));
-        discard
-            .map(|decision| &decision.reason)
-            .or(skip.map(|skip| &skip.reason))
     }
 
     /// Judges a row that is no longer pending, and whose broker keeps no records.

@@ -17,6 +17,8 @@ const MIN_ROWS: usize = 4096;
 #[derive(Debug, Clone, Copy)]
 pub(in crate::relay) struct Limits {
     pub(in crate::relay) rows: usize,
+    /// The size of the largest skipped row that is read. The relay may never have held a larger one.
+    pub(super) row_bytes: usize,
     /// The size of the pages that are scanned, and of the rows that are fetched.
     pub(in crate::relay) table_bytes: u64,
     pub(in crate::relay) topics: ReadLimits,
@@ -27,6 +29,7 @@ impl Limits {
         let max_bytes = config.gap_audit.max_bytes;
         Self {
             rows: scale_limit((config.delivery.max_queue_bytes / BYTES_PER_ROW).max(MIN_ROWS)),
+            row_bytes: config.delivery.max_queue_bytes,
             table_bytes: max_bytes,
             topics: ReadLimits {
                 buffer_bytes: config.delivery.max_read_bytes() / 2,

@@ -60,7 +60,8 @@ impl Doubt {
             }
             Self::Changed => "they were changed or deleted during the audit; audit again",
             Self::MayBeDiscarded => {
-                "an operator has given up an event with this id, which several rows have; unique ids decide it"
+                "an operator has given up an event with this id, but several rows have it, or the row is not known to \
+                 be that event; `outboxd replay FILE --id ID` sends it if it is wanted"
             }
             Self::SkipsUnknown => {
                 "an operator may have skipped them, and the record of that is unreadable; `outboxd gaps list FILE` \

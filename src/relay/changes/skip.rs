@@ -163,7 +163,8 @@ impl ChangeSkip {
             );
         }
 
-        let skipped = Skipped::event(&id, &outbox.name(), &self.reason);
+        let checksum = translator.row_checksum(event);
+        let skipped = Skipped::event(&id, &outbox.name(), &self.reason, checksum);
         ledger.change(|record| record.gaps.add_skip(&skipped));
         true
     }

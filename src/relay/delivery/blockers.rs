@@ -7,9 +7,10 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::{Delivery, RowPosition};
-use crate::model::{Blocker, Cause, InlineText, Outbox, Problem, Sequence};
+use crate::model::{Blocker, Cause, InlineText, Outbox, Problem, RowChecksum, Sequence};
 use crate::ops::SkipOrder;
 use crate::relay::error::EventLocation;
+use crate::translate::{Event, EventTranslator};
 
 #[derive(Default)]
 pub(super) struct Blockers {
@@ -26,6 +27,8 @@ struct NamedEvent {
     id: InlineText,
     outbox: Arc<Outbox>,
     location: EventLocation,
+    /// Present for a row in a log, whose skip is stored with it.
+    checksum: Option<RowChecksum>,
 }
 
 impl Blockers {
@@ -55,16 +58,20 @@ impl Delivery {
     /// Kafka it is rejected instead, so that path allocates nothing.
     pub(crate) fn name_next(
         &mut self,
+        translator: &EventTranslator,
+        event: &Event<'_>,
         location: EventLocation,
-        identify: impl FnOnce() -> Option<(String, Outbox)>,
     ) {
-        let can_block = location == EventLocation::Table
-            || location.is_in_log() && self.sink.can_drop_records();
-        let identity = can_block.then(identify).flatten();
+        let is_in_log = location.is_in_log();
+        let can_block =
+            location == EventLocation::Table || is_in_log && self.sink.can_drop_records();
+
+        let identity = can_block.then(|| translator.identify(event)).flatten();
         self.blockers.next = identity.map(|(id, outbox)| NamedEvent {
             id: id.as_str().into(),
             outbox: self.blockers.share(outbox),
             location,
+            checksum: is_in_log.then(|| translator.row_checksum(event)).flatten(),
         });
     }
 
@@ -120,11 +127,12 @@ impl Delivery {
         if let Some((sequence, event)) = in_flight.front()
             && event.location.is_in_log()
             && Some(*sequence) == oldest
-            && let Some(order) = self
+            && let Some(mut order) = self
                 .status
                 .skips()
                 .take(|blocker| blocker.is_event(&event.id, &event.outbox.name()))
         {
+            order.checksum = event.checksum;
             self.reports.request_drop(*sequence);
             *dropping = Some((*sequence, order));
         }
@@ -138,17 +146,19 @@ impl Delivery {
     }
 
     /// Returns whether the current row has been rejected, and an operator has skipped it.
-    pub(crate) fn is_skipped(&mut self, identify: impl Fn() -> Option<(String, Outbox)>) -> bool {
+    pub(crate) fn is_skipped(&mut self, translator: &EventTranslator, event: &Event<'_>) -> bool {
         let Some(row) = self.row_position() else {
             return false;
         };
         let is_current = |blocker: &Blocker| {
-            identify().is_some_and(|(id, outbox)| blocker.is_event(&id, &outbox.name()))
+            let identity = translator.identify(event);
+            identity.is_some_and(|(id, outbox)| blocker.is_event(&id, &outbox.name()))
         };
 
         if self.isolation.is_blocked_at(row)
-            && let Some(order) = self.status.skips().take(is_current)
+            && let Some(mut order) = self.status.skips().take(is_current)
         {
+            order.checksum = translator.row_checksum(event);
             self.isolation.end_blockage();
             self.blockers.passed.push((row, order.event.clone()));
             self.finish_skip(order);

@@ -6,8 +6,8 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use super::neutral_text::to_neutral_text;
 use crate::convert::avro::{Flavour, ParsedSchema};
+use crate::convert::to_neutral_text;
 use crate::model::{AvroConverter, AvroConverters};
 use crate::registry::{RegistryClient, RegistryError};
 use crate::relay::error::Failure;

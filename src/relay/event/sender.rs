@@ -34,11 +34,10 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         position: Position,
         location: EventLocation,
     ) -> Result<Sent, Failure> {
-        let identify = || self.translator.identify(event);
-        if failpoint::withholds_event() || self.delivery.is_skipped(identify) {
+        if failpoint::withholds_event() || self.delivery.is_skipped(self.translator, event) {
             return Ok(Sent::Omitted);
         }
-        self.delivery.name_next(location, identify);
+        self.delivery.name_next(self.translator, event, location);
 
         let mut traceparent = String::new();
         let result = match self.translator.translate(event, position) {
@@ -172,8 +171,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                 let mut letter =
                     unsent::build_dead_letter(self.translator, event, position, &error)?;
                 letter.replace_value(substitute);
-                self.delivery
-                    .name_next(location, || self.translator.identify(event));
+                self.delivery.name_next(self.translator, event, location);
                 self.send_dead_letter(letter, error, topic).await
             }
             (error, _) => Err(error),
@@ -184,7 +182,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         {
             self.delivery.on_rejected(error.to_problem());
             // The order may have arrived during this attempt.
-            if self.delivery.is_skipped(|| self.translator.identify(event)) {
+            if self.delivery.is_skipped(self.translator, event) {
                 return Ok(Sent::Omitted);
             }
         }

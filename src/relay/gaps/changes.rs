@@ -100,7 +100,6 @@ async fn audit_since(
     let events = StoredEvents::Changes(config);
     let mut rows = Replay::open(&events, &Selection::default()).await?;
     rows.tables.retain(|rows| gap.covers(rows.table.name()));
-    exclude_skipped(&mut rows, skipped).await?;
     let tables = Vec::from_iter(rows.tables.iter().map(|rows| rows.table.name().clone()));
 
     // The broker has acknowledged every row that still existed.
@@ -112,6 +111,7 @@ async fn audit_since(
         let condition = written_since(table, start);
         table.selection.conditions.extend(condition);
     }
+    let unread_skip = exclude_skipped(&mut rows, skipped, limits).await?;
 
     let catalog = config.change_source().connect_to_tables().await?;
     let omitted_rows = match limits {
@@ -132,7 +132,7 @@ async fn audit_since(
         ..Assumptions::default()
     };
     let mut result = GapAudit::compare(&events, rows, &assumptions, on_missing).await?;
-    result.omitted_rows = omitted_rows;
+    result.omitted_rows = omitted_rows.or(unread_skip);
 
     // This comes last, so that it includes the rows that were deleted during the audit.
     let mut deletions = Vec::new();

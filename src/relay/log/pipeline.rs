@@ -483,16 +483,19 @@ impl Pipeline<'_> {
         let Some(skip_state) = &mut self.skip_state else {
             return false;
         };
-        let Some((event, outbox)) = self.translator.identify(event) else {
+        let Some((id, outbox)) = self.translator.identify(event) else {
             return false;
         };
-        let Some(reason) = skip_state.match_event(position.commit_lsn(), &event, &outbox.name())
+        let checksum = self.translator.row_checksum(event);
+        let Some(reason) =
+            skip_state.match_event(position.commit_lsn(), &id, &outbox.name(), checksum)
         else {
             return false;
         };
+
         self.status.record_unsent(UnsentReason::Operator, 1);
         tracing::warn!(
-            "Event {event} from {outbox}, {}, was skipped and will not be sent: {reason}",
+            "Event {id} from {outbox}, {}, was skipped and will not be sent: {reason}",
             EventLocation::from_position(position)
         );
         true

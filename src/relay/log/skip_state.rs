@@ -1,6 +1,6 @@
 //! The state of an `outboxd skip` request.
 
-use crate::model::{Lsn, Xid};
+use crate::model::{Lsn, RowChecksum, Xid};
 use crate::relay::error::SkipError;
 use crate::relay::ledger::Skipped;
 
@@ -51,10 +51,16 @@ impl SkipState {
     }
 
     /// Returns the reason for skipping if this is the requested event.
-    pub(crate) fn match_event(&mut self, lsn: Lsn, event: &str, table: &str) -> Option<&str> {
+    pub(crate) fn match_event(
+        &mut self,
+        lsn: Lsn,
+        event: &str,
+        table: &str,
+        checksum: Option<RowChecksum>,
+    ) -> Option<&str> {
         let is_match = lsn == self.request.lsn && self.request.event.as_deref() == Some(event);
         if is_match {
-            self.found = Some(Skipped::event(event, table, &self.request.reason));
+            self.found = Some(Skipped::event(event, table, &self.request.reason, checksum));
         }
         is_match.then_some(self.request.reason.as_str())
     }
@@ -115,14 +121,20 @@ mod tests {
     fn only_requested_event_is_skipped_and_commit_completes_request() {
         let mut state = state();
         assert_eq!(state.on_position(Lsn::new(90)), Ok(()));
-        assert_eq!(state.match_event(Lsn::new(90), "e", "outbox"), None);
+        assert_eq!(state.match_event(Lsn::new(90), "e", "outbox", None), None);
         assert_eq!(state.on_commit(Lsn::new(90)), Ok(()));
         assert_eq!(state.on_position(Lsn::new(100)), Ok(()));
-        assert_eq!(state.match_event(Lsn::new(100), "d", "outbox"), None);
-        assert_eq!(state.match_event(Lsn::new(100), "e", "outbox"), Some("why"));
+        assert_eq!(state.match_event(Lsn::new(100), "d", "outbox", None), None);
+        assert_eq!(
+            state.match_event(Lsn::new(100), "e", "outbox", None),
+            Some("why")
+        );
         assert!(!state.is_done(), "the rest of the transaction is pending");
         // The producer was discarded, so the transaction is streamed again.
-        assert_eq!(state.match_event(Lsn::new(100), "e", "outbox"), Some("why"));
+        assert_eq!(
+            state.match_event(Lsn::new(100), "e", "outbox", None),
+            Some("why")
+        );
         assert_eq!(state.on_commit(Lsn::new(100)), Ok(()));
         assert!(state.is_done());
     }
@@ -136,7 +148,7 @@ mod tests {
             event: "e".to_owned(),
         });
         let mut state = state();
-        assert_eq!(state.match_event(Lsn::new(100), "d", "outbox"), None);
+        assert_eq!(state.match_event(Lsn::new(100), "d", "outbox", None), None);
         assert_eq!(state.on_commit(Lsn::new(100)), no_event);
     }
 
@@ -147,7 +159,7 @@ mod tests {
             event: None,
             reason: "why".to_owned(),
         });
-        assert_eq!(state.match_event(Lsn::new(100), "e", "outbox"), None);
+        assert_eq!(state.match_event(Lsn::new(100), "e", "outbox", None), None);
         assert!(!state.targets_transaction(Lsn::new(90)));
         assert!(state.targets_transaction(Lsn::new(100)) && !state.is_done());
         let readable = Err(SkipError::Readable { lsn: Lsn::new(100) });
@@ -159,7 +171,11 @@ mod tests {
     #[test]
     fn skip_confirmed_before_disconnect_is_complete() {
         let mut state = state();
-        assert!(state.match_event(Lsn::new(100), "e", "outbox").is_some());
+        assert!(
+            state
+                .match_event(Lsn::new(100), "e", "outbox", None)
+                .is_some()
+        );
         assert_eq!(state.on_position(Lsn::new(150)), Ok(()));
         assert!(state.is_done());
     }

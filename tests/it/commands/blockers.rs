@@ -135,8 +135,7 @@ async fn missing_row_is_not_hidden_by_a_discarded_one_with_its_id() {
 async fn skipped_row_is_unknown_if_the_ledger_is_unreadable_or_its_id_is_shared() {
     let database = TestDatabase::empty(Services::shared()).await;
     let sql = "CREATE TABLE outbox (
-        id bigserial PRIMARY KEY, event_id int, aggregate_id text DEFAULT 'a', topic text, payload text DEFAULT '{}',
-        created_at timestamptz DEFAULT now())";
+        id bigserial PRIMARY KEY, event_id int, aggregate_id text DEFAULT 'a', topic text, payload text DEFAULT '{}')";
     database.execute(sql).await;
     let setup = connector(
         &database,
@@ -171,12 +170,8 @@ async fn skipped_row_is_unknown_if_the_ledger_is_unreadable_or_its_id_is_shared(
     database.execute(advance).await;
     audit().assert_exit(1, &["unknown        2"]);
 
-    // Without the skipped row, only the creation time can tell the two apart.
-    let sql =
-        "DELETE FROM outbox WHERE id = 1; UPDATE outbox SET created_at = now() + interval '1 hour'";
-    for sql in [sql, "ALTER TABLE outbox DROP created_at"] {
-        database.execute(sql).await;
-        database.execute(advance).await;
-        audit().assert_exit(1, &["unknown        1"]);
-    }
+    // The remaining row differs from the skipped one only in its topic.
+    database.execute("DELETE FROM outbox WHERE id = 1").await;
+    database.execute(advance).await;
+    audit().assert_exit(1, &["unknown        1"]);
 }

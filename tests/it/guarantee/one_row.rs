@@ -1,7 +1,7 @@
 //! Scenarios in which one event cannot be delivered.
 
 use super::deployment::{Deployment, OUTBOX, Rows};
-use super::source::Source;
+use super::source::{Loss, Source};
 
 pub async fn rejected_event_is_found_and_skipped(source: Box<dyn Source>) {
     let mut deployment = Deployment::delivering(source).await;
@@ -26,4 +26,30 @@ pub async fn rejected_event_is_found_and_skipped(source: Box<dyn Source>) {
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.skip_as_printed(id).await;
     deployment.assert_delivered().await;
+}
+
+pub async fn skipped_id_is_used_again_and_lost(source: Box<dyn Source>) {
+    let mut deployment = Deployment::delivering(source).await;
+    let id = deployment.write_oversized(OUTBOX).await;
+    deployment.skip_as_printed(id).await;
+    deployment.write(OUTBOX, 1, Rows::Kept).await;
+    deployment.assert_delivered().await;
+    deployment.relay.on_call().assert_repair_sends_nothing();
+    deployment.stop().await;
+
+    let rewrite = format!(
+        "DELETE FROM {OUTBOX} WHERE id = {id}; \
+         INSERT INTO {OUTBOX} (id, aggregatetype, aggregateid, payload) VALUES ({id}, 'order', '{OUTBOX}', 'shorter')"
+    );
+    deployment
+        .source
+        .commit_and_lose(Loss::Purged, OUTBOX, &[rewrite])
+        .await;
+    deployment.write(OUTBOX, 1, Rows::Kept).await;
+    deployment.start_with_printed_fix().await;
+    deployment.wait_for_last_event().await;
+
+    let on_call = deployment.relay.on_call();
+    assert_eq!(on_call.state_of(&id.to_string()), "unknown");
+    deployment.assert_gap_is_open().await;
 }

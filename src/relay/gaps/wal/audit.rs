@@ -88,6 +88,7 @@ impl GapAudit {
             rows.tables.clear();
         }
         may_be_older |= !omit_restored(&database, &mut rows, &gap).await?;
+        let unread_skip = exclude_skipped(&mut rows, &skipped, limits).await?;
         let omitted_rows = match stream.zip(limits) {
             Some((stream, limits)) => {
                 let end = stream.estimate_end(&gap);
@@ -98,6 +99,8 @@ impl GapAudit {
                 None
             }
         };
+        let omitted_rows = omitted_rows.or(unread_skip);
+
         let assumptions = assume(config, &gap, &skipped, may_be_older, stream);
         let mut result = Self {
             doubt,
@@ -143,6 +146,8 @@ impl GapAudit {
         if !gap.recreated.is_empty() {
             omit_restored(&Database::connect(&config.source).await?, &mut rows, gap).await?;
         }
+        exclude_skipped(&mut rows, skipped, Some(Limits::new(config))).await?;
+
         let (unresolved, start) = (self.audit.unresolved_ids(), range.0);
         // Transaction ids wrap around, so they are compared by their distance from the start.
         let mut bounds: Option<(u32, u32)> = None;
@@ -244,7 +249,6 @@ async fn open_rows(
         config.source.snapshot_order = vec![OrderFacts::TRANSACTION.to_owned()];
     }
     let mut rows = Replay::open(&StoredEvents::Wal(&config), &Selection::default()).await?;
-    exclude_skipped(&mut rows, skipped).await?;
     for table in &mut rows.tables {
         let transactions = skipped.iter().filter_map(|it| it.transaction);
         table

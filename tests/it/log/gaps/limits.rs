@@ -229,14 +229,14 @@ async fn disabled_audit_leaves_kills_and_gaps_to_the_command() {
     assert_eq!(fixture.send(&gap, 0), keys("lost", 4));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn audit_after_kill_leaves_out_a_skipped_event() {
-    let fixture = Fixture::new().await;
+/// Kills outboxd, and then skips an event with this payload before the next start audits the period.
+async fn skip_after_kill(fixture: &Fixture, payload: &str) {
     let (database, setup) = (&fixture.database, &fixture.setup);
-    kill_after(&fixture, "").await;
-    let sql =
-        "INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'k', 'T', '{}') RETURNING id::text";
-    let id = database.query_text(sql).await.unwrap();
+    kill_after(fixture, "").await;
+    let sql = format!(
+        "INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'k', 'T', {payload}) RETURNING id::text"
+    );
+    let id = database.query_text(&sql).await.unwrap();
     let name = &database.name;
     let commit = format!(
         "SELECT ('0/0'::pg_lsn + ('x' || encode(substr(data, 2, 8), 'hex'))::bit(64)::bigint)::text
@@ -248,8 +248,30 @@ async fn audit_after_kill_leaves_out_a_skipped_event() {
         .run_command("skip", &["--lsn", &lsn, "--id", &id, "--reason", "a test"])
         .assert_exit(0, &[]);
     assert!(comment::read(database).await.unwrap()["open"][0].is_object());
-    let _outboxd = setup.start().await;
-    assert!(comment::wait_until_none_is_open(database).await.is_null());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_after_kill_leaves_out_a_skipped_event() {
+    let fixture = Fixture::new().await;
+    skip_after_kill(&fixture, "'{}'").await;
+
+    let _outboxd = fixture.setup.start().await;
+    assert!(
+        comment::wait_until_none_is_open(&fixture.database)
+            .await
+            .is_null()
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn skipped_row_beyond_the_budget_is_left_to_a_manual_audit() {
+    let mut fixture = Fixture::new().await;
+    fixture.setup.set("max.queue.size.in.bytes", "1000000");
+    skip_after_kill(&fixture, "to_jsonb(repeat('x', 2000000))").await;
+
+    let outboxd = fixture.setup.start().await;
+    let command = assert_unverified(&fixture, &outboxd, "memory budget").await;
+    run_as_printed(&command).assert_exit(0, &["closed."]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,7 @@ use std::io::Write as _;
 /// The most digits that a double always preserves.
 const EXACT_DIGITS: usize = 15;
 
-pub(in crate::relay) fn to_neutral_text(value: &[u8]) -> Vec<u8> {
+pub(crate) fn to_neutral_text(value: &[u8]) -> Vec<u8> {
     let (mut neutral, mut rest) = (Vec::with_capacity(value.len()), value);
     loop {
         rest = match rest {
