@@ -107,7 +107,7 @@ const SOURCE_LAYERS: [&[&str]; 5] = [
     &["heartbeat"],
     &["error", "origin", "peer", "waiting"],
 ];
-/// The items that `source/mod.rs` re-exports from the shared submodules.
+/// The items that `source.rs` re-exports from the shared submodules.
 const SOURCE_REEXPORTS: [&str; 6] = [
     "DatabaseErrorKind",
     "DatabaseError",
@@ -268,10 +268,10 @@ fn forbidden_imports_are_reported() {
             "crate::source::sqlserver::ChangeLog",
         ),
         ("source/cosmos/dead.rs", "crate::source::postgres::DeadRow"),
-        ("source/mysql/mod.rs", "super::sqlserver::quoted"),
+        ("source/mysql.rs", "super::sqlserver::quoted"),
         ("source/poll/batch.rs", "crate::source::postgres::StoredRow"),
         ("source/table/row.rs", "crate::source::poll::RowId"),
-        ("source/postgres/mod.rs", "crate::relay::Stop"),
+        ("source/postgres.rs", "crate::relay::Stop"),
         ("cli/status.rs", "crate::source::postgres::Database"),
         ("relay/audit.rs", "crate::driver::select"),
         ("cli/check.rs", "crate::compat::polling::PolledConfig"),
@@ -290,7 +290,7 @@ const SOURCE_SELECTORS: [&str; 7] = [
     "config/tests/",
     "config/resolve/read.rs",
     "config/explain/differences.rs",
-    "driver/mod.rs",
+    "driver.rs",
     "cli/init/",
     "compat/",
 ];
