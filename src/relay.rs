@@ -4,7 +4,7 @@
 //!
 //! `run` starts one of three loops:
 //!
-//! - `log` for the PostgreSQL WAL
+//! - `wal` for the PostgreSQL WAL
 //! - `poll` for polled tables and containers
 //! - `changes` for change logs whose position outboxd stores, such as SQL Server's change tables
 //!
@@ -23,7 +23,6 @@ pub(crate) mod failpoint;
 pub mod findings;
 mod gaps;
 mod ledger;
-pub(crate) mod log;
 mod offsets;
 mod peers;
 mod planned;
@@ -36,6 +35,7 @@ mod skip_records;
 mod stop;
 mod supervisor;
 mod takeover;
+pub(crate) mod wal;
 
 pub use crate::compat::error::{RelayError, RunError};
 pub use crate::compat::finding::check_standby_lag;
@@ -67,9 +67,6 @@ pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::{GapList, Progress, StoredGaps};
 pub(crate) use ledger::Gap;
-pub(crate) use log::PendingEvent;
-pub use log::SkipRequest;
-pub(crate) use log::{Handover, Rollback, check_slot_owner, find_slot_owner, streamed_tables};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
@@ -86,6 +83,9 @@ pub(crate) use takeover::{
     Aspect, Difference, Reason, RowKind, TableHistory, WorkerHistory, WorkerVerdict,
     check_destinations, examine_takeover, find_worker_records, peek_delivered_row,
 };
+pub(crate) use wal::PendingEvent;
+pub use wal::SkipRequest;
+pub(crate) use wal::{Handover, Rollback, check_slot_owner, find_slot_owner, streamed_tables};
 
 // Aliases for names from earlier releases.
 #[doc(hidden)]

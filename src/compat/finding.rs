@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::config::ConfigFinding;
 use crate::model::{Cause, ErrorClass, Fix, SlotName, TableName, TopicName, finding};
-use crate::relay::{self, log};
+use crate::relay::{self, wal};
 use crate::sink::{self, BrokerError, ClusterInfo, EntityState};
 use crate::source::postgres::{self, Database, ServerFacts, SourceError, SourceOptions, Standbys};
 
@@ -154,17 +154,17 @@ pub fn check_version(server: &ServerFacts) -> Finding {
 
 /// Checks the server's settings and limits for a connector whose slot does not exist yet.
 pub fn check_server(server: &ServerFacts) -> Vec<Finding> {
-    convert(log::findings::check_server(server))
+    convert(wal::findings::check_server(server))
 }
 
 /// Checks whether `synchronous_standby_names` could make commits wait for outboxd.
 pub fn check_synchronous_standby_names(setting: &str) -> Option<Finding> {
-    log::findings::check_synchronous_standby_names(setting).map(Finding::from)
+    wal::findings::check_synchronous_standby_names(setting).map(Finding::from)
 }
 
 /// Checks whether these standbys block the stream.
 pub fn check_standbys(standbys: &Standbys, stalled: &[String]) -> Option<Finding> {
-    log::findings::check_standbys(standbys, stalled).map(Finding::from)
+    wal::findings::check_standbys(standbys, stalled).map(Finding::from)
 }
 
 /// Checks whether standbys block the stream. Takes a few seconds if a standby is lagging.
@@ -175,13 +175,13 @@ pub async fn check_standby_lag(
     database: &Database,
     slot: &SlotName,
 ) -> Result<Option<Finding>, SourceError> {
-    let finding = log::check_standby_lag(database, slot).await?;
+    let finding = wal::check_standby_lag(database, slot).await?;
     Ok(finding.map(Finding::from))
 }
 
 /// Returns the warning for a table that has rows before the slot exists.
 pub fn existing_rows_warning(table: &TableName) -> Finding {
-    log::findings::existing_rows_warning(table).into()
+    wal::findings::existing_rows_warning(table).into()
 }
 
 /// Checks the Kafka cluster and its topics.

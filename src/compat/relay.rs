@@ -63,7 +63,7 @@ pub async fn skip(
     request: SkipRequest,
 ) -> Result<bool, RunError> {
     let servers = Arc::new(NetworkServer);
-    Ok(log::skip(servers, &config.into(), stop, status, request).await?)
+    Ok(wal::skip(servers, &config.into(), stop, status, request).await?)
 }
 
 /// Passes the slot's pending events to a callback, without confirming them.
@@ -74,7 +74,7 @@ pub async fn peek(
     config: &Config,
     on_event: &mut dyn FnMut(PeekedEvent) -> ControlFlow<()>,
 ) -> Result<(), RelayError> {
-    Ok(log::peek(&config.into(), &mut |event| on_event(event.into())).await?)
+    Ok(wal::peek(&config.into(), &mut |event| on_event(event.into())).await?)
 }
 
 /// Passes the pending changes to a callback, without storing a position.
@@ -115,7 +115,7 @@ pub async fn check_cleanup(
 
 /// Checks the server, role, slot, publication and tables.
 pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
-    convert(log::findings::check_database(
+    convert(wal::findings::check_database(
         facts,
         &config.into(),
         slot_use,
@@ -124,7 +124,7 @@ pub fn check_database(facts: &Facts, config: &Config, slot_use: SlotUse) -> Vec<
 
 /// Checks the slot, publication and tables.
 pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
-    convert(log::findings::check_stream(
+    convert(wal::findings::check_stream(
         stream,
         &config.into(),
         slot_use,
@@ -133,7 +133,7 @@ pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) ->
 
 /// Checks the slot.
 pub fn check_slot(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
-    convert(log::findings::check_slot(stream, &config.into(), slot_use))
+    convert(wal::findings::check_slot(stream, &config.into(), slot_use))
 }
 
 /// Checks whether the slot has lost or skipped part of its history.
@@ -142,7 +142,7 @@ pub fn check_slot_history(
     stream: &StreamFacts,
     config: &Config,
 ) -> Option<Finding> {
-    log::findings::check_slot_history(history, stream, &config.into()).map(Finding::from)
+    wal::findings::check_slot_history(history, stream, &config.into()).map(Finding::from)
 }
 
 impl PlannedTable {

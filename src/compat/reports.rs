@@ -4,7 +4,7 @@ use super::config::{Config, SqlServerConfig};
 use super::error::RelayError;
 use super::finding::{Finding, convert};
 use crate::model::Lsn;
-use crate::relay::{ChangeOffset, OffsetLookup, change_tables, log};
+use crate::relay::{ChangeOffset, OffsetLookup, change_tables, wal};
 use crate::source::postgres::SlotFacts;
 use crate::source::sqlserver::{CaptureInstance, CaptureProgress, LogPosition};
 
@@ -30,7 +30,7 @@ impl Adoption {
     /// # Errors
     /// Fails if the database cannot be read.
     pub async fn inspect(config: &Config) -> Result<Self, RelayError> {
-        let adoption = log::Adoption::assess(&config.into()).await?;
+        let adoption = wal::Adoption::assess(&config.into()).await?;
         Ok(Self {
             server: adoption.server,
             slot: adoption.slot,

@@ -13,7 +13,7 @@ use super::{CommandError, Output, SetupRequest};
 use crate::config::{PollConfig, PostgresSettings};
 use crate::model::finding::{Finding, Severity};
 use crate::relay::findings;
-use crate::relay::log::findings::check_server;
+use crate::relay::wal::findings::check_server;
 use crate::source::postgres::Database;
 use crate::source::postgres::findings::check_version;
 use setup::Setup;

@@ -64,7 +64,7 @@ impl SourceDriver for WalDriver<'_> {
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {
         let mut on_event = |event: PendingEvent| visit(&event.record, Some(&event.lsn));
-        relay::log::peek(self.0, &mut on_event).await
+        relay::wal::peek(self.0, &mut on_event).await
     }
 
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {

@@ -3,8 +3,8 @@
 //! It names no database: see `source::changes` for the interface.
 //!
 //! - `config` is what the loop needs from a configuration.
-//! - `reader` manages the connector's lifecycle.
-//! - `read_loop` runs one connection attempt.
+//! - `lifecycle` manages the connector's lifecycle.
+//! - `change_loop` runs one connection attempt.
 //! - `progress` maps the ack window's checkpoints to the source's positions.
 //! - `store` loads and stores the position, and `gaps` the gaps, in a table or through `topic`.
 //! - `predecessor` finds them again after the connector or its topic was renamed.
@@ -20,16 +20,16 @@
 
 mod abandoned;
 mod adopt;
+mod change_loop;
 mod config;
 mod gaps;
+mod lifecycle;
 mod obstacle;
 mod peek;
 mod planner;
 mod predecessor;
 mod preflight;
 mod progress;
-mod read_loop;
-mod reader;
 mod recorder;
 mod scan;
 mod skip;
@@ -47,10 +47,10 @@ pub(crate) use abandoned::{check_abandoned_position, warn_about_abandoned_positi
 pub(crate) use adopt::ChangeAdoption;
 pub(crate) use config::ChangeConfig;
 pub(super) use gaps::{ChangeLedger, LedgerAccess};
+pub(super) use lifecycle::ChangeRelay;
 pub(crate) use peek::peek_pending_changes;
 pub(super) use preflight::Preflight;
 pub(crate) use preflight::{check_changes, diagnose};
-pub(super) use reader::ChangeReader;
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes, skip_obstacle};
 pub(crate) use status::ChangeStatus;
 pub(super) use undelivered::PositionSnapshot;

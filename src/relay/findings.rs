@@ -20,7 +20,7 @@ pub(crate) use routes::sample_route_values;
 pub(crate) use sink::check_with_sink;
 pub(crate) use sink::route_values_to_topics;
 
-pub use super::log::findings::SlotUse;
+pub use super::wal::findings::SlotUse;
 pub use crate::compat::finding::{
     Finding, PreflightError, Severity, check_broker, check_server, check_service_bus,
     check_standbys, check_synchronous_standby_names, check_version, config_warning, diagnose_login,

@@ -1,6 +1,6 @@
 //! The relay for polled tables, which accesses databases only through [`crate::source::poll`].
 //!
-//! - `publisher` manages the lifecycle of one instance.
+//! - `lifecycle` manages the lifecycle of one instance.
 //! - `poll_loop` reads, sends and marks rows during one session.
 //! - `table` holds the state of one table, and `table_guard` excludes those of other connectors.
 //! - `unmarked` tracks the rows in flight.
@@ -23,11 +23,11 @@ mod doubts;
 mod event_columns;
 mod first_delivery;
 mod held_topics;
+mod lifecycle;
 mod marking;
 mod outboxes;
 mod peek;
 mod poll_loop;
-mod publisher;
 mod refused_marks;
 mod retention;
 mod retry_scan;
@@ -43,8 +43,8 @@ mod upkeep;
 pub(crate) use backlog::{BacklogReport, name_dead_rows};
 pub(crate) use check::{check_polled_tables, check_with_backlogs, diagnose_polled_tables};
 pub(crate) use discard::discard_row;
+pub(super) use lifecycle::PollRelay;
 pub(crate) use outboxes::{Planner, PolledOutboxes};
 pub(crate) use peek::peek_pending_rows;
-pub(super) use publisher::Publisher;
 pub(crate) use retention::{expired_rows_finding, preview_retention};
 pub(crate) use table_guard::TableGuard;

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::changes::{ChangeConfig, ChangeReader};
+use super::changes::{ChangeConfig, ChangeRelay};
 use super::cleanup::{self, CleanupProgress};
 use super::error::RunFailure;
 use super::gaps::{self, ChangeLogGaps, WalGaps};
-use super::log::WalConnector;
-use super::log::gaps::Gaps;
-use super::poll::Publisher;
+use super::poll::PollRelay;
 use super::skip_records::store_skips_during;
 use super::supervisor::{ProcessMode, RunContext, supervise};
+use super::wal::WalRelay;
+use super::wal::gaps::Gaps;
 use crate::config::{PollConfig, PostgresSettings};
 use crate::source::postgres::NetworkServer;
 
@@ -48,7 +48,7 @@ async fn stream_wal(
     let status = context.status;
     let cleanup_progress = CleanupProgress::default();
     let cleanup = || cleanup::start(config, status, &cleanup_progress, &gaps);
-    let connector = WalConnector::new(config, context, gaps.clone(), &cleanup, None);
+    let connector = WalRelay::new(config, context, gaps.clone(), &cleanup, None);
     let store = async |skipped| Ok(gaps.store_skip(&skipped).await?);
     let relay = Box::pin(supervise(connector, process_mode));
     store_skips_during(relay, status, store).await.map(drop)
@@ -59,7 +59,7 @@ pub(crate) async fn run_changes(
     context: RunContext<'_>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
-    let reader = ChangeReader::new(config.change_source(), context);
+    let reader = ChangeRelay::new(config.change_source(), context);
     let _resolver = gaps::start(ChangeLogGaps::new(config, reader.ledger()), context.status);
     read_changes(reader, context, process_mode).await
 }
@@ -70,12 +70,12 @@ pub(crate) async fn run_changes_unaudited(
     config: &dyn ChangeConfig,
     context: RunContext<'_>,
 ) -> Result<(), RunFailure> {
-    let reader = ChangeReader::new(config.change_source(), context);
+    let reader = ChangeRelay::new(config.change_source(), context);
     read_changes(reader, context, ProcessMode::Alone).await
 }
 
 async fn read_changes(
-    reader: ChangeReader<'_>,
+    reader: ChangeRelay<'_>,
     context: RunContext<'_>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
@@ -92,7 +92,7 @@ pub(crate) async fn run_polling(
     context: RunContext<'_>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
-    supervise(Publisher::new(config, context), process_mode)
+    supervise(PollRelay::new(config, context), process_mode)
         .await
         .map(drop)
 }

@@ -6,7 +6,7 @@
 //! - `x.env`: environment variables for the process.
 //! - `x.refused`: the expected errors, if the sample must be rejected.
 //! - `recorded/x.json`: Debezium's records, as described in `tests/golden/README.md`.
-//!   `src/relay/log/peek/tests/samples.rs` compares outboxd's with them.
+//!   `src/relay/wal/peek/tests/samples.rs` compares outboxd's with them.
 //!
 //! A sample named `x.only.env` consists of environment variables only and runs without a file.
 

@@ -13,8 +13,8 @@ use crate::driver::takeover::{
 use crate::model::finding::Severity;
 use crate::model::{Lsn, quantity};
 use crate::relay::findings::{GuaranteeReport, Outlook};
-use crate::relay::log::Adoption;
 use crate::relay::recovery_command::command;
+use crate::relay::wal::Adoption;
 use crate::relay::{DebeziumOffset, Handover, Rollback};
 
 pub(super) async fn adopt(config: &PostgresSettings) -> Result<Takeover, CommandError> {

@@ -8,9 +8,9 @@ use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::SlotUse;
-use crate::relay::log::findings::existing_rows_warning;
-use crate::relay::log::{FormerPublication, FormerSlots, check_standby_lag};
-use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server, log};
+use crate::relay::wal::findings::existing_rows_warning;
+use crate::relay::wal::{FormerPublication, FormerSlots, check_standby_lag};
+use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server, wal};
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
 
@@ -45,7 +45,7 @@ pub(super) async fn check_database(
             "the slot was read with another publication",
         )),
     }
-    findings.extend(log::findings::check_start(
+    findings.extend(wal::findings::check_start(
         &facts,
         &first_start,
         config,
@@ -55,7 +55,7 @@ pub(super) async fn check_database(
     let former = former.map(|former| former.findings(&facts.stream, source));
     findings.extend(or_unknown(former, "the connector has used another slot"));
     let history = database.slot_history(source, &facts.stream).await;
-    let history = history.map(|it| log::findings::check_slot_history(it, &facts.stream, config));
+    let history = history.map(|it| wal::findings::check_slot_history(it, &facts.stream, config));
     findings.extend(or_unknown(history, "the slot was recreated"));
     findings.extend(GapList::from_facts(config, &facts.stream).findings(config));
     let cleanup = check_cleanup(&database, config, &facts.stream).await;

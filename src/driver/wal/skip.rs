@@ -40,7 +40,7 @@ pub(super) async fn skip(
         reason: target.reason,
     };
     let servers = Arc::new(NetworkServer);
-    let skip = relay::log::skip(servers, &config, stop, status, request.clone());
+    let skip = relay::wal::skip(servers, &config, stop, status, request.clone());
     match Box::pin(skip).await? {
         true => Ok(success_message(&request)),
         false => Err(CommandError::failed("stopped before anything was skipped")),
@@ -66,7 +66,7 @@ async fn find_transaction(
         }
         ControlFlow::Continue(())
     };
-    relay::log::peek(config, &mut on_event).await?;
+    relay::wal::peek(config, &mut on_event).await?;
 
     let reason = match matches[..] {
         [lsn] if !in_other_tables.contains(&lsn) => return Ok(lsn),

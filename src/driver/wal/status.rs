@@ -8,8 +8,8 @@ use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, SlotView, format_size, quantity};
 use crate::relay::findings::SlotUse;
-use crate::relay::log::check_standby_lag;
-use crate::relay::log::findings::{AwaitedTable, check_holding_slot, check_slot};
+use crate::relay::wal::check_standby_lag;
+use crate::relay::wal::findings::{AwaitedTable, check_holding_slot, check_slot};
 use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{

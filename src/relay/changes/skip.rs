@@ -3,9 +3,9 @@
 use std::ops::ControlFlow;
 
 use super::gaps::ChangeLedger;
+use super::lifecycle::ChangeRelay;
 use super::obstacle::{describe_recovery, record_skip};
 use super::preflight::{Preflight, ensure_readable};
-use super::reader::ChangeReader;
 use super::scan::{Entry, EventPosition, scan};
 use crate::config::OnFatal;
 use crate::model::Timestamp;
@@ -184,7 +184,7 @@ impl ChangeSkip {
             stop,
             status,
         };
-        let mut reader = ChangeReader::new(config.change_source(), context);
+        let mut reader = ChangeRelay::new(config.change_source(), context);
         reader.skip = Some(self);
         let reader = Box::pin(supervise(reader, ProcessMode::Alone)).await;
         let mut reader = reader.map_err(ChangeSkipError::Run)?;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    ChangeConfig, ChangeReader, ChangeSkipError, ChangeSkipRequest, ChangeStatus, PositionSnapshot,
+    ChangeConfig, ChangeRelay, ChangeSkipError, ChangeSkipRequest, ChangeStatus, PositionSnapshot,
     check_changes, peek_pending_changes, skip_changes,
 };
 use crate::config::{self, Environment, Settings};
@@ -103,7 +103,7 @@ impl TestConnector {
             stop: &run.stop,
             status: &run.status,
         };
-        let reader = ChangeReader::new(self.change_source(), context);
+        let reader = ChangeRelay::new(self.change_source(), context);
         let relay = Box::pin(supervise(reader, ProcessMode::Alone));
         run.drive(relay, script).await
     }

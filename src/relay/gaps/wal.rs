@@ -17,7 +17,7 @@ use crate::model::sql;
 use crate::relay::audit::MissingEvent;
 use crate::relay::error::Failure;
 use crate::relay::ledger::{AuditResult, Dismissal, Gap, routing_hash};
-use crate::relay::log::gaps::{Gaps, Stored};
+use crate::relay::wal::gaps::{Gaps, Stored};
 use crate::source::postgres::{Database, StreamFacts, publication_ownership_sql};
 use audit::wait_for_writers;
 

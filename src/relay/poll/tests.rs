@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::retention::preview_retention;
-use super::{Publisher, peek_pending_rows};
+use super::{PollRelay, peek_pending_rows};
 use crate::config::{self, Environment, PollConfig, PostgresSettings};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::relay::stop::Stop;
@@ -75,7 +75,7 @@ impl TestConnector {
             status: &Monitor::new("test").connector(ConnectorInfo::named("test")),
         };
         let relay = supervise(
-            Publisher::new(self.poll_config(), context),
+            PollRelay::new(self.poll_config(), context),
             ProcessMode::Alone,
         );
         let stop = async {

@@ -4,7 +4,7 @@ use super::selection::{SelectionColumns, sole_timestamp_column};
 use super::{Replay, SelectedRows, Selection};
 use crate::config::PostgresSettings;
 use crate::relay::error::Failure;
-use crate::relay::log::row_order::{RowOrder, describe_guesses};
+use crate::relay::wal::row_order::{RowOrder, describe_guesses};
 use crate::source::poll::interface::PollSource;
 use crate::source::postgres::{Database, PublicationFacts, RowReader};
 use crate::source::table::{OutboxFacts, RowSelection};

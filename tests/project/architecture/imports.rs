@@ -14,7 +14,7 @@ pub(super) fn module_path(file: &str) -> Vec<&str> {
 }
 
 /// Returns every path that starts with `crate` or `super`, resolved relative to the crate root,
-/// such as `relay::log::Peeked`.
+/// such as `relay::wal::Peeked`.
 pub(super) fn referenced_paths(file: &str, text: &str) -> Vec<String> {
     let code = text
         .lines()
@@ -106,7 +106,7 @@ fn all_import_forms_are_recognised() {
             Sink as Other,
             kafka::*,
         }};
-        use super::super::log::Peeked;
+        use super::super::wal::Peeked;
         pub(crate) fn f() { crate::config::load(); }
         pub(in crate::relay) struct S;
         mod tests { use super::f; }
@@ -115,7 +115,7 @@ fn all_import_forms_are_recognised() {
         "ops",
         "sink::Sink",
         "sink::kafka::*",
-        "relay::log::Peeked",
+        "relay::wal::Peeked",
         "config::load",
         "relay::poll::held::f",
         "relay::poll::table",

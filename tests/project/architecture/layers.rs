@@ -83,7 +83,7 @@ const RELAY_LAYERS: [&[&str]; 9] = [
     &["cleanup", "gaps", "takeover", "skip_records"],
     &["audit"],
     &["replay"],
-    &["log", "poll", "changes"],
+    &["wal", "poll", "changes"],
     &["event", "supervisor", "ledger"],
     &["delivery"],
     &[
@@ -144,7 +144,7 @@ const CONFIG_LAYERS: [&[&str]; 17] = [
 
 /// The only database backend that each relay loop may reference.
 const LOOP_BACKENDS: [(&str, Option<&str>); 3] =
-    [("log", Some("postgres")), ("changes", None), ("poll", None)];
+    [("wal", Some("postgres")), ("changes", None), ("poll", None)];
 
 fn layer_index(layers: &[&[&str]], submodule: &str) -> Option<usize> {
     layers.iter().position(|layer| layer.contains(&submodule))
@@ -252,19 +252,19 @@ fn config_files_have_no_import_cycle() {
 #[test]
 fn forbidden_imports_are_reported() {
     for (file, import) in [
-        ("relay/poll/table.rs", "crate::relay::log::findings::Shapes"),
-        ("relay/poll/table.rs", "super::super::changes::ChangeReader"),
+        ("relay/poll/table.rs", "crate::relay::wal::findings::Shapes"),
+        ("relay/poll/table.rs", "super::super::changes::ChangeRelay"),
         (
             "relay/changes.rs",
             "super::{error::RelayError, poll::Outboxes}",
         ),
         ("relay/changes/peek.rs", "crate::relay::Peeked"),
-        ("relay/log/connector.rs", "crate::relay::cleanup"),
-        ("relay/supervisor.rs", "super::log::Connector"),
+        ("relay/wal/lifecycle.rs", "crate::relay::cleanup"),
+        ("relay/supervisor.rs", "super::wal::WalRelay"),
         ("relay/error.rs", "super::delivery::ack"),
         ("relay/poll/check.rs", "crate::source::postgres::Database"),
         (
-            "relay/changes/reader.rs",
+            "relay/changes/lifecycle.rs",
             "crate::source::sqlserver::ChangeLog",
         ),
         ("source/cosmos/dead.rs", "crate::source::postgres::DeadRow"),

@@ -9,7 +9,7 @@ use postgres_protocol::escape::escape_literal;
 use super::statements::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
-use crate::relay::log::{FormerSlots, has_unfinished_start};
+use crate::relay::wal::{FormerSlots, has_unfinished_start};
 use crate::source::postgres::{
     Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
 };

@@ -10,7 +10,7 @@ use crate::driver::setup::{ColumnTypes, event_columns};
 use crate::model::TableName;
 use crate::model::finding::Severity;
 use crate::relay::findings::SlotUse;
-use crate::relay::log::findings::check_slot;
+use crate::relay::wal::findings::check_slot;
 use crate::router;
 use crate::source::postgres::{
     Facts, OutboxFacts, Password, as_publication_owner_sql, publication_ownership_sql, quoted,

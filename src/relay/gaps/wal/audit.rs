@@ -14,9 +14,9 @@ use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
 use crate::relay::gaps::audit::GapAudit;
 use crate::relay::ledger::{BackfillState, Gap, Scope, Skipped};
-use crate::relay::log::gaps::{Gaps, Stored};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
+use crate::relay::wal::gaps::{Gaps, Stored};
 use crate::source::postgres::{
     Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, not_written_by, written_before,
 };

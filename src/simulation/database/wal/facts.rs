@@ -4,7 +4,7 @@ use std::sync::LazyLock;
 
 use super::state::{SYSTEM_ID, State};
 use crate::model::{Lsn, RelationId, Xid};
-use crate::relay::log::findings::samples;
+use crate::relay::wal::findings::samples;
 use crate::simulation::options::{SESSION_TIMEOUT, TABLE_COUNT};
 use crate::source::memory;
 use crate::source::postgres::{

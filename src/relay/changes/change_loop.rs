@@ -1,0 +1,306 @@
+//! The loop that reads a change log and delivers its events.
+//!
+//! A position is stored only after the broker has acknowledged every event before it (rule R1),
+//! only between transactions (rule R2), and only while the session holds the connector's claim.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::gaps::ChangeLedger;
+use super::obstacle::to_finding;
+use super::planner::{Planner, to_failure};
+use super::preflight::ensure_readable;
+use super::progress::Progress;
+use super::recorder::Recorder;
+use super::scan::EventPosition;
+use super::skip::ChangeSkip;
+use crate::model::{Problem, RelationId, Timestamp, UnsentReason, scale_interval};
+use crate::ops::ConnectorStatus;
+use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth, Transaction};
+use crate::relay::error::{EventLocation, Failure, ProtocolViolation};
+use crate::relay::event::{EventSender, event_from_row};
+use crate::relay::stop::Stop;
+use crate::source::changes::{Change, ChangeSession, Obstacle, SourcePosition};
+use crate::source::table::StoredRow;
+use crate::translate::Position;
+
+/// The interval between session checks while waiting for the broker.
+pub(super) const PING_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of those checks during one send after which the log's stream is closed (rule R11).
+const MAX_PINGS_UNREAD: u32 = 10;
+/// The size from which the records of a batch share their requests, although nothing follows it.
+const MIN_GATHERED_CHANGES: usize = 64;
+/// The interval at which the position is tracked within one batch.
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The read loop of one attempt. Its session holds the connector's claim.
+pub(super) struct ChangeLoop<'r, 'c> {
+    pub(super) session: Box<dyn ChangeSession>,
+    pub(super) planner: Planner<'c>,
+    pub(super) delivery: &'r mut Delivery,
+    pub(super) progress: &'r mut Progress,
+    /// The position of the open transaction's next event, and its commit time.
+    pub(super) transaction: Option<(EventPosition, Timestamp)>,
+    pub(super) health: DeliveryHealth<'r>,
+    pub(super) stop: &'r Stop,
+    pub(super) status: &'c ConnectorStatus,
+    pub(super) recorder: Recorder<'r, 'c>,
+    pub(super) ledger: &'r ChangeLedger,
+    /// Whether an outbox existed after the last read.
+    pub(super) has_outbox: Option<bool>,
+    /// The obstacle at which this or the last attempt has stopped, until reading has passed it.
+    pub(super) obstacle: &'r mut Option<Problem>,
+    /// The request of `outboxd skip`, which ends the loop.
+    pub(super) skip: Option<&'r mut ChangeSkip>,
+    /// The time at which a batch is interrupted to track the position.
+    pub(super) next_tick: Instant,
+    /// The earliest time at which a wait for the broker checks the session again.
+    pub(super) next_ping: std::time::Instant,
+}
+
+impl ChangeLoop<'_, '_> {
+    /// Reads until a stop is requested, a skip is complete or an error occurs.
+    pub(super) async fn run(mut self) -> Result<(), Failure> {
+        let _reading = self.ledger.start_reading();
+        let outcome = self.read_until_stopped().await;
+        self.session.stop_reading();
+        self.delivery.send_gathered();
+        match outcome {
+            Ok(()) => self.drain().await,
+            Err(Failure::Overdue) if self.stop.is_requested() => self.drain().await,
+            Err(error) if error.preserves_producer() => match self.drain().await {
+                // The producer failed while draining.
+                Err(drain_error) if !drain_error.preserves_producer() => Err(drain_error),
+                _ => Err(error),
+            },
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn read_until_stopped(&mut self) -> Result<(), Failure> {
+        while !self.can_stop() {
+            self.tick().await?;
+            let is_stopping = self.stop.is_requested();
+            tokio::select! {
+                biased;
+                () = self.stop.requested(), if !is_stopping => continue,
+                () = self.stop.overdue(), if is_stopping => return Err(Failure::Overdue),
+                () = self.session.readable() => {}
+                () = self.delivery.wait_for_report() => continue,
+            }
+            self.read().await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether a stop was requested or the skip is complete, and no transaction is open.
+    fn can_stop(&self) -> bool {
+        let skip = self.skip.as_ref();
+        let is_done = skip.is_some_and(|skip| skip.ends_by(self.progress.read()));
+        self.transaction.is_none() && (self.stop.is_requested() || is_done)
+    }
+
+    /// Waits for in-flight events and stores the position while this session still holds the claim.
+    ///
+    /// After the session ends, in-flight events could arrive after newer ones from another
+    /// instance. Also, the events before a poison event would otherwise be resent on every attempt.
+    async fn drain(&mut self) -> Result<(), Failure> {
+        self.delivery.on_disconnected();
+        let mut next_ping = Instant::now();
+        loop {
+            self.tick().await?;
+            if self.delivery.in_flight() == 0 {
+                return self.flush().await;
+            }
+            if Instant::now() >= next_ping {
+                self.status.alive_during(self.session.ping()).await?;
+                next_ping = Instant::now() + scale_interval(PING_INTERVAL);
+            }
+            tokio::select! {
+                biased;
+                () = self.stop.overdue() => {
+                    self.flush().await?;
+                    return Err(Failure::Overdue);
+                }
+                () = self.delivery.wait_for_report_eagerly() => {}
+            }
+        }
+    }
+
+    /// Collects delivery reports and stores the position if it is due.
+    async fn tick(&mut self) -> Result<(), Failure> {
+        self.status.record_alive();
+        self.delivery.tick();
+        self.collect()?;
+        self.report_outbox();
+        self.next_tick = Instant::now() + scale_interval(TICK_INTERVAL);
+        if self.recorder.is_due() {
+            let store = self.recorder.store(&mut *self.session, self.progress);
+            self.status.alive_during(Box::pin(store)).await?;
+        }
+        self.recorder.collect(self.progress)
+    }
+
+    /// Makes the verdict say so while the connector has no outbox, and lets the position move once it has.
+    fn report_outbox(&mut self) {
+        let has_outbox = self.session.has_outbox();
+        if self.has_outbox.replace(has_outbox) != Some(has_outbox) {
+            self.ledger
+                .change(|record| record.holds_position &= !has_outbox);
+            let detail = "No outbox table is visible. One that is created is read from its first row; if it \
+                          exists, correct table.include.list or the privileges, which `outboxd check` verifies.";
+            self.status
+                .set_awaited_table((!has_outbox).then(|| detail.to_owned()));
+        }
+    }
+
+    /// Collects delivery reports and updates the progress.
+    fn collect(&mut self) -> Result<(), Failure> {
+        let outcome = self.delivery.collect();
+        // Record progress even if collecting failed.
+        self.progress.on_acknowledged(self.delivery.checkpoint());
+        outcome?;
+        let reason = self.delivery.stall_reason();
+        self.health.report(reason.or_else(|| self.obstacle.clone()));
+        Ok(())
+    }
+
+    /// Reads and sends one batch, or its start if the loop can stop.
+    async fn read(&mut self) -> Result<(), Failure> {
+        self.session
+            .limit_batches(self.delivery.limits().max_read_bytes());
+        let read = self.session.read(&mut self.planner);
+        let batch = self.status.alive_during(read).await.map_err(to_failure)?;
+        self.status.set_standstill(self.session.standstill());
+        ensure_readable(&batch.findings)?;
+        for finding in &batch.findings {
+            tracing::warn!("{finding}.");
+        }
+        self.delivery.tick();
+        let is_backlog = batch.has_more || batch.changes.len() >= MIN_GATHERED_CHANGES;
+        self.delivery.gather(is_backlog);
+        for change in batch.changes {
+            match change {
+                Change::Begin {
+                    position,
+                    committed,
+                } => self.begin(position, committed)?,
+                Change::Insert(relation, row) => self.send(relation, &row).await?,
+                Change::Obstacle(obstacle) => self.pass(&obstacle)?,
+                Change::Suspicion(suspicion) => {
+                    self.ledger.change(|record| record.on_suspicion(&suspicion));
+                }
+                Change::End(position) => {
+                    self.end(position)?;
+                    // With a slow broker, delivering one batch can take a long time.
+                    if Instant::now() >= self.next_tick {
+                        self.tick().await?;
+                    }
+                    if self.can_stop() {
+                        break;
+                    }
+                    self.delivery.gather(is_backlog);
+                }
+            }
+        }
+        if !batch.has_more {
+            self.delivery.send_gathered();
+        }
+
+        if let Some(problem) = self.session.holdup() {
+            *self.obstacle = Some(problem);
+        }
+        Ok(())
+    }
+
+    /// Stops at an obstacle, unless it is one to skip.
+    fn pass(&mut self, obstacle: &Obstacle) -> Result<(), Failure> {
+        if let Some(skip) = &mut self.skip
+            && skip.pass(obstacle, self.ledger, self.status)
+        {
+            return Ok(());
+        }
+
+        let failure = Failure::from(to_finding(self.planner.settings, obstacle));
+        *self.obstacle = Some(failure.to_problem());
+        Err(failure)
+    }
+
+    fn begin(&mut self, transaction: SourcePosition, committed: Timestamp) -> Result<(), Failure> {
+        let checkpoint = self.progress.next_checkpoint();
+        self.delivery
+            .begin(Transaction::new(checkpoint, committed))?;
+        let first = EventPosition {
+            transaction,
+            index: 0,
+        };
+        self.transaction = Some((first, committed));
+        Ok(())
+    }
+
+    fn end(&mut self, position: SourcePosition) -> Result<(), Failure> {
+        if self.transaction.take().is_some() {
+            self.delivery.commit(self.progress.next_checkpoint())?;
+            self.progress.on_sent(position);
+        } else if !self.progress.advance_to(position) {
+            return Ok(());
+        }
+        *self.obstacle = None;
+        Ok(())
+    }
+
+    async fn send(&mut self, relation: RelationId, row: &StoredRow) -> Result<(), Failure> {
+        let transaction = self.transaction.as_mut();
+        let (at, committed) = transaction.ok_or(ProtocolViolation::EventOutsideTransaction)?;
+        let event = event_from_row(relation, row)?;
+        if self.delivery.is_handled() {
+            // The connection was lost in the middle of this transaction.
+            self.status.record_unsent(UnsentReason::AlreadySent, 1);
+        } else if let Some(skip) = &mut self.skip
+            && skip.consume(&self.planner.translator, &event, at, self.ledger)
+        {
+            self.status.record_unsent(UnsentReason::Operator, 1);
+        } else {
+            let (session, status) = (&*self.session, self.status);
+            let pings = AtomicU32::new(0);
+            let check = async |_| {
+                if pings.fetch_add(1, Ordering::Relaxed) == MAX_PINGS_UNREAD {
+                    session.stop_reading();
+                }
+                Ok(status.alive_during(session.ping()).await?)
+            };
+            let mut sender = EventSender {
+                delivery: &mut *self.delivery,
+                translator: &mut self.planner.translator,
+                poison: &self.planner.settings.poison,
+                status,
+                waiter: CheckedWait {
+                    wait: BrokerWait {
+                        health: &mut self.health,
+                        stop: self.stop,
+                        status,
+                    },
+                    next_check: &mut self.next_ping,
+                    interval: scale_interval(PING_INTERVAL),
+                    check,
+                },
+            };
+            let position = Position::outside_wal_at(*committed);
+            sender
+                .send(&event, position, EventLocation::ChangeTable)
+                .await?
+                .check()?;
+        }
+        self.delivery.mark_handled();
+        at.index += 1;
+        Ok(())
+    }
+
+    /// Stores the position now.
+    async fn flush(&mut self) -> Result<(), Failure> {
+        let flush = (self.recorder).flush(&mut *self.session, self.progress, self.stop);
+        self.status.alive_during(Box::pin(flush)).await
+    }
+}

@@ -1,0 +1,186 @@
+//! The lifecycle of a connector that reads a change log.
+//!
+//! An attempt finds its position in `start`, sends any `rows` that precede the log, and then reads.
+
+mod rows;
+mod start;
+
+use std::sync::Arc;
+
+use tokio::time::Instant;
+
+use super::change_loop::ChangeLoop;
+use super::gaps::ChangeLedger;
+use super::progress::Progress;
+use super::recorder::Recorder;
+use super::skip::ChangeSkip;
+use super::watch::CaptureMonitor;
+use super::writer::Writer;
+use crate::model::Problem;
+use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
+use crate::relay::error::Failure;
+use crate::relay::run_id::new_run_id;
+use crate::relay::stop::Stop;
+use crate::relay::supervisor::{Relay, RunContext};
+use crate::source::changes::ChangeSource;
+
+/// A connector that reads a change log, with the state that outlives an attempt.
+pub(in crate::relay) struct ChangeRelay<'c> {
+    source: Arc<dyn ChangeSource>,
+    context: RunContext<'c>,
+    /// The run ID sent in the context headers, analogous to a Debezium task ID.
+    run_id: String,
+    /// The producer, used only while the session holds the connector's claim.
+    producer: Producer,
+    writer: Writer<'c>,
+    /// `None` until a position has been loaded.
+    progress: Option<Progress>,
+    /// The obstacle that has ended the last attempt. A retry is not healthy until it has passed it.
+    obstacle: Option<Problem>,
+    /// Whether a position has been stored since the supervisor last checked.
+    has_progressed: bool,
+    has_started: bool,
+    /// The request of `outboxd skip`, after which the connector is done.
+    pub(super) skip: Option<ChangeSkip>,
+    watch: CaptureMonitor,
+}
+
+impl<'c> ChangeRelay<'c> {
+    pub(in crate::relay) fn new(source: Arc<dyn ChangeSource>, context: RunContext<'c>) -> Self {
+        Self {
+            watch: CaptureMonitor::start(Arc::clone(&source), context.status),
+            writer: Writer::new(context.config, &*source, context.status),
+            source,
+            context,
+            run_id: new_run_id().to_string(),
+            producer: Producer::new(&context.config.sink),
+            progress: None,
+            obstacle: None,
+            has_progressed: false,
+            has_started: false,
+            skip: None,
+        }
+    }
+
+    pub(in crate::relay) fn ledger(&self) -> ChangeLedger {
+        self.writer.ledger.clone()
+    }
+
+    /// Forgets what was sent, because the position is not the one that this instance has reached.
+    async fn forget_progress(&mut self) {
+        self.producer.reset().await;
+        (self.progress, self.obstacle) = (None, None);
+    }
+
+    /// Rewinds so that undelivered events are read again.
+    fn rewind(&mut self, outcome: Option<DeliveryOutcome>) {
+        if let Some((progress, outcome)) = self.progress.as_mut().zip(outcome) {
+            progress.on_acknowledged(outcome.confirmed);
+            progress.rewind();
+        }
+    }
+}
+
+impl<'c> Relay<'c> for ChangeRelay<'c> {
+    const RESUME_POINT: &'static str = "after the stored position";
+
+    fn context(&self) -> RunContext<'c> {
+        self.context
+    }
+
+    fn describe_pause(&self) -> &'static str {
+        self.source.describe_retention()
+    }
+
+    /// Runs one attempt. Returns `Ok` only if a stop was requested or a skip is complete.
+    async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
+        let RunContext { config, status, .. } = self.context;
+        let open_future = Box::pin(self.open());
+        let (mut session, mut preflight, mut start) = tokio::select! {
+            biased;
+            result = status.alive_during(open_future) => result?,
+            () = stop.requested() => return Ok(()),
+        };
+        // A gap is passed by now, and another instance may have passed the events to skip.
+        if (self.skip.as_ref()).is_some_and(|skip| skip.ends_by(&start)) {
+            self.progress = Some(Progress::new(start));
+            return Ok(());
+        }
+        Box::pin(self.send_backfills(&mut *session, &mut preflight, &start, stop)).await?;
+        if let Some(end) = start.after_snapshot() {
+            let planner = &mut preflight.planner;
+            Box::pin(self.send_snapshot(&mut *session, planner, (&start, &end), stop)).await?;
+            start = end;
+        }
+        let progress = self.progress.get_or_insert_with(|| Progress::new(start));
+        let delivery = self.producer.open(&config.delivery, status).await?;
+        let follow = session.follow(progress.read(), config.delivery.max_read_bytes());
+        status.alive_during(follow).await?;
+        if std::mem::replace(&mut self.has_started, true) {
+            status.metrics().reconnects.increment(1);
+        }
+        let reason = delivery.stall_reason().or_else(|| self.obstacle.clone());
+        let health = DeliveryHealth::start_stream(status, None, reason);
+        if health.is_start_notable() {
+            tracing::info!(
+                connector = %config.name,
+                "Reading {} and sending to {}, starting after {}.",
+                session.describe(),
+                config.sink,
+                progress.read(),
+            );
+            let placeholders = preflight.planner.check_placeholders(&preflight.tables);
+            for finding in placeholders.iter().chain(&session.warnings()) {
+                tracing::warn!("{finding}.");
+            }
+        }
+        let read_loop = ChangeLoop {
+            recorder: Recorder::new(&self.writer, &self.watch, &mut self.has_progressed),
+            ledger: &self.writer.ledger,
+            has_outbox: None,
+            session,
+            planner: preflight.planner,
+            delivery,
+            progress,
+            transaction: None,
+            health,
+            stop,
+            status,
+            obstacle: &mut self.obstacle,
+            skip: self.skip.as_mut(),
+            next_tick: Instant::now(),
+            next_ping: Instant::now().into(),
+        };
+        Box::pin(read_loop.run()).await
+    }
+
+    fn has_started(&self) -> bool {
+        self.has_started
+    }
+
+    fn has_progressed(&mut self) -> bool {
+        std::mem::take(&mut self.has_progressed)
+    }
+
+    fn is_done(&self) -> bool {
+        let skip = self.skip.as_ref().zip(self.progress.as_ref());
+        skip.is_some_and(|(skip, progress)| skip.ends_by(progress.stored()))
+    }
+
+    async fn on_error(&mut self, error: &Failure) {
+        let outcome = self.producer.on_claim_lost(error).await;
+        self.rewind(outcome);
+    }
+
+    async fn reset(&mut self) {
+        let outcome = self.producer.close().await;
+        self.rewind(outcome);
+        self.context.status.set_starting();
+    }
+
+    async fn shutdown(&mut self) {
+        self.producer
+            .shut_down("events will be resent after a restart")
+            .await;
+    }
+}

@@ -1,0 +1,140 @@
+//! Sends the rows that precede the log: the snapshot, and the backfills of new outboxes.
+
+use tokio::time::sleep;
+
+use super::ChangeRelay;
+use crate::model::{ErrorClass, list_names, scale_interval};
+use crate::relay::changes::change_loop::PING_INTERVAL;
+use crate::relay::changes::planner::Planner;
+use crate::relay::changes::preflight::Preflight;
+use crate::relay::changes::progress::Progress;
+use crate::relay::changes::snapshot;
+use crate::relay::error::Failure;
+use crate::relay::ledger::{BackfillState, Gap};
+use crate::relay::stop::Stop;
+use crate::relay::supervisor::RunContext;
+use crate::source::changes::{ChangeSession, SourcePosition};
+
+impl ChangeRelay<'_> {
+    /// Sends the rows of all outboxes or of a backfill, and waits until they are acknowledged.
+    async fn send_rows(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        planner: &mut Planner<'_>,
+        (position, backfill): (&SourcePosition, Option<&Gap>),
+        stop: &Stop,
+    ) -> Result<(), Failure> {
+        let RunContext { config, status, .. } = self.context;
+        self.forget_progress().await;
+        let delivery = self.producer.open(&config.delivery, status).await?;
+        let context = RunContext {
+            stop,
+            ..self.context
+        };
+
+        let rows = snapshot::send(
+            &*self.source,
+            position,
+            backfill,
+            planner,
+            delivery,
+            context,
+        );
+        let outcome = while_claimed(session, Box::pin(rows)).await;
+        status.set_snapshot_running(false);
+        if outcome.is_err() {
+            // Another instance may have the claim, so nothing more may arrive (rule R3).
+            self.producer.reset().await;
+        }
+        outcome
+    }
+
+    /// Sends the rows of the outboxes that are new to the position, before any later event. If one is
+    /// rejected, the gap stays open, and the other outboxes are still delivered.
+    pub(super) async fn send_backfills(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        preflight: &mut Preflight<'_>,
+        position: &SourcePosition,
+        stop: &Stop,
+    ) -> Result<(), Failure> {
+        let mut gaps = self.writer.ledger.gaps().open;
+        gaps.retain(|gap| gap.has_backfill(BackfillState::Pending));
+
+        for gap in &gaps {
+            let outboxes = preflight
+                .tables
+                .iter()
+                .filter(|table| gap.covers(table.name()));
+            let mut is_complete = outboxes.count() == gap.tables.len();
+
+            // A snapshot that is due has these rows too.
+            if position.after_snapshot().is_none() {
+                tracing::info!("Snapshot: sending the rows of {}.", list_names(&gap.tables));
+                let planner = &mut preflight.planner;
+                match self
+                    .send_rows(session, planner, (position, Some(gap)), stop)
+                    .await
+                {
+                    Err(error) if error.class() == ErrorClass::Poison => {
+                        tracing::error!("{error}. Gap {} has the rows that were not sent.", gap.id);
+                        is_complete = false;
+                    }
+                    outcome => outcome?,
+                }
+            }
+
+            let state = if is_complete {
+                BackfillState::Sent
+            } else {
+                BackfillState::Failed
+            };
+            self.writer
+                .ledger
+                .change(|record| record.on_backfill_end(gap, state));
+            let write = self.writer.start_storing_gaps(session).await?;
+            self.context.status.alive_during(write).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends the snapshot that is due at `start`, and then stores `end`.
+    pub(super) async fn send_snapshot(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        planner: &mut Planner<'_>,
+        (start, end): (&SourcePosition, &SourcePosition),
+        stop: &Stop,
+    ) -> Result<(), Failure> {
+        let status = self.context.status;
+        tracing::info!(
+            "Snapshot: sending the rows that exist at {end}. If interrupted, the snapshot will restart from the beginning."
+        );
+        self.send_rows(session, planner, (start, None), stop)
+            .await?;
+
+        // If the write fails, the next attempt repeats it instead of the snapshot.
+        let progress = self.progress.insert(Progress::new(start.clone()));
+        progress.advance_to(end.clone());
+        let write = self.writer.store(session, start, end);
+        status.alive_during(write).await?;
+        self.progress = None;
+        self.watch.set_stored(Some(end));
+        self.has_progressed = true;
+        Ok(())
+    }
+}
+
+/// Awaits work that does not use the session, and abandons it if the session's claim is lost.
+async fn while_claimed(
+    session: &dyn ChangeSession,
+    mut work: impl Future<Output = Result<(), Failure>> + Unpin,
+) -> Result<(), Failure> {
+    loop {
+        tokio::select! {
+            biased;
+            () = sleep(scale_interval(PING_INTERVAL)) => session.ping().await?,
+            outcome = &mut work => return outcome,
+        }
+    }
+}

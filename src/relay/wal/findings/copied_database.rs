@@ -1,0 +1,44 @@
+//! Recognises a database that was built from a dump, which has the connector's state but no slot.
+
+use postgres_protocol::escape::escape_literal;
+
+use crate::model::finding::Finding;
+use crate::model::sql;
+use crate::relay::ledger::Origin;
+use crate::relay::wal::gaps::Stored;
+use crate::source::postgres::{SourceOptions, StreamFacts, wrap_in_do_block};
+
+/// Reports a missing slot whose stored state describes other tables of the same names. Unlike a
+/// restore, a failover or `pg_upgrade` keeps their OIDs.
+pub(super) fn check_copy(stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
+    let stored = Stored::from_facts(stream, &source.slot).gaps;
+    let known = stored.known_tables()?;
+    let mut tables = stream.tables.iter().map(|outbox| &outbox.table);
+    let is_copy = tables.any(|it| known.origin(it.id, &it.name) == Origin::Replaced);
+    let message = format!(
+        "Replication slot {} is missing, although it was in use (according to the comment on publication {}). This \
+         database appears to have been built from a dump, which copies that comment but not the slot. If it replaces \
+         the original, events may not have been sent. This statement creates the slot; outboxd then audits the \
+         rows of the outbox, if there are any.",
+        source.slot, source.publication
+    );
+    is_copy.then(|| Finding::error(message, sql(restart_sql(source))))
+}
+
+/// Returns the statement that creates the slot. If the tables have never had a row, there is nothing
+/// to audit, and it also removes the copied state.
+fn restart_sql(source: &SourceOptions) -> String {
+    let (slot, publication) = (&source.slot, escape_literal(source.publication.as_str()));
+    wrap_in_do_block(&format!(
+        "BEGIN
+  PERFORM pg_create_logical_replication_slot('{slot}', 'pgoutput');
+  IF NOT EXISTS (SELECT FROM pg_publication_tables CROSS JOIN to_regclass(format('%I.%I', schemaname, tablename)) t
+                 LEFT JOIN pg_partition_tree(t) ON true
+                 WHERE pubname = {publication} AND pg_relation_size(coalesce(relid, t)) > 0) THEN
+    EXECUTE (SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, ltrim(regexp_replace(
+               obj_description(oid, 'pg_publication'), '(; )?outboxd (gaps of |connector of |slot=){slot}:? [^;\\n]*', '', 'g'), '; '))
+             FROM pg_publication WHERE pubname = {publication});
+  END IF;
+END"
+    ))
+}

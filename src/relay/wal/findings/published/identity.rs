@@ -1,0 +1,60 @@
+//! Findings about the replica identity of a published outbox table.
+
+use super::columns::{affected_statements, extend_column_list};
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::sql;
+use crate::relay::wal::findings::alteration::{has_only_outboxes, set_option};
+use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
+
+pub(super) fn check_missing_identity(
+    outbox: &OutboxFacts,
+    publication: &PublicationFacts,
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+) -> Option<Finding> {
+    let statements = affected_statements(publication)?;
+    let table = outbox.table.quoted();
+    Some(Finding::warning(
+        format!(
+            "Table {} has no replica identity, and publication {} publishes {statements}, so the application's own \
+             {statements} statements on the table will fail.",
+            outbox.table.name, config.source.publication
+        ),
+        sql(match outbox.primary_key {
+            true => format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;"),
+            false if has_only_outboxes(publication, stream) => {
+                set_option(&config.source, "publish = 'insert'")
+            }
+            false => format!("ALTER TABLE {table} REPLICA IDENTITY FULL;"),
+        }),
+    ))
+}
+
+/// Reports a column list that does not cover the table's replica identity.
+pub(super) fn check_identity_columns(
+    table: &PublishedTable,
+    outbox: &OutboxFacts,
+    publication: &PublicationFacts,
+    config: &PostgresSettings,
+) -> Option<Finding> {
+    let statements = affected_statements(publication).filter(|_| table.has_column_list)?;
+    let published_columns = table.columns.as_deref().unwrap_or_default();
+    let reason = match &outbox.identity {
+        None => "although its replica identity is FULL".to_owned(),
+        Some(identity) => {
+            let column = identity
+                .iter()
+                .find(|column| !published_columns.contains(column))?;
+            format!("without column '{column}' of its replica identity")
+        }
+    };
+    Some(Finding::warning(
+        format!(
+            "Publication {} publishes only some columns of table {}, {reason}, so the application's own {statements} \
+             statements on the table will fail.",
+            config.source.publication, table.name
+        ),
+        sql(extend_column_list(table, outbox, publication, config)),
+    ))
+}

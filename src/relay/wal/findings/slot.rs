@@ -1,0 +1,483 @@
+//! Findings about the state of the replication slot.
+
+use postgres_protocol::escape::escape_literal;
+
+use super::copied_database::check_copy;
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::{Cause, SlotName, TableName, advice, sql};
+use crate::relay::recovery_command;
+use crate::relay::wal::findings::SlotUse;
+use crate::source::postgres::{
+    APPLICATION_NAME, PublicationFacts, SlotFacts, SnapshotMode, SourceOptions, StreamFacts,
+    slot_marking,
+};
+
+/// Reports every state in which the slot is unusable, or soon will be (rule R8).
+pub(super) fn findings(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Vec<Finding> {
+    let source = &config.source;
+    let name = &source.slot;
+    let Some(slot) = &stream.slot else {
+        return vec![
+            missing_slot_finding(stream, config, slot_use).with_cause(Cause::PositionLost),
+        ];
+    };
+    if let Some(finding) = check_compatibility(slot, name) {
+        return vec![finding];
+    }
+    let mut findings = Vec::new();
+    findings.extend(
+        check_invalidation(slot, config).map(|finding| finding.with_cause(Cause::PositionLost)),
+    );
+    findings.extend(check_two_phase(slot, name));
+    if findings.is_empty() {
+        findings.extend(check_readiness(slot, name));
+        findings.extend(
+            check_wal_status(slot, name).map(|finding| finding.with_cause(Cause::LogRetention)),
+        );
+        findings.extend(check_mark(stream, source));
+        findings.push(check_holder(slot, source).with_cause(Cause::SourceInUse));
+    }
+    findings
+}
+
+fn missing_slot_finding(
+    stream: &StreamFacts,
+    config: &PostgresSettings,
+    slot_use: SlotUse,
+) -> Finding {
+    let source = &config.source;
+    let (name, publication) = (&source.slot, &source.publication);
+    let has_mark = |facts: &PublicationFacts| facts.marks(name);
+    let is_marked = stream.publication.as_ref().is_some_and(has_mark);
+    if slot_use == SlotUse::Unknown && (!is_marked || source.drop_on_stop) {
+        return Finding::ok(format!(
+            "Replication slot {name} does not exist; `run` will create it on the first start."
+        ));
+    }
+    let evidence = match is_marked {
+        true => format!("according to the comment on publication {publication}"),
+        false => "by this process".to_owned(),
+    };
+    let message = format!(
+        "Replication slot {name} is missing, although it was in use ({evidence}). The slot was dropped or was \
+         lost in a server upgrade or failover, or the database was built from a dump. Any events committed since its last position were not sent."
+    );
+    if source.snapshot == SnapshotMode::WhenNeeded {
+        return Finding::warning(
+            message,
+            advice("`run` will recreate the slot because snapshot.mode=when_needed"),
+        );
+    }
+    if let Some(finding) = check_copy(stream, source).filter(|_| slot_use == SlotUse::Unknown) {
+        return finding;
+    }
+    Finding::error(
+        message,
+        sql(format!(
+            "-- create a new slot to capture events from now on:\n{}\n-- then check which events were not sent:\n-- {}",
+            create_slot_sql(name),
+            recovery_command::missing_events_command(config, None)
+        )),
+    )
+}
+
+fn create_slot_sql(name: &SlotName) -> String {
+    format!(
+        "SELECT pg_create_logical_replication_slot({}, 'pgoutput');",
+        escape_literal(name.as_str())
+    )
+}
+
+/// Returns a warning that a table has existing rows, which the snapshot will send first.
+pub(crate) fn existing_rows_warning(table: &TableName) -> Finding {
+    Finding::warning(
+        format!(
+            "Table {table} contains rows and the slot does not exist yet, so `run` will send those rows first (snapshot.mode)."
+        ),
+        advice("set snapshot.mode=no_data to send only the rows written from now on"),
+    )
+}
+
+pub(super) fn check_compatibility(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
+    let error = |message: String| {
+        Some(Finding::error(
+            format!("Replication slot {name} {message}."),
+            advice("choose a different slot.name"),
+        ))
+    };
+    if slot.slot_type != "logical" {
+        return error("is a physical slot, but outboxd requires a logical slot".to_owned());
+    }
+    if let Some(plugin) = slot.plugin.as_ref().filter(|plugin| *plugin != "pgoutput") {
+        // A new slot would begin after the waiting events. A name has at most 63 characters.
+        let copy = format!("{:.54}_pgoutput", name.as_str());
+        return Some(Finding::error(
+            format!(
+                "Replication slot {name} uses the plugin {plugin}, but outboxd requires pgoutput."
+            ),
+            sql(format!(
+                "-- create the publication (outboxd setup prints it), let the slot's reader catch up, and stop it; then:\n\
+                 SELECT pg_copy_logical_replication_slot('{name}', '{copy}', false, 'pgoutput');\n\
+                 -- set slot.name={copy}, and drop the old slot once nothing needs it"
+            )),
+        ));
+    }
+    let database = slot
+        .database
+        .as_ref()
+        .filter(|database| **database != slot.here);
+    if let Some(database) = database {
+        return error(format!(
+            "belongs to database {database}, but database.dbname is {}",
+            slot.here
+        ));
+    }
+    if slot.temporary {
+        return error("is a temporary slot owned by another session".to_owned());
+    }
+    None
+}
+
+fn check_invalidation(slot: &SlotFacts, config: &PostgresSettings) -> Option<Finding> {
+    if !slot.is_lost() {
+        return None;
+    }
+    let name = &config.source.slot;
+    // PostgreSQL 17 and later report the reason. Version 16 reports every invalidation as a
+    // conflict, but clears `restart_lsn` only if WAL was removed
+    // (`InvalidatePossiblyObsoleteSlot`). In earlier versions, WAL removal was the only reason.
+    let (reason, cause) = match slot.invalidation_reason.as_deref() {
+        Some(reason) => (reason, describe_invalidation(reason)),
+        None if slot.conflicting == Some(true) && slot.restart_lsn.is_some() => {
+            ("conflict with recovery", "")
+        }
+        None => ("wal_status=lost", describe_invalidation("wal_removed")),
+    };
+    let gap = match (slot.confirmed_flush_lsn, slot.server_lsn) {
+        (Some(confirmed), Some(end)) => format!(
+            " The slot was confirmed up to {confirmed}, and the WAL now ends at {end}; events committed in \
+             these {} bytes may be missing.",
+            end.bytes_since(confirmed)
+        ),
+        _ => String::new(),
+    };
+    let since_xid = slot.catalog_xmin.map(|xid| xid.0);
+    Some(Finding::error(
+        format!("Replication slot {name} is lost ({reason}){cause}.{gap}"),
+        sql(format!(
+            "-- create a new slot to capture events from now on:\n\
+             SELECT pg_drop_replication_slot({});\n\
+             {}\n\
+             -- then send the undelivered events that are still in the table:\n\
+             -- {}",
+            escape_literal(name.as_str()),
+            create_slot_sql(name),
+            recovery_command::missing_events_command(config, since_xid)
+        )),
+    ))
+}
+
+/// Describes an `invalidation_reason` (PostgreSQL documentation, "pg_replication_slots").
+fn describe_invalidation(reason: &str) -> &'static str {
+    match reason {
+        "wal_removed" => {
+            ": the server removed WAL that the slot still needed (max_slot_wal_keep_size)"
+        }
+        "rows_removed" => ": the server removed catalog rows that the slot still needed",
+        "wal_level_insufficient" => ": the primary's wal_level was lowered",
+        "idle_timeout" => ": the slot was inactive for longer than idle_replication_slot_timeout",
+        _ => "",
+    }
+}
+
+fn check_two_phase(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
+    slot.two_phase.then(|| {
+        Finding::error(
+            format!(
+                "Replication slot {name} decodes prepared transactions (two_phase is on): the server would send \
+                 rows at PREPARE TRANSACTION, while they can still be rolled back."
+            ),
+            sql(format!(
+                "-- stop writing, wait until all events are sent, then recreate the slot without two_phase:\n\
+                 SELECT pg_drop_replication_slot({0});\n\
+                 SELECT pg_create_logical_replication_slot({0}, 'pgoutput');",
+                escape_literal(name.as_str())
+            )),
+        )
+    })
+}
+
+fn check_readiness(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
+    slot.confirmed_flush_lsn.is_none().then(|| {
+        Finding::wait(
+            format!(
+                "Replication slot {name} is not ready: slot creation is waiting for transactions that were already \
+                 open when it started."
+            ),
+            sql("SELECT pid, xact_start, query FROM pg_stat_activity WHERE backend_xid IS NOT NULL ORDER BY xact_start;  -- end the oldest transaction"),
+        )
+    })
+}
+
+fn check_wal_status(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
+    (slot.wal_status.as_deref() == Some("unreserved")).then(|| {
+        Finding::warning(
+            format!(
+                "Replication slot {name} is about to be lost (wal_status=unreserved): it retains {} bytes of WAL, more than max_slot_wal_keep_size.",
+                slot.retained_bytes().unwrap_or_default()
+            ),
+            sql(
+                "ALTER SYSTEM SET max_slot_wal_keep_size = '…';  -- if disk space allows, raise the limit until outboxd has caught up\nSELECT pg_reload_conf();",
+            ),
+        )
+    })
+}
+
+/// Warns if the publication's comment does not record the slot. Only that comment distinguishes a
+/// lost slot from one that was never created.
+fn check_mark(stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
+    let publication = stream.publication.as_ref()?;
+    if publication.may_alter || publication.marks(&source.slot) {
+        return None;
+    }
+    let name = &source.slot;
+    Some(Finding::warning(
+        format!(
+            "The database has no record that replication slot {name} is in use, and the role lacks the \
+             privilege to add one. If the slot is dropped while outboxd is not running, a new slot will be \
+             created and any events written in between will be silently lost."
+        ),
+        sql(slot_marking(source)),
+    ))
+}
+
+fn check_holder(slot: &SlotFacts, source: &SourceOptions) -> Finding {
+    let name = &source.slot;
+    let Some(slot_holder) = &slot.holder else {
+        return Finding::ok(format!("Replication slot {name} exists and is inactive."));
+    };
+    let is_outboxd = slot_holder.application.as_deref() == Some(APPLICATION_NAME);
+    let or_unknown = |text: &Option<String>| text.clone().unwrap_or_else(|| "unknown".to_owned());
+    let client = format!(
+        "server process {} (application {}, role {}, client {})",
+        slot_holder.pid,
+        or_unknown(&slot_holder.application),
+        or_unknown(&slot_holder.role),
+        slot_holder.client.as_deref().unwrap_or("local")
+    );
+    if is_outboxd {
+        return Finding::ok(format!(
+            "Replication slot {name} is in use by {client}; a second outboxd instance would wait until the slot is free."
+        ));
+    }
+
+    let fix = if slot_holder
+        .application
+        .iter()
+        .any(|name| name.starts_with("Debezium"))
+    {
+        advice("this is expected before a switch: outboxd takes the slot over once Debezium stops")
+    } else {
+        sql(format!(
+            "SELECT pg_terminate_backend({});  -- or give this connector its own slot.name",
+            slot_holder.pid
+        ))
+    };
+    Finding::wait(
+        format!(
+            "Replication slot {name} is in use by {client}, and a slot allows only one reader."
+        ),
+        fix,
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::samples::{self, assert_single_finding};
+    use super::*;
+    use crate::model::finding::Severity;
+    use crate::source::postgres::pgoutput::Xid;
+    use crate::source::postgres::{Facts, SlotHolder, slot_mark};
+
+    /// Returns the findings for a healthy slot after applying `change`.
+    fn findings_with(change: impl FnOnce(&mut SlotFacts)) -> Vec<Finding> {
+        let mut facts = samples::facts();
+        change(facts.stream.slot.as_mut().unwrap());
+        findings(&facts.stream, &samples::config(), SlotUse::Unknown)
+    }
+
+    #[test]
+    fn each_slot_state_has_distinct_message() {
+        use Severity::{Error, Ok, Wait};
+        assert_single_finding(&findings_with(|_| {}), Ok, &["is inactive"]);
+        let make_physical = |slot: &mut SlotFacts| slot.slot_type = "physical".to_owned();
+        assert_single_finding(
+            &findings_with(make_physical),
+            Error,
+            &["slot claims is a physical slot", "slot.name"],
+        );
+        let plugin = |slot: &mut SlotFacts| slot.plugin = Some("test_decoding".to_owned());
+        assert_single_finding(
+            &findings_with(plugin),
+            Error,
+            &["slot claims uses the plugin test_decoding"],
+        );
+        let database = |slot: &mut SlotFacts| slot.database = Some("other".to_owned());
+        assert_single_finding(
+            &findings_with(database),
+            Error,
+            &["belongs to database other"],
+        );
+        assert_single_finding(
+            &findings_with(|slot| slot.two_phase = true),
+            Error,
+            &["PREPARE"],
+        );
+        let make_unready = |slot: &mut SlotFacts| slot.confirmed_flush_lsn = None;
+        assert!(
+            findings_with(make_unready)
+                .iter()
+                .any(|f| f.severity == Wait && f.what.contains("not ready"))
+        );
+    }
+
+    #[test]
+    fn lost_slot_reports_reason_and_gap_size() {
+        let invalidate = |slot: &mut SlotFacts| {
+            slot.wal_status = Some("lost".to_owned());
+            slot.restart_lsn = None;
+            slot.catalog_xmin = Some(Xid(731));
+        };
+        assert_single_finding(
+            &findings_with(invalidate),
+            Severity::Error,
+            &[
+                "wal_status=lost",
+                "0/1000",
+                "0/2000",
+                "4096 bytes",
+                "pg_drop_replication_slot",
+                "claims-outbox.json --since-xid 731 --send",
+            ],
+        );
+        let invalidate_idle = |slot: &mut SlotFacts| {
+            slot.invalidation_reason = Some("idle_timeout".to_owned());
+        };
+        assert_single_finding(
+            &findings_with(invalidate_idle),
+            Severity::Error,
+            &["idle_replication_slot_timeout"],
+        );
+        let conflict = |slot: &mut SlotFacts| slot.conflicting = Some(true);
+        assert_single_finding(
+            &findings_with(conflict),
+            Severity::Error,
+            &["conflict with recovery"],
+        );
+        assert_single_finding(
+            &findings_with(|slot| {
+                invalidate(slot);
+                conflict(slot);
+            }),
+            Severity::Error,
+            &["wal_status=lost", "max_slot_wal_keep_size"],
+        );
+    }
+
+    #[test]
+    fn slot_that_cannot_be_marked_produces_warning() {
+        let mut facts = samples::facts();
+        let config = samples::config();
+        facts.stream.publication.as_mut().unwrap().comment = Some("for us".to_owned());
+        let results = findings(&facts.stream, &config, SlotUse::Unknown);
+        assert_eq!(results[0].severity, Severity::Warning);
+        let message = results[0].to_string();
+        let fix = "'outboxd slot=claims'";
+        assert!(message.contains(fix), "{message}");
+        facts.stream.publication.as_mut().unwrap().may_alter = true;
+        let results = findings(&facts.stream, &config, SlotUse::Unknown);
+        assert_single_finding(&results, Severity::Ok, &["is inactive"]);
+    }
+
+    #[test]
+    fn slot_holder_is_reported() {
+        let findings_with_holder = |application: Option<&str>| {
+            findings_with(|slot| {
+                slot.active = true;
+                slot.holder = Some(SlotHolder {
+                    pid: 77,
+                    application: application.map(str::to_owned),
+                    role: Some("relay".to_owned()),
+                    client: None,
+                    sent_lsn: None,
+                });
+            })
+        };
+        assert_single_finding(
+            &findings_with_holder(Some("outboxd")),
+            Severity::Ok,
+            &["process 77", "second outboxd"],
+        );
+        assert_single_finding(
+            &findings_with_holder(None),
+            Severity::Wait,
+            &[
+                "process 77",
+                "application unknown",
+                "pg_terminate_backend(77)",
+            ],
+        );
+    }
+
+    #[test]
+    fn missing_slot_is_error_only_if_previously_used() {
+        let mut facts = samples::facts();
+        facts.stream.slot = None;
+        facts.stream.publication.as_mut().unwrap().comment = None;
+        let mut config = samples::config();
+        let check = |facts: &Facts, config: &PostgresSettings, slot_use| {
+            findings(&facts.stream, config, slot_use)
+        };
+        assert_single_finding(
+            &check(&facts, &config, SlotUse::Unknown),
+            Severity::Ok,
+            &["first start"],
+        );
+        assert_single_finding(
+            &check(&facts, &config, SlotUse::InThisProcess),
+            Severity::Error,
+            &[
+                "was in use (by this process)",
+                "pg_create_logical_replication_slot('claims'",
+            ],
+        );
+        facts.stream.publication.as_mut().unwrap().comment = Some(slot_mark(&config.source.slot));
+        assert_single_finding(
+            &check(&facts, &config, SlotUse::Unknown),
+            Severity::Error,
+            &[
+                "was in use (according to the comment",
+                "pg_create_logical_replication_slot('claims'",
+                "outboxd audit",
+            ],
+        );
+        config.source.drop_on_stop = true;
+        assert_single_finding(
+            &check(&facts, &config, SlotUse::Unknown),
+            Severity::Ok,
+            &["first start"],
+        );
+        config.source.drop_on_stop = false;
+        config.source.snapshot = SnapshotMode::WhenNeeded;
+        assert_single_finding(
+            &check(&facts, &config, SlotUse::Unknown),
+            Severity::Warning,
+            &["snapshot.mode=when_needed"],
+        );
+    }
+}

@@ -1,0 +1,232 @@
+//! The lifecycle of a WAL-streaming connector across connection attempts.
+
+mod attempt;
+mod shutdown;
+mod stop_cause;
+
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+
+use super::findings::{SchemaGuard, WarningLog};
+use super::first_start::FirstStart;
+use super::gaps::Gaps;
+use super::monitor::ServerMonitor;
+use super::prepare::WAL_SENDER_TIMEOUT;
+use super::publication_start::PublicationStartCache;
+use super::resumption::Resumption;
+use super::skip_state::SkipState;
+use super::slot_guard::SlotGuard;
+use crate::config::PostgresSettings;
+use crate::model::{ErrorClass, Lsn, quantity};
+use crate::ops;
+use crate::relay::backoff::StreamProgress;
+use crate::relay::delivery::Producer;
+use crate::relay::delivery::exactly_once::Guarantee;
+use crate::relay::error::Failure;
+use crate::relay::run_id::new_run_id;
+use crate::relay::stop::Stop;
+use crate::relay::supervisor::{Relay, RunContext};
+use crate::source::postgres::KnownOutboxes;
+
+/// A WAL-streaming connector, with the state that persists across attempts.
+pub(in crate::relay) struct WalRelay<'c> {
+    config: &'c PostgresSettings,
+    stop: &'c Stop,
+    status: &'c ops::ConnectorStatus,
+    /// The server monitor, which runs regardless of the relay's state.
+    monitor: ServerMonitor,
+    /// The warnings logged by the last preflight.
+    warning_log: WarningLog,
+    slot_guard: SlotGuard,
+    first_start: FirstStart<'c>,
+    /// The guard that defers schema errors until earlier events are delivered.
+    schema_guard: SchemaGuard,
+    /// The detector for events that were written but never streamed.
+    gaps: Gaps,
+    /// Known outboxes, kept across connections because OIDs survive a migration (rule R12).
+    outboxes: KnownOutboxes,
+    /// The run id for the context headers, equivalent to that of a Debezium task.
+    run_id: String,
+    /// The producer, which survives the loss of the database connection (rule R4).
+    producer: Producer,
+    resumption: Resumption,
+    progress: StreamProgress,
+    /// The time after which the server terminates an unresponsive session (`wal_sender_timeout`).
+    session_timeout: Duration,
+    /// The number of consecutive server timeouts with no position confirmed in between.
+    consecutive_timeouts: u32,
+    /// Whether any attempt has started streaming.
+    has_streamed: bool,
+    has_streamed_since_reset: bool,
+    /// The PID of the last stream's server process.
+    last_backend_pid: Option<i32>,
+    /// Whether the slot was released since the last attempt. If another client acquired the slot
+    /// first, that client may also exit soon.
+    has_waited_for_slot: bool,
+    /// The commit position of the event that stopped the connector.
+    stopped_at: Option<Lsn>,
+    publication_start: PublicationStartCache,
+    /// A callback that starts the tasks that run for the duration of a stream.
+    start_tasks: &'c (dyn Fn() -> JoinSet<()> + Sync),
+    /// The event to skip, when the connector runs only for `outboxd skip`.
+    skip_state: Option<SkipState>,
+}
+
+impl<'c> WalRelay<'c> {
+    pub(in crate::relay) fn new(
+        config: &'c PostgresSettings,
+        context: RunContext<'c>,
+        gaps: Gaps,
+        start_tasks: &'c (dyn Fn() -> JoinSet<()> + Sync),
+        skip_state: Option<SkipState>,
+    ) -> Self {
+        let RunContext { stop, status, .. } = context;
+        let schema_guard = SchemaGuard::default();
+        Self {
+            config,
+            stop,
+            status,
+            monitor: ServerMonitor::start(config, status, schema_guard.clone(), gaps.clone()),
+            warning_log: WarningLog::default(),
+            slot_guard: SlotGuard::default(),
+            first_start: FirstStart::new(config, gaps.clone(), status),
+            schema_guard,
+            gaps,
+            outboxes: KnownOutboxes::default(),
+            run_id: new_run_id().to_string(),
+            producer: Producer::new(&config.sink).with_guarantee(Guarantee::for_wal(config)),
+            resumption: Resumption::default(),
+            progress: StreamProgress::default(),
+            session_timeout: WAL_SENDER_TIMEOUT,
+            consecutive_timeouts: 0,
+            has_streamed: false,
+            has_streamed_since_reset: false,
+            last_backend_pid: None,
+            has_waited_for_slot: false,
+            stopped_at: None,
+            publication_start: PublicationStartCache::default(),
+            start_tasks,
+            skip_state,
+        }
+    }
+}
+
+impl<'c> Relay<'c> for WalRelay<'c> {
+    const RESUME_POINT: &'static str = "from the slot's confirmed position";
+
+    fn context(&self) -> RunContext<'c> {
+        let Self {
+            config,
+            stop,
+            status,
+            ..
+        } = *self;
+        RunContext {
+            config,
+            stop,
+            status,
+        }
+    }
+
+    fn describe_pause(&self) -> &'static str {
+        match self.gaps.retains_wal() {
+            Some(false) if !self.first_start.holding_slot.is_in_use() => {
+                "There is no usable replication slot, so the server retains no WAL"
+            }
+            _ => "The server retains all WAL from the slot's position onwards",
+        }
+    }
+
+    async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
+        let outcome = Box::pin(self.stream(stop)).await;
+        self.gaps.on_disconnected(self.producer.confirmed().lsn());
+        outcome
+    }
+
+    fn has_started(&self) -> bool {
+        // A migration can pass through states that are errors, such as a table without its grant.
+        self.has_streamed || self.first_start.has_waited()
+    }
+
+    fn has_progressed(&mut self) -> bool {
+        let has_waited_for_slot = std::mem::take(&mut self.has_waited_for_slot);
+        let has_progressed =
+            self.progress.on_attempt_end(self.producer.confirmed()) || has_waited_for_slot;
+        if has_progressed {
+            self.consecutive_timeouts = 0;
+        }
+        has_progressed
+    }
+
+    fn is_done(&self) -> bool {
+        let skip_state = self.skip_state.as_ref();
+        skip_state.is_some_and(SkipState::is_done)
+    }
+
+    async fn on_error(&mut self, error: &Failure) {
+        if error.class() == ErrorClass::Poison {
+            self.record_stop_cause(error);
+        }
+        if error.class() == ErrorClass::Rewind {
+            self.producer.set_rewind_reason(error.to_problem());
+        }
+        if matches!(error, Failure::Silent { .. }) {
+            self.consecutive_timeouts += 1;
+        }
+        let Some(delivery) = self.producer.current() else {
+            return;
+        };
+        self.resumption.on_stream_end(delivery);
+        let confirmed = delivery.confirmed().lsn();
+        if !error.preserves_producer() {
+            self.gaps.on_abandoned(confirmed);
+            self.producer.discard(error).await;
+            if error.class() == ErrorClass::Poison {
+                // Otherwise `outboxd skip` would take this process for one that was killed.
+                self.save_slot_position().await;
+            }
+            return;
+        }
+        delivery.on_disconnected();
+        if delivery.is_transactional() {
+            // Another instance may take the slot, and would fence this producer.
+            self.gaps.on_abandoned(confirmed);
+            self.producer.close().await;
+        } else if delivery.is_stuck_for(self.session_timeout) {
+            // By now the server may have handed the slot to a waiting instance. Records that
+            // reached the brokers late would then follow newer events with the same keys.
+            tracing::warn!(
+                "{} not been acknowledged or resent for {} s while the brokers and the database were \
+                 unavailable. They have been purged from the producer and will be read again.",
+                quantity(delivery.in_flight(), "event has", "events have"),
+                self.session_timeout.as_secs()
+            );
+            self.gaps.on_abandoned(confirmed);
+            self.producer.close().await;
+        }
+    }
+
+    async fn reset(&mut self) {
+        if let Some(delivery) = self.producer.current() {
+            self.gaps.on_abandoned(delivery.confirmed().lsn());
+            match delivery.in_flight() {
+                0 => {}
+                in_flight => tracing::warn!(
+                    "{} not acknowledged in time, and will be sent again.",
+                    quantity(in_flight, "event was", "events were")
+                ),
+            }
+            self.producer.close().await;
+        }
+        // Another instance may be the next to read the slot.
+        if std::mem::take(&mut self.has_streamed_since_reset) {
+            self.save_slot_position().await;
+        }
+        self.status.set_starting();
+    }
+
+    async fn shutdown(&mut self) {
+        self.shut_down().await;
+    }
+}

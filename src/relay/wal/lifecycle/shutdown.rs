@@ -1,0 +1,67 @@
+//! The shutdown of a connector.
+
+use super::WalRelay;
+use crate::relay::wal::shutdown_summary::ShutdownSummary;
+
+impl WalRelay<'_> {
+    /// Logs the final state, closes the producer, and records or drops the slot.
+    pub(super) async fn shut_down(&mut self) {
+        self.first_start.holding_slot.shut_down().await;
+
+        let Some(delivery) = self.producer.current() else {
+            return self.save_slot_position().await;
+        };
+        let in_flight = delivery.in_flight();
+        let summary = ShutdownSummary {
+            slot: &self.config.source.slot,
+            // The holding slot has had its own message.
+            retains_wal: (self.gaps.retains_wal())
+                .filter(|_| !self.first_start.holding_slot.is_in_use()),
+            has_streamed: self.has_streamed,
+            confirmed: delivery.confirmed(),
+            in_flight,
+            // Skipping one event does not count as stopping the connector.
+            drops_slot: self.config.source.drop_on_stop
+                && self.skip_state.is_none()
+                && self.has_streamed
+                && in_flight == 0,
+        };
+        match summary.is_complete() {
+            true => tracing::info!("{summary}"),
+            false => tracing::warn!("{summary}"),
+        }
+        let drops_slot = summary.drops_slot;
+        self.producer.close().await;
+        match drops_slot {
+            true => self.drop_slot().await,
+            false => self.save_slot_position().await,
+        }
+    }
+
+    /// Records the slot's final position for the next process.
+    pub(super) async fn save_slot_position(&self) {
+        if self.has_streamed {
+            self.gaps.save_final_position().await;
+        }
+    }
+
+    /// Drops the slot after a clean shutdown, as Debezium does with `slot.drop.on.stop`.
+    async fn drop_slot(&self) {
+        let source = &self.config.source;
+        let slot = &source.slot;
+        let drop_slot = async {
+            let database = self.gaps.servers().connect(source, None).await?;
+            database.drop_slot(slot).await
+        };
+        match drop_slot.await {
+            Ok(()) => tracing::warn!(
+                "Dropped replication slot {slot} because slot.drop.on.stop=true. Events written before the next \
+                 start will not be streamed."
+            ),
+            Err(error) => tracing::error!(
+                "Could not drop replication slot {slot}, so the server will keep retaining WAL for it: {error}. If \
+                 outboxd will not run again, drop the slot: SELECT pg_drop_replication_slot('{slot}')"
+            ),
+        }
+    }
+}

@@ -1,0 +1,50 @@
+//! The event that has stopped a connector, until it is delivered or skipped.
+
+use super::WalRelay;
+use crate::model::{Lsn, UnsentReason};
+use crate::relay::error::{EventLocation, Failure};
+use crate::relay::ledger::Skipped;
+
+impl WalRelay<'_> {
+    /// Records the event that stopped the connector.
+    pub(super) fn record_stop_cause(&mut self, error: &Failure) {
+        if let Failure::Event(event) = error {
+            self.gaps.on_poison_event(&event.event);
+        }
+        self.stopped_at = match error {
+            Failure::Event(event) => match event.at {
+                EventLocation::Transaction(lsn) | EventLocation::Message(lsn) => Some(lsn),
+                EventLocation::Snapshot
+                | EventLocation::Replay
+                | EventLocation::Table
+                | EventLocation::ChangeTable => None,
+            },
+            Failure::Unreadable { lsn, .. } => Some(*lsn),
+            _ => None,
+        };
+    }
+
+    /// Returns what this process has skipped, if it runs for `outboxd skip` and has finished.
+    pub(in crate::relay::wal) fn skipped(&self) -> Option<Skipped> {
+        self.skip_state.as_ref()?.skipped()
+    }
+
+    /// Counts the event that stopped the connector as skipped if another process (`outboxd skip`)
+    /// has advanced the slot past it.
+    pub(super) fn detect_skipped_event(&mut self, slot_lsn: Option<Lsn>) {
+        let Some(lsn) = self.stopped_at else {
+            return;
+        };
+        let is_slot_past_event = slot_lsn.is_some_and(|confirmed| confirmed > lsn);
+        if is_slot_past_event && self.producer.confirmed().lsn() <= lsn {
+            self.status.record_unsent(UnsentReason::Operator, 1);
+            tracing::warn!(
+                "The event that stopped the connector, in the transaction that commits at {lsn}, was skipped: \
+                 the slot has advanced past that transaction."
+            );
+        }
+        if is_slot_past_event {
+            self.stopped_at = None;
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Passes the stream's table descriptions to the translator.
+//!
+//! A table that may have been the outbox blocks the stream until a setting resolves the ambiguity.
+//! Unrelated tables are skipped. A maintenance tool's work table is recognised only by its
+//! generated name, and is reported (rule R12).
+//!
+//! An outbox table is always registered under its configured name.
+
+use crate::model::{
+    Relation, RelationId, SlotName, TableFacts, TableKind, TableSelection, TypeNames, Xid,
+};
+use crate::relay::error::Failure;
+use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, TableHistories};
+use crate::translate::EventTranslator;
+
+/// A source of catalog metadata for the tables of a stream.
+pub(super) trait Catalog {
+    async fn relation_facts(
+        &self,
+        relation: &Relation,
+        types: TypeNames,
+    ) -> Result<TableFacts, SourceError>;
+
+    async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError>;
+}
+
+/// A catalog that is queried over the caller's own session.
+pub(super) struct SessionCatalog<'c> {
+    pub(super) database: &'c Database,
+    pub(super) slot: &'c SlotName,
+    /// The stream's current transaction.
+    pub(super) transaction: Option<Xid>,
+}
+
+impl Catalog for SessionCatalog<'_> {
+    async fn relation_facts(
+        &self,
+        relation: &Relation,
+        types: TypeNames,
+    ) -> Result<TableFacts, SourceError> {
+        self.database.wait_for_catalog(self.transaction).await?;
+        self.database.relation_facts(relation, &types).await
+    }
+
+    async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError> {
+        self.database
+            .histories(&tables, self.slot, self.transaction)
+            .await
+    }
+}
+
+/// Applies a table's new schema (rules R6 and R12). Queries the catalog only if the description is
+/// insufficient.
+pub(super) async fn apply_relation(
+    relation: &Relation,
+    translator: &mut EventTranslator,
+    outboxes: &mut KnownOutboxes,
+    selection: &TableSelection,
+    catalog: &impl Catalog,
+) -> Result<(), Failure> {
+    let lineage = match outboxes.recognize(relation, selection)? {
+        Some(lineage) => lineage,
+        None => {
+            let tables = outboxes.ids().chain([relation.id]).collect();
+            let histories = catalog.histories(tables).await?;
+            outboxes.resolve((relation.id, &relation.table), selection, &histories)?
+        }
+    };
+    let mut relation = relation.clone();
+    match lineage {
+        Lineage::ByName => log_work_table(&relation, selection),
+        Lineage::Outbox(outbox) => relation.table = outbox,
+        Lineage::Ambiguous(outbox) => {
+            translator.register_possibly_renamed(&relation, outbox);
+            return Ok(());
+        }
+    }
+    let facts = match translator.needs_facts(&relation)? {
+        true => {
+            catalog
+                .relation_facts(&relation, translator.type_names(&relation))
+                .await?
+        }
+        false => TableFacts::default(),
+    };
+    Ok(translator.register_relation(&relation, &facts)?)
+}
+
+/// Reports that the rows of a table are skipped only because it has the name of a work table.
+fn log_work_table(Relation { table, columns, .. }: &Relation, selection: &TableSelection) {
+    let has_column = |name: &str| columns.iter().any(|column| column.name == name);
+    if let Some(work_table) = selection.work_table(table)
+        && selection.resembles_outbox(has_column)
+        && selection.kind(table, has_column) != Ok(TableKind::Foreign)
+    {
+        tracing::info!(
+            "Ignoring the rows of table {table} because it is a work table of {}. If it is an outbox, list it by name in table.include.list.",
+            work_table.tool
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::relay::event::{event_from_row, translation};
+    use crate::relay::wal::findings::samples;
+    use crate::source::table::StoredRow;
+    use crate::translate::{
+        Position, RecordError, TableProblem, TranslateError, TranslationFailure,
+    };
+
+    /// A catalog in which every table has been dropped.
+    struct EmptyCatalog;
+
+    impl Catalog for EmptyCatalog {
+        async fn relation_facts(
+            &self,
+            _: &Relation,
+            _: TypeNames,
+        ) -> Result<TableFacts, SourceError> {
+            Ok(TableFacts::default())
+        }
+
+        async fn histories(&self, _: Vec<RelationId>) -> Result<TableHistories, SourceError> {
+            Ok(TableHistories::default())
+        }
+    }
+
+    /// Describes the outbox under another name and with these changes, and returns whether its next
+    /// row has a record.
+    async fn is_sent(changes: &[fn(&mut Relation)]) -> Result<bool, TranslationFailure> {
+        let (config, tables) = (samples::config(), samples::facts().stream.tables);
+        let mut translator = translation::translator(&config, "run").unwrap();
+        let mut outboxes = KnownOutboxes::from_outboxes(&tables);
+
+        let mut relation = tables[0].to_table().relation;
+        relation.table.name = "archive".to_owned();
+        changes.iter().for_each(|change| change(&mut relation));
+        let selection = &config.source.tables;
+        apply_relation(
+            &relation,
+            &mut translator,
+            &mut outboxes,
+            selection,
+            &EmptyCatalog,
+        )
+        .await
+        .unwrap();
+
+        let id = uuid::Uuid::nil().to_string();
+        let values = [&id, "claim", "key", "type", "{}"].map(|text| Some(text.to_owned()));
+        let row = StoredRow::from_texts(values.into());
+        let event = event_from_row(relation.id, &row).unwrap();
+        Ok(translator
+            .translate(&event, Position::outside_wal())?
+            .is_some())
+    }
+
+    fn other_oid(relation: &mut Relation) {
+        relation.id = RelationId(1);
+    }
+
+    fn other_columns(relation: &mut Relation) {
+        for column in &mut relation.columns {
+            column.name.push('2');
+        }
+    }
+
+    #[tokio::test]
+    async fn row_of_a_renamed_outbox_is_sent() {
+        assert!(is_sent(&[]).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn row_of_an_unrelated_table_is_skipped() {
+        assert!(!is_sent(&[other_oid, other_columns]).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn row_of_a_table_that_may_have_been_the_outbox_blocks_the_stream() {
+        for change in [other_oid, other_columns] {
+            let outcome = is_sent(&[change]).await;
+            let Err(TranslationFailure::Record(RecordError::Other(TranslateError::Table(error)))) =
+                outcome
+            else {
+                panic!("{outcome:?}");
+            };
+            assert!(matches!(error.why, TableProblem::Renamed { .. }));
+        }
+    }
+}
