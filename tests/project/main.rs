@@ -15,6 +15,7 @@ mod vector_files;
 mod architecture;
 mod cli;
 mod coverage;
+mod guarantees;
 mod guide_blocks;
 mod pages;
 mod vectors;

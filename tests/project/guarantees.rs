@@ -1,0 +1,282 @@
+//! Checks the manual's table of guarantees against the guarantee suite.
+
+const PAGE: &str = include_str!("../../docs/concepts/guarantees.md");
+const LOG_SUITE: &str = include_str!("../it/guarantee.rs");
+const POLLED_SUITE: &str = include_str!("../it/guarantee/polled.rs");
+
+/// The text of a cell for a source that cannot have the case.
+const DOES_NOT_APPLY: &str = "Does not apply";
+/// The text of a cell that repeats the one to its left.
+const SAME: &str = "Same";
+
+/// The table's columns: a part of the heading, and the suite's names for the sources.
+const COLUMNS: &[(&str, &[&str])] = &[
+    ("PostgreSQL WAL", &["wal"]),
+    ("MySQL binlog", &["binlog"]),
+    ("SQL Server change tables", &["change_tables"]),
+    ("Polled", &["postgres", "mysql", "sqlserver"]),
+    ("Cosmos DB", &["cosmos"]),
+];
+
+/// The rows that the suite tests: a part of the situation, and the scenarios.
+const SCENARIOS_BY_ROW: &[(&str, &[&str])] = &[
+    ("broker is unavailable", &["broker_is_away"]),
+    ("second process", &["file_is_copied"]),
+    ("snapshot is interrupted", &["snapshot_is_interrupted"]),
+    (
+        "missing, misspelt or unreadable",
+        &[
+            "table_comes_later",
+            "wrong_name_is_corrected",
+            "missing_privilege_is_granted",
+        ],
+    ),
+    (
+        "created after a start",
+        &["table_comes_later_without_snapshot"],
+    ),
+    (
+        "broker rejects an event",
+        &[
+            "rejected_event_is_found_and_skipped",
+            "rejected_row_is_dead_until_discarded",
+            "rejected_row_is_skipped",
+        ],
+    ),
+    ("topic is missing", &["topic_is_missing"]),
+    (
+        "skip an id",
+        &["skipped_id_is_used_again_and_lost", "skipped_id_is_shared"],
+    ),
+    ("refuses to mark", &["mark_is_refused"]),
+    (
+        "row is locked",
+        &[
+            "row_is_locked",
+            "deletion_is_refused_in_a_locked_batch",
+            "counter_overflows",
+        ],
+    ),
+    (
+        "SQL for a value",
+        &[
+            "header_cannot_be_computed",
+            "due_time_cannot_be_computed",
+            "failing_row_is_sent_as_a_dead_letter",
+        ],
+    ),
+    (
+        "SQL for the key",
+        &["key_cannot_be_computed", "pending_condition_fails"],
+    ),
+    ("unexpected status", &["row_stays_in_another_state"]),
+    (
+        "add an outbox",
+        &["outbox_is_added_to_the_log", "logged_outbox_is_added"],
+    ),
+    (
+        "leave an outbox out",
+        &["outbox_is_left_out_and_listed_again"],
+    ),
+    ("table is renamed", &["outbox_is_renamed"]),
+    ("dropped and recreated", &["outbox_is_recreated"]),
+    (
+        "column that events use",
+        &["column_is_renamed", "detected_key_is_renamed"],
+    ),
+    (
+        "column gets a default",
+        &[
+            "column_gets_a_default",
+            "detected_mark_gets_a_default",
+            "mapped_mark_gets_a_default",
+        ],
+    ),
+    (
+        "log is purged",
+        &["purged_events_are_repaired", "purged_events_have_no_rows"],
+    ),
+    ("cannot be decoded", &["stretch_is_unreadable"]),
+    ("bypass the log", &["inserts_bypass_the_log"]),
+    ("restored from a backup", &["database_is_restored"]),
+    (
+        "another `name`",
+        &[
+            "connector_is_renamed",
+            "connector_is_renamed_and_readdressed",
+            "connector_is_renamed_after_a_purge",
+        ],
+    ),
+    (
+        "another `slot.name`",
+        &[
+            "slot_is_renamed",
+            "slot_is_renamed_without_a_record",
+            "slot_name_and_tables_change_at_once",
+        ],
+    ),
+    ("another `publication.name`", &["publication_is_renamed"]),
+    (
+        "position moves",
+        &["offsets_topic_is_renamed", "position_table_is_renamed"],
+    ),
+    (
+        "from the log to polling",
+        &["connector_switches_to_polling"],
+    ),
+    ("Another connector", &["another_connector_takes_over"]),
+    ("DDL is banned", &["ddl_is_banned", "role_is_rotated"]),
+];
+
+/// What the suite says about one scenario and one source.
+struct Case {
+    scenario: &'static str,
+    source: &'static str,
+    is_run: bool,
+}
+
+/// A row of the manual's table.
+struct Row {
+    situation: &'static str,
+    /// The text for each of [`COLUMNS`], with [`SAME`] replaced by what it repeats.
+    outcomes: Vec<&'static str>,
+}
+
+impl Row {
+    fn scenarios(&self) -> &'static [&'static str] {
+        SCENARIOS_BY_ROW
+            .iter()
+            .find(|(phrase, _)| self.situation.contains(phrase))
+            .map_or(&[], |(_, scenarios)| scenarios)
+    }
+}
+
+/// Returns the cases in the `cells!` tables of both parts of the suite.
+fn read_cases() -> Vec<Case> {
+    let mut cases = Vec::new();
+    for suite in [LOG_SUITE, POLLED_SUITE] {
+        let (_, table) = suite.split_once("\ncells! {").unwrap();
+        let mut scenario = "";
+
+        for line in table.lines().map(str::trim) {
+            if let Some(heading) = line.strip_suffix(" {") {
+                scenario = parse_scenario_name(heading);
+            } else if let Some((source, cell)) = line.split_once(": ") {
+                // A polled source that cannot have the case has only the quoted reason.
+                let is_run = !cell.starts_with("cannot ") && !cell.starts_with('"');
+                cases.push(Case {
+                    scenario,
+                    source,
+                    is_run,
+                });
+            }
+        }
+    }
+    cases
+}
+
+/// Returns the name in a log's `group::name`, or in a polled table's `name: group::function`.
+fn parse_scenario_name(heading: &str) -> &str {
+    match heading.split_once(": ") {
+        Some((name, _)) => name,
+        None => heading.rsplit("::").next().unwrap(),
+    }
+}
+
+/// Returns the table's rows, without those that only head a group.
+fn read_rows() -> Vec<Row> {
+    let mut lines = PAGE
+        .lines()
+        .skip_while(|line| !line.starts_with("| Situation |"))
+        .take_while(|line| line.starts_with('|'));
+
+    let (_, headings) = split_cells(lines.next().expect("the table of guarantees"));
+    for (heading, (expected, _)) in headings.iter().zip(COLUMNS) {
+        assert!(heading.contains(expected), "{heading} is not {expected}");
+    }
+
+    let mut rows = Vec::new();
+    for line in lines.filter(|line| !line.starts_with("|-") && !line.starts_with("| **")) {
+        let (situation, mut outcomes) = split_cells(line);
+        for index in 1..outcomes.len() {
+            if outcomes[index] == SAME {
+                outcomes[index] = outcomes[index - 1];
+            }
+        }
+        rows.push(Row {
+            situation,
+            outcomes,
+        });
+    }
+    rows
+}
+
+/// Returns a line's first cell, and the cell of each of [`COLUMNS`].
+fn split_cells(line: &str) -> (&str, Vec<&str>) {
+    let mut cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
+    let first = cells.remove(0);
+
+    assert_eq!(cells.len(), COLUMNS.len(), "{line}");
+    assert!(!cells.contains(&""), "a cell is empty: {line}");
+    (first, cells)
+}
+
+#[test]
+fn every_scenario_belongs_to_one_row() {
+    let rows = read_rows();
+
+    for Case {
+        scenario, source, ..
+    } in read_cases()
+    {
+        let count = rows
+            .iter()
+            .filter(|row| row.scenarios().contains(&scenario))
+            .count();
+        assert_eq!(count, 1, "{scenario} belongs to {count} rows");
+
+        let has_column = COLUMNS.iter().any(|(_, sources)| sources.contains(&source));
+        assert!(has_column, "{source} has no column");
+    }
+}
+
+#[test]
+fn every_listed_scenario_is_in_the_suite() {
+    let cases = read_cases();
+
+    for scenario in SCENARIOS_BY_ROW
+        .iter()
+        .flat_map(|(_, scenarios)| *scenarios)
+    {
+        let exists = cases.iter().any(|case| case.scenario == *scenario);
+        assert!(exists, "the suite has no scenario {scenario}");
+    }
+}
+
+/// A row does not apply to a source if it has scenarios for that source, and none of them runs.
+#[test]
+fn cell_does_not_apply_exactly_if_the_suite_says_so() {
+    let cases = read_cases();
+
+    for row in read_rows() {
+        for (outcome, (_, sources)) in row.outcomes.iter().zip(COLUMNS) {
+            for source in *sources {
+                let relevant: Vec<&Case> = cases
+                    .iter()
+                    .filter(|case| {
+                        case.source == *source && row.scenarios().contains(&case.scenario)
+                    })
+                    .collect();
+                let is_impossible =
+                    !relevant.is_empty() && relevant.iter().all(|case| !case.is_run);
+
+                assert_eq!(
+                    outcome.starts_with(DOES_NOT_APPLY),
+                    is_impossible,
+                    "\"{}\" has \"{outcome}\" for {source}, which contradicts the suite",
+                    row.situation
+                );
+            }
+        }
+    }
+}
