@@ -63,17 +63,17 @@ mod words;
 mod workers;
 
 use self::clock::Clocks;
-use self::dialect::Dialect;
+use self::dialect::SqlFlavour;
 pub(crate) use self::exchange::choose_exchange;
 pub(crate) use self::message::HEADER_PREFIX;
-use self::message::Message;
-use self::role::Role;
+use self::message::MessageColumns;
+use self::role::InferredRole;
 use self::setting::Setting;
-use self::state::State;
+use self::state::StateColumns;
 pub(crate) use self::status::Meaning;
-use self::syntax::Syntax;
-use self::table::Field;
-pub(crate) use self::table::Table;
+use self::syntax::QuerySyntax;
+pub(crate) use self::table::CandidateTable;
+use self::table::SurveyedField;
 use crate::model::{ColumnType, TypeOid};
 use crate::router::MessageOptions;
 use crate::source::table::survey::{ColumnKind, SurveyColumn};
@@ -120,9 +120,10 @@ pub(crate) enum Resemblance {
     Events,
 }
 
-impl Table<'_> {
+impl CandidateTable<'_> {
     pub(crate) fn resemblance(&self) -> Resemblance {
-        let Some(message) = Message::infer(self).filter(|message| message.payload.is_some()) else {
+        let Some(message) = MessageColumns::infer(self).filter(|message| message.payload.is_some())
+        else {
             return Resemblance::None;
         };
         let has_type = message.event_type().is_some();
@@ -152,13 +153,13 @@ impl Table<'_> {
 
     /// Returns the payload column, or each column that may be it.
     pub(crate) fn possible_payloads(&self) -> Vec<&SurveyColumn> {
-        let fields = Message::infer(self).map(|message| message.possible_payloads());
+        let fields = MessageColumns::infer(self).map(|message| message.possible_payloads());
         fields.into_iter().flatten().map(|field| &**field).collect()
     }
 
     /// Returns a predicate for rows that would add evidence, if the sample may have missed any.
     pub(crate) fn unsampled_sql(&self) -> Option<String> {
-        State::infer(self).unsampled_sql()
+        StateColumns::infer(self).unsampled_sql()
     }
 
     /// Returns whether any row was sampled.
@@ -168,12 +169,14 @@ impl Table<'_> {
 
     /// Returns whether any column records delivery, or may do so.
     pub(crate) fn has_mark(&self) -> bool {
-        State::infer(self).has_mark()
+        StateColumns::infer(self).has_mark()
     }
 
     /// Returns the columns that only a table that is polled by a worker would have.
     pub(crate) fn worker_columns(&self) -> Vec<&str> {
-        use Role::{Attempts, AttemptsLeft, Due, FixedMark, LeaseEnd, LeaseHolder, LeaseStart};
+        use InferredRole::{
+            Attempts, AttemptsLeft, Due, FixedMark, LeaseEnd, LeaseHolder, LeaseStart,
+        };
         let roles = [
             Attempts,
             AttemptsLeft,
@@ -192,7 +195,7 @@ impl Table<'_> {
 
     /// Returns the options that select pending rows and mark them.
     fn state_settings(&self) -> Vec<Setting> {
-        let (state, clocks) = (State::infer(self), Clocks::infer(self));
+        let (state, clocks) = (StateColumns::infer(self), Clocks::infer(self));
         let selection = [state.pending(&clocks)]
             .into_iter()
             .chain(state.due(&clocks));
@@ -201,7 +204,7 @@ impl Table<'_> {
 
     /// Returns the `outboxd.poll.*` options.
     pub(crate) fn poll_settings(&self, disposal: Disposal) -> Vec<Setting> {
-        let (state, clocks) = (State::infer(self), Clocks::infer(self));
+        let (state, clocks) = (StateColumns::infer(self), Clocks::infer(self));
         let pending = state.pending(&clocks);
         let failure = state.failure(&pending);
         let mut settings = vec![pending];
@@ -231,7 +234,7 @@ impl Table<'_> {
         database: &str,
         addressing: Addressing,
     ) -> Option<Vec<Setting>> {
-        let message = Message::infer(self)?;
+        let message = MessageColumns::infer(self)?;
         let mut settings = message.settings(database, addressing);
         let sent = Vec::from_iter(self.fields.iter().filter(|it| is_sent(it, &settings)));
         let payloads = message.possible_payloads();
@@ -241,13 +244,13 @@ impl Table<'_> {
 
     /// Returns the key that [`Self::message_settings`] proposes, and its alternatives.
     pub(crate) fn key_choices(&self) -> Vec<String> {
-        Message::infer(self).map_or(Vec::new(), |message| message.key_choices())
+        MessageColumns::infer(self).map_or(Vec::new(), |message| message.key_choices())
     }
 
     /// Has the UUIDs in ids, keys and headers sent as workers usually format them: as text in lower
     /// case. SQL Server prints a GUID in upper case, and MySQL has only `BINARY(16)` for one.
     pub(crate) fn spell_uuids(&self, settings: &mut [Setting]) {
-        let is_sql_server = matches!(self.dialect, Syntax::Sql(Dialect::SqlServer));
+        let is_sql_server = matches!(self.dialect, QuerySyntax::Sql(SqlFlavour::SqlServer));
         let filter_for = |name: &str| {
             let field = self.fields.iter().find(|field| field.name == name)?;
             if field.column_type == ColumnType::from_oid(TypeOid::BYTEA, 16) {
@@ -271,15 +274,17 @@ impl Table<'_> {
 
     /// Returns a warning if the event id is only a part of the row's key.
     pub(crate) fn id_warning(&self) -> Option<String> {
-        Message::infer(self)?.id_warning()
+        MessageColumns::infer(self)?.id_warning()
     }
 
     /// Returns a note on the columns that these options do not send, if there are any.
     pub(crate) fn describe_unsent(&self, settings: &[Setting]) -> Option<String> {
-        let state = State::infer(self);
+        let state = StateColumns::infer(self);
         let status = state.status.as_ref().map(|status| status.field.index);
         let identity = self.identity().unwrap_or_default();
-        let fields = self.all(Role::Unknown).chain(self.all(Role::ForeignStatus));
+        let fields = self
+            .all(InferredRole::Unknown)
+            .chain(self.all(InferredRole::ForeignStatus));
         let unsent = fields.filter(|field| {
             let is_state =
                 state.is_mark(field.index) || status == Some(field.index) || field.is_time();
@@ -306,7 +311,7 @@ impl Table<'_> {
 }
 
 /// Returns whether an option for the message or the trace context refers to the column.
-fn is_sent(field: &Field<'_>, settings: &[Setting]) -> bool {
+fn is_sent(field: &SurveyedField<'_>, settings: &[Setting]) -> bool {
     let prefixes = [
         "outboxd.message.",
         "outboxd.tracing.",

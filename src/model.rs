@@ -73,7 +73,8 @@ pub use column_type::ColumnType;
 pub use common_names::find_common_name;
 pub(crate) use computed::{Computation, ComputedValue, Formula, LetterCase, Term};
 pub(crate) use document::{
-    Clock, Condition, DocumentOptions, DocumentStates, Operand, PropertyAssignment, PropertyPath,
+    Clock, DocumentCondition, DocumentOptions, DocumentStates, Operand, PropertyAssignment,
+    PropertyPath,
 };
 pub(crate) use error_chain::ErrorChain;
 pub use finding::Fix;
@@ -98,7 +99,7 @@ pub use outbox::Outbox;
 pub(crate) use partitioner::Partitioner;
 pub use pattern_list::{NameFilter, PatternList, PatternListError};
 pub(crate) use problem::{Cause, Problem, ProblemSeverity};
-pub(crate) use properties::{Properties, Property};
+pub(crate) use properties::{MessageProperty, Properties};
 pub(crate) use quantity::{format_age, quantity};
 pub(crate) use rate_limit::{RateLimit, RepeatLimiter};
 pub(crate) use record::{ERROR_HEADER_PREFIX, Record};

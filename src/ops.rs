@@ -50,7 +50,8 @@ pub(crate) use metrics::METRIC_SECTIONS;
 pub use metrics::{CaptureMetrics, Handles, QueueMetrics, Stages, TableMetrics};
 pub use monitor::{HealthResponse, Monitor};
 pub(crate) use registrar::{
-    Change, IdleState, OptionDefinition, OptionError, Outcome, Refusal, Registrar, Registration,
+    ChangeOutcome, ConnectorChange, IdleState, OptionDefinition, OptionError, Refusal, Registrar,
+    Registration,
 };
 pub use runbooks::{Runbook, RunbookVariables};
 pub(crate) use traces::{

@@ -19,8 +19,8 @@ use crate::model::{
 };
 use apicurio::Apicurio;
 use confluent::Confluent;
-pub(crate) use error::{Failure, RegistryError};
-use http::Http;
+pub(crate) use error::{RegistryError, RequestFailure};
+use http::HttpClient;
 
 /// The maximum number of references that are followed for one schema.
 const MAX_REFERENCES: usize = 256;
@@ -28,19 +28,20 @@ const MAX_REFERENCES: usize = 256;
 /// The operations that the registries have in common.
 trait Api: Send {
     /// Registers a schema unless the subject has it, and returns its ID.
-    fn register(&self, request: &SchemaRequest) -> Result<i64, Failure>;
+    fn register(&self, request: &SchemaRequest) -> Result<i64, RequestFailure>;
 
     /// Returns the ID of a schema in a subject.
-    fn look_up(&self, subject: &Subject, schema: &str) -> Result<i64, Failure>;
+    fn look_up(&self, subject: &Subject, schema: &str) -> Result<i64, RequestFailure>;
 
     /// Returns the ID of a subject's version, or of its latest one.
-    fn find_version(&self, subject: &Subject, version: Option<&str>) -> Result<i64, Failure>;
+    fn find_version(&self, subject: &Subject, version: Option<&str>)
+    -> Result<i64, RequestFailure>;
 
     /// Returns the text of a schema, and the versions that it refers to.
-    fn fetch(&self, id: i64) -> Result<(String, Vec<(Subject, String)>), Failure>;
+    fn fetch(&self, id: i64) -> Result<(String, Vec<(Subject, String)>), RequestFailure>;
 
     /// Makes a small request that needs read permission.
-    fn probe(&self) -> Result<(), Failure>;
+    fn probe(&self) -> Result<(), RequestFailure>;
 }
 
 /// A client for the registry of one converter.
@@ -58,7 +59,7 @@ pub(crate) enum Access {
 
 impl RegistryClient {
     pub(crate) fn new(converter: &Arc<AvroConverter>) -> Self {
-        let http = Http::new(&converter.registry);
+        let http = HttpClient::new(&converter.registry);
         Self {
             api: match converter.is_confluent() {
                 true => Box::new(Confluent::new(http, converter)),
@@ -87,7 +88,7 @@ impl RegistryClient {
     pub(crate) fn definition(&self, id: i64) -> Result<Option<SchemaDefinition>, RegistryError> {
         match self.fetch_definition(id) {
             Ok(definition) => Ok(Some(definition)),
-            Err(Failure::NotFound | Failure::Rejected(_)) => Ok(None),
+            Err(RequestFailure::NotFound | RequestFailure::Rejected(_)) => Ok(None),
             Err(failure) => Err(self.error(None, failure)),
         }
     }
@@ -128,7 +129,11 @@ impl RegistryClient {
         result.map_err(|it| self.error(Some(subject), it))
     }
 
-    fn select(&self, request: &SchemaRequest, access: Access) -> Result<RegisteredSchema, Failure> {
+    fn select(
+        &self,
+        request: &SchemaRequest,
+        access: Access,
+    ) -> Result<RegisteredSchema, RequestFailure> {
         let (subject, selection) = (&request.subject, &self.converter.selection);
         let id = match selection {
             SchemaSelection::Register
@@ -147,7 +152,7 @@ impl RegistryClient {
 
     /// Returns the ID of the value's own schema. Version 2 of Apicurio Registry can take schemas
     /// that differ only in their references for the same, so such a schema is used without them.
-    fn own_id(&self, request: &SchemaRequest, access: Access) -> Result<i64, Failure> {
+    fn own_id(&self, request: &SchemaRequest, access: Access) -> Result<i64, RequestFailure> {
         let id = self.register_or_look_up(request, access)?;
         if request.references.is_empty()
             || self.converter.registry.api != RegistryApi::ApicurioV2
@@ -163,49 +168,57 @@ impl RegistryClient {
         self.register_or_look_up(&standalone, access)
     }
 
-    fn register_or_look_up(&self, request: &SchemaRequest, access: Access) -> Result<i64, Failure> {
+    fn register_or_look_up(
+        &self,
+        request: &SchemaRequest,
+        access: Access,
+    ) -> Result<i64, RequestFailure> {
         let subject = &request.subject;
         let registers = match self.converter.selection {
             _ if access == Access::ReadOnly => false,
             SchemaSelection::Register => true,
             SchemaSelection::RegisterFirst => match self.api.find_version(subject, None) {
-                Err(Failure::NotFound) => true,
+                Err(RequestFailure::NotFound) => true,
                 result => result.map(|_| false)?,
             },
             _ => false,
         };
         if registers {
             return match self.api.register(request) {
-                Err(Failure::NotFound) => Err(Failure::NotARegistry(404)),
+                Err(RequestFailure::NotFound) => Err(RequestFailure::NotARegistry(404)),
                 result => result,
             };
         }
         let result = match self.api.look_up(subject, &request.schema) {
-            Err(Failure::NotFound) if !request.references.is_empty() => {
+            Err(RequestFailure::NotFound) if !request.references.is_empty() => {
                 self.api.look_up(subject, &request.standalone_schema)
             }
             result => result,
         };
         match result {
             // Apicurio reports a missing subject and a missing schema alike.
-            Err(Failure::NotFound) => {
+            Err(RequestFailure::NotFound) => {
                 self.find_version(subject, None)?;
-                Err(Failure::UnknownSchema)
+                Err(RequestFailure::UnknownSchema)
             }
             result => result,
         }
     }
 
-    fn find_version(&self, subject: &Subject, version: Option<&str>) -> Result<i64, Failure> {
+    fn find_version(
+        &self,
+        subject: &Subject,
+        version: Option<&str>,
+    ) -> Result<i64, RequestFailure> {
         let result = self.api.find_version(subject, version);
-        if result == Err(Failure::NotFound) {
+        if result == Err(RequestFailure::NotFound) {
             // A wrong path gives the same status.
             self.api.probe()?;
         }
         result
     }
 
-    fn fetch_definition(&self, id: i64) -> Result<SchemaDefinition, Failure> {
+    fn fetch_definition(&self, id: i64) -> Result<SchemaDefinition, RequestFailure> {
         let (mut references, mut visited) = (Vec::new(), Vec::new());
         let text = self.fetch_with_references(id, &mut references, &mut visited)?;
         Ok(SchemaDefinition { text, references })
@@ -216,7 +229,7 @@ impl RegistryClient {
         id: i64,
         texts: &mut Vec<String>,
         visited: &mut Vec<(Subject, String)>,
-    ) -> Result<String, Failure> {
+    ) -> Result<String, RequestFailure> {
         let (text, references) = self.api.fetch(id)?;
         for reference in references {
             if visited.len() < MAX_REFERENCES && !visited.contains(&reference) {
@@ -229,7 +242,7 @@ impl RegistryClient {
         Ok(text)
     }
 
-    fn error(&self, subject: Option<&Subject>, failure: Failure) -> RegistryError {
+    fn error(&self, subject: Option<&Subject>, failure: RequestFailure) -> RegistryError {
         RegistryError {
             converter: Arc::clone(&self.converter),
             subject: subject.cloned(),

@@ -65,14 +65,14 @@ pub(crate) use error::{Failure, PreflightError, RunFailure};
 pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
-pub(crate) use gaps::{GapList, Progress, StoredGaps};
+pub(crate) use gaps::{AuditAttempt, GapList, StoredGaps};
 pub(crate) use ledger::Gap;
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{
-    BacklogReport, Planner, PolledOutboxes, TableGuard, check_polled_tables, check_with_backlogs,
-    diagnose_polled_tables, discard_row, expired_rows_finding, name_dead_rows, peek_pending_rows,
-    preview_retention,
+    BacklogReport, PollPlanner, PolledOutboxes, TableGuard, check_polled_tables,
+    check_with_backlogs, diagnose_polled_tables, discard_row, expired_rows_finding, name_dead_rows,
+    peek_pending_rows, preview_retention,
 };
 pub(crate) use replay::StoredEvents;
 pub use replay::{Replay, Selection};

@@ -47,7 +47,7 @@ pub(crate) use probe_schedule::ProbeSchedule;
 pub(crate) use producer::SinkProducer;
 pub use records::{ConsumedRecord, TimeWindow};
 pub(crate) use records::{
-    Offsets, PartitionState, ReadLimits, RecordSource, RecordStore, Span, StoredRecord,
+    Offsets, PartitionState, ReadLimits, RecordRange, RecordSource, RecordStore, StoredRecord,
     TopicReader, TopicState, Visitor,
 };
 pub(crate) use reports::RouteRefusal;

@@ -11,7 +11,7 @@ mod proxy;
 use openssl::x509::X509;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 
-pub(crate) use client::{Handshake, Pem, TlsOptions};
+pub(crate) use client::{ClientTlsOptions, Handshake, Pem};
 pub(crate) use files::http_config_from_files;
 pub(crate) use pinned::{PinnedCertificate, is_untrusted};
 pub(crate) use proxy::proxy_for;

@@ -33,8 +33,8 @@ use smallvec::SmallVec;
 
 use crate::convert::{self, Expansion, Schema};
 use crate::model::{
-    AvroConverters, Header, NameFilter, Property, RelationId, TableName, TableSelection, TopicName,
-    TypeNames,
+    AvroConverters, Header, MessageProperty, NameFilter, RelationId, TableName, TableSelection,
+    TopicName, TypeNames,
 };
 use crate::router::{self, Chain, Router, RoutingKey};
 use avro::{AvroSerializers, Form};
@@ -367,13 +367,13 @@ impl EventTranslator {
             (Some(RoutingKey::Topic), None) => Some(encoded_record.topic.as_str().as_bytes()),
         };
         if routing_key.is_some() {
-            properties.set(Property::RoutingKey, routing_key);
+            properties.set(MessageProperty::RoutingKey, routing_key);
         }
 
         let topic_override = self.topic_override.as_ref().map(Arc::clone);
         let topic = topic_override.unwrap_or(encoded_record.topic);
         if let Some(ids) = &mut self.message_ids {
-            properties.set(Property::MessageId, ids.current(&topic, &headers));
+            properties.set(MessageProperty::MessageId, ids.current(&topic, &headers));
         }
         Ok(Some(TranslatedRecord {
             topic,

@@ -32,14 +32,14 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use member::StatusFactory;
-pub(crate) use store::Store;
+pub(crate) use store::ConfigStore;
 
 use crate::config::{Connector, WorkerConfig};
 use crate::model::{Problem, scale_interval};
 use crate::ops::{Monitor, Registrar, WorkerStatus};
 use crate::relay::RunFailure;
 use fleet::Fleet;
-use host::{Exit, Host, ThreadHost};
+use host::{ProcessExit, ThreadHost, WorkerHost};
 use member::Launcher;
 use retention::RetentionWatch;
 
@@ -55,13 +55,13 @@ const MAX_VALIDATIONS: usize = 4;
 /// A worker that has not been started.
 pub(crate) struct Worker {
     shared: Arc<Shared>,
-    exits: mpsc::Receiver<Exit>,
+    exits: mpsc::Receiver<ProcessExit>,
 }
 
 /// What the worker's loop shares with the requests.
 struct Shared {
     config: Arc<WorkerConfig>,
-    host: Arc<dyn Host>,
+    host: Arc<dyn WorkerHost>,
     state: Mutex<State>,
     validations: Semaphore,
     started_at: Instant,
@@ -69,7 +69,7 @@ struct Shared {
 }
 
 struct State {
-    store: Store,
+    store: ConfigStore,
     fleet: Fleet,
     status: WorkerStatus,
     retention: RetentionWatch,
@@ -91,7 +91,7 @@ impl Worker {
     }
 
     fn with_host(
-        host: Arc<dyn Host>,
+        host: Arc<dyn WorkerHost>,
         config: Arc<WorkerConfig>,
         files: Vec<Connector>,
         monitor: &Monitor,
@@ -108,7 +108,7 @@ impl Worker {
             shutdown: shutdown.clone(),
         };
         let state = State {
-            store: Store::new(Arc::clone(&config.settings.topic)),
+            store: ConfigStore::new(Arc::clone(&config.settings.topic)),
             fleet: Fleet::new(launcher, files),
             status: monitor.enable_worker(),
             retention: RetentionWatch::default(),
@@ -174,8 +174,8 @@ impl Worker {
         }
         match exit.or_else(|| self.exits.try_recv().ok()) {
             None => Ok(()),
-            Some(Exit::Failed(failure)) => Err(failure),
-            Some(Exit::Panicked(panic)) => std::panic::resume_unwind(panic),
+            Some(ProcessExit::Failed(failure)) => Err(failure),
+            Some(ProcessExit::Panicked(panic)) => std::panic::resume_unwind(panic),
         }
     }
 }

@@ -27,13 +27,13 @@ use secrecy::SecretString;
 
 use self::database_url::DatabaseUrl;
 use self::destination::Destination;
-use self::draft::{ConfigDraft, Section, sanitize_name};
+use self::draft::{ConfigDraft, DraftSection, sanitize_name};
 use self::report::Report;
 use super::{Exit, block_on, print_error, print_line};
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::infer::frameworks::Framework;
 use crate::infer::setting::Setting;
-use crate::infer::{Addressing, Disposal, KEEP_OPTION, PENDING_OPTION, Table, search};
+use crate::infer::{Addressing, CandidateTable, Disposal, KEEP_OPTION, PENDING_OPTION, search};
 use crate::model::{Column, MappingOptions, Relation, RelationId, TableName, TypeOid};
 use crate::router::MessageOptions;
 use crate::source::DatabaseError;
@@ -178,8 +178,8 @@ impl InitArgs {
         let is_pooled = surveyor.is_pooled();
         let mode = self.mode.unwrap_or(match url.dialect {
             _ if self.delete_delivered || log_obstacle.is_some() => Mode::Poll,
-            Dialect::Postgres | Dialect::MySql => Mode::Log,
-            Dialect::SqlServer => Mode::Poll,
+            SqlFlavour::Postgres | SqlFlavour::MySql => Mode::Log,
+            SqlFlavour::SqlServer => Mode::Poll,
         });
         self.write_draft(&self.draft_new_table(url, mode, is_pooled))?;
         print_line(&format_args!(
@@ -235,7 +235,7 @@ impl InitArgs {
         let (survey, sample_note) = connection::survey(surveyor, relation, url.dialect)
             .await
             .map_err(database_error)?;
-        let table = Table::new(&survey, url.dialect);
+        let table = CandidateTable::new(&survey, url.dialect);
         let destination = self.destination();
         let messages = table.message_settings(&sanitize_name(&url.database), destination.addressing()).ok_or_else(|| {
             let columns: Vec<_> = relation.columns.iter().map(|column| column.name.as_str()).collect();
@@ -291,9 +291,9 @@ impl InitArgs {
         let questions = self.write_draft(&draft)?;
         let verb = match (mode, url.dialect) {
             (Mode::Poll, _) => "polls",
-            (Mode::Log, Dialect::Postgres) => "reads the WAL for",
-            (Mode::Log, Dialect::SqlServer) => "reads the change table of",
-            (Mode::Log, Dialect::MySql) => "reads the binlog for",
+            (Mode::Log, SqlFlavour::Postgres) => "reads the WAL for",
+            (Mode::Log, SqlFlavour::SqlServer) => "reads the change table of",
+            (Mode::Log, SqlFlavour::MySql) => "reads the binlog for",
         };
         print_line(&format_args!(
             "Wrote {}, which {verb} table {name}.\n\n{}",
@@ -323,7 +323,7 @@ impl InitArgs {
     async fn complete_messages(
         &self,
         url: &DatabaseUrl,
-        table: &Table<'_>,
+        table: &CandidateTable<'_>,
         topics: Result<Vec<String>, String>,
         draft: &mut ConfigDraft,
     ) -> Result<Vec<String>, Exit> {
@@ -357,7 +357,7 @@ impl InitArgs {
         } else if self.read_records {
             notes.push("No records were read: that needs topics in Kafka, and a polled table that keeps its delivered rows.".to_owned());
         }
-        write::ask(draft, Section::is_message)?;
+        write::ask(draft, DraftSection::is_message)?;
         if let Some(rows) = unmatched {
             let answer = rows.question().map(|it| write::confirm(&it, false));
             notes.push(rows.apply(draft, answer.transpose()? == Some(true)));
@@ -370,7 +370,7 @@ impl InitArgs {
         Ok(notes)
     }
 
-    fn select_mode(&self, table: &Table<'_>, name: &TableName) -> Result<Mode, String> {
+    fn select_mode(&self, table: &CandidateTable<'_>, name: &TableName) -> Result<Mode, String> {
         let fix = "use --delete-delivered to poll it and delete each row after delivery, or --mode log to read new rows from the database's log. If a column does record delivery, use neither, and write outboxd.poll.pending and outboxd.poll.on.delivered by hand";
         let worker_columns = table.worker_columns();
         match self.mode {
@@ -408,10 +408,11 @@ fn offer_envelope(draft: &mut ConfigDraft) -> Option<String> {
 async fn snapshot_setting(
     surveyor: &dyn Surveyor,
     survey: &TableSurvey,
-    dialect: Dialect,
+    dialect: SqlFlavour,
 ) -> Option<Setting> {
-    let settings = Table::new(survey, dialect).poll_settings(Disposal::Mark);
-    if let (Some(pending), Dialect::Postgres) = (Setting::find(&settings, PENDING_OPTION), dialect)
+    let settings = CandidateTable::new(survey, dialect).poll_settings(Disposal::Mark);
+    if let (Some(pending), SqlFlavour::Postgres) =
+        (Setting::find(&settings, PENDING_OPTION), dialect)
     {
         return Some(Setting::new(MappingOptions::SNAPSHOT_FILTER, pending).explain(
             "The existing rows to send on the first start. The others were delivered or abandoned.",
@@ -422,13 +423,13 @@ async fn snapshot_setting(
         return None;
     }
     let consequences = match dialect {
-        Dialect::Postgres => {
+        SqlFlavour::Postgres => {
             "With initial, every row is sent, including those that were delivered or abandoned. With no_data, the rows that are pending now are never sent: run `outboxd setup --apply` to create the slot, and stop your worker only after it has delivered the rows written before that."
         }
-        Dialect::SqlServer => {
+        SqlFlavour::SqlServer => {
             "With initial, every row in the change table is sent, including those that were delivered. With no_data, none of them is. Rows that were written before CDC was enabled are never sent, so your worker must deliver them."
         }
-        Dialect::MySql => {
+        SqlFlavour::MySql => {
             "With initial, every row is sent, including those that were delivered or abandoned. With no_data, the rows that are pending at the first start are never sent: stop your worker only after it has delivered them."
         }
     };
@@ -446,11 +447,11 @@ async fn snapshot_setting(
 /// Returns the event columns of the table that `outboxd setup` creates.
 fn default_table(url: &DatabaseUrl) -> Relation {
     let (name, columns): (_, &[&str]) = match url.dialect {
-        Dialect::Postgres | Dialect::MySql => (
+        SqlFlavour::Postgres | SqlFlavour::MySql => (
             "outbox",
             &["id", "aggregate_type", "aggregate_id", "type", "payload"],
         ),
-        Dialect::SqlServer => (
+        SqlFlavour::SqlServer => (
             "OutboxMessages",
             &["MessageId", "Type", "Payload", "PartitionKey"],
         ),
@@ -476,7 +477,7 @@ fn default_table(url: &DatabaseUrl) -> Relation {
 
 fn default_messages(url: &DatabaseUrl, mode: Mode, addressing: Addressing) -> Vec<Setting> {
     let survey = search::outline(&default_table(url));
-    let table = Table::new(&survey, url.dialect);
+    let table = CandidateTable::new(&survey, url.dialect);
     let settings = table.message_settings(&sanitize_name(&url.database), addressing);
     let mut settings = settings.expect("the default table has an id and a payload");
     if mode == Mode::Poll {

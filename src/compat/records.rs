@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::model::{Header, Lsn, Properties, Property, Record};
+use crate::model::{Header, Lsn, MessageProperty, Properties, Record};
 use crate::relay::{OwnedRecord, PendingEvent};
 
 /// The header in which they carry a message ID.
@@ -49,7 +49,10 @@ impl<'a> OutgoingRecord<'a> {
         let (ids, headers): (Vec<Header<'_>>, _) = self.headers.iter().partition(is_id);
         send(&Record {
             headers: &headers,
-            properties: &Properties::only(Property::MessageId, ids.last().and_then(|id| id.value)),
+            properties: &Properties::only(
+                MessageProperty::MessageId,
+                ids.last().and_then(|id| id.value),
+            ),
             ..self.to_record()
         })
     }
@@ -79,7 +82,7 @@ pub struct PeekedRecord {
 impl PeekedRecord {
     pub(super) fn from_preview(preview: Result<OwnedRecord, String>) -> Result<Self, String> {
         let mut record = preview?;
-        if let Some(id) = record.properties.get(Property::MessageId) {
+        if let Some(id) = record.properties.get(MessageProperty::MessageId) {
             record
                 .headers
                 .push((MESSAGE_ID_HEADER.to_owned(), Some(id.to_vec())));

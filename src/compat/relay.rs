@@ -16,7 +16,7 @@ use crate::relay::findings::SlotUse;
 use crate::relay::{
     Audit, EventError, EventSearch, LogHistory, MissingEvent, PeekedEvent, PeekedRecord,
     PlannedTable, ProcessMode, Replay, Selection, SkipRequest, Stop, Whereabouts, changes, cleanup,
-    log,
+    wal,
 };
 use crate::source::changes::SourcePosition;
 use crate::source::postgres::NetworkServer;

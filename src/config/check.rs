@@ -4,7 +4,7 @@
 
 mod suggest;
 
-use super::dialect::{self, APPLICATION, Dialect};
+use super::dialect::{self, APPLICATION, KeyConvention};
 use super::entry::Entry;
 use super::options::{self, Effect, MESSAGE_DECODER, OptionRow, Section, Status};
 use super::origin::Layer;
@@ -231,7 +231,7 @@ fn find_intended_key(
         "debezium.sink.",
         "debezium.",
     ];
-    let is_ignored_by_server = raw.dialect() == Dialect::Server
+    let is_ignored_by_server = raw.dialect() == KeyConvention::Server
         && !entry.is_referenced
         && !key.starts_with("debezium.source.")
         && find_exact(key).is_none();

@@ -34,14 +34,14 @@ impl Default for Notation {
 
 /// The naming convention for the keys in a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub(super) enum KeyConvention {
     /// Kafka Connect connector keys.
     Connect,
     /// Debezium Server keys.
     Server,
 }
 
-impl Dialect {
+impl KeyConvention {
     /// Detects the dialect from a file's keys. A file without connector keys can belong to a
     /// Debezium Server that is configured through the environment.
     pub(super) fn detect(entries: &Entries, environment: &Environment) -> Self {

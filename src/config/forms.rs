@@ -29,7 +29,7 @@ mod yaml;
 
 use std::path::Path;
 
-use super::dialect::{Dialect, Notation};
+use super::dialect::{KeyConvention, Notation};
 use super::entry::{Entries, Entry};
 use super::environment::Environment;
 use super::origin::{Layer, Origin};
@@ -37,7 +37,7 @@ use super::report::ConfigReport;
 use crate::model::SubmittedConfig;
 use crate::spelling::Syntax;
 pub(super) use container::FACT_PREFIX;
-use document::Input;
+use document::CandidateFile;
 use file::{File, WorkerInput};
 use readers::parse_document;
 
@@ -48,7 +48,7 @@ const ENVIRONMENT_ONLY_PATH: &str = "";
 pub(super) struct ConnectorInput {
     /// A human-readable description of the file format.
     pub(super) form: &'static str,
-    pub(super) dialect: Dialect,
+    pub(super) dialect: KeyConvention,
     pub(super) notation: Notation,
     pub(super) connector: Entries,
     /// The Connect worker properties, if the file contains any.
@@ -62,7 +62,7 @@ impl ConnectorInput {
     pub(super) fn submitted(connector: Entries, worker: Entries) -> Self {
         Self {
             form: "a registered connector",
-            dialect: Dialect::Connect,
+            dialect: KeyConvention::Connect,
             notation: Notation::Keys(Syntax::Json),
             connector,
             worker: Some(worker),
@@ -98,7 +98,7 @@ impl ConnectorInput {
         environment: &Environment,
         report: &mut ConfigReport,
     ) {
-        if self.dialect != Dialect::Connect {
+        if self.dialect != KeyConvention::Connect {
             return;
         }
         let entries = |layer, properties, report: &mut ConfigReport| {
@@ -140,7 +140,7 @@ pub(super) fn connector(
         }
         return Some(ConnectorInput {
             form: "Debezium Server environment variables",
-            dialect: Dialect::Server,
+            dialect: KeyConvention::Server,
             notation: Notation::Variables,
             connector,
             worker: None,
@@ -155,9 +155,9 @@ pub(super) fn connector(
         return None;
     }
     let entries = file.entries(properties, report);
-    let dialect = Dialect::detect(&entries, environment);
+    let dialect = KeyConvention::detect(&entries, environment);
     let (connector, worker) = match dialect {
-        Dialect::Connect => {
+        KeyConvention::Connect => {
             // Another container in the connector's file may well be an application.
             for worker in document.workers.iter_mut().filter(|it| it.is_doubtful) {
                 worker.settings.retain(|_, it| !it.value.is_uncertain());
@@ -166,7 +166,7 @@ pub(super) fn connector(
             let worker = worker.map_err(|error| file.report_error(error, report));
             (entries, worker.ok()?)
         }
-        Dialect::Server => {
+        KeyConvention::Server => {
             let entries = server::apply_layers(&file, entries, environment, report);
             (server::translate(entries, environment), None)
         }
@@ -214,7 +214,7 @@ pub(super) fn worker_variables(environment: &Environment, report: &mut ConfigRep
 #[doc(hidden)] // public only for tests/fuzz
 pub fn parse_keys(bytes: Vec<u8>) -> Result<Vec<(String, usize)>, usize> {
     let text = text::from_bytes(bytes).map_err(|error| error.line)?;
-    let document = parse_document(&Input {
+    let document = parse_document(&CandidateFile {
         text: &text.content,
         first_non_utf8_line: text.first_non_utf8_line,
         path: Path::new("-"),

@@ -16,7 +16,7 @@ use std::collections::btree_map;
 
 pub(super) use load::{WorkerLayers, load_raw};
 
-use super::dialect::{Dialect, Notation};
+use super::dialect::{KeyConvention, Notation};
 use super::entry::Entry;
 use super::environment::Environment;
 use super::options::PropertyStatus;
@@ -33,7 +33,7 @@ pub(super) struct RawConfig {
     has_worker: bool,
     worker_description: Option<String>,
     form: &'static str,
-    dialect: Dialect,
+    dialect: KeyConvention,
     notation: Notation,
     ignored_entries: Vec<IgnoredEntry>,
     /// The environment variables, through which platforms can supply values for some keys.
@@ -179,7 +179,7 @@ impl RawConfig {
     }
 
     /// Returns the naming convention of the connector's keys.
-    pub(super) fn dialect(&self) -> Dialect {
+    pub(super) fn dialect(&self) -> KeyConvention {
         self.dialect
     }
 

@@ -36,7 +36,7 @@ pub(super) mod worker;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::dialect::Dialect;
+use super::dialect::KeyConvention;
 use super::memory::MemorySettings;
 use super::options::names::MODE;
 use super::raw::RawConfig;
@@ -51,7 +51,7 @@ use crate::router::{RouterSettings, TopicMap};
 use naming::naming;
 
 use read::ResolvedSource;
-use selection::{ChangeContext, outboxes};
+use selection::{TransformContext, outboxes};
 use sink_type::{ResolvedSink, dead_letter_topic};
 
 const POSITION_HEADERS: &str = "outboxd.position.headers";
@@ -109,7 +109,7 @@ pub(super) fn resolve(
     if let Some(router) = &mut router {
         read::apply_router_defaults(reader, database, source.as_ref(), router);
     }
-    let is_server = raw.dialect() == Dialect::Server;
+    let is_server = raw.dialect() == KeyConvention::Server;
     if let (true, Some(router), Some(alias)) = (is_server, &mut router, transforms.router_alias()) {
         let routes_by_partition_id = (sinks::selected(reader).routes_by_partition_id)(reader);
         router::apply_server_sink_limits(reader, alias, router, routes_by_partition_id);
@@ -142,7 +142,7 @@ pub(super) fn resolve(
     let mut chain = transforms.chain()?;
     let mut source = source?;
     let (router, has_context) = (router?, context_headers?);
-    let changes = ChangeContext {
+    let changes = TransformContext {
         topic_prefix: topic_prefix.clone()?,
         topics: source.tables_mut().source_topics().clone(),
         has_context,

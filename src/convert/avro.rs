@@ -10,7 +10,7 @@
 //! | Input | Encoder |
 //! |---|---|
 //! | A column, such as the key | [`ColumnEncoder`] |
-//! | A row's payload, possibly expanded or in an envelope | [`PayloadEncoder`] |
+//! | A row's payload, possibly expanded or in an envelope | [`AvroPayloadEncoder`] |
 //! | Any other value, such as a heartbeat or a logical message | [`DataEncoder`] |
 //!
 //! If the converter uses a schema from the registry instead of its own, a [`SelectedSchema`] writes
@@ -39,9 +39,9 @@ pub(crate) use decode::normalize;
 pub(crate) use encoder::{ColumnEncoder, DataEncoder};
 pub(crate) use error::AvroError;
 pub(crate) use obstacle::Outline;
-pub(crate) use options::{Flavour, Options};
+pub(crate) use options::{AvroEncodingOptions, Flavour};
 pub(crate) use parsed::ParsedSchema;
-pub(crate) use payload::{EnvelopeColumn, PayloadEncoder};
+pub(crate) use payload::{AvroPayloadEncoder, EnvelopeColumn};
 pub(crate) use schema::AvroSchema;
 pub(crate) use selected::{Deviations, Input, SelectedSchema};
 

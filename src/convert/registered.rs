@@ -1,7 +1,7 @@
 //! Creates the Avro encoder's inputs from a converter's settings and a registry's schemas.
 
 use super::ConverterError;
-use super::avro::{AvroError, Flavour, Options, ParsedSchema};
+use super::avro::{AvroEncodingOptions, AvroError, Flavour, ParsedSchema};
 use crate::model::{AvroConverter, SchemaDefinition};
 
 impl Flavour {
@@ -15,7 +15,7 @@ impl Flavour {
     }
 }
 
-impl Options {
+impl AvroEncodingOptions {
     /// Reads the options of a converter.
     ///
     /// # Errors

@@ -1,10 +1,10 @@
 //! Infers the time zone and the unit in which the application writes times.
 
-use super::dialect::Dialect;
-use super::role::Role;
+use super::dialect::SqlFlavour;
+use super::role::InferredRole;
 use super::setting::Setting;
-use super::syntax::Syntax;
-use super::table::{CLOCK_SKEW, Field, Table, units_per_second};
+use super::syntax::QuerySyntax;
+use super::table::{CLOCK_SKEW, CandidateTable, SurveyedField, units_per_second};
 use crate::model::{Zone, ZoneSetting};
 use crate::source::table::survey::ColumnKind;
 
@@ -43,16 +43,16 @@ const FIXED_ZONES: [(i64, &str, &str); 22] = [
 
 /// One interpretation of the table's times.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Clock {
+pub(super) struct TimeReading {
     /// The zone of the timestamps whose definition does not settle it.
     zone: Zone,
     /// The unit of times that are stored as numbers.
     units_per_second: i64,
 }
 
-impl Clock {
+impl TimeReading {
     /// Returns the expression for the current time in the column's type.
-    pub(super) fn now(&self, table: &Table<'_>, field: &Field<'_>) -> String {
+    pub(super) fn now(&self, table: &CandidateTable<'_>, field: &SurveyedField<'_>) -> String {
         if field.kind == ColumnKind::Integer {
             return table.dialect.epoch_now(self.units_per_second);
         }
@@ -67,7 +67,12 @@ impl Clock {
     }
 
     /// Returns the expression for a time that is `minutes` ago.
-    pub(super) fn ago(&self, table: &Table<'_>, field: &Field<'_>, minutes: i64) -> String {
+    pub(super) fn ago(
+        &self,
+        table: &CandidateTable<'_>,
+        field: &SurveyedField<'_>,
+        minutes: i64,
+    ) -> String {
         let now = self.now(table, field);
         match field.kind {
             ColumnKind::Integer => format!("{now} - {}", minutes * 60 * self.units_per_second),
@@ -78,7 +83,7 @@ impl Clock {
 
 /// The interpretations that fit the evidence.
 pub(super) struct Clocks {
-    /// The possible values of [`Clock::zone`], the most likely first.
+    /// The possible values of [`TimeReading::zone`], the most likely first.
     zones: Vec<Zone>,
     units: Vec<i64>,
     /// A sentence about the zone.
@@ -90,7 +95,7 @@ pub(super) struct Clocks {
 }
 
 impl Clocks {
-    pub(super) fn infer(table: &Table<'_>) -> Self {
+    pub(super) fn infer(table: &CandidateTable<'_>) -> Self {
         let (zones, reason) = infer_zone(table);
         let names = zones
             .iter()
@@ -121,7 +126,7 @@ impl Clocks {
     }
 
     /// Returns the option that gives `run` the same zone, if the definitions do not.
-    pub(super) fn setting(&self, table: &Table<'_>) -> Option<Setting> {
+    pub(super) fn setting(&self, table: &CandidateTable<'_>) -> Option<Setting> {
         let is_needed = !table.survey.clock.is_utc || self.is_zone_foreign || self.zones.len() > 1;
         if !is_needed || explicit_zones(table).next().is_some() || self.unsettled.is_empty() {
             return None;
@@ -138,20 +143,20 @@ impl Clocks {
 
     /// Renders SQL for each interpretation, without duplicates. Several results mean that it
     /// matters which one is right.
-    pub(super) fn render(&self, sql: impl Fn(&Clock) -> String) -> Vec<String> {
+    pub(super) fn render(&self, sql: impl Fn(&TimeReading) -> String) -> Vec<String> {
         self.render_for(&self.zones, sql)
     }
 
     /// Renders SQL that only records a time, for which the most likely zone is good enough.
-    pub(super) fn render_record(&self, sql: impl Fn(&Clock) -> String) -> Vec<String> {
+    pub(super) fn render_record(&self, sql: impl Fn(&TimeReading) -> String) -> Vec<String> {
         self.render_for(self.zones.get(..1).unwrap_or_default(), sql)
     }
 
-    fn render_for(&self, zones: &[Zone], sql: impl Fn(&Clock) -> String) -> Vec<String> {
+    fn render_for(&self, zones: &[Zone], sql: impl Fn(&TimeReading) -> String) -> Vec<String> {
         let mut results = Vec::new();
         for zone in zones {
             for &units_per_second in &self.units {
-                let result = sql(&Clock {
+                let result = sql(&TimeReading {
                     zone: zone.clone(),
                     units_per_second,
                 });
@@ -164,18 +169,19 @@ impl Clocks {
     }
 
     /// Returns whether no rendering is known to be right for these columns.
-    pub(super) fn is_unknown_for(&self, fields: &[&Field<'_>]) -> bool {
+    pub(super) fn is_unknown_for(&self, fields: &[&SurveyedField<'_>]) -> bool {
         self.is_zone_foreign && self.applies_to(fields)
     }
 
-    fn applies_to(&self, fields: &[&Field<'_>]) -> bool {
+    fn applies_to(&self, fields: &[&SurveyedField<'_>]) -> bool {
         fields.iter().any(|it| self.unsettled.contains(&it.index))
     }
 
     /// Returns the sentences that explain how these columns' times are interpreted.
-    pub(super) fn evidence(&self, fields: &[&Field<'_>]) -> Vec<String> {
+    pub(super) fn evidence(&self, fields: &[&SurveyedField<'_>]) -> Vec<String> {
         let has_zone = self.applies_to(fields);
-        let is_number = |field: &&Field<'_>| field.kind == ColumnKind::Integer && field.is_time();
+        let is_number =
+            |field: &&SurveyedField<'_>| field.kind == ColumnKind::Integer && field.is_time();
         let has_unknown_unit = self.units.len() > 1 && fields.iter().any(is_number);
         let unit = "No value shows whether times are in milliseconds or in seconds.";
         let zone = has_zone.then(|| self.zone_evidence.clone());
@@ -186,13 +192,13 @@ impl Clocks {
 }
 
 /// Returns the zone that a column's name or default states.
-fn defined_zone(field: &Field<'_>) -> Option<Zone> {
+fn defined_zone(field: &SurveyedField<'_>) -> Option<Zone> {
     let zone = Zone::of_column(&field.name, field.default.as_deref());
     zone.filter(|_| matches!(field.kind, ColumnKind::LocalTime | ColumnKind::Date))
 }
 
 /// Returns the columns that name their zone, as opposed to using that of the session.
-fn explicit_zones<'t>(table: &'t Table<'_>) -> impl Iterator<Item = (&'t str, Zone)> {
+fn explicit_zones<'t>(table: &'t CandidateTable<'_>) -> impl Iterator<Item = (&'t str, Zone)> {
     let zones = table
         .fields
         .iter()
@@ -203,20 +209,24 @@ fn explicit_zones<'t>(table: &'t Table<'_>) -> impl Iterator<Item = (&'t str, Zo
 
 /// Returns a column's zone if its definition settles that. Applications often override a default
 /// such as `now()`, so the sampled times decide, unless they may be in several zones.
-fn settled_zone(table: &Table<'_>, field: &Field<'_>) -> Option<Zone> {
+fn settled_zone(table: &CandidateTable<'_>, field: &SurveyedField<'_>) -> Option<Zone> {
     let is_mixed = explicit_zones(table).next().is_some();
     defined_zone(field).filter(|zone| *zone != Zone::Database || is_mixed)
 }
 
-fn unsettled<'t, 's>(table: &'t Table<'s>) -> impl Iterator<Item = &'t Field<'s>> {
+fn unsettled<'t, 's>(table: &'t CandidateTable<'s>) -> impl Iterator<Item = &'t SurveyedField<'s>> {
     let fields = table.fields.iter();
     fields.filter(|it| it.kind == ColumnKind::LocalTime && settled_zone(table, it).is_none())
 }
 
 /// Returns the newest sampled time of each column that records the past, read as UTC.
-fn newest_times(table: &Table<'_>) -> impl Iterator<Item = i64> {
-    let past = unsettled(table)
-        .filter(|field| matches!(field.role, Role::Created | Role::Occurred | Role::Mark));
+fn newest_times(table: &CandidateTable<'_>) -> impl Iterator<Item = i64> {
+    let past = unsettled(table).filter(|field| {
+        matches!(
+            field.role,
+            InferredRole::Created | InferredRole::Occurred | InferredRole::Mark
+        )
+    });
     past.filter_map(|field| {
         table
             .rows()
@@ -227,7 +237,7 @@ fn newest_times(table: &Table<'_>) -> impl Iterator<Item = i64> {
 }
 
 /// Returns the two nearest zones on its side of UTC in which this time is not in the future.
-fn nearest_zones(table: &Table<'_>, time: i64) -> Vec<Zone> {
+fn nearest_zones(table: &CandidateTable<'_>, time: i64) -> Vec<Zone> {
     let ahead = time - table.survey.clock.now - CLOCK_SKEW;
     let fitting = FIXED_ZONES
         .iter()
@@ -235,16 +245,18 @@ fn nearest_zones(table: &Table<'_>, time: i64) -> Vec<Zone> {
     let names = fitting
         .take(2)
         .map(|&(minutes, postgres, sql_server)| match table.dialect {
-            Syntax::Sql(Dialect::SqlServer) => sql_server.to_owned(),
+            QuerySyntax::Sql(SqlFlavour::SqlServer) => sql_server.to_owned(),
             // Many MySQL servers have no table of zone names.
-            Syntax::Sql(Dialect::MySql) => format!("{:+03}:{:02}", minutes / 60, minutes % 60),
+            QuerySyntax::Sql(SqlFlavour::MySql) => {
+                format!("{:+03}:{:02}", minutes / 60, minutes % 60)
+            }
             _ => postgres.to_owned(),
         });
     names.map(Zone::Named).collect()
 }
 
 /// Returns the zones for times that seem to be in the future, or UTC if none fits.
-fn eastern_zones(table: &Table<'_>) -> Vec<Zone> {
+fn eastern_zones(table: &CandidateTable<'_>) -> Vec<Zone> {
     let zones = newest_times(table)
         .max()
         .map(|time| nearest_zones(table, time));
@@ -255,7 +267,7 @@ fn eastern_zones(table: &Table<'_>) -> Vec<Zone> {
 
 /// Returns the zones for a server in UTC, and the reason. An application west of it writes times that
 /// look like those of a table that has been idle for some hours.
-fn utc_or_western_zones(table: &Table<'_>) -> (Vec<Zone>, String) {
+fn utc_or_western_zones(table: &CandidateTable<'_>) -> (Vec<Zone>, String) {
     let times = newest_times(table).filter(|time| table.survey.clock.now - time <= STALE);
     let mut zones = vec![Zone::Utc];
     zones.extend(
@@ -275,8 +287,8 @@ fn utc_or_western_zones(table: &Table<'_>) -> (Vec<Zone>, String) {
     (zones, reason.to_owned())
 }
 
-/// Returns the possible values of [`Clock::zone`], and the reason.
-fn infer_zone(table: &Table<'_>) -> (Vec<Zone>, String) {
+/// Returns the possible values of [`TimeReading::zone`], and the reason.
+fn infer_zone(table: &CandidateTable<'_>) -> (Vec<Zone>, String) {
     let clock = &table.survey.clock;
     if let Some((name, zone)) = explicit_zones(table).next() {
         let mut zones = vec![zone];
@@ -308,7 +320,7 @@ fn infer_zone(table: &Table<'_>) -> (Vec<Zone>, String) {
     let is_recent = ages.map_or([false; 2], |ages| ages.map(|age| age <= RECENT));
     let sampled = "the newest sampled time fits only that zone".to_owned();
     let is_server_time =
-        |field: &&Field<'_>| field.has_default() && field.constant_default().is_none();
+        |field: &&SurveyedField<'_>| field.has_default() && field.constant_default().is_none();
     match (is_possible, is_recent) {
         ([false, false], _) => (
             Vec::new(),
@@ -330,10 +342,10 @@ fn infer_zone(table: &Table<'_>) -> (Vec<Zone>, String) {
     }
 }
 
-fn infer_units(table: &Table<'_>) -> Vec<i64> {
+fn infer_units(table: &CandidateTable<'_>) -> Vec<i64> {
     let fields = table.fields.iter();
     let numbers = fields.filter(|field| field.kind == ColumnKind::Integer && field.is_time());
-    let mut values = numbers.clone().flat_map(Field::values);
+    let mut values = numbers.clone().flat_map(SurveyedField::values);
     match values.find_map(|value| units_per_second(value.parse().ok()?)) {
         Some(unit) => vec![unit],
         None if numbers.clone().any(|field| field.words.has("ms millis")) => vec![1000],

@@ -17,7 +17,7 @@ const RESERVED: &str = "all analyse analyze and any array as asc asymmetric auth
     using variadic verbose when where window with";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dialect {
+pub(crate) enum SqlFlavour {
     Postgres,
     SqlServer,
     /// Also MariaDB's.
@@ -29,7 +29,7 @@ pub(crate) fn needs_escape(character: char) -> bool {
     "$%{<\\:".contains(character) || character.is_control()
 }
 
-impl Dialect {
+impl SqlFlavour {
     pub(crate) fn identifier(self, name: &str) -> String {
         let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
         let is_bare = name.starts_with(|c: char| c.is_ascii_lowercase())

@@ -14,17 +14,18 @@ use serde_json::Value;
 pub(crate) use self::columns::outline;
 use self::columns::{is_in_envelope, properties, words_of};
 use self::parts::{Envelopes, is_encoded_json};
-pub(crate) use self::selection::Selection;
-use super::message::Message;
-use super::role::Role;
+pub(crate) use self::selection::DocumentSelection;
+use super::message::MessageColumns;
+use super::role::InferredRole;
 use super::setting::Setting;
-use super::state::State;
-use super::syntax::Syntax;
-use super::table::Table;
+use super::state::StateColumns;
+use super::syntax::QuerySyntax;
+use super::table::CandidateTable;
 use super::words::{DELIVERED, FAILED, PENDING, STATUS, WordList, Words};
 use super::{Addressing, DUE_OPTION, MessageMapping, ON_DELIVERED_OPTION, PENDING_OPTION};
 use crate::model::{
-    Condition, DocumentStates, PropertyAssignment, PropertyPath, TRACESTATE_HEADER, TableName,
+    DocumentCondition, DocumentStates, PropertyAssignment, PropertyPath, TRACESTATE_HEADER,
+    TableName,
 };
 use crate::router::MessageOptions;
 use crate::source::cosmos::{
@@ -61,7 +62,11 @@ pub(crate) struct Events<'d> {
 }
 
 impl<'d> Events<'d> {
-    pub(crate) fn new(documents: &'d [Value], selection: &Condition, name: &TableName) -> Self {
+    pub(crate) fn new(
+        documents: &'d [Value],
+        selection: &DocumentCondition,
+        name: &TableName,
+    ) -> Self {
         let mut paths = properties(documents);
         let constants = selection.selected_values();
         paths.retain(|path| {
@@ -97,14 +102,15 @@ impl<'d> Events<'d> {
     }
 
     /// Returns the envelope, then the extended table.
-    fn tables(&self) -> [Table<'_>; 2] {
-        [&self.envelope, &self.extended].map(|survey| Table::new(survey, Syntax::Document))
+    fn tables(&self) -> [CandidateTable<'_>; 2] {
+        [&self.envelope, &self.extended]
+            .map(|survey| CandidateTable::new(survey, QuerySyntax::Document))
     }
 
     /// Returns the condition for events that would add evidence, if the sample may have missed any.
-    pub(crate) fn unsampled(&self) -> Option<Condition> {
-        let table = self.tables().into_iter().find(Table::has_mark)?;
-        Condition::parse(&table.unsampled_sql()?).ok()
+    pub(crate) fn unsampled(&self) -> Option<DocumentCondition> {
+        let table = self.tables().into_iter().find(CandidateTable::has_mark)?;
+        DocumentCondition::parse(&table.unsampled_sql()?).ok()
     }
 
     /// Returns the options for the state and the order.
@@ -152,9 +158,11 @@ impl<'d> Events<'d> {
             Setting::new("outboxd.poll.column.error", ERROR),
         ]);
         let created = [envelope, extended].into_iter().find_map(|table| {
-            let named = table.all(Role::Created).chain(table.all(Role::Occurred));
+            let named = table
+                .all(InferredRole::Created)
+                .chain(table.all(InferredRole::Occurred));
             let unnamed = table
-                .all(Role::Unknown)
+                .all(InferredRole::Unknown)
                 .filter(|it| it.is_time() && it.words.rank("time eventtime ts at date").is_some());
             named.chain(unnamed).find(|field| !field.is_nullable)
         });
@@ -227,9 +235,9 @@ impl<'d> Events<'d> {
         let [envelope, extended] = &self.tables();
         let payload = self.payload.as_ref().map(PropertyPath::as_str);
         let [message, nested] =
-            [envelope, extended].map(|table| Message::with_payload(table, payload));
+            [envelope, extended].map(|table| MessageColumns::with_payload(table, payload));
         let (mut settings, mut used) = (Vec::<Setting>::new(), vec!["id"]);
-        let state = State::infer(envelope);
+        let state = StateColumns::infer(envelope);
         if let Some(message) = &message {
             settings.extend(message.route(database, addressing));
             let routes = settings.iter().filter_map(|it| it.value.as_deref());
@@ -245,7 +253,7 @@ impl<'d> Events<'d> {
                     .explain("Each member of this object is sent as a header.")
             }));
         }
-        for (setting, field) in nested.iter().flat_map(Message::trace_settings) {
+        for (setting, field) in nested.iter().flat_map(MessageColumns::trace_settings) {
             settings.push(setting);
             used.push(&field.name);
         }
@@ -260,7 +268,7 @@ impl<'d> Events<'d> {
         let types = message
             .iter()
             .chain(&nested)
-            .filter_map(Message::event_type);
+            .filter_map(MessageColumns::event_type);
         let mut types = types.filter(|field| {
             let is_nested = !self.envelope.columns.iter().any(|it| it.name == field.name);
             let is_vague = is_nested || payload.is_none() && field.words.joined() == "name";
@@ -278,8 +286,8 @@ impl<'d> Events<'d> {
         used.extend(payload.into_iter().chain([event_type]));
         let status = state.status.as_ref().map(|status| status.field.index);
         let unsent = envelope
-            .all(Role::Unknown)
-            .chain(envelope.all(Role::ForeignStatus))
+            .all(InferredRole::Unknown)
+            .chain(envelope.all(InferredRole::ForeignStatus))
             .filter(|field| {
                 let path = PropertyPath::new(&field.name);
                 let is_state =
@@ -377,7 +385,7 @@ fn doubt(settings: &mut [Setting], key: &str, reason: &str) {
 fn adapt_to_documents(settings: &mut [Setting]) {
     let pending = settings.iter().find(|it| it.key == PENDING_OPTION);
     let pending = pending.and_then(|it| match (&it.value, &it.choices[..]) {
-        (Some(sql), _) | (None, [sql]) => Condition::parse(sql).ok(),
+        (Some(sql), _) | (None, [sql]) => DocumentCondition::parse(sql).ok(),
         _ => None,
     });
     let ends_pending = |sql: &String| {

@@ -1,17 +1,17 @@
 //! Infers when a pending row is due and not leased.
 
 use super::DUE_OPTION;
-use super::clock::{CLOCK_QUESTION, Clock, Clocks};
+use super::clock::{CLOCK_QUESTION, Clocks, TimeReading};
 use super::mark::Mark;
-use super::role::Role;
+use super::role::InferredRole;
 use super::setting::Setting;
-use super::state::State;
-use super::table::Field;
+use super::state::StateColumns;
+use super::table::SurveyedField;
 
 /// The assumed duration of a lease of which the table records only the start.
 const LEASE_MINUTES: i64 = 5;
 
-impl State<'_> {
+impl StateColumns<'_> {
     /// Returns the option for due times and leases, if the table has any.
     pub(super) fn due(&self, clocks: &Clocks) -> Option<Setting> {
         let table = self.table;
@@ -32,25 +32,25 @@ impl State<'_> {
                 .explain(evidence);
             return Some(setting.explain_all(clocks.evidence(&times)));
         }
-        let is_suspect = |field: &Field<'_>| {
+        let is_suspect = |field: &SurveyedField<'_>| {
             self.suspects
                 .iter()
                 .any(|mark| mark.field.index == field.index)
         };
         let planned = table
-            .all(Role::MarkOrDue)
+            .all(InferredRole::MarkOrDue)
             .filter(|field| !self.is_mark(field.index) && !is_suspect(field));
         let mut times: Vec<_> = table
-            .all(Role::Due)
+            .all(InferredRole::Due)
             .chain(planned)
-            .chain(table.all(Role::LeaseEnd))
+            .chain(table.all(InferredRole::LeaseEnd))
             .collect();
-        if table.first(Role::LeaseEnd).is_none() {
-            times.extend(table.all(Role::LeaseStart));
+        if table.first(InferredRole::LeaseEnd).is_none() {
+            times.extend(table.all(InferredRole::LeaseStart));
         }
         let has_lease_time = table.lease_time().is_some();
         let holders: Vec<_> = table
-            .all(Role::LeaseHolder)
+            .all(InferredRole::LeaseHolder)
             .filter(|_| !has_lease_time)
             .collect();
         let mut unclaimed: Vec<_> = holders
@@ -70,7 +70,7 @@ impl State<'_> {
         if times.is_empty() && unclaimed.is_empty() {
             return None;
         }
-        let has_passed = |field: &Field<'_>, is_start: bool, clock: &Clock| {
+        let has_passed = |field: &SurveyedField<'_>, is_start: bool, clock: &TimeReading| {
             let limit = match is_start {
                 true => clock.ago(table, field, LEASE_MINUTES),
                 false => clock.now(table, field),
@@ -84,7 +84,7 @@ impl State<'_> {
             clocks.render(|clock| {
                 let mut conditions: Vec<_> = times
                     .iter()
-                    .map(|field| has_passed(field, field.role == Role::LeaseStart, clock))
+                    .map(|field| has_passed(field, field.role == InferredRole::LeaseStart, clock))
                     .collect();
                 match claim_time {
                     Some(field) => conditions.push(format!(
@@ -100,13 +100,15 @@ impl State<'_> {
                 }
             })
         };
-        let describe = |field: &&Field<'_>| match field.role {
-            Role::LeaseEnd => format!("{} is the end of a worker's lease.", field.name),
-            Role::LeaseStart => format!(
+        let describe = |field: &&SurveyedField<'_>| match field.role {
+            InferredRole::LeaseEnd => format!("{} is the end of a worker's lease.", field.name),
+            InferredRole::LeaseStart => format!(
                 "{} is the start of a worker's lease, which is assumed to last {LEASE_MINUTES} minutes.",
                 field.name
             ),
-            Role::LeaseHolder => format!("{} is set while a worker holds the row.", field.name),
+            InferredRole::LeaseHolder => {
+                format!("{} is set while a worker holds the row.", field.name)
+            }
             _ => format!("{} is the earliest time to send it.", field.name),
         };
         let mut evidence: Vec<_> = times.iter().chain(&holders).map(describe).collect();

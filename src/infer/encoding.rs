@@ -1,11 +1,11 @@
 //! Chooses how to send a key or a payload that is neither text nor bytes.
 
 use super::setting::Setting;
-use super::table::Field;
+use super::table::SurveyedField;
 use crate::convert::{Column, Converter, Modes, Placeholder};
 
 /// Returns what would be sent instead of the column's content if no converter is set.
-fn placeholder(field: &Field<'_>) -> Option<Placeholder> {
+fn placeholder(field: &SurveyedField<'_>) -> Option<Placeholder> {
     let column = Column::new(&field.column_type, false, None, &Modes::default()).ok()?;
     Converter::Plain.placeholder(column.schema())
 }
@@ -13,9 +13,9 @@ fn placeholder(field: &Field<'_>) -> Option<Placeholder> {
 /// Returns the converter options. `payloads` are the columns that may be the payload, and `sent`
 /// all columns that are part of the message.
 pub(super) fn settings(
-    key: &Field<'_>,
-    payloads: &[&Field<'_>],
-    sent: &[&Field<'_>],
+    key: &SurveyedField<'_>,
+    payloads: &[&SurveyedField<'_>],
+    sent: &[&SurveyedField<'_>],
 ) -> Vec<Setting> {
     let mut settings = [converter("key", &[key]), converter("value", payloads)].concat();
     let mut fields = sent.iter().chain(payloads);
@@ -30,9 +30,9 @@ pub(super) fn settings(
 }
 
 /// Returns the options for a part of the record, which is taken from one of these columns.
-fn converter(part: &str, fields: &[&Field<'_>]) -> Vec<Setting> {
+fn converter(part: &str, fields: &[&SurveyedField<'_>]) -> Vec<Setting> {
     let option = format!("{part}.converter");
-    let is_structured = |field: &Field<'_>| {
+    let is_structured = |field: &SurveyedField<'_>| {
         matches!(
             placeholder(field),
             Some(Placeholder::NestedBytes | Placeholder::Struct)

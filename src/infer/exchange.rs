@@ -13,12 +13,12 @@
 
 use std::collections::BTreeSet;
 
-use super::dialect::Dialect;
-use super::message::Message;
-use super::role::Role;
+use super::dialect::SqlFlavour;
+use super::message::MessageColumns;
+use super::role::InferredRole;
 use super::setting::{Basis, Setting};
-use super::syntax::Syntax;
-use super::table::{Field, Table};
+use super::syntax::QuerySyntax;
+use super::table::{CandidateTable, SurveyedField};
 use super::words::WordList;
 use crate::router::MessageOptions;
 use crate::source::table::survey::ColumnKind;
@@ -46,29 +46,29 @@ const MAX_ADDRESSES: usize = 6;
 
 /// The columns that may say where a message goes.
 struct Columns<'t> {
-    table: &'t Table<'t>,
-    exchange: Option<&'t Field<'t>>,
-    routing_key: Option<&'t Field<'t>>,
-    queue: Option<&'t Field<'t>>,
-    destination: Option<&'t Field<'t>>,
-    vague: Option<&'t Field<'t>>,
+    table: &'t CandidateTable<'t>,
+    exchange: Option<&'t SurveyedField<'t>>,
+    routing_key: Option<&'t SurveyedField<'t>>,
+    queue: Option<&'t SurveyedField<'t>>,
+    destination: Option<&'t SurveyedField<'t>>,
+    vague: Option<&'t SurveyedField<'t>>,
     /// A column of addresses such as `rabbitmq://host/exchange`.
-    address: Option<&'t Field<'t>>,
-    event_type: Option<&'t Field<'t>>,
-    aggregate_type: Option<&'t Field<'t>>,
+    address: Option<&'t SurveyedField<'t>>,
+    event_type: Option<&'t SurveyedField<'t>>,
+    aggregate_type: Option<&'t SurveyedField<'t>>,
 }
 
 /// Returns the options for the exchange and the routing key. A made-up name starts with `database`.
 pub(super) fn settings<'t>(
-    table: &'t Table<'t>,
-    message: &Message<'t>,
+    table: &'t CandidateTable<'t>,
+    message: &MessageColumns<'t>,
     database: &str,
 ) -> Vec<Setting> {
     let columns = Columns::find(table, message);
     vec![columns.exchange(database), columns.routing_key()]
 }
 
-fn template(field: &Field<'_>) -> String {
+fn template(field: &SurveyedField<'_>) -> String {
     format!("{{{}}}", field.name)
 }
 
@@ -102,13 +102,13 @@ pub(crate) fn choose_exchange(name: &str) -> Setting {
 }
 
 impl<'t> Columns<'t> {
-    fn find(table: &'t Table<'t>, message: &Message<'t>) -> Self {
+    fn find(table: &'t CandidateTable<'t>, message: &MessageColumns<'t>) -> Self {
         // A column that is always NULL is not what the worker reads.
-        let is_usable = |field: &&Field<'_>| {
+        let is_usable = |field: &&SurveyedField<'_>| {
             field.kind == ColumnKind::Text && (!table.has_rows() || field.values().next().is_some())
         };
         let named = |names: WordList| {
-            let fields = table.all(Role::Unknown).filter(is_usable);
+            let fields = table.all(InferredRole::Unknown).filter(is_usable);
             let fields = fields.filter(|field| !field.words.has(OTHER_ROUTES));
             names.split_whitespace().find_map(|end| {
                 let mut fields = fields.clone();
@@ -117,10 +117,11 @@ impl<'t> Columns<'t> {
         };
         let listed = table.framework.and_then(|it| table.named(it.topic?));
         // A path is the route of the request that caused the event.
-        let is_path = |field: &&Field<'_>| field.values().any(|value| value.starts_with('/'));
+        let is_path =
+            |field: &&SurveyedField<'_>| field.values().any(|value| value.starts_with('/'));
         let vague = listed.or_else(|| named(VAGUE_NAMES).filter(|field| !is_path(field)));
         let destination = named(DESTINATION_NAMES);
-        let is_address = |field: &&Field<'_>| {
+        let is_address = |field: &&SurveyedField<'_>| {
             field.words.has("address") || field.values().any(|value| value.contains("://"))
         };
         let event_type = message.event_type().filter(is_usable);
@@ -228,14 +229,14 @@ impl<'t> Columns<'t> {
     }
 
     /// Returns SQL for a column's value or else another, if the source evaluates SQL.
-    fn coalesce(&self, field: &Field<'_>, other: &str) -> Option<String> {
-        (self.table.dialect != Syntax::Document)
+    fn coalesce(&self, field: &SurveyedField<'_>, other: &str) -> Option<String> {
+        (self.table.dialect != QuerySyntax::Document)
             .then(|| format!("COALESCE({}, {other})", field.sql))
     }
 
     /// Returns SQL that takes the exchange from an address, and the exchanges that were sampled.
-    fn exchanges_of_addresses(&self, field: &Field<'_>) -> Vec<String> {
-        let sql = (self.table.dialect == Syntax::Sql(Dialect::Postgres))
+    fn exchanges_of_addresses(&self, field: &SurveyedField<'_>) -> Vec<String> {
+        let sql = (self.table.dialect == QuerySyntax::Sql(SqlFlavour::Postgres))
             .then(|| format!("substring(split_part({}, '?', 1) from '[^/]*$')", field.sql));
         let paths = field.values().filter_map(|it| it.split('?').next());
         let names = BTreeSet::from_iter(paths.filter_map(|it| it.rsplit('/').next()));
@@ -246,10 +247,10 @@ impl<'t> Columns<'t> {
 
 #[cfg(test)]
 mod tests {
-    use crate::infer::dialect::Dialect;
+    use crate::infer::dialect::SqlFlavour;
     use crate::infer::setting::Setting;
     use crate::infer::tests::survey;
-    use crate::infer::{Addressing, Table};
+    use crate::infer::{Addressing, CandidateTable};
 
     /// Returns the value or `?`, followed by `or` and the choices if it is asked for.
     fn describe(setting: &Setting) -> String {
@@ -262,7 +263,7 @@ mod tests {
     fn infer(table: &str, columns: &str, rows: &str) -> Vec<Setting> {
         let mut survey = survey(columns, rows);
         table.clone_into(&mut survey.table.name);
-        let table = Table::new(&survey, Dialect::Postgres);
+        let table = CandidateTable::new(&survey, SqlFlavour::Postgres);
         let settings = table.message_settings("shop", Addressing::Exchange);
         settings.unwrap()
     }
@@ -334,7 +335,7 @@ mod tests {
     #[test]
     fn route_columns_count_as_sent_only_for_an_exchange() {
         let survey = survey("exchange text, routing_key text", "");
-        let table = Table::new(&survey, Dialect::Postgres);
+        let table = CandidateTable::new(&survey, SqlFlavour::Postgres);
         let settings = |addressing| table.message_settings("shop", addressing).unwrap();
         assert_eq!(table.describe_unsent(&settings(Addressing::Exchange)), None);
         let kafka = settings(Addressing::Topic);

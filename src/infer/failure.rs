@@ -1,12 +1,12 @@
 //! Writes the options that record rejections and dead rows.
 
 use super::definition::mentions;
-use super::role::Role;
+use super::role::InferredRole;
 use super::setting::Setting;
-use super::state::State;
+use super::state::StateColumns;
 use super::status::Meaning;
 
-impl State<'_> {
+impl StateColumns<'_> {
     /// Returns the options for rows that the broker rejects. `pending` selects the rows.
     pub(super) fn failure(&self, pending: &Setting) -> Vec<Setting> {
         if !self.rivals.is_empty() {
@@ -15,7 +15,7 @@ impl State<'_> {
             )];
         }
         let table = self.table;
-        let errors = table.all(Role::Error);
+        let errors = table.all(InferredRole::Error);
         let error = errors.min_by_key(|field| !field.words.has("error"));
         let dead_state = self.dead_state();
         let can_give_up = error.is_some() && dead_state.is_some();
@@ -25,7 +25,7 @@ impl State<'_> {
             pending.value.is_none() || predicates.any(|sql| mentions(sql, name))
         };
         let attempts = table
-            .first(Role::Attempts)
+            .first(InferredRole::Attempts)
             .filter(|field| can_give_up || !may_limit(&field.name));
         let count = attempts.map(|field| format!("{} = {} + 1", field.sql, field.count_sql()));
         let record = error.map(|field| format!("{} = :error", field.sql));

@@ -4,10 +4,10 @@
 
 use super::clock::Clocks;
 use super::setting::Setting;
-use super::state::State;
+use super::state::StateColumns;
 use crate::model::MappingOptions;
 
-impl State<'_> {
+impl StateColumns<'_> {
     pub(super) fn ignored(&self, clocks: &Clocks) -> Setting {
         let by_status = self
             .status

@@ -1,28 +1,33 @@
 //! Finds the columns that show that a worker has claimed a row, and for how long.
 
 use super::mark::Mark;
-use super::role::Role;
-use super::table::{Field, Table};
+use super::role::InferredRole;
+use super::table::{CandidateTable, SurveyedField};
 use super::words::{IN_PROGRESS, UPDATED};
 use crate::source::table::survey::ColumnKind;
 
-impl<'s> Table<'s> {
+impl<'s> CandidateTable<'s> {
     /// Returns the end of a lease or, if the table has none, its start.
-    pub(super) fn lease_time(&self) -> Option<&Field<'s>> {
-        self.first(Role::LeaseEnd).or(self.first(Role::LeaseStart))
+    pub(super) fn lease_time(&self) -> Option<&SurveyedField<'s>> {
+        self.first(InferredRole::LeaseEnd)
+            .or(self.first(InferredRole::LeaseStart))
     }
 
     /// Returns the column that a worker sets when it takes a lease.
     pub(super) fn lease(&self) -> Option<Mark<'_>> {
-        let field = self.lease_time().or(self.first(Role::LeaseHolder))?;
+        let field = self
+            .lease_time()
+            .or(self.first(InferredRole::LeaseHolder))?;
         Some(Mark::new(self, field))
     }
 
     /// Returns the time that best shows when a row was claimed, in a table without a lease time.
-    pub(super) fn claim_time(&self) -> Option<&Field<'s>> {
+    pub(super) fn claim_time(&self) -> Option<&SurveyedField<'s>> {
         let times = self.fields.iter().filter(|field| {
-            matches!(field.role, Role::Unused | Role::Unknown | Role::MarkOrDue)
-                && field.is_time()
+            matches!(
+                field.role,
+                InferredRole::Unused | InferredRole::Unknown | InferredRole::MarkOrDue
+            ) && field.is_time()
                 && field.kind != ColumnKind::Date
                 && !field.words.has("first")
         });

@@ -2,35 +2,35 @@
 //!
 //! The application's queries and constraints can depend on both.
 
-use super::clock::Clock;
-use super::role::Role;
-use super::state::State;
-use super::syntax::Syntax;
-use super::table::Field;
+use super::clock::TimeReading;
+use super::role::InferredRole;
+use super::state::StateColumns;
+use super::syntax::QuerySyntax;
+use super::table::SurveyedField;
 use super::words::UPDATED;
 use crate::source::table::survey::{ColumnKind, SampledRow};
 
 /// The columns that describe an attempt, and mean nothing once the row is delivered.
-const TRANSIENT: [Role; 6] = [
-    Role::Error,
-    Role::Failed,
-    Role::Due,
-    Role::LeaseEnd,
-    Role::LeaseStart,
-    Role::LeaseHolder,
+const TRANSIENT: [InferredRole; 6] = [
+    InferredRole::Error,
+    InferredRole::Failed,
+    InferredRole::Due,
+    InferredRole::LeaseEnd,
+    InferredRole::LeaseStart,
+    InferredRole::LeaseHolder,
 ];
 /// The seconds by which two times of one update may differ.
 const SAME_UPDATE: i64 = 2;
 
-impl State<'_> {
+impl StateColumns<'_> {
     /// Returns the assignments that complete the mark.
-    pub(super) fn leftover_assignments(&self, clock: &Clock) -> Vec<String> {
+    pub(super) fn leftover_assignments(&self, clock: &TimeReading) -> Vec<String> {
         let table = self.table;
-        if table.dialect == Syntax::Document || !self.suspects.is_empty() {
+        if table.dialect == QuerySyntax::Document || !self.suspects.is_empty() {
             return Vec::new();
         }
         let delivered = self.delivered_rows();
-        let is_cleared = |field: &Field<'_>| {
+        let is_cleared = |field: &SurveyedField<'_>| {
             TRANSIENT.contains(&field.role)
                 && field.is_nullable
                 && !delivered.is_empty()
@@ -47,9 +47,9 @@ impl State<'_> {
 
     /// Returns whether the column is the time of the last update, unless the delivered rows show
     /// that the worker leaves it alone.
-    fn records_update(&self, field: &Field<'_>, delivered: &[&SampledRow]) -> bool {
+    fn records_update(&self, field: &SurveyedField<'_>, delivered: &[&SampledRow]) -> bool {
         let has_known_unit = field.kind == ColumnKind::Integer && field.values().next().is_some();
-        let is_named = field.role == Role::Unused
+        let is_named = field.role == InferredRole::Unused
             && field.words.has(UPDATED)
             && (field.is_timestamp() || has_known_unit && field.is_time());
         let mark = self.marks.iter().find(|mark| !mark.is_flag());

@@ -1,16 +1,16 @@
 //! A flag or time that is either set or unset, and the SQL that tests and sets it.
 
-use super::clock::Clock;
+use super::clock::TimeReading;
 use super::role::flag_values;
-use super::table::{Field, Table, ZERO_TIME};
+use super::table::{CandidateTable, SurveyedField, ZERO_TIME};
 use super::words::{FILLER, NEGATION, PENDING};
 use crate::model::quantity;
 use crate::source::table::survey::{ColumnKind, SampledRow};
 
 #[derive(Clone, Copy)]
 pub(super) struct Mark<'t> {
-    table: &'t Table<'t>,
-    pub(super) field: &'t Field<'t>,
+    table: &'t CandidateTable<'t>,
+    pub(super) field: &'t SurveyedField<'t>,
     form: Form,
 }
 
@@ -27,7 +27,7 @@ enum Form {
 }
 
 impl<'t> Mark<'t> {
-    pub(super) fn new(table: &'t Table<'t>, field: &'t Field<'t>) -> Self {
+    pub(super) fn new(table: &'t CandidateTable<'t>, field: &'t SurveyedField<'t>) -> Self {
         let is_inverted = field.words.has(PENDING)
             || field.words.has(NEGATION)
             || field.words.without(FILLER).starts_with("to");
@@ -124,7 +124,7 @@ impl<'t> Mark<'t> {
         }
     }
 
-    pub(super) fn assignment(&self, clock: &Clock) -> String {
+    pub(super) fn assignment(&self, clock: &TimeReading) -> String {
         match self.form {
             Form::Flag { set, .. } => self.equals(set),
             _ => format!("{} = {}", self.field.sql, clock.now(self.table, self.field)),

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use super::role::Role;
+use super::role::InferredRole;
 use super::setting::Setting;
-use super::table::{Field, Table};
+use super::table::{CandidateTable, SurveyedField};
 use super::words::WordList;
 use super::{Addressing, exchange, trace};
 use crate::model::TopicName;
@@ -43,17 +43,21 @@ const HEADER_NAMES: WordList = "correlationid causationid conversationid traceid
 const TRACE_NAMES: WordList = "traceparent tracestate";
 
 /// The columns without which a table is not an outbox.
-pub(super) struct Message<'t> {
-    table: &'t Table<'t>,
-    id: &'t Field<'t>,
+pub(super) struct MessageColumns<'t> {
+    table: &'t CandidateTable<'t>,
+    id: &'t SurveyedField<'t>,
     /// The payload, or `None` if several columns could hold it.
-    pub(super) payload: Option<&'t Field<'t>>,
+    pub(super) payload: Option<&'t SurveyedField<'t>>,
 }
 
-impl<'s> Table<'s> {
-    fn best_named(&self, names: WordList, test: impl Fn(&Field<'_>) -> bool) -> Option<&Field<'s>> {
+impl<'s> CandidateTable<'s> {
+    fn best_named(
+        &self,
+        names: WordList,
+        test: impl Fn(&SurveyedField<'_>) -> bool,
+    ) -> Option<&SurveyedField<'s>> {
         let ranked = self
-            .all(Role::Unknown)
+            .all(InferredRole::Unknown)
             .filter_map(|field| Some((field.words.rank(names)?, field)));
         let best = ranked
             .filter(|(_, field)| test(field))
@@ -62,7 +66,7 @@ impl<'s> Table<'s> {
     }
 
     /// Returns the payload column if its name leaves no doubt.
-    pub(super) fn named_payload(&self) -> Option<&Field<'s>> {
+    pub(super) fn named_payload(&self) -> Option<&SurveyedField<'s>> {
         self.best_named(PAYLOAD_NAMES, can_hold_document)
             .or_else(|| {
                 self.payload_candidates()
@@ -70,8 +74,8 @@ impl<'s> Table<'s> {
             })
     }
 
-    fn payload_candidates(&self) -> impl Iterator<Item = &Field<'s>> + Clone {
-        let fields = self.all(Role::Unknown);
+    fn payload_candidates(&self) -> impl Iterator<Item = &SurveyedField<'s>> + Clone {
+        let fields = self.all(InferredRole::Unknown);
         fields.filter(|field| {
             can_hold_document(field)
                 && !field.has_trace_name()
@@ -80,12 +84,12 @@ impl<'s> Table<'s> {
         })
     }
 
-    fn payload(&self) -> Option<&Field<'s>> {
+    fn payload(&self) -> Option<&SurveyedField<'s>> {
         let candidates = self.payload_candidates();
         let documents = candidates
             .clone()
             .filter(|field| field.kind == ColumnKind::Json || field.holds_objects() == Some(true));
-        let is_named = |field: &&Field<'_>| field.words.without(WEAK_PAYLOAD).len() == 0;
+        let is_named = |field: &&SurveyedField<'_>| field.words.without(WEAK_PAYLOAD).len() == 0;
         self.named_payload()
             .or_else(|| documents.clone().find(is_named))
             .or_else(|| self.best_named("message", can_hold_document))
@@ -100,10 +104,11 @@ impl<'s> Table<'s> {
             .or_else(|| candidates.clone().find(is_named))
     }
 
-    fn event_id(&self) -> Option<&Field<'s>> {
+    fn event_id(&self) -> Option<&SurveyedField<'s>> {
         // A nullable `message_id` may be assigned by the broker, after delivery.
-        let is_always_set =
-            |field: &Field<'_>| !field.is_nullable || !self.rows().is_empty() && !field.has_nulls();
+        let is_always_set = |field: &SurveyedField<'_>| {
+            !field.is_nullable || !self.rows().is_empty() && !field.has_nulls()
+        };
         let identity = || {
             let key = self.identity()?;
             only(
@@ -112,7 +117,7 @@ impl<'s> Table<'s> {
                     .filter(|field| key.contains(&field.name) && !field.is_time()),
             )
         };
-        let is_distinct = |field: &Field<'_>| {
+        let is_distinct = |field: &SurveyedField<'_>| {
             field.values().collect::<BTreeSet<_>>().len() == field.values().count()
         };
         self.best_named(ID_NAMES, |field| {
@@ -141,12 +146,12 @@ fn only<T>(mut items: impl Iterator<Item = T>) -> Option<T> {
     items.next().filter(|_| items.next().is_none())
 }
 
-fn can_hold_document(field: &Field<'_>) -> bool {
+fn can_hold_document(field: &SurveyedField<'_>) -> bool {
     use ColumnKind::{Binary, Json, Other, Text};
     matches!(field.kind, Json | Text | Binary | Other) && field.labels.is_empty()
 }
 
-impl Field<'_> {
+impl SurveyedField<'_> {
     /// Returns whether every sampled value is a JSON object, or `None` if there is no value.
     fn holds_objects(&self) -> Option<bool> {
         let mut values = self
@@ -167,8 +172,8 @@ impl Field<'_> {
     }
 }
 
-impl<'t> Message<'t> {
-    pub(super) fn infer(table: &'t Table<'t>) -> Option<Self> {
+impl<'t> MessageColumns<'t> {
+    pub(super) fn infer(table: &'t CandidateTable<'t>) -> Option<Self> {
         let message = Self {
             table,
             id: table.event_id()?,
@@ -178,7 +183,10 @@ impl<'t> Message<'t> {
     }
 
     /// Creates the message of a document, given the property that holds its payload.
-    pub(super) fn with_payload(table: &'t Table<'t>, payload: Option<&str>) -> Option<Self> {
+    pub(super) fn with_payload(
+        table: &'t CandidateTable<'t>,
+        payload: Option<&str>,
+    ) -> Option<Self> {
         let find = |name: &str| table.fields.iter().find(|field| field.name == name);
         Some(Self {
             table,
@@ -188,15 +196,15 @@ impl<'t> Message<'t> {
     }
 
     /// Returns the columns that are neither state, nor the id or the payload.
-    fn rest(&self) -> impl Iterator<Item = &'t Field<'t>> + Clone {
+    fn rest(&self) -> impl Iterator<Item = &'t SurveyedField<'t>> + Clone {
         let taken = [self.id.index, self.payload.unwrap_or(self.id).index];
         self.table
-            .all(Role::Unknown)
+            .all(InferredRole::Unknown)
             .filter(move |field| !taken.contains(&field.index))
     }
 
     /// Returns the payload column, or each column that may be it.
-    pub(super) fn possible_payloads(&self) -> Vec<&'t Field<'t>> {
+    pub(super) fn possible_payloads(&self) -> Vec<&'t SurveyedField<'t>> {
         match self.payload {
             Some(field) => vec![field],
             None => self.rest().filter(|it| can_hold_document(it)).collect(),
@@ -218,8 +226,8 @@ impl<'t> Message<'t> {
         ))
     }
 
-    pub(super) fn event_type(&self) -> Option<&'t Field<'t>> {
-        let is_type = |field: &&Field<'_>| {
+    pub(super) fn event_type(&self) -> Option<&'t SurveyedField<'t>> {
+        let is_type = |field: &&SurveyedField<'_>| {
             let words = &field.words;
             field.kind == ColumnKind::Text
                 && words.ends_with("type event kind class action")
@@ -230,7 +238,7 @@ impl<'t> Message<'t> {
             .or_else(|| self.rest().find(is_type))
     }
 
-    pub(super) fn destination(&self) -> Option<&'t Field<'t>> {
+    pub(super) fn destination(&self) -> Option<&'t SurveyedField<'t>> {
         let listed = self
             .table
             .framework
@@ -249,14 +257,14 @@ impl<'t> Message<'t> {
             .or_else(|| named("queue"))
     }
 
-    pub(super) fn aggregate_type(&self) -> Option<&'t Field<'t>> {
-        let is_text = |field: &Field<'_>| field.kind == ColumnKind::Text;
+    pub(super) fn aggregate_type(&self) -> Option<&'t SurveyedField<'t>> {
+        let is_text = |field: &SurveyedField<'_>| field.kind == ColumnKind::Text;
         self.table.best_named(AGGREGATE_NAMES, is_text)
     }
 
     /// Returns the column that is named as a key, preferring one that the application sets.
-    pub(super) fn named_key(&self) -> Option<&'t Field<'t>> {
-        let is_used = |field: &Field<'_>| field.values().next().is_some();
+    pub(super) fn named_key(&self) -> Option<&'t SurveyedField<'t>> {
+        let is_used = |field: &SurveyedField<'_>| field.values().next().is_some();
         let table = self.table;
         (table.best_named(KEY_NAMES, is_used)).or_else(|| table.best_named(KEY_NAMES, |_| true))
     }
@@ -294,9 +302,9 @@ impl<'t> Message<'t> {
     }
 
     /// Returns the columns that may identify what an event is about.
-    fn entities(&self) -> Vec<&'t Field<'t>> {
+    fn entities(&self) -> Vec<&'t SurveyedField<'t>> {
         let rows = self.table.rows().len();
-        let names_entity = |field: &&Field<'_>| {
+        let names_entity = |field: &&SurveyedField<'_>| {
             let distinct = field.values().collect::<BTreeSet<_>>().len();
             let words = &field.words;
             words.len() > 1
@@ -310,7 +318,7 @@ impl<'t> Message<'t> {
     }
 
     /// Returns the proposed key, and the reason for it.
-    pub(super) fn key(&self) -> (&'t Field<'t>, String) {
+    pub(super) fn key(&self) -> (&'t SurveyedField<'t>, String) {
         match (self.named_key(), self.entities().as_slice()) {
             (Some(field), _) | (None, &[field]) => (
                 field,
@@ -352,7 +360,7 @@ impl<'t> Message<'t> {
         names.chain(["none".to_owned()]).collect()
     }
 
-    pub(super) fn header_column(&self) -> Option<&'t Field<'t>> {
+    pub(super) fn header_column(&self) -> Option<&'t SurveyedField<'t>> {
         let documents = self
             .rest()
             .filter(|field| matches!(field.kind, ColumnKind::Json | ColumnKind::Text))
@@ -371,7 +379,7 @@ impl<'t> Message<'t> {
     }
 
     /// Returns the options for the trace context, each with the column that it names.
-    pub(super) fn trace_settings(&self) -> Vec<(Setting, &'t Field<'t>)> {
+    pub(super) fn trace_settings(&self) -> Vec<(Setting, &'t SurveyedField<'t>)> {
         trace::settings(self.rest())
     }
 
@@ -405,7 +413,7 @@ impl<'t> Message<'t> {
         );
         let (trace_settings, traced): (Vec<_>, Vec<_>) = self.trace_settings().into_iter().unzip();
         let event_type = self.event_type();
-        let header = |field: &'t Field<'t>| {
+        let header = |field: &'t SurveyedField<'t>| {
             let words = &field.words;
             let name = if event_type.is_some_and(|other| other.index == field.index) {
                 "eventType".to_owned()

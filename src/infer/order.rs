@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::message::Message;
-use super::role::Role;
+use super::message::MessageColumns;
+use super::role::InferredRole;
 use super::setting::Setting;
-use super::table::{Field, Table};
+use super::table::{CandidateTable, SurveyedField};
 use crate::model::quantity;
 use crate::source::table::survey::ColumnKind;
 
@@ -13,7 +13,7 @@ const SEQUENCE_NAMES: &str =
     "sequence sequencenumber sequenceno seq seqno position ordinal aggregateversion";
 const VERSION: &str = "version revision sequence seq";
 
-impl Table<'_> {
+impl CandidateTable<'_> {
     /// Returns the first unique key whose columns cannot be NULL.
     pub(super) fn identity(&self) -> Option<&[String]> {
         let is_not_null = |name: &String| {
@@ -70,12 +70,12 @@ impl Table<'_> {
         })
     }
 
-    fn key_field(&self) -> Option<&Field<'_>> {
-        Some(Message::infer(self)?.key().0)
+    fn key_field(&self) -> Option<&SurveyedField<'_>> {
+        Some(MessageColumns::infer(self)?.key().0)
     }
 
     /// Counts the sampled rows that have the key and these values of another row.
-    fn count_ties(&self, fields: &[&Field<'_>]) -> usize {
+    fn count_ties(&self, fields: &[&SurveyedField<'_>]) -> usize {
         let Some(key) = self.key_field() else {
             return 0;
         };
@@ -91,7 +91,7 @@ impl Table<'_> {
     }
 
     /// Returns whether the column numbers the events of an entity, unlike the version of a schema.
-    fn is_version(&self, field: &Field<'_>) -> bool {
+    fn is_version(&self, field: &SurveyedField<'_>) -> bool {
         let mut keys = self.survey.unique_keys.iter();
         let is_declared = keys.any(|key| key.len() > 1 && key.contains(&field.name));
         let is_sampled =
@@ -103,7 +103,7 @@ impl Table<'_> {
             && (is_declared || is_sampled())
     }
 
-    fn order(&self) -> Option<(Vec<&Field<'_>>, &'static str)> {
+    fn order(&self) -> Option<(Vec<&SurveyedField<'_>>, &'static str)> {
         if let Some(field) = self
             .framework
             .and_then(|framework| self.named(framework.order?))
@@ -135,7 +135,7 @@ impl Table<'_> {
         let unique = integers.clone().find(|field| field.is_unique());
         let fallback = sequence
             .or(unique)
-            .or_else(|| self.all(Role::Due).find(|field| !field.is_nullable));
+            .or_else(|| self.all(InferredRole::Due).find(|field| !field.is_nullable));
         Some((
             vec![fallback?],
             "no column is closer to the order of writing",

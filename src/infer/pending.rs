@@ -3,11 +3,11 @@
 use super::PENDING_OPTION;
 use super::clock::{CLOCK_QUESTION, Clocks};
 use super::mark::Mark;
-use super::role::Role;
+use super::role::InferredRole;
 use super::setting::Setting;
-use super::state::State;
-use super::status::{Doubt, Meaning};
-use super::table::Field;
+use super::state::StateColumns;
+use super::status::{Meaning, PendingDoubt};
+use super::table::SurveyedField;
 use crate::model::quantity;
 
 /// A worker may have given up on a row that has had this many attempts.
@@ -16,12 +16,12 @@ const SUSPICIOUS_ATTEMPTS: i64 = 3;
 const USUAL_LIMITS: [i64; 3] = [3, 5, 10];
 
 /// A part of a predicate, with the reason for it.
-pub(super) struct Condition {
+pub(super) struct PendingTerm {
     pub(super) sql: String,
     evidence: String,
 }
 
-impl State<'_> {
+impl StateColumns<'_> {
     pub(super) fn pending(&self, clocks: &Clocks) -> Setting {
         let question = self.ask_for_pending(clocks);
         question.unwrap_or_else(|| self.own_pending(clocks))
@@ -71,7 +71,7 @@ impl State<'_> {
         let doubt = self
             .doubt_about_marks()
             .or_else(|| self.doubt_about_failures());
-        let Some(Doubt { reason, choices }) = doubt else {
+        let Some(PendingDoubt { reason, choices }) = doubt else {
             if !self.has_mark() {
                 evidence.push("No column records delivery.".to_owned());
             }
@@ -91,20 +91,20 @@ impl State<'_> {
     }
 
     /// Returns the conditions that leave out rows which the application has given up.
-    pub(super) fn exclusions(&self) -> Vec<Condition> {
+    pub(super) fn exclusions(&self) -> Vec<PendingTerm> {
         let table = self.table;
         let delivered = self.delivered_rows();
         let is_final_failure = |mark: &Mark<'_>| {
             let mut failed = table.rows().iter().filter(|row| mark.is_set(row));
             self.status.is_none()
-                && table.first(Role::Abandoned).is_none()
+                && table.first(InferredRole::Abandoned).is_none()
                 && mark.count_set(&delivered) == 0
                 && !failed.any(|row| table.is_scheduled(row))
         };
         let marks = |role| table.all(role).map(|field| Mark::new(table, field));
-        let excluded = marks(Role::Abandoned)
-            .chain(marks(Role::Deleted))
-            .chain(marks(Role::Failed).filter(is_final_failure));
+        let excluded = marks(InferredRole::Abandoned)
+            .chain(marks(InferredRole::Deleted))
+            .chain(marks(InferredRole::Failed).filter(is_final_failure));
         let is_taken = |mark: &Mark<'_>| {
             let index = mark.field.index;
             self.is_mark(index)
@@ -113,7 +113,7 @@ impl State<'_> {
                     .iter()
                     .any(|suspect| suspect.field.index == index)
         };
-        let condition = |mark: Mark<'_>| Condition {
+        let condition = |mark: Mark<'_>| PendingTerm {
             sql: mark.unset_sql(),
             evidence: format!("Rows with {} are ignored.", mark.field.name),
         };
@@ -129,19 +129,19 @@ impl State<'_> {
         status.is_some_and(|status| status.has(Meaning::Failed) || status.has(Meaning::Exhausted))
     }
 
-    fn attempt_limit(&self) -> Option<Condition> {
+    fn attempt_limit(&self) -> Option<PendingTerm> {
         let table = self.table;
-        let limit = |sql, source: &str| Condition {
+        let limit = |sql, source: &str| PendingTerm {
             sql,
             evidence: format!("Rows without attempts left are ignored, as {source} shows."),
         };
-        let is_set = |field: &&Field<'_>| !field.is_nullable && !self.has_final_status();
-        if let Some(left) = table.first(Role::AttemptsLeft).filter(is_set) {
+        let is_set = |field: &&SurveyedField<'_>| !field.is_nullable && !self.has_final_status();
+        if let Some(left) = table.first(InferredRole::AttemptsLeft).filter(is_set) {
             return Some(limit(format!("{} > 0", left.sql), &left.name));
         }
-        let attempts = table.first(Role::Attempts)?;
+        let attempts = table.first(InferredRole::Attempts)?;
         let count = attempts.count_sql();
-        let max = table.first(Role::MaxAttempts).filter(is_set);
+        let max = table.first(InferredRole::MaxAttempts).filter(is_set);
         if let Some(max) = max.filter(|max| max.values().all(|value| value != "0")) {
             return Some(limit(format!("{count} < {}", max.sql), &max.name));
         }
@@ -154,14 +154,14 @@ impl State<'_> {
         })
     }
 
-    fn doubt_about_marks(&self) -> Option<Doubt> {
+    fn doubt_about_marks(&self) -> Option<PendingDoubt> {
         if !self.suspects.is_empty() {
             let names: Vec<_> = self
                 .suspects
                 .iter()
                 .map(|mark| mark.field.name.as_str())
                 .collect();
-            return Some(Doubt {
+            return Some(PendingDoubt {
                 reason: format!(
                     "Does your worker record delivery in {}?",
                     names.join(" or ")
@@ -191,13 +191,13 @@ impl State<'_> {
                 let reason = format!(
                     "Does your application override the default of {name}? It makes new rows look delivered."
                 );
-                return Some(Doubt {
+                return Some(PendingDoubt {
                     reason,
                     choices: vec![unmarked_sql],
                 });
             }
             if mark.has_three_states() {
-                return Some(Doubt {
+                return Some(PendingDoubt {
                     reason: format!(
                         "Does your worker send rows in which {name} is NULL? The sample has such rows."
                     ),
@@ -219,7 +219,7 @@ impl State<'_> {
         let rival = named
             .into_iter()
             .find(|mark| 2 * mark.count_set(&unmarked) > delivered)?;
-        Some(Doubt {
+        Some(PendingDoubt {
             reason: format!(
                 "Does your worker send rows that have {1} set? {0} it set.",
                 quantity(
@@ -240,14 +240,14 @@ impl State<'_> {
     /// Adds the highest sampled number of attempts to a condition, as the worker's limit.
     fn with_sampled_limit(&self, condition: &str) -> Option<String> {
         let table = self.table;
-        let attempts = table.first(Role::Attempts)?.count_sql();
+        let attempts = table.first(InferredRole::Attempts)?.count_sql();
         let most = table.most_attempts(table.rows());
         (most > 1).then(|| format!("{condition} AND {attempts} < {most}"))
     }
 
     /// Returns a doubt if the worker may have given up rows that look pending. Its choices are the
     /// conditions with and without those rows.
-    pub(super) fn doubt_about_failures(&self) -> Option<Doubt> {
+    pub(super) fn doubt_about_failures(&self) -> Option<PendingDoubt> {
         if !self.exclusions().is_empty() || self.has_final_status() {
             return None;
         }
@@ -256,7 +256,7 @@ impl State<'_> {
     }
 
     /// Returns a doubt if only the number of attempts could show that the worker gave up a row.
-    fn doubt_about_attempts(&self) -> Option<Doubt> {
+    fn doubt_about_attempts(&self) -> Option<PendingDoubt> {
         let table = self.table;
         let mut stalled = self.unmarked_rows();
         stalled.retain(|row| !table.is_scheduled(row));
@@ -268,7 +268,7 @@ impl State<'_> {
         let all = self
             .unmarked_sql()
             .unwrap_or_else(|| table.dialect.always().to_owned());
-        Some(Doubt {
+        Some(PendingDoubt {
             reason: format!(
                 "Has your worker given up the pending rows that have had {}? If so, choose the condition with a limit.",
                 quantity(attempts, "attempt", "attempts")
@@ -281,16 +281,16 @@ impl State<'_> {
     }
 
     /// Returns a doubt if the worker counts attempts, and may give up rows before it is stopped.
-    fn doubt_about_limit(&self, pending: &str) -> Option<Doubt> {
+    fn doubt_about_limit(&self, pending: &str) -> Option<PendingDoubt> {
         let table = self.table;
         let attempts = table
-            .first(Role::Attempts)
+            .first(InferredRole::Attempts)
             .filter(|_| table.framework.is_none())?;
         let most = table.most_attempts(table.rows());
         let limits = USUAL_LIMITS.into_iter().filter(|limit| *limit >= most);
         let limited =
             limits.map(|limit| format!("{pending} AND {} < {limit}", attempts.count_sql()));
-        Some(Doubt {
+        Some(PendingDoubt {
             reason: format!(
                 "Does your worker give up a row after a number of attempts? {} counts them, but no row shows a limit. Without one, outboxd also sends the rows that your worker gives up from now on.",
                 attempts.name
@@ -300,12 +300,12 @@ impl State<'_> {
     }
 
     /// Returns a doubt if only an error text could show that the worker gave up a row.
-    fn doubt_about_errors(&self) -> Option<Doubt> {
+    fn doubt_about_errors(&self) -> Option<PendingDoubt> {
         let table = self.table;
-        let error = table.first(Role::Error)?;
+        let error = table.first(InferredRole::Error)?;
         let is_retried = table
-            .first(Role::Attempts)
-            .or(table.first(Role::Due))
+            .first(InferredRole::Attempts)
+            .or(table.first(InferredRole::Due))
             .is_some();
         let is_foreign = |text: &str| !text.is_empty() && !text.starts_with("outboxd");
         let mut texts = self
@@ -319,7 +319,7 @@ impl State<'_> {
             "{all} AND (COALESCE({0}, '') = '' OR {0} LIKE 'outboxd%')",
             error.sql
         );
-        (!is_retried && texts.any(is_foreign)).then(|| Doubt {
+        (!is_retried && texts.any(is_foreign)).then(|| PendingDoubt {
             reason: format!(
                 "Does your worker retry rows that have {} set? A pending row has it.",
                 error.name

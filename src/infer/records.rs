@@ -27,9 +27,9 @@ mod text;
 
 use std::collections::BTreeSet;
 
-use self::sample::Sample;
-use self::target::{Place, Target};
-use super::dialect::Dialect;
+use self::sample::RecordSample;
+use self::target::{ExpressionUse, Target};
+use super::dialect::SqlFlavour;
 use super::setting::{Basis, Setting};
 use crate::model::{Relation, WorkerRecord, list_names, quantity};
 use crate::router::MessageOptions;
@@ -40,12 +40,12 @@ use crate::router::MessageOptions;
 pub(crate) fn derive(
     relation: &Relation,
     records: &[WorkerRecord],
-    dialect: Dialect,
+    dialect: SqlFlavour,
 ) -> Vec<Setting> {
     if records.is_empty() {
         return Vec::new();
     }
-    let sample = Sample::new(relation, records, dialect);
+    let sample = RecordSample::new(relation, records, dialect);
     let mut settings = vec![
         topic(&sample, records),
         key(&sample, records),
@@ -56,9 +56,9 @@ pub(crate) fn derive(
     settings
 }
 
-fn topic(sample: &Sample<'_>, records: &[WorkerRecord]) -> Setting {
+fn topic(sample: &RecordSample<'_>, records: &[WorkerRecord]) -> Setting {
     let topics = records.iter().map(|it| Some(it.topic.as_bytes()));
-    let target = Target::new(Place::Topic, "The topic", topics);
+    let target = Target::new(ExpressionUse::Topic, "The topic", topics);
     search::setting(sample, &target, MessageOptions::TOPIC).unwrap_or_else(|| {
         let topics = BTreeSet::from_iter(records.iter().map(|it| it.topic.as_str()));
         Setting::note(format!(
@@ -68,9 +68,9 @@ fn topic(sample: &Sample<'_>, records: &[WorkerRecord]) -> Setting {
     })
 }
 
-fn key(sample: &Sample<'_>, records: &[WorkerRecord]) -> Setting {
+fn key(sample: &RecordSample<'_>, records: &[WorkerRecord]) -> Setting {
     let keys = records.iter().map(|it| it.key.as_deref());
-    let target = Target::new(Place::Key, "The key", keys);
+    let target = Target::new(ExpressionUse::Key, "The key", keys);
     match search::setting(sample, &target, MessageOptions::KEY) {
         Some(setting) => setting,
         None if target.present().next().is_none() => Setting::new(MessageOptions::KEY, "none")
@@ -83,9 +83,9 @@ fn key(sample: &Sample<'_>, records: &[WorkerRecord]) -> Setting {
     }
 }
 
-fn value(sample: &Sample<'_>, records: &[WorkerRecord]) -> Setting {
+fn value(sample: &RecordSample<'_>, records: &[WorkerRecord]) -> Setting {
     let values = records.iter().map(|it| it.value.as_deref());
-    let target = Target::new(Place::Value, "The value", values);
+    let target = Target::new(ExpressionUse::Value, "The value", values);
     search::setting(sample, &target, MessageOptions::VALUE).unwrap_or_else(|| {
         let has_schema_id = |value: &[u8]| value.len() >= 5 && value.first() == Some(&0);
         let is_framed = target.all_present(has_schema_id);

@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use super::dialect::Dialect;
+use super::dialect::SqlFlavour;
 use super::frameworks::Framework;
 use super::words::{WordList, Words};
-use super::{Resemblance, Table};
+use super::{CandidateTable, Resemblance};
 use crate::model::{ColumnType, Relation, TableName, WorkTable};
 use crate::source::table::survey::{ColumnKind, ServerClock, SurveyColumn, TableSurvey};
 
@@ -53,7 +53,7 @@ pub(crate) fn find_named<'t>(
 /// Fails if several tables are equally likely.
 pub(crate) fn find_outbox(
     tables: &[Relation],
-    dialect: Dialect,
+    dialect: SqlFlavour,
 ) -> Result<Option<&Relation>, String> {
     let tables = tables
         .iter()
@@ -82,9 +82,9 @@ pub(crate) fn find_outbox(
 
 /// Returns the tables that may hold events although [`find_outbox`] passes over them, the most
 /// likely first.
-pub(crate) fn find_near_matches(tables: &[Relation], dialect: Dialect) -> Vec<&TableName> {
+pub(crate) fn find_near_matches(tables: &[Relation], dialect: SqlFlavour) -> Vec<&TableName> {
     let rank = |relation: &Relation| {
-        let resemblance = Table::new(&outline(relation), dialect).resemblance();
+        let resemblance = CandidateTable::new(&outline(relation), dialect).resemblance();
         let is_named_events = Words::of(&relation.table.name).has(EVENTS);
         let least = match is_named_events {
             true => Resemblance::Payload,
@@ -99,7 +99,7 @@ pub(crate) fn find_near_matches(tables: &[Relation], dialect: Dialect) -> Vec<&T
     ranked.into_iter().map(|(_, name)| name).collect()
 }
 
-fn classify(relation: &Relation, dialect: Dialect) -> Option<Match> {
+fn classify(relation: &Relation, dialect: SqlFlavour) -> Option<Match> {
     let survey = outline(relation);
     let words = Words::of(&relation.table.name);
     let is_companion = words.has(COMPANION);
@@ -113,7 +113,7 @@ fn classify(relation: &Relation, dialect: Dialect) -> Option<Match> {
     }
     let is_in_outbox_schema = relation.table.schema.to_lowercase().contains("outbox");
     let is_named_events = words.has(EVENTS);
-    Some(match Table::new(&survey, dialect).resemblance() {
+    Some(match CandidateTable::new(&survey, dialect).resemblance() {
         Resemblance::None => (is_named_outbox && !is_companion).then_some(Match::NameOnly)?,
         _ if is_named_outbox && !is_companion => Match::Name,
         _ if words.has("inbox incoming inbound received") && !is_named_outbox => return None,
@@ -190,7 +190,7 @@ mod tests {
     }
 
     fn find(tables: &[(&str, &str)]) -> String {
-        match find_outbox(&relations(tables), Dialect::Postgres) {
+        match find_outbox(&relations(tables), SqlFlavour::Postgres) {
             Ok(table) => table.map_or("none".to_owned(), |table| table.table.name.clone()),
             Err(message) => message,
         }
@@ -246,7 +246,7 @@ mod tests {
         ];
         assert_eq!(find(&tables), "none");
         let tables = relations(&tables);
-        let names = find_near_matches(&tables, Dialect::Postgres).into_iter();
+        let names = find_near_matches(&tables, SqlFlavour::Postgres).into_iter();
         assert_eq!(Vec::from_iter(names.map(|it| &it.name)), ["events", "jobs"]);
     }
 

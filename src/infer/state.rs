@@ -2,19 +2,19 @@
 
 use super::clock::Clocks;
 use super::mark::Mark;
-use super::role::Role;
+use super::role::InferredRole;
 use super::setting::{Basis, Setting};
-use super::status::{Meaning, Status};
-use super::syntax::Syntax;
-use super::table::Table;
+use super::status::{Meaning, StatusColumn};
+use super::syntax::QuerySyntax;
+use super::table::CandidateTable;
 use super::words::{ACKNOWLEDGED, CHANGED, NEGATION, PENDING};
 use super::{DELIVERED_OPTION, ON_DELIVERED_OPTION};
 use crate::source::table::survey::{ColumnKind, SampledRow};
 
 /// The columns that tell delivered rows from pending ones.
-pub(super) struct State<'t> {
-    pub(super) table: &'t Table<'t>,
-    pub(super) status: Option<Status<'t>>,
+pub(super) struct StateColumns<'t> {
+    pub(super) table: &'t CandidateTable<'t>,
+    pub(super) status: Option<StatusColumn<'t>>,
     /// The flags and times that are set on delivery. Without a status, the first one decides.
     pub(super) marks: Vec<Mark<'t>>,
     /// Columns that are named like marks, but that are not known to be set on delivery.
@@ -22,11 +22,11 @@ pub(super) struct State<'t> {
     /// Columns that may be the mark of a table that has no certain one.
     pub(super) suspects: Vec<Mark<'t>>,
     /// The columns with which other workers may record their own deliveries.
-    pub(super) rivals: Vec<State<'t>>,
+    pub(super) rivals: Vec<StateColumns<'t>>,
 }
 
-impl<'t> State<'t> {
-    pub(super) fn new(table: &'t Table<'t>, status: Option<Status<'t>>) -> Self {
+impl<'t> StateColumns<'t> {
+    pub(super) fn new(table: &'t CandidateTable<'t>, status: Option<StatusColumn<'t>>) -> Self {
         Self {
             table,
             status,
@@ -37,9 +37,9 @@ impl<'t> State<'t> {
         }
     }
 
-    pub(super) fn infer(table: &'t Table<'t>) -> Self {
+    pub(super) fn infer(table: &'t CandidateTable<'t>) -> Self {
         let marks_with = |role| table.all(role).map(|field| Mark::new(table, field));
-        let mut named: Vec<_> = marks_with(Role::Mark).collect();
+        let mut named: Vec<_> = marks_with(InferredRole::Mark).collect();
         // `processed` may be set by a consumer if the table also has `published`.
         named.sort_by_key(|mark| {
             let has = |list| mark.field.words.has(list);
@@ -51,7 +51,7 @@ impl<'t> State<'t> {
                 !has("sent published dispatched relayed"),
             )
         });
-        let weak = marks_with(Role::WeakMark).chain(marks_with(Role::MarkOrDue));
+        let weak = marks_with(InferredRole::WeakMark).chain(marks_with(InferredRole::MarkOrDue));
         let rows: Vec<_> = table.rows().iter().collect();
         let in_use = named
             .iter()
@@ -59,8 +59,8 @@ impl<'t> State<'t> {
             .chain(weak.clone())
             .find(|mark| mark.count_set(&rows) > 0);
         let mut statuses =
-            Status::infer(table, in_use.or(named.first().copied()).as_ref()).into_iter();
-        let unnamed = table.all(Role::Unknown);
+            StatusColumn::infer(table, in_use.or(named.first().copied()).as_ref()).into_iter();
+        let unnamed = table.all(InferredRole::Unknown);
         let unnamed = unnamed.filter(|field| {
             field.kind == ColumnKind::Boolean || field.is_time() && field.is_nullable
         });
@@ -73,7 +73,7 @@ impl<'t> State<'t> {
             .rivals
             .extend(rivals.map(|status| Self::new(table, Some(status))));
         if state.status.is_none() {
-            let mut possible = weak.clone().chain(marks_with(Role::Deleted));
+            let mut possible = weak.clone().chain(marks_with(InferredRole::Deleted));
             let proven = || possible.clone().find(Mark::follows_age);
             match named.first().copied().or_else(proven) {
                 Some(mark) => state.marks.push(mark),
@@ -90,12 +90,12 @@ impl<'t> State<'t> {
             }
         }
         let unnamed_times = unnamed.filter(|mark| !mark.is_flag());
-        let outcomes = marks_with(Role::WeakMark)
+        let outcomes = marks_with(InferredRole::WeakMark)
             .filter(|mark| !mark.field.words.has(ACKNOWLEDGED) && !mark.field.words.has(CHANGED));
         let candidates = named
             .into_iter()
             .chain(outcomes)
-            .chain(marks_with(Role::MarkOrDue))
+            .chain(marks_with(InferredRole::MarkOrDue))
             .chain(unnamed_times);
         for mark in candidates {
             state.add_if_set_on_delivery(mark);
@@ -107,7 +107,7 @@ impl<'t> State<'t> {
         if self.is_mark(mark.field.index) {
             return;
         }
-        let is_named = mark.field.role == Role::Mark;
+        let is_named = mark.field.role == InferredRole::Mark;
         let is_first = !self
             .marks
             .iter()
@@ -226,10 +226,10 @@ impl<'t> State<'t> {
                     ));
                 } else if values.is_empty() {
                     let alternative = match self.table.dialect {
-                        Syntax::Sql(_) => {
+                        QuerySyntax::Sql(_) => {
                             " If your worker deletes rows instead, run init again with --delete-delivered."
                         }
-                        Syntax::Document => "",
+                        QuerySyntax::Document => "",
                     };
                     doubt = Some(format!(
                         "Which {name} does your worker give a delivered row? No value of {name} is known to mean that.{alternative}"

@@ -7,8 +7,8 @@ mod usual;
 
 pub(crate) use self::meaning::Meaning;
 use super::mark::Mark;
-use super::role::Role;
-use super::table::{Field, Table};
+use super::role::InferredRole;
+use super::table::{CandidateTable, SurveyedField};
 use super::words::Words;
 use crate::source::table::survey::{ColumnKind, SampledRow};
 
@@ -20,31 +20,31 @@ struct Value<'t> {
     rows: Vec<&'t SampledRow>,
 }
 
-pub(super) struct Status<'t> {
-    table: &'t Table<'t>,
-    pub(super) field: &'t Field<'t>,
+pub(super) struct StatusColumn<'t> {
+    table: &'t CandidateTable<'t>,
+    pub(super) field: &'t SurveyedField<'t>,
     values: Vec<Value<'t>>,
     /// Sentences about meanings that do not follow from the values' names.
     evidence: Vec<String>,
 }
 
 /// The reason why the pending values are not certain, and the conditions that may be right.
-pub(super) struct Doubt {
+pub(super) struct PendingDoubt {
     /// A question, followed by the reason for it.
     pub(super) reason: String,
     pub(super) choices: Vec<String>,
 }
 
-impl<'t> Status<'t> {
+impl<'t> StatusColumn<'t> {
     /// Finds and interprets the status columns, the most likely first. `mark` is the table's best
     /// flag or time.
-    pub(super) fn infer(table: &'t Table<'t>, mark: Option<&Mark<'t>>) -> Vec<Self> {
+    pub(super) fn infer(table: &'t CandidateTable<'t>, mark: Option<&Mark<'t>>) -> Vec<Self> {
         let read = |field| Self::read(table, field);
-        let own = table.all(Role::Status).map(read);
+        let own = table.all(InferredRole::Status).map(read);
         // Under any other name, the values themselves must describe delivery.
         let others = table
-            .all(Role::ForeignStatus)
-            .chain(table.all(Role::Unknown));
+            .all(InferredRole::ForeignStatus)
+            .chain(table.all(InferredRole::Unknown));
         let others = others
             .filter(|field| field.kind == ColumnKind::Text)
             .map(read);
@@ -68,7 +68,7 @@ impl<'t> Status<'t> {
         statuses
     }
 
-    fn read(table: &'t Table<'t>, field: &'t Field<'t>) -> Self {
+    fn read(table: &'t CandidateTable<'t>, field: &'t SurveyedField<'t>) -> Self {
         let known = table
             .framework
             .map_or(&[][..], |framework| framework.statuses);
@@ -111,7 +111,7 @@ impl<'t> Status<'t> {
 
     /// Returns whether the column may be the status of either the message or something else.
     pub(super) fn is_doubtful(&self) -> bool {
-        self.field.role == Role::ForeignStatus
+        self.field.role == InferredRole::ForeignStatus
             && !self.describes_delivery()
             && !self.has(Meaning::Unknown)
             && (self.has(Meaning::Pending) || self.has(Meaning::Delivered))
@@ -222,7 +222,7 @@ impl<'t> Status<'t> {
     }
 
     /// Returns the reason to ask which values are pending, if there is one.
-    pub(super) fn doubt(&self) -> Option<Doubt> {
+    pub(super) fn doubt(&self) -> Option<PendingDoubt> {
         let list = |values: &[&Value<'_>]| {
             values
                 .iter()
@@ -246,7 +246,7 @@ impl<'t> Status<'t> {
                 "Which {0} does a new row have? No value of {0} is known to mean pending.",
                 self.field.name
             );
-            return Some(Doubt {
+            return Some(PendingDoubt {
                 reason,
                 choices: each(&open),
             });
@@ -256,7 +256,7 @@ impl<'t> Status<'t> {
                 "Does {} tell whether a row has been delivered? It may describe something else.",
                 self.field.name
             );
-            return Some(Doubt {
+            return Some(PendingDoubt {
                 reason,
                 choices: Vec::from_iter(self.pending_sql()),
             });
@@ -272,7 +272,7 @@ impl<'t> Status<'t> {
                 .into_iter()
                 .chain(each(&pending))
                 .collect();
-            return Some(Doubt { reason, choices });
+            return Some(PendingDoubt { reason, choices });
         }
         let is_code =
             |value: &Value<'_>| self.field.kind == ColumnKind::Integer && value.text.is_some();
@@ -296,7 +296,7 @@ impl<'t> Status<'t> {
             false => "also send",
         };
         let constants = Vec::from_iter(unclear.iter().map(|value| self.constant(value)));
-        Some(Doubt {
+        Some(PendingDoubt {
             reason: format!(
                 "Does your worker {verb} rows with {} = {}?",
                 self.field.name,
@@ -312,7 +312,7 @@ impl<'t> Status<'t> {
         let most = table.most_attempts(table.rows());
         let has_attempts_left = |row: &&SampledRow| {
             let limit = table
-                .first(Role::MaxAttempts)
+                .first(InferredRole::MaxAttempts)
                 .and_then(|field| field.number(row));
             (1..limit.unwrap_or(most)).contains(&table.attempts(row))
         };

@@ -2,25 +2,25 @@
 
 use std::fmt::Write;
 
-use super::dialect::{Dialect, needs_escape};
+use super::dialect::{SqlFlavour, needs_escape};
 use crate::model::PropertyPath;
 
 const DOCUMENT_NOW: &str = "GetCurrentDateTime()";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Syntax {
-    Sql(Dialect),
+pub(crate) enum QuerySyntax {
+    Sql(SqlFlavour),
     /// The subset of Cosmos DB's SQL in [`Condition`](crate::model::Condition).
     Document,
 }
 
-impl From<Dialect> for Syntax {
-    fn from(dialect: Dialect) -> Self {
+impl From<SqlFlavour> for QuerySyntax {
+    fn from(dialect: SqlFlavour) -> Self {
         Self::Sql(dialect)
     }
 }
 
-impl Syntax {
+impl QuerySyntax {
     /// Returns the part of a column's name that tells its role. For a nested property, that is its
     /// own name, unless this says nothing, as in `status->code`.
     pub(super) fn role_name(self, name: &str) -> &str {
@@ -84,7 +84,7 @@ impl Syntax {
     }
 
     /// Returns the current time as a timestamp, in the form that `sql` gives for a table.
-    pub(super) fn timestamp_now(self, sql: impl FnOnce(Dialect) -> String) -> String {
+    pub(super) fn timestamp_now(self, sql: impl FnOnce(SqlFlavour) -> String) -> String {
         match self {
             Self::Sql(dialect) => sql(dialect),
             Self::Document => DOCUMENT_NOW.to_owned(),

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::ops::Deref;
 
-use super::clock::Clock;
+use super::clock::TimeReading;
 use super::definition::{compared_values, mentions, parse_constant};
 use super::frameworks::Framework;
-use super::role::{self, Role};
-use super::syntax::Syntax;
+use super::role::{self, InferredRole};
+use super::syntax::QuerySyntax;
 use super::words::{CREATED, DELIVERED, TIME, Words};
 use crate::convert::unix_micros;
 use crate::source::table::survey::{ColumnKind, SampledRow, SurveyColumn, TableSurvey};
@@ -17,36 +17,36 @@ pub(super) const ZERO_TIME: i64 = 2 * 24 * 60 * 60;
 /// The tolerated difference between the application's clock and the server's, in seconds.
 pub(super) const CLOCK_SKEW: i64 = 5 * 60;
 
-pub(crate) struct Table<'s> {
+pub(crate) struct CandidateTable<'s> {
     pub(super) survey: &'s TableSurvey,
-    pub(super) dialect: Syntax,
+    pub(super) dialect: QuerySyntax,
     pub(super) framework: Option<&'static Framework>,
-    pub(super) fields: Vec<Field<'s>>,
+    pub(super) fields: Vec<SurveyedField<'s>>,
 }
 
 /// A column and what its name, type and values say about it.
-pub(super) struct Field<'s> {
+pub(super) struct SurveyedField<'s> {
     survey: &'s TableSurvey,
     column: &'s SurveyColumn,
     pub(super) index: usize,
     pub(super) words: Words,
     /// The name, quoted for SQL.
     pub(super) sql: String,
-    pub(super) role: Role,
+    pub(super) role: InferredRole,
 }
 
-impl<'s> Table<'s> {
-    pub(crate) fn new(survey: &'s TableSurvey, dialect: impl Into<Syntax>) -> Self {
+impl<'s> CandidateTable<'s> {
+    pub(crate) fn new(survey: &'s TableSurvey, dialect: impl Into<QuerySyntax>) -> Self {
         let dialect = dialect.into();
-        let framework = Framework::recognise(survey).filter(|_| dialect != Syntax::Document);
+        let framework = Framework::recognise(survey).filter(|_| dialect != QuerySyntax::Document);
         let field = |(index, column): (usize, &'s SurveyColumn)| {
-            let mut field = Field {
+            let mut field = SurveyedField {
                 survey,
                 column,
                 index,
                 words: Words::of(dialect.role_name(&column.name)),
                 sql: dialect.identifier(&column.name),
-                role: Role::Unknown,
+                role: InferredRole::Unknown,
             };
             field.role = role::classify(&field);
             field
@@ -63,27 +63,38 @@ impl<'s> Table<'s> {
         &self.survey.rows
     }
 
-    pub(super) fn all(&self, role: Role) -> impl Iterator<Item = &Field<'s>> + Clone {
+    pub(super) fn all(
+        &self,
+        role: InferredRole,
+    ) -> impl Iterator<Item = &SurveyedField<'s>> + Clone {
         self.fields.iter().filter(move |field| field.role == role)
     }
 
-    pub(super) fn first(&self, role: Role) -> Option<&Field<'s>> {
+    pub(super) fn first(&self, role: InferredRole) -> Option<&SurveyedField<'s>> {
         self.all(role).next()
     }
 
     /// Finds a column by its joined words, such as `messageid`.
-    pub(super) fn named(&self, name: &str) -> Option<&Field<'s>> {
+    pub(super) fn named(&self, name: &str) -> Option<&SurveyedField<'s>> {
         self.fields
             .iter()
             .find(|field| field.words.joined() == name)
     }
 
     /// Returns the column with the time at which a row was written.
-    pub(super) fn created(&self) -> Option<&Field<'s>> {
-        let is_always_set = |field: &&Field<'_>| !field.is_nullable || field.default.is_some();
-        let unnamed = self.all(Role::Unknown).filter(|field| field.is_time());
-        let named = self.all(Role::Created).chain(self.all(Role::Occurred));
-        let fallback = self.all(Role::FixedMark).chain(unnamed).find(is_always_set);
+    pub(super) fn created(&self) -> Option<&SurveyedField<'s>> {
+        let is_always_set =
+            |field: &&SurveyedField<'_>| !field.is_nullable || field.default.is_some();
+        let unnamed = self
+            .all(InferredRole::Unknown)
+            .filter(|field| field.is_time());
+        let named = self
+            .all(InferredRole::Created)
+            .chain(self.all(InferredRole::Occurred));
+        let fallback = self
+            .all(InferredRole::FixedMark)
+            .chain(unnamed)
+            .find(is_always_set);
         named.min_by_key(|field| field.is_nullable).or(fallback)
     }
 
@@ -101,7 +112,7 @@ impl<'s> Table<'s> {
 
     pub(super) fn attempts(&self, row: &SampledRow) -> i64 {
         let attempts = self
-            .first(Role::Attempts)
+            .first(InferredRole::Attempts)
             .and_then(|field| field.number(row));
         attempts.unwrap_or_default()
     }
@@ -113,17 +124,20 @@ impl<'s> Table<'s> {
     }
 
     pub(super) fn has_error(&self, row: &SampledRow) -> bool {
-        let mut errors = self.all(Role::Error).filter_map(|field| field.value(row));
+        let mut errors = self
+            .all(InferredRole::Error)
+            .filter_map(|field| field.value(row));
         errors.any(|text| !text.is_empty())
     }
 
     /// Returns whether the application has scheduled the row for later.
     pub(super) fn is_scheduled(&self, row: &SampledRow) -> bool {
-        self.all(Role::Due).any(|field| field.is_future(row))
+        self.all(InferredRole::Due)
+            .any(|field| field.is_future(row))
     }
 
     /// Expands the SQL of a [`Framework`].
-    pub(super) fn expand(&self, template: &str, clock: &Clock) -> String {
+    pub(super) fn expand(&self, template: &str, clock: &TimeReading) -> String {
         self.fields.iter().fold(template.to_owned(), |sql, field| {
             let name = field.words.joined();
             sql.replace(&format!("{{{name}}}"), &field.sql)
@@ -132,7 +146,7 @@ impl<'s> Table<'s> {
     }
 
     /// Formats a sampled value of the column as an SQL constant.
-    pub(super) fn constant(&self, field: &Field<'_>, value: &str) -> String {
+    pub(super) fn constant(&self, field: &SurveyedField<'_>, value: &str) -> String {
         match field.kind {
             ColumnKind::Boolean => self.dialect.boolean(value == "t").to_owned(),
             ColumnKind::Integer if value.parse::<i64>().is_ok() => value.to_owned(),
@@ -141,7 +155,7 @@ impl<'s> Table<'s> {
     }
 }
 
-impl Deref for Field<'_> {
+impl Deref for SurveyedField<'_> {
     type Target = SurveyColumn;
 
     fn deref(&self) -> &SurveyColumn {
@@ -149,7 +163,7 @@ impl Deref for Field<'_> {
     }
 }
 
-impl<'s> Field<'s> {
+impl<'s> SurveyedField<'s> {
     /// Returns the value without the padding of a fixed-length type.
     pub(super) fn value<'r>(&self, row: &'r SampledRow) -> Option<&'r str> {
         let value = row.get(self.index)?.as_deref()?;

@@ -7,9 +7,9 @@ mod questions;
 mod shapes;
 mod workers;
 
-use super::dialect::Dialect;
+use super::dialect::SqlFlavour;
 use super::setting::Setting;
-use super::{Addressing, Disposal, HEADER_PREFIX, Table};
+use super::{Addressing, CandidateTable, Disposal, HEADER_PREFIX};
 use crate::model::{ColumnType, TableName, TypeOid};
 use crate::source::table::survey::{ColumnKind, ServerClock, SurveyColumn, TableSurvey};
 
@@ -101,8 +101,8 @@ pub(super) fn survey(columns: &str, rows: &str) -> TableSurvey {
 
 /// Returns an option's value, `?` if it is a question, or an empty string if it is not written.
 /// `header.*` lists all headers.
-fn option(survey: &TableSurvey, dialect: Dialect, name: &str) -> String {
-    let table = Table::new(survey, dialect);
+fn option(survey: &TableSurvey, dialect: SqlFlavour, name: &str) -> String {
+    let table = CandidateTable::new(survey, dialect);
     let mut settings = table.poll_settings(Disposal::Mark);
     settings.extend(table.message_settings("db", Addressing::Topic).unwrap());
     if name == "header.*" {
@@ -132,7 +132,7 @@ pub(super) fn assert_options(names: &[&str], cases: &str) {
         let survey = survey(parts[0], parts[1]);
         let values: Vec<String> = names
             .iter()
-            .map(|name| option(&survey, Dialect::Postgres, name))
+            .map(|name| option(&survey, SqlFlavour::Postgres, name))
             .collect();
         if values != parts[2..] {
             failures.push(format!("{case}\n    inferred: {}", values.join(" / ")));
@@ -261,7 +261,7 @@ fn partial_index_reveals_retries_and_pending_codes() {
         let mut survey = survey(columns, rows);
         survey.index_predicates.push(index.to_owned());
         assert_eq!(
-            option(&survey, Dialect::Postgres, "pending"),
+            option(&survey, SqlFlavour::Postgres, "pending"),
             expected,
             "{index}"
         );
@@ -308,7 +308,7 @@ fn zone_of_local_times_follows_the_evidence() {
             is_utc: false,
         };
         assert_eq!(
-            option(&survey, Dialect::Postgres, "due"),
+            option(&survey, SqlFlavour::Postgres, "due"),
             expected,
             "{created} {rows}"
         );
@@ -320,7 +320,7 @@ fn zone_of_local_times_follows_the_evidence() {
             _ => "",
         };
         assert_eq!(
-            option(&survey, Dialect::Postgres, "time.zone"),
+            option(&survey, SqlFlavour::Postgres, "time.zone"),
             setting,
             "{created} {rows}"
         );
@@ -375,7 +375,8 @@ fn only_types_other_than_text_and_bytes_need_options() {
 fn text_or_binary_payloads_need_no_converter() {
     let mut survey = survey("art text, inhalt bytea, anhang bytea", "");
     survey.columns[1].name = "headers".to_owned();
-    let options = ["value", "value.converter"].map(|name| option(&survey, Dialect::Postgres, name));
+    let options =
+        ["value", "value.converter"].map(|name| option(&survey, SqlFlavour::Postgres, name));
     assert_eq!(options, ["?", ""]);
 }
 
@@ -409,7 +410,7 @@ fn repeated_or_missing_ids_are_not_the_event_id() {
 fn unsent_columns_and_partial_ids_are_reported() {
     let mut survey = survey("version int, reason text, sent bool", "");
     survey.unique_keys[0].push("version".to_owned());
-    let table = Table::new(&survey, Dialect::Postgres);
+    let table = CandidateTable::new(&survey, SqlFlavour::Postgres);
     assert!(table.id_warning().unwrap().contains("(id) is not unique"));
     let mut settings = table.message_settings("db", Addressing::Topic).unwrap();
     let note = table.describe_unsent(&settings).unwrap();
@@ -422,7 +423,7 @@ fn unsent_columns_and_partial_ids_are_reported() {
 fn guids_are_lowered_in_ids_keys_and_headers() {
     let columns = "Id uuid, Payload text: OrderId uuid, CorrelationId uuid, Type text";
     let survey = survey(columns, "");
-    let table = Table::new(&survey, Dialect::SqlServer);
+    let table = CandidateTable::new(&survey, SqlFlavour::SqlServer);
     let mut settings = table.message_settings("db", Addressing::Topic).unwrap();
     settings[1].choices = table.key_choices();
     table.spell_uuids(&mut settings);
@@ -439,7 +440,7 @@ fn unnamed_payload_is_found_by_its_values_or_asked_for() {
     for (rows, expected) in [("a {}", "inhalt"), ("a b", "?")] {
         let mut survey = survey("art text, inhalt text", rows);
         survey.columns[1].name = "headers".to_owned();
-        assert_eq!(option(&survey, Dialect::Postgres, "value"), expected);
+        assert_eq!(option(&survey, SqlFlavour::Postgres, "value"), expected);
     }
 }
 
@@ -450,7 +451,7 @@ fn sql_server_gets_its_own_dialect() {
         "Envoyé t @10 -; New f - -",
     );
     let options =
-        ["pending", "on.delivered", "due"].map(|name| option(&survey, Dialect::SqlServer, name));
+        ["pending", "on.delivered", "due"].map(|name| option(&survey, SqlFlavour::SqlServer, name));
     assert_eq!(
         options,
         [
@@ -460,7 +461,7 @@ fn sql_server_gets_its_own_dialect() {
         ]
     );
     assert_eq!(
-        Dialect::SqlServer.literal("a'$b"),
+        SqlFlavour::SqlServer.literal("a'$b"),
         "'a''' + NCHAR(36) + N'b'"
     );
 }
@@ -471,7 +472,7 @@ fn mysql_gets_its_own_dialect() {
         "status text 'New', sent_on_utc ts?, locked_at tz?",
         "Sent @10 -; New - -",
     );
-    let options = ["on.delivered", "due"].map(|name| option(&survey, Dialect::MySql, name));
+    let options = ["on.delivered", "due"].map(|name| option(&survey, SqlFlavour::MySql, name));
     assert_eq!(
         options,
         [
@@ -479,7 +480,7 @@ fn mysql_gets_its_own_dialect() {
             "(`locked_at` IS NULL OR `locked_at` <= NOW(6) - INTERVAL 5 MINUTE)",
         ]
     );
-    assert_eq!(Dialect::MySql.literal("a'$"), "_utf8mb4 X'612724'");
+    assert_eq!(SqlFlavour::MySql.literal("a'$"), "_utf8mb4 X'612724'");
 }
 
 #[test]

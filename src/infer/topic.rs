@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::message::Message;
-use super::role::Role;
+use super::message::MessageColumns;
+use super::role::InferredRole;
 use super::setting::{Basis, Setting};
-use super::table::{Field, Table};
+use super::table::{CandidateTable, SurveyedField};
 use super::words::{WordList, Words};
 use crate::model::{TopicName, list_names};
 use crate::router::MessageOptions;
@@ -41,7 +41,11 @@ struct Match<'a> {
 
 impl Route {
     /// Returns a route for each letter case, or none if the columns cannot name a topic.
-    fn in_each_case(table: &Table<'_>, fields: &[&Field<'_>], separator: &str) -> Vec<Self> {
+    fn in_each_case(
+        table: &CandidateTable<'_>,
+        fields: &[&SurveyedField<'_>],
+        separator: &str,
+    ) -> Vec<Self> {
         let join = |row| {
             let values = fields.iter().map(|field| field.value(row));
             Some(values.collect::<Option<Vec<_>>>()?.join(separator))
@@ -136,11 +140,11 @@ impl Match<'_> {
     }
 }
 
-impl Table<'_> {
+impl CandidateTable<'_> {
     /// Replaces a guessed topic with the template that the names of the existing topics show, or
     /// else adds the plausible answers to it.
     pub(crate) fn compare_topics(&self, guess: &mut Setting, existing: &[String], database: &str) {
-        let Some(message) = Message::infer(self) else {
+        let Some(message) = MessageColumns::infer(self) else {
             return;
         };
         let topics = existing.iter().map(String::as_str);
@@ -167,7 +171,8 @@ impl Table<'_> {
                 ));
             return;
         }
-        let is_valid = |field: &&Field<'_>| field.values().all(|it| TopicName::new(it).is_ok());
+        let is_valid =
+            |field: &&SurveyedField<'_>| field.values().all(|it| TopicName::new(it).is_ok());
         let by_type = message.event_type().filter(is_valid);
         let templates = matches.iter().flatten().map(Match::template);
         let choices = (templates.take(MAX_CHOICES))
@@ -181,13 +186,13 @@ impl Table<'_> {
     }
 
     /// Returns every way in which the columns may name a topic, the most likely first.
-    fn routes(&self, message: &Message<'_>) -> Vec<Route> {
-        let is_text = |field: &&Field<'_>| field.kind == ColumnKind::Text;
+    fn routes(&self, message: &MessageColumns<'_>) -> Vec<Route> {
+        let is_text = |field: &&SurveyedField<'_>| field.kind == ColumnKind::Text;
         let (destination, event_type) = (message.destination(), message.event_type());
         let named = [destination, event_type, message.aggregate_type()];
         let named = Vec::from_iter(named.into_iter().flatten().filter(is_text));
-        let is_named = |field: &Field<'_>| named.iter().any(|it| it.index == field.index);
-        let others = self.all(Role::Unknown).filter(is_text);
+        let is_named = |field: &SurveyedField<'_>| named.iter().any(|it| it.index == field.index);
+        let others = self.all(InferredRole::Unknown).filter(is_text);
         let mut routes = Vec::new();
         for field in (named.iter().copied()).chain(others.filter(|field| !is_named(field))) {
             let cases = Route::in_each_case(self, &[field], "").into_iter();
@@ -213,12 +218,12 @@ impl Table<'_> {
     /// topics if there are few.
     fn plausible_topics(
         &self,
-        message: &Message<'_>,
+        message: &MessageColumns<'_>,
         topics: &[&str],
         database: &str,
     ) -> Vec<String> {
         let fields = [message.event_type(), message.aggregate_type()];
-        let values = fields.into_iter().flatten().flat_map(Field::values);
+        let values = fields.into_iter().flatten().flat_map(SurveyedField::values);
         let names = BTreeSet::from_iter(values.chain([database, &self.survey.table.name]));
         let stems = |name: &str| {
             let words = Words::of(name).without(GENERAL).into_iter();
@@ -240,14 +245,14 @@ impl Table<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::infer::dialect::Dialect;
+    use crate::infer::dialect::SqlFlavour;
     use crate::infer::tests::survey;
 
     /// Returns the topic, followed by `!` for evidence or else by the choices.
     fn compare(columns: &str, rows: &str, topics: &str) -> String {
         let survey = survey(columns, rows);
-        let table = Table::new(&survey, Dialect::Postgres);
-        let mut topic = Message::infer(&table).unwrap().topic("shop");
+        let table = CandidateTable::new(&survey, SqlFlavour::Postgres);
+        let mut topic = MessageColumns::infer(&table).unwrap().topic("shop");
         let topics = Vec::from_iter(topics.split_whitespace().map(str::to_owned));
         table.compare_topics(&mut topic, &topics, "shop");
         let value = topic.value.unwrap_or("?".to_owned());

@@ -1,7 +1,7 @@
 //! Infers the columns that hold an event's trace context.
 
 use super::setting::Setting;
-use super::table::Field;
+use super::table::SurveyedField;
 use super::words::WordList;
 use crate::model::{TRACEPARENT_HEADER, TRACESTATE_HEADER, TraceParent};
 use crate::router::TraceOptions;
@@ -13,7 +13,7 @@ const CONTEXT_NAMES: WordList = "traceparent tracingspancontext tracecontext tra
     otelspancontext opentelemetrycontext telemetrycontext propagationcontext tracecarrier \
     traceheaders tracingheaders diagnosticid";
 
-impl Field<'_> {
+impl SurveyedField<'_> {
     /// Returns whether the column's name is one for a trace context.
     pub(super) fn has_trace_name(&self) -> bool {
         self.words.rank(CONTEXT_NAMES).is_some()
@@ -42,8 +42,8 @@ impl Field<'_> {
 
 /// Returns the options for the trace context, each with the column that it names.
 pub(super) fn settings<'t>(
-    fields: impl Iterator<Item = &'t Field<'t>> + Clone,
-) -> Vec<(Setting, &'t Field<'t>)> {
+    fields: impl Iterator<Item = &'t SurveyedField<'t>> + Clone,
+) -> Vec<(Setting, &'t SurveyedField<'t>)> {
     let mut texts = fields.filter(|it| matches!(it.kind, ColumnKind::Text | ColumnKind::Json));
     let candidates = texts.clone().filter(|field| {
         field.holds_trace_context() || field.has_trace_name() && !field.has_conclusive_value()

@@ -7,10 +7,10 @@
 use super::clock::Clocks;
 use super::definition::mentions;
 use super::mark::Mark;
-use super::role::Role;
+use super::role::InferredRole;
 use super::setting::Setting;
-use super::state::State;
-use super::table::Field;
+use super::state::StateColumns;
+use super::table::SurveyedField;
 use super::words::{
     DELIVERED, DELIVERY, FILLER, IN_PROGRESS, NEGATION, PENDING, STATUS, TIME, WordList, Words,
 };
@@ -52,8 +52,8 @@ fn verb_stem(words: &Words) -> Option<String> {
 }
 
 /// Returns whether each column has a partial index for its own pending rows, as two queries need.
-fn are_indexed_separately(one: &Field<'_>, other: &Field<'_>) -> bool {
-    let has_own_index = |field: &Field<'_>, other: &Field<'_>| {
+fn are_indexed_separately(one: &SurveyedField<'_>, other: &SurveyedField<'_>) -> bool {
+    let has_own_index = |field: &SurveyedField<'_>, other: &SurveyedField<'_>| {
         // An index on the rows that have a time serves the deletion of old rows.
         let mut predicates = field.index_predicates();
         predicates
@@ -62,14 +62,14 @@ fn are_indexed_separately(one: &Field<'_>, other: &Field<'_>) -> bool {
     has_own_index(one, other) && has_own_index(other, one)
 }
 
-impl<'t> State<'t> {
+impl<'t> StateColumns<'t> {
     /// Returns whether the worker that sets this state's columns can be assumed to set the mark too.
     /// One worker has at most a status, a flag and a time, and names them alike.
     pub(super) fn is_same_worker(&self, mark: &Mark<'_>) -> bool {
         let words = &mark.field.words;
         let name = owner(words);
         // The time at which the work started is no worker's mark.
-        if mark.field.role != Role::Mark && words.has(IN_PROGRESS) && name.is_empty() {
+        if mark.field.role != InferredRole::Mark && words.has(IN_PROGRESS) && name.is_empty() {
             return true;
         }
         let fits_status = self.status.as_ref().is_none_or(|status| {

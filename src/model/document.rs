@@ -11,7 +11,7 @@ mod path;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use condition::Condition;
+pub(crate) use condition::DocumentCondition;
 pub(crate) use operand::{Clock, Operand, PropertyAssignment};
 pub(crate) use path::PropertyPath;
 
@@ -19,13 +19,13 @@ pub(crate) use path::PropertyPath;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct DocumentOptions {
     /// The documents that are events, unless one property and one text identify them.
-    pub(crate) events: Option<Condition>,
+    pub(crate) events: Option<DocumentCondition>,
     /// The states of an event, if `outboxd.poll.pending` is set.
     pub(crate) states: Option<DocumentStates>,
     /// The condition under which a pending event can be sent now (`outboxd.poll.due`).
-    pub(crate) due: Option<Condition>,
+    pub(crate) due: Option<DocumentCondition>,
     /// The events that are not reported as stranded (`outboxd.poll.ignored`).
-    pub(crate) ignored: Option<Condition>,
+    pub(crate) ignored: Option<DocumentCondition>,
     /// The property that defines the delivery order (`outboxd.poll.order.by`).
     pub(crate) order_by: Option<PropertyPath>,
     /// The property that holds the payload.
@@ -35,20 +35,21 @@ pub(crate) struct DocumentOptions {
 /// The states of an event and the transition between them.
 #[derive(Debug, Clone)]
 pub(crate) struct DocumentStates {
-    pub(crate) pending: Condition,
-    pub(crate) delivered: Condition,
+    pub(crate) pending: DocumentCondition,
+    pub(crate) delivered: DocumentCondition,
     pub(crate) on_delivered: Vec<PropertyAssignment>,
 }
 
 impl DocumentStates {
     /// Combines the options. Returns `None` if a marked event could still be pending (rule R13).
     pub(crate) fn new(
-        pending: Condition,
-        delivered: Option<Condition>,
+        pending: DocumentCondition,
+        delivered: Option<DocumentCondition>,
         on_delivered: Vec<PropertyAssignment>,
     ) -> Option<Self> {
         let decisive = on_delivered.iter().filter(|it| pending.uses(&it.property));
-        let by_mark = Condition::All(decisive.map(PropertyAssignment::to_condition).collect());
+        let by_mark =
+            DocumentCondition::All(decisive.map(PropertyAssignment::to_condition).collect());
         pending.is_excluded_by(&on_delivered).then(|| Self {
             pending,
             delivered: delivered.unwrap_or(by_mark),

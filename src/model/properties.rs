@@ -6,7 +6,7 @@ const MAX_BYTES: usize = 255;
 const MAX_EXPIRATION_MILLIS: u64 = 315_360_000_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Property {
+pub(crate) enum MessageProperty {
     /// Takes the place of the `id` header as the broker's message ID.
     MessageId,
     RoutingKey,
@@ -16,7 +16,7 @@ pub(crate) enum Property {
     ContentEncoding,
 }
 
-impl Property {
+impl MessageProperty {
     /// Returns a value as text, or why a message cannot have it. The reason never quotes the value.
     pub(crate) fn validate(self, value: &[u8]) -> Result<&str, String> {
         let name = self.name();
@@ -51,25 +51,25 @@ impl Property {
 
 /// The properties that a record has. Neither converters nor transforms apply to them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Properties(Vec<(Property, Box<[u8]>)>);
+pub(crate) struct Properties(Vec<(MessageProperty, Box<[u8]>)>);
 
 impl Properties {
     pub(crate) const NONE: &Self = &Self(Vec::new());
 
     /// Returns a set with at most this property.
-    pub(crate) fn only(property: Property, value: Option<&[u8]>) -> Self {
+    pub(crate) fn only(property: MessageProperty, value: Option<&[u8]>) -> Self {
         let mut properties = Self::default();
         properties.set(property, value);
         properties
     }
 
-    pub(crate) fn get(&self, property: Property) -> Option<&[u8]> {
+    pub(crate) fn get(&self, property: MessageProperty) -> Option<&[u8]> {
         self.iter()
             .find_map(|(other, value)| (other == property).then_some(value))
     }
 
     /// Replaces a property. An empty value removes it, like a missing one.
-    pub(crate) fn set(&mut self, property: Property, value: Option<&[u8]>) {
+    pub(crate) fn set(&mut self, property: MessageProperty, value: Option<&[u8]>) {
         self.0.retain(|(other, _)| *other != property);
         if let Some(value) = value.filter(|value| !value.is_empty()) {
             self.0.push((property, value.into()));
@@ -80,12 +80,12 @@ impl Properties {
         self.0.clear();
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Property, &[u8])> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (MessageProperty, &[u8])> {
         self.0.iter().map(|(property, value)| (*property, &**value))
     }
 
     pub(crate) fn routing_key(&self) -> &[u8] {
-        self.get(Property::RoutingKey).unwrap_or_default()
+        self.get(MessageProperty::RoutingKey).unwrap_or_default()
     }
 
     pub(super) fn size(&self) -> usize {

@@ -11,7 +11,7 @@ use std::fmt;
 use super::DatabaseKind;
 use super::source_kind::SqlSyntax;
 use clock::{FutureCondition, advance_clocks};
-use lexer::{Token, TokenKind, tokenize};
+use lexer::{SqlToken, TokenKind, tokenize};
 
 /// A name in SQL text, which may be that of a column.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) struct Identifier {
 }
 
 impl Identifier {
-    fn from_token(token: &Token<'_>, database: DatabaseKind) -> Option<Self> {
+    fn from_token(token: &SqlToken<'_>, database: DatabaseKind) -> Option<Self> {
         let (folds_to_lower_case, ignores_case) = match database.sql_syntax() {
             SqlSyntax::Postgres => (true, false),
             SqlSyntax::Transact | SqlSyntax::MySql => (false, true),
@@ -78,7 +78,7 @@ impl Predicate {
             .iter()
             .any(|word| tokens.iter().any(|token| token.is_top_level(word)));
         let terms = tokens.split(|token| !is_single_term && token.is_top_level("and"));
-        let is_select = |token: &Token<'_>| token.text.eq_ignore_ascii_case("select");
+        let is_select = |token: &SqlToken<'_>| token.text.eq_ignore_ascii_case("select");
         let row_terms = terms.clone().filter(|term| !term.iter().any(is_select));
         let identifiers = tokens.iter();
         Ok(Self {
@@ -155,7 +155,7 @@ impl Assignment {
             .collect()
     }
 
-    fn parse(tokens: &[Token<'_>], database: DatabaseKind) -> Option<Self> {
+    fn parse(tokens: &[SqlToken<'_>], database: DatabaseKind) -> Option<Self> {
         let (target, value) = tokens.split_at(tokens.iter().position(|t| t.is_top_level("="))?);
         let ([target], [_, value @ ..]) = (&significant(target).collect::<Vec<_>>()[..], value)
         else {
@@ -190,17 +190,17 @@ impl Assignment {
     }
 }
 
-fn significant<'s, 't>(tokens: &'s [Token<'t>]) -> impl Iterator<Item = &'s Token<'t>> {
+fn significant<'s, 't>(tokens: &'s [SqlToken<'t>]) -> impl Iterator<Item = &'s SqlToken<'t>> {
     tokens.iter().filter(|token| token.kind != TokenKind::Space)
 }
 
-fn join(tokens: &[Token<'_>]) -> String {
+fn join(tokens: &[SqlToken<'_>]) -> String {
     let text: String = tokens.iter().map(|token| token.text).collect();
     text.trim().to_owned()
 }
 
 /// Returns whether the expression uses no clock, subquery or function that may depend on either.
-fn is_immutable(tokens: &[Token<'_>]) -> bool {
+fn is_immutable(tokens: &[SqlToken<'_>]) -> bool {
     const BEFORE_PARENTHESIS: [&str; 9] = [
         "and", "or", "not", "in", "any", "all", "coalesce", "lower", "upper",
     ];

@@ -10,7 +10,7 @@ use crate::model::{Lsn, SubmittedConfig, TargetState};
 #[async_trait]
 pub(crate) trait Registrar: Send + Sync {
     /// Stores a change and applies it in this process.
-    async fn apply(&self, name: &str, change: Change) -> Result<Outcome, Refusal>;
+    async fn apply(&self, name: &str, change: ConnectorChange) -> Result<ChangeOutcome, Refusal>;
 
     /// Tests a configuration without storing it.
     async fn validate(&self, name: &str, config: SubmittedConfig) -> Result<(), Refusal>;
@@ -23,7 +23,7 @@ pub(crate) trait Registrar: Send + Sync {
 }
 
 /// A request about one connector.
-pub(crate) enum Change {
+pub(crate) enum ConnectorChange {
     Create(SubmittedConfig, Option<TargetState>),
     /// Replaces the configuration, or creates the connector.
     Replace(SubmittedConfig),
@@ -37,7 +37,7 @@ pub(crate) enum Change {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub(crate) enum ChangeOutcome {
     Created,
     Changed,
 }

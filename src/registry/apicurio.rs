@@ -2,15 +2,15 @@
 
 use serde_json::{Value, json};
 
-use super::http::{Http, escape, expect};
-use super::{Api, Failure};
+use super::http::{HttpClient, escape, expect};
+use super::{Api, RequestFailure};
 use crate::model::{AvroConverter, RegistryApi, SchemaRequest, Subject};
 
 const DEFAULT_GROUP: &str = "default";
 const JSON: (&str, &str) = ("Content-Type", "application/json");
 
 pub(super) struct Apicurio {
-    http: Http,
+    http: HttpClient,
     is_v3: bool,
     /// The name of the ID that records carry.
     id_name: &'static str,
@@ -18,7 +18,7 @@ pub(super) struct Apicurio {
 }
 
 impl Apicurio {
-    pub(super) fn new(http: Http, converter: &AvroConverter) -> Self {
+    pub(super) fn new(http: HttpClient, converter: &AvroConverter) -> Self {
         Self {
             http,
             is_v3: converter.registry.api == RegistryApi::ApicurioV3,
@@ -30,12 +30,12 @@ impl Apicurio {
         }
     }
 
-    fn read_id(&self, version: &Value) -> Result<i64, Failure> {
+    fn read_id(&self, version: &Value) -> Result<i64, RequestFailure> {
         expect(version.get(self.id_name).and_then(Value::as_i64))
     }
 
     /// Registers a schema after its references, and returns the metadata of its version.
-    fn create_version(&self, request: &SchemaRequest) -> Result<Value, Failure> {
+    fn create_version(&self, request: &SchemaRequest) -> Result<Value, RequestFailure> {
         let mut references = Vec::new();
         for reference in &request.references {
             let (version, subject) = (self.create_version(reference)?, &reference.subject);
@@ -81,11 +81,11 @@ impl Apicurio {
 }
 
 impl Api for Apicurio {
-    fn register(&self, request: &SchemaRequest) -> Result<i64, Failure> {
+    fn register(&self, request: &SchemaRequest) -> Result<i64, RequestFailure> {
         self.read_id(&self.create_version(request)?)
     }
 
-    fn look_up(&self, subject: &Subject, schema: &str) -> Result<i64, Failure> {
+    fn look_up(&self, subject: &Subject, schema: &str) -> Result<i64, RequestFailure> {
         if !self.is_v3 {
             let path = format!("{}/meta?canonical=true", path_of(subject));
             return self.read_id(&self.http.post(&path, (&[JSON], schema))?);
@@ -100,10 +100,19 @@ impl Api for Apicurio {
         let response = self.http.post(&path, (&[JSON], schema))?;
         let versions = expect(response.get("versions").and_then(Value::as_array))?;
         let is_enabled = |version: &&Value| version.get("state").is_none_or(|it| it != "DISABLED");
-        self.read_id(versions.iter().find(is_enabled).ok_or(Failure::NotFound)?)
+        self.read_id(
+            versions
+                .iter()
+                .find(is_enabled)
+                .ok_or(RequestFailure::NotFound)?,
+        )
     }
 
-    fn find_version(&self, subject: &Subject, version: Option<&str>) -> Result<i64, Failure> {
+    fn find_version(
+        &self,
+        subject: &Subject,
+        version: Option<&str>,
+    ) -> Result<i64, RequestFailure> {
         let artifact = path_of(subject);
         let path = match (self.is_v3, version.map(escape)) {
             (true, Some(version)) => format!("{artifact}/versions/{version}"),
@@ -114,12 +123,12 @@ impl Api for Apicurio {
         self.read_id(&self.http.get(&path)?)
     }
 
-    fn fetch(&self, id: i64) -> Result<(String, Vec<(Subject, String)>), Failure> {
+    fn fetch(&self, id: i64) -> Result<(String, Vec<(Subject, String)>), RequestFailure> {
         let path = format!("/ids/{}s/{id}", self.id_name);
         let text = self.http.get_text(&path)?;
         let response = match self.http.get(&format!("{path}/references")) {
             // Early releases have no references.
-            Err(Failure::NotFound) => Value::Null,
+            Err(RequestFailure::NotFound) => Value::Null,
             response => response?,
         };
         let references = response.as_array().into_iter().flatten().map(|reference| {
@@ -130,9 +139,9 @@ impl Api for Apicurio {
         Ok((text, expect(references.collect())?))
     }
 
-    fn probe(&self) -> Result<(), Failure> {
+    fn probe(&self) -> Result<(), RequestFailure> {
         match self.http.get("/search/artifacts?limit=1") {
-            Err(Failure::NotFound) => Err(Failure::NotARegistry(404)),
+            Err(RequestFailure::NotFound) => Err(RequestFailure::NotARegistry(404)),
             response => expect(response?.get("artifacts").map(drop)),
         }
     }

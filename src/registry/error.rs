@@ -25,7 +25,7 @@ const REJECTION_NAMES: [&str; 6] = [
 
 /// The cause of a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Failure {
+pub(crate) enum RequestFailure {
     /// No response arrived, or the server is overloaded or failing.
     Unavailable(String),
     /// The server's certificate is not trusted.
@@ -46,7 +46,7 @@ pub(crate) enum Failure {
     Rejected(String),
 }
 
-impl Failure {
+impl RequestFailure {
     /// Classifies an unsuccessful response. Only a registry's own error can reject a schema, and
     /// only such an error is quoted.
     pub(super) fn from_response(status: u16, body: &str) -> Self {
@@ -80,7 +80,7 @@ impl Failure {
 pub(crate) struct RegistryError {
     pub(super) converter: Arc<AvroConverter>,
     pub(super) subject: Option<Subject>,
-    pub(crate) failure: Failure,
+    pub(crate) failure: RequestFailure,
 }
 
 impl RegistryError {
@@ -89,15 +89,15 @@ impl RegistryError {
         Self {
             converter: Arc::clone(converter),
             subject: None,
-            failure: Failure::Unavailable(reason),
+            failure: RequestFailure::Unavailable(reason),
         }
     }
 
     /// Returns the registry's verdict on the schema, or `None` if it has not given one.
     pub(crate) fn to_rejection(&self) -> Option<SchemaRejection> {
         let is_event_specific = match self.failure {
-            Failure::Rejected(_) | Failure::UnknownSchema => true,
-            Failure::NotFound => false,
+            RequestFailure::Rejected(_) | RequestFailure::UnknownSchema => true,
+            RequestFailure::NotFound => false,
             _ => return None,
         };
         Some(SchemaRejection {
@@ -111,29 +111,37 @@ impl RegistryError {
         let (registry, part) = (&self.converter.registry, self.converter.part());
         let subject = (self.subject.as_ref()).map_or("the subject".to_owned(), Subject::to_string);
         match (&self.failure, &self.converter.selection) {
-            (Failure::Unavailable(reason), _) => format!("{registry} is unavailable: {reason}"),
-            (Failure::Untrusted(reason), _) => format!("TLS with {registry} failed: {reason}"),
-            (Failure::Denied(status), _) => format!("{registry} denied access (HTTP {status})"),
-            (Failure::NotARegistry(status), _) => {
+            (RequestFailure::Unavailable(reason), _) => {
+                format!("{registry} is unavailable: {reason}")
+            }
+            (RequestFailure::Untrusted(reason), _) => {
+                format!("TLS with {registry} failed: {reason}")
+            }
+            (RequestFailure::Denied(status), _) => {
+                format!("{registry} denied access (HTTP {status})")
+            }
+            (RequestFailure::NotARegistry(status), _) => {
                 format!("{registry} gave an unexpected response (HTTP {status})")
             }
-            (Failure::Refused(reason), _) => format!("{registry} refused a request: {reason}"),
-            (Failure::HasRules, _) => {
+            (RequestFailure::Refused(reason), _) => {
+                format!("{registry} refused a request: {reason}")
+            }
+            (RequestFailure::HasRules, _) => {
                 format!(
                     "{registry} has data contract rules for {subject}, which outboxd cannot run"
                 )
             }
-            (Failure::NotFound, SchemaSelection::Id(id)) => {
+            (RequestFailure::NotFound, SchemaSelection::Id(id)) => {
                 format!("{registry} has no schema with ID {id}")
             }
-            (Failure::NotFound, SchemaSelection::Version(version)) => {
+            (RequestFailure::NotFound, SchemaSelection::Version(version)) => {
                 format!("{registry} has no version {version} of {subject}")
             }
-            (Failure::NotFound, _) => format!("{registry} has no {subject}"),
-            (Failure::UnknownSchema, _) => {
+            (RequestFailure::NotFound, _) => format!("{registry} has no {subject}"),
+            (RequestFailure::UnknownSchema, _) => {
                 format!("{registry} does not have the {part}'s schema in {subject}")
             }
-            (Failure::Rejected(reason), _) => {
+            (RequestFailure::Rejected(reason), _) => {
                 format!("{registry} rejected the {part}'s schema for {subject}: {reason}")
             }
         }
@@ -164,31 +172,35 @@ impl RegistryError {
                 .any(|url| tls::proxy_for(url).is_some())
         };
         match self.failure {
-            Failure::Unavailable(_) if registry.proxy.is_none() && has_proxy() => format!(
+            RequestFailure::Unavailable(_) if registry.proxy.is_none() && has_proxy() => format!(
                 "the request went through the environment's proxy: add the registry's host to \
                  NO_PROXY, start the registry, or correct {converter} {url}"
             ),
-            Failure::Unavailable(_) => format!("start the registry, or correct {converter} {url}"),
-            Failure::Untrusted(_) => {
+            RequestFailure::Unavailable(_) => {
+                format!("start the registry, or correct {converter} {url}")
+            }
+            RequestFailure::Untrusted(_) => {
                 format!(
                     "check the host name, and add the registry's CA to {converter} {trust_store}"
                 )
             }
-            Failure::Denied(_) => {
+            RequestFailure::Denied(_) => {
                 format!("check {converter} {credentials}, and that user's permissions")
             }
-            Failure::NotARegistry(_) => format!("check {converter} {url}, including its path"),
-            Failure::Refused(_) => "check the registry's mode and limits".to_owned(),
-            Failure::HasRules => "keep this connector on Debezium".to_owned(),
-            Failure::UnknownSchema
+            RequestFailure::NotARegistry(_) => {
+                format!("check {converter} {url}, including its path")
+            }
+            RequestFailure::Refused(_) => "check the registry's mode and limits".to_owned(),
+            RequestFailure::HasRules => "keep this connector on Debezium".to_owned(),
+            RequestFailure::UnknownSchema
                 if self.converter.selection == SchemaSelection::RegisterFirst =>
             {
                 format!("register the schema, or remove {converter} {register}.if-exists")
             }
-            Failure::NotFound | Failure::UnknownSchema => {
+            RequestFailure::NotFound | RequestFailure::UnknownSchema => {
                 format!("register the schema, or set {converter} {register} to true")
             }
-            Failure::Rejected(_) => {
+            RequestFailure::Rejected(_) => {
                 "if consumers can read the new schema, relax the subject's compatibility rule"
                     .to_owned()
             }

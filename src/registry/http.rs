@@ -10,7 +10,7 @@ use ureq::tls::{
 };
 use ureq::{Agent, Proxy};
 
-use super::Failure;
+use super::RequestFailure;
 use crate::model::RegistryOptions;
 use crate::tls;
 
@@ -18,7 +18,7 @@ use crate::tls;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: u64 = 8 * 1024 * 1024;
 
-pub(super) struct Http {
+pub(super) struct HttpClient {
     /// One agent for each URL, because they can need different proxies.
     agents: Vec<Agent>,
     options: RegistryOptions,
@@ -27,7 +27,7 @@ pub(super) struct Http {
 /// The body of a POST request, and the headers that describe it.
 type Body<'b> = (&'b [(&'b str, &'b str)], &'b str);
 
-impl Http {
+impl HttpClient {
     pub(super) fn new(options: &RegistryOptions) -> Self {
         let tls_config = tls_config(options);
         let agent = |url: &String| {
@@ -50,33 +50,38 @@ impl Http {
         }
     }
 
-    pub(super) fn get_text(&self, path: &str) -> Result<String, Failure> {
+    pub(super) fn get_text(&self, path: &str) -> Result<String, RequestFailure> {
         self.send(path, None)
     }
 
-    pub(super) fn get(&self, path: &str) -> Result<Value, Failure> {
+    pub(super) fn get(&self, path: &str) -> Result<Value, RequestFailure> {
         parse(&self.send(path, None)?)
     }
 
-    pub(super) fn post(&self, path: &str, body: Body<'_>) -> Result<Value, Failure> {
+    pub(super) fn post(&self, path: &str, body: Body<'_>) -> Result<Value, RequestFailure> {
         parse(&self.send(path, Some(body))?)
     }
 
-    fn send(&self, path: &str, body: Option<Body<'_>>) -> Result<String, Failure> {
-        let mut result = Err(Failure::Unavailable("no URL is configured".to_owned()));
+    fn send(&self, path: &str, body: Option<Body<'_>>) -> Result<String, RequestFailure> {
+        let mut result = Err(RequestFailure::Unavailable(
+            "no URL is configured".to_owned(),
+        ));
         let RegistryOptions { urls, current, .. } = &self.options;
         let first = current.load(Ordering::Relaxed);
         let servers = urls.iter().zip(&self.agents).enumerate();
         for (index, (url, agent)) in servers.cycle().skip(first).take(urls.len()) {
             result = match self.send_to(agent, &format!("{url}{path}"), body) {
                 Ok((200..300, text)) => Ok(text),
-                Ok((status, text)) => Err(Failure::from_response(status, &text)),
+                Ok((status, text)) => Err(RequestFailure::from_response(status, &text)),
                 Err(error) if tls::is_untrusted(&error) => {
-                    Err(Failure::Untrusted(error.to_string()))
+                    Err(RequestFailure::Untrusted(error.to_string()))
                 }
-                Err(error) => Err(Failure::Unavailable(error.to_string())),
+                Err(error) => Err(RequestFailure::Unavailable(error.to_string())),
             };
-            if !matches!(result, Err(Failure::Unavailable(_) | Failure::Untrusted(_))) {
+            if !matches!(
+                result,
+                Err(RequestFailure::Unavailable(_) | RequestFailure::Untrusted(_))
+            ) {
                 if let Some(failed) = urls.get(first).filter(|_| index != first) {
                     current.store(index, Ordering::Relaxed);
                     tracing::warn!(
@@ -141,13 +146,13 @@ fn tls_config(options: &RegistryOptions) -> TlsConfig {
         .build()
 }
 
-fn parse(text: &str) -> Result<Value, Failure> {
+fn parse(text: &str) -> Result<Value, RequestFailure> {
     expect(serde_json::from_str(text).ok())
 }
 
 /// Requires a part of a successful response.
-pub(super) fn expect<T>(part: Option<T>) -> Result<T, Failure> {
-    part.ok_or(Failure::NotARegistry(200))
+pub(super) fn expect<T>(part: Option<T>) -> Result<T, RequestFailure> {
+    part.ok_or(RequestFailure::NotARegistry(200))
 }
 
 /// Percent-encodes a path segment or a query parameter.

@@ -71,7 +71,7 @@ fn request((api, urls): (RegistryApi, &[&str]), selection: SchemaSelection) -> S
     }
 }
 
-fn send(request: &SchemaRequest, access: Access) -> Result<RegisteredSchema, Failure> {
+fn send(request: &SchemaRequest, access: Access) -> Result<RegisteredSchema, RequestFailure> {
     let result = RegistryClient::new(&request.converter).resolve(request, access);
     result.map_err(|error| error.failure)
 }
@@ -80,7 +80,7 @@ fn resolve(
     registry: (RegistryApi, &[&str]),
     selection: SchemaSelection,
     access: Access,
-) -> Result<RegisteredSchema, Failure> {
+) -> Result<RegisteredSchema, RequestFailure> {
     send(&request(registry, selection), access)
 }
 
@@ -137,9 +137,9 @@ fn next_url_is_tried_and_odd_responses_give_no_verdict() {
         resolve(registry, SchemaSelection::Register, Access::ReadWrite).map(|schema| schema.id)
     };
     assert_eq!(register(&[&failing, &url]), Ok(3));
-    assert_eq!(register(&[&url]), Err(Failure::NotARegistry(200)));
-    assert_eq!(register(&[&url]), Err(Failure::NotARegistry(404)));
-    assert_eq!(register(&[&url]), Err(Failure::HasRules));
+    assert_eq!(register(&[&url]), Err(RequestFailure::NotARegistry(200)));
+    assert_eq!(register(&[&url]), Err(RequestFailure::NotARegistry(404)));
+    assert_eq!(register(&[&url]), Err(RequestFailure::HasRules));
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn only_the_registrys_verdict_on_a_schema_is_a_rejection() {
         (429, "", "Unavailable"),
         (500, r#"{"error_code":50001,"message":"m"}"#, "Unavailable"),
     ] {
-        let failure = format!("{:?}", Failure::from_response(status, body));
+        let failure = format!("{:?}", RequestFailure::from_response(status, body));
         assert!(failure.starts_with(expected), "{status} {body}: {failure}");
     }
 }
@@ -200,7 +200,7 @@ fn existing_artifact_gets_no_version_if_only_the_first_is_registered() {
     let registry = (RegistryApi::ApicurioV2, &[&*url][..]);
     let request = request(registry, SchemaSelection::RegisterFirst);
     let ids = [(); 3].map(|()| send(&request, Access::ReadWrite).map(|it| it.id));
-    assert_eq!(ids, [Ok(4), Ok(4), Err(Failure::UnknownSchema)]);
+    assert_eq!(ids, [Ok(4), Ok(4), Err(RequestFailure::UnknownSchema)]);
     let requests = mock.join().unwrap();
     let registrations = requests.iter().filter(|it| it.contains("ifExists"));
     assert_eq!(registrations.count(), 1);

@@ -35,7 +35,7 @@ pub(crate) use decisions::LogHistory;
 pub(super) use decisions::exclude_skipped;
 pub use find::{Absence, Whereabouts, WrittenRow};
 pub(crate) use find::{EventSearch, LocatedEvent};
-pub(super) use limits::{Limits, Omission};
+pub(super) use limits::{AuditLimits, Omission};
 pub(super) use rows::id_column;
 pub(crate) use state::EventState;
 pub(crate) use trace::AvroValues;
@@ -52,10 +52,10 @@ use crate::source::table::{RowCondition, StoredRow};
 use content::ContentMatches;
 use decisions::Decisions;
 use proof::Digest;
-use rows::{AuditedRow, Order, Output, for_each_row};
+use rows::{AuditedRow, Order, RowOutput, for_each_row};
 use search::Search;
 use trace::Trace;
-use verdict::{Doubt, Judge, Verdict};
+use verdict::{Doubt, Judge, RowVerdict};
 
 /// The maximum number of rows that are compared in one pass.
 const MAX_ROWS: usize = 4 * 1024 * 1024;
@@ -89,7 +89,7 @@ pub struct Audit {
     pub(super) topic_bytes: u64,
     rows: Replay,
     /// The verdict on each row that has no record and is not pending.
-    verdicts: HashMap<Digest, Verdict>,
+    verdicts: HashMap<Digest, RowVerdict>,
     dead: IdSet,
     decisions: Decisions,
     /// The number of rows that an operator has given up. They count as left out.
@@ -274,29 +274,32 @@ impl Audit {
         let counts = &mut self.counts;
         let on_row = |row: AuditedRow<'_>| {
             let near_match = absent.get(&row.digest);
-            let Some(near_match) = near_match.filter(|_| !matches!(row.output, Output::Excluded))
+            let Some(near_match) =
+                near_match.filter(|_| !matches!(row.output, RowOutput::Excluded))
             else {
                 return ControlFlow::Continue(());
             };
             let event = (row.table.table.name().clone(), row.digest.id);
             let verdict = match self.decisions.get(&event) {
-                Some(decision) if decision.is_ambiguous => Verdict::Unknown(Doubt::MayBeDiscarded),
-                Some(_) => Verdict::Discarded,
+                Some(decision) if decision.is_ambiguous => {
+                    RowVerdict::Unknown(Doubt::MayBeDiscarded)
+                }
+                Some(_) => RowVerdict::Discarded,
                 None => judge.verdict(&row, *near_match),
             };
             self.verdicts.insert(row.digest, verdict);
             match verdict {
-                Verdict::Delivered => counts.delivered += 1,
-                Verdict::Discarded => {
+                RowVerdict::Delivered => counts.delivered += 1,
+                RowVerdict::Discarded => {
                     self.discarded += 1;
                     counts.left_out += 1;
                 }
-                Verdict::Unknown(doubt) => {
+                RowVerdict::Unknown(doubt) => {
                     *self.doubts.entry(doubt).or_default() += 1;
                     counts.same_id += u64::from(doubt == Doubt::SharedId);
                     counts.removed += u64::from(doubt != Doubt::SharedId);
                 }
-                Verdict::Missing => {
+                RowVerdict::Missing => {
                     let event = MissingEvent::new(row);
                     counts.missing += 1;
                     counts.unsendable += u64::from(event.topic.is_err());
@@ -332,7 +335,7 @@ impl Audit {
         (self.counts.removed, self.counts.same_id) = (0, 0);
         self.doubts.clear();
         self.verdicts
-            .retain(|_, verdict| *verdict == Verdict::Missing);
+            .retain(|_, verdict| *verdict == RowVerdict::Missing);
     }
 
     /// Returns whether a row could not be judged, so that it cannot be sent either.
@@ -358,7 +361,7 @@ impl Audit {
     /// Returns the missing events, ready to be sent.
     pub fn into_missing(self) -> Replay {
         let total = self.counts.missing;
-        self.into_replay(total, |verdict| verdict == Verdict::Missing)
+        self.into_replay(total, |verdict| verdict == RowVerdict::Missing)
     }
 
     /// Returns the events that are missing or unknown, ready to be sent.
@@ -369,10 +372,10 @@ impl Audit {
             .copied()
             .unwrap_or_default();
         let total = self.counts.missing + self.counts.unknown_rows() - changed;
-        self.into_replay(total, Verdict::is_unresolved)
+        self.into_replay(total, RowVerdict::is_unresolved)
     }
 
-    fn into_replay(self, total: u64, is_wanted: fn(Verdict) -> bool) -> Replay {
+    fn into_replay(self, total: u64, is_wanted: fn(RowVerdict) -> bool) -> Replay {
         let Self {
             mut rows, verdicts, ..
         } = self;
@@ -392,9 +395,9 @@ impl MissingEvent {
             table: row.table.table.name().clone(),
             written: row.written.map(str::to_owned),
             topic: match row.output {
-                Output::Record(record) => Ok(record.topic.to_owned()),
-                Output::Unsendable(reason) => Err(reason),
-                Output::Excluded => Err("the configuration drops it".to_owned()),
+                RowOutput::Record(record) => Ok(record.topic.to_owned()),
+                RowOutput::Unsendable(reason) => Err(reason),
+                RowOutput::Excluded => Err("the configuration drops it".to_owned()),
             },
         }
     }
@@ -442,7 +445,10 @@ fn record_store(config: &Settings) -> Result<&dyn RecordStore, Failure> {
     })
 }
 
-async fn open_topics(config: &Settings, limits: Option<Limits>) -> Result<TopicReader, Failure> {
+async fn open_topics(
+    config: &Settings,
+    limits: Option<AuditLimits>,
+) -> Result<TopicReader, Failure> {
     let timeout = READ_TIMEOUT + config.open_transaction_time();
     let reader = record_store(config)?.open_reader(timeout, limits.map(|it| it.topics));
     reader.await.map_err(read_error)

@@ -12,7 +12,7 @@ pub use adopt::ChangeOffset;
 pub(crate) use adopt::ChangesAdoption;
 pub(crate) use status::ChangeTableStatus;
 
-use super::changes::{ChangeConfig, Preflight};
+use super::changes::{ChangeConfig, ChangePreflight};
 use super::error::Failure;
 use crate::config::{FirstChange, Settings, SqlServerSettings};
 use crate::source::changes::ChangeSource;
@@ -46,9 +46,9 @@ impl SqlServerSettings {
 /// Connects and runs the checks, without changing anything.
 async fn inspect(
     config: &SqlServerSettings,
-) -> Result<(ChangeTableSession, Preflight<'_>), Failure> {
+) -> Result<(ChangeTableSession, ChangePreflight<'_>), Failure> {
     let source = config.change_tables();
     let mut session = ChangeTableSession::connect(source.clone()).await?;
-    let preflight = Preflight::run(config, &source, &mut session).await?;
+    let preflight = ChangePreflight::run(config, &source, &mut session).await?;
     Ok((session, preflight))
 }

@@ -49,7 +49,7 @@ pub(crate) use config::ChangeConfig;
 pub(super) use gaps::{ChangeLedger, LedgerAccess};
 pub(super) use lifecycle::ChangeRelay;
 pub(crate) use peek::peek_pending_changes;
-pub(super) use preflight::Preflight;
+pub(super) use preflight::ChangePreflight;
 pub(crate) use preflight::{check_changes, diagnose};
 pub(crate) use skip::{ChangeSkipError, ChangeSkipRequest, skip_changes, skip_obstacle};
 pub(crate) use status::ChangeStatus;

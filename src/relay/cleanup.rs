@@ -29,7 +29,7 @@ pub(crate) use check::check_cleanup;
 use deletion::{Batcher, Deleter};
 pub(super) use progress::CleanupProgress;
 use progress::TopicProgress;
-use survey::{CleanupTable, Surveyor};
+use survey::{CleanupSurveyor, CleanupTable};
 
 use super::audit::proof::connector_name;
 use super::audit::{CLOCK_SKEW_MS, READ_TIMEOUT, TIME_ZONE_MS, read_error, unix_millis};
@@ -40,7 +40,7 @@ use crate::model::{ErrorChain, RepeatLimiter, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::translation;
 use crate::relay::wal::gaps::Gaps;
-use crate::sink::{Span, TopicReader, TopicState};
+use crate::sink::{RecordRange, TopicReader, TopicState};
 
 /// The maximum interval between cleanup runs.
 const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
@@ -107,7 +107,7 @@ impl CleanupTask {
         let until = unix_millis(clock::wall_time()) - self.delay_millis();
         let mut translator = translation::translator(&self.config, "")?;
         let delivered_topics = self.status.delivered_topics();
-        let surveyor = Surveyor::new(self, &*database, delivered_topics.len());
+        let surveyor = CleanupSurveyor::new(self, &*database, delivered_topics.len());
         let mut tables = surveyor.load_tables(&mut translator).await?;
         for table in &tables {
             table.metrics.record_cleanup(last_success);
@@ -181,7 +181,7 @@ impl CleanupTask {
             Some(_) => progress.span_by_observed_offsets(until),
             None => progress.by_timestamp(oldest, until),
         };
-        let spans: Vec<(String, Span)> = topics
+        let spans: Vec<(String, RecordRange)> = topics
             .iter()
             .map(|topic| (topic.clone(), self.progress.with(topic, next_span)))
             .collect();

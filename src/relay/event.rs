@@ -20,7 +20,7 @@ mod trace;
 pub(super) mod translation;
 pub(super) mod unsent;
 
-pub(crate) use decoder::{Comparison, RecordDecoder, ValueForm};
+pub(crate) use decoder::{RecordComparison, RecordDecoder, ValueForm};
 pub(crate) use preview::OwnedRecord;
 pub(super) use sender::EventSender;
 

@@ -17,7 +17,7 @@ mod resolver;
 mod schedule;
 mod wal;
 
-pub(crate) use audit::Progress;
+pub(crate) use audit::AuditAttempt;
 pub(super) use changes::ChangeLogGaps;
 pub(crate) use list::GapList;
 pub(super) use resolver::start;
@@ -61,9 +61,9 @@ impl StoredGaps<'_> {
         self,
         gap: &Gap,
         on_missing: &mut dyn FnMut(MissingEvent),
-    ) -> Result<Progress, Failure> {
+    ) -> Result<AuditAttempt, Failure> {
         if let Some(reason) = gap.reason_to_wait() {
-            return Ok(Progress::Waiting(reason));
+            return Ok(AuditAttempt::Waiting(reason));
         }
 
         match self {

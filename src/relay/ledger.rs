@@ -13,8 +13,8 @@ mod signatures;
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) use coverage::{KnownTables, Origin};
-pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapKind, Mark, Scope};
+pub(crate) use coverage::{KnownTables, OutboxOrigin};
+pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapBoundary, GapKind, GapScope};
 pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
 
 use crate::config::Settings;

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use crate::config::{OffsetStore, Settings};
 use crate::model::Lsn;
-use crate::sink::{BrokerError, ReadLimits, RecordStore, Span, TimeWindow};
+use crate::sink::{BrokerError, ReadLimits, RecordRange, RecordStore, TimeWindow};
 
 /// The timeout for reading offsets from the brokers.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -194,7 +194,7 @@ async fn find_latest_value(
 ) -> Result<Option<(String, String)>, BrokerError> {
     let spans = topics
         .iter()
-        .map(|topic| (topic.clone(), Span::Time(TimeWindow::default())));
+        .map(|topic| (topic.clone(), RecordRange::Time(TimeWindow::default())));
     let reader = store.open_reader(READ_TIMEOUT, Some(SEARCH_LIMITS)).await?;
     let read = reader.read(spans.collect(), (key, None), |(key, latest), record| {
         if let Some(value) = record
@@ -373,7 +373,7 @@ mod tests {
     impl RecordSource for MockBroker {
         async fn read(
             &self,
-            spans: Vec<(String, Span)>,
+            spans: Vec<(String, RecordRange)>,
             _: Visitor,
         ) -> Result<BTreeMap<String, TopicState>, BrokerError> {
             if spans.is_empty() {

@@ -44,7 +44,7 @@ pub(crate) use backlog::{BacklogReport, name_dead_rows};
 pub(crate) use check::{check_polled_tables, check_with_backlogs, diagnose_polled_tables};
 pub(crate) use discard::discard_row;
 pub(super) use lifecycle::PollRelay;
-pub(crate) use outboxes::{Planner, PolledOutboxes};
+pub(crate) use outboxes::{PollPlanner, PolledOutboxes};
 pub(crate) use peek::peek_pending_rows;
 pub(crate) use retention::{expired_rows_finding, preview_retention};
 pub(crate) use table_guard::TableGuard;

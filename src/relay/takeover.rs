@@ -46,7 +46,7 @@ use crate::model::{Relation, WorkerRecord};
 use crate::sink::{FixedPartition, RecordStore, partition_of};
 use comparison::Differences;
 use evidence::DeliveredRow;
-use pairing::{Outcome, Pairing};
+use pairing::{Pairing, PairingOutcome};
 pub(crate) use sample::RowKind;
 use sample::TableSample;
 use search::{SearchResult, TopicTail};
@@ -220,7 +220,7 @@ impl TableHistory {
             differences: Vec::new(),
         };
         for (index, (row, outcome)) in sample.rows.into_iter().zip(pairs.outcomes).enumerate() {
-            if matches!(outcome, Outcome::Own) {
+            if matches!(outcome, PairingOutcome::Own) {
                 history.own += 1;
                 continue;
             }
@@ -228,7 +228,7 @@ impl TableHistory {
             let delivered = DeliveredRow::new(&row, index < recent_rows, &outcome);
             history.has_older_kinds &= delivered.is_recent || delivered.has_record;
             history.delivered.push(delivered);
-            let Outcome::Found(record, _) = outcome else {
+            let PairingOutcome::Found(record, _) = outcome else {
                 continue;
             };
 

@@ -2,7 +2,7 @@
 
 use super::{Expression, ID_HEADER, Selector, TopicTemplate, TraceOptions};
 use crate::model::name_adjustment::NameAdjustments;
-use crate::model::{KeySource, Naming, Property};
+use crate::model::{KeySource, MessageProperty, Naming};
 
 /// The message options. `None` leaves that part of the record to the event router.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -89,19 +89,19 @@ impl MessageOptions {
     /// The header that sinks with a correlation id take it from.
     pub(crate) const CORRELATION_HEADER: &str = "correlation-id";
     /// The options that fill a property, each of which is also the name of its computed column.
-    pub(crate) const PROPERTIES: [(&str, Property); 5] = [
-        (Self::ROUTING_KEY, Property::RoutingKey),
-        ("outboxd.rabbitmq.expiration", Property::Expiration),
-        ("outboxd.rabbitmq.priority", Property::Priority),
-        ("outboxd.rabbitmq.reply.to", Property::ReplyTo),
+    pub(crate) const PROPERTIES: [(&str, MessageProperty); 5] = [
+        (Self::ROUTING_KEY, MessageProperty::RoutingKey),
+        ("outboxd.rabbitmq.expiration", MessageProperty::Expiration),
+        ("outboxd.rabbitmq.priority", MessageProperty::Priority),
+        ("outboxd.rabbitmq.reply.to", MessageProperty::ReplyTo),
         (
             "outboxd.rabbitmq.content.encoding",
-            Property::ContentEncoding,
+            MessageProperty::ContentEncoding,
         ),
     ];
 
     /// Returns the property that an option fills.
-    pub(crate) fn property(key: &str) -> Option<Property> {
+    pub(crate) fn property(key: &str) -> Option<MessageProperty> {
         let mut properties = Self::PROPERTIES.into_iter();
         properties.find_map(|(option, property)| (option == key).then_some(property))
     }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
-use crate::model::{ERROR_HEADER_PREFIX, Header, Property, Record};
+use crate::model::{ERROR_HEADER_PREFIX, Header, MessageProperty, Record};
 
 /// The content type of a message whose headers name none.
 pub(super) const JSON_CONTENT_TYPE: &str = "application/json";
@@ -37,7 +37,7 @@ pub(super) fn map_headers<'r>(
         }
     }
 
-    let has_own_id = record.properties.get(Property::MessageId).is_some();
+    let has_own_id = record.properties.get(MessageProperty::MessageId).is_some();
     for (index, target) in sources.into_iter().flatten() {
         if let Some(header) = headers.get_mut(index)
             && !(has_own_id && target == HeaderTarget::Id)

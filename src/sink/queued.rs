@@ -34,7 +34,9 @@ use tokio::sync::mpsc::channel;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinSet;
 
-pub(crate) use transport::{ErrorKind, Limits, Message, Transport, TransportError};
+pub(crate) use transport::{
+    DestinationLimits, EncodedMessage, ErrorKind, Transport, TransportError,
+};
 
 use super::producer::drop_in_background;
 use super::{DeliveryFailure, ProbeSchedule, Reports, SinkError, SinkProbe, SinkProducer};

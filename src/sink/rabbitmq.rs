@@ -26,7 +26,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
-pub(crate) use crate::tls::{Pem, TlsOptions};
+pub(crate) use crate::tls::{ClientTlsOptions, Pem};
 pub(crate) use options::{
     DebeziumFormat, DeclaredQueue, Format, Login, RabbitMqOptions, Unroutable,
 };
@@ -39,7 +39,7 @@ use super::{
 use crate::model::finding::Finding;
 use crate::model::{HostPort, Naming, Record};
 use client::Client;
-use message::Message;
+use message::RabbitMessage;
 
 pub(crate) const CAPABILITIES: Capabilities = Capabilities {
     naming: Naming::RabbitMq,
@@ -105,7 +105,7 @@ impl SinkDriver for RabbitMq {
     }
 
     fn preview(&self, record: &Record<'_>) -> Option<Result<MessagePreview, String>> {
-        let message = Message::from_record(record, &self.0.format);
+        let message = RabbitMessage::from_record(record, &self.0.format);
         Some(message.map(|message| message.content.preview()))
     }
 

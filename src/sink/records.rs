@@ -55,7 +55,7 @@ pub(crate) trait RecordSource: Send + Sync {
     /// See [`TopicReader::read`].
     async fn read(
         &self,
-        spans: Vec<(String, Span)>,
+        spans: Vec<(String, RecordRange)>,
         visit: Visitor,
     ) -> Result<BTreeMap<String, TopicState>, BrokerError>;
 }
@@ -85,7 +85,7 @@ pub(crate) type Offsets = BTreeMap<i32, i64>;
 
 /// The range of records to read from a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Span {
+pub(crate) enum RecordRange {
     /// A range of timestamps.
     Time(TimeWindow),
     /// A range of offsets that includes `from` and excludes `to`.

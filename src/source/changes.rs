@@ -26,7 +26,7 @@ pub(crate) use position::{
     IDLE_STORE_INTERVAL, LogOrder, PositionStore, SideRecord, SourcePosition,
 };
 pub(crate) use snapshot::{EarlierRows, SnapshotRows};
-pub(crate) use stored_tables::{Deletions, RowOrder, StoredTables};
+pub(crate) use stored_tables::{Deletions, OrderColumns, StoredTables};
 
 use super::table::{StoredRow, Table};
 use super::{DatabaseError, SourceOrigin};
@@ -101,7 +101,7 @@ pub(crate) trait ChangeContext: Send {
 
 /// The outbox tables that a session found.
 #[derive(Default)]
-pub(crate) struct Inspection {
+pub(crate) struct LogInspection {
     /// Whether the server keeps no log at all. No position is then loaded.
     pub(crate) is_disabled: bool,
     /// A clause that says why inserts do not reach the log now, although the log would show no trace
@@ -138,7 +138,7 @@ pub(crate) enum Change {
 
 /// Consecutive entries of the log. A batch can end inside a transaction.
 #[derive(Default)]
-pub(crate) struct Batch {
+pub(crate) struct ChangeBatch {
     pub(crate) changes: Vec<Change>,
     /// Whether more entries can be read at once.
     pub(crate) has_more: bool,
@@ -159,7 +159,7 @@ pub(crate) trait ChangeSession: Send + Sync {
     }
 
     /// Discovers the outbox tables and registers them.
-    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection>;
+    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<LogInspection>;
 
     /// Returns the store in the source's own database, or `None` if the position belongs in Kafka
     /// Connect's offsets topic. The answer does not change after [`inspect`](Self::inspect).
@@ -253,7 +253,7 @@ pub(crate) trait ChangeSession: Send + Sync {
     async fn readable(&mut self);
 
     /// Returns the next entries, without waiting for new ones.
-    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch>;
+    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<ChangeBatch>;
 
     /// Closes any stream that the server would otherwise keep writing to, because the caller is
     /// not reading it (rule R11). The next [`read`](Self::read) then fails with a transient error.

@@ -48,8 +48,8 @@ pub(crate) use mapped::{MappableSource, Mapped};
 #[cfg(test)]
 pub(in crate::source) use mapping::tests;
 pub(in crate::source) use mapping::{
-    ColumnProperties, ColumnZone, Condition, ProcessedKind, TimeColumn, Transition, Value,
-    ZoneBasis, fit_reason, state_columns,
+    AssignedValue, ColumnProperties, ColumnZone, ProcessedKind, SqlCondition, TimeColumn,
+    Transition, ZoneBasis, fit_reason, state_columns,
 };
 pub(crate) use mapping::{
     ColumnRole, ColumnUse, DoubtfulRow, Evaluated, NewRow, Rehearsal, Requirement, TimeFault,

@@ -59,7 +59,7 @@ pub use session::admin::password_verifier;
 pub use session::blockers::Blocker;
 pub(crate) use session::catalog_writes::CatalogWrites;
 pub use session::cleanup::{CleaningFacts, RouteStats, can_store_uuid};
-pub(crate) use session::cleanup::{RowVersion, VersionVisitor};
+pub(crate) use session::cleanup::{TupleVersion, VersionVisitor};
 pub(crate) use session::gap::{not_written_by, written_before};
 pub(crate) use session::holding_slot::FirstStartFacts;
 pub use session::horizon::Horizon;
@@ -70,7 +70,7 @@ pub use session::inspect::{
 pub(crate) use session::lineage::{KnownOutboxes, Lineage, TableHistories};
 pub(crate) use session::lock_wait;
 pub(crate) use session::observation::{
-    Fingerprint, Observation, ObservedPublication, ObservedSlot, TableActivity,
+    Observation, ObservedPublication, ObservedSlot, PublicationFingerprint, TableActivity,
 };
 pub(crate) use session::ownership::{as_publication_owner_sql, publication_ownership_sql};
 pub(crate) use session::pages::{PageSummary, TableSize, dated_since, from_page, in_pages};

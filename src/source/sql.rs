@@ -27,7 +27,7 @@ pub(in crate::source) mod validation;
 
 pub(in crate::source) use checklist::{FixSyntax, NewColumn, TableReport, Wakeup};
 pub(in crate::source) use conditions::QueueSql;
-pub(in crate::source) use database::{Change, SqlDatabase, TextRow};
+pub(in crate::source) use database::{RowChange, SqlDatabase, TextRow};
 pub(in crate::source) use default_row::{ColumnDefault, newest_rows};
 pub(in crate::source) use dialect::Dialect;
 pub(in crate::source) use inspection::{Inspector, Mapping, PollSettings, inspect};

@@ -30,7 +30,7 @@ struct ContextKey {
 
 /// The certificates and checks for TLS.
 #[derive(Debug, Clone)]
-pub(crate) struct TlsOptions {
+pub(crate) struct ClientTlsOptions {
     /// The CAs to trust instead of the system's.
     pub(crate) ca: Option<Pem>,
     /// The client's certificate chain and its key.
@@ -50,7 +50,7 @@ pub(crate) enum Pem {
 }
 
 /// A client certificate, and a key that is known to match it.
-pub(crate) struct Identity {
+pub(crate) struct CertifiedKey {
     pub(crate) certificate: X509,
     pub(crate) issuers: Vec<X509>,
     pub(crate) key: PKey<Private>,
@@ -64,7 +64,7 @@ pub(crate) struct Handshake {
     pub(crate) refusal: Arc<OnceLock<X509VerifyResult>>,
 }
 
-impl TlsOptions {
+impl ClientTlsOptions {
     /// Reads the CAs to trust.
     pub(crate) fn read_roots(&self) -> Result<Vec<X509>, String> {
         match &self.ca {
@@ -74,7 +74,7 @@ impl TlsOptions {
         }
     }
 
-    pub(crate) fn read_identity(&self) -> Result<Option<Identity>, String> {
+    pub(crate) fn read_identity(&self) -> Result<Option<CertifiedKey>, String> {
         let Some((chain, key)) = &self.identity else {
             return Ok(None);
         };
@@ -96,7 +96,7 @@ impl TlsOptions {
                 "the key in {name} does not match the client certificate"
             ));
         }
-        Ok(Some(Identity {
+        Ok(Some(CertifiedKey {
             certificate,
             issuers,
             key,
@@ -106,7 +106,9 @@ impl TlsOptions {
 
 impl Handshake {
     /// Reads the certificates, so that each connection uses the current ones.
-    pub(crate) fn prepare(options: &TlsOptions) -> Result<Self, Box<dyn Error + Send + Sync>> {
+    pub(crate) fn prepare(
+        options: &ClientTlsOptions,
+    ) -> Result<Self, Box<dyn Error + Send + Sync>> {
         let roots = options.read_roots()?;
         let identity = options.read_identity()?;
         let key = ContextKey {
@@ -136,7 +138,7 @@ impl Handshake {
         Arc::strong_count(&self.refusal) == 2 && self.refusal.get().is_none()
     }
 
-    fn build(key: &ContextKey, identity: Option<Identity>) -> Result<Self, ErrorStack> {
+    fn build(key: &ContextKey, identity: Option<CertifiedKey>) -> Result<Self, ErrorStack> {
         let mut builder = SslConnector::builder(SslMethod::tls_client())?;
         builder.set_min_proto_version(Some(SslVersion::TLS1_2))?;
         let mut trust_store = X509StoreBuilder::new()?;
@@ -209,15 +211,16 @@ mod tests {
             env!("CARGO_MANIFEST_DIR"),
             "/tests/config/stores/authorities.pem"
         );
-        let options = TlsOptions {
+        let options = ClientTlsOptions {
             ca: Some(Pem::File(authorities.into())),
             identity: None,
             key_password: None,
             verifies_certificate: false,
             verifies_host_name: true,
         };
-        let identify =
-            |options: &TlsOptions| Arc::downgrade(&Handshake::prepare(options).unwrap().refusal);
+        let identify = |options: &ClientTlsOptions| {
+            Arc::downgrade(&Handshake::prepare(options).unwrap().refusal)
+        };
         let first = identify(&options);
         assert!(first.ptr_eq(&identify(&options)));
 

@@ -16,8 +16,8 @@ use super::problem::TranslationFailure;
 use super::selected::KeyEncoder;
 use super::{EventTranslator, StreamTable};
 use crate::convert::avro::{
-    AvroError, AvroSchema, DataEncoder, Deviations, Input, Options, ParsedSchema, SelectedSchema,
-    normalize,
+    AvroEncodingOptions, AvroError, AvroSchema, DataEncoder, Deviations, Input, ParsedSchema,
+    SelectedSchema, normalize,
 };
 use crate::convert::{Data, Kind, Piece, Schema};
 use crate::model::{
@@ -74,7 +74,7 @@ pub(crate) struct AvroSerializers {
 #[derive(Debug)]
 pub(crate) struct AvroSerializer {
     converter: Arc<AvroConverter>,
-    options: Options,
+    options: AvroEncodingOptions,
     encoder: DataEncoder,
     body: Vec<u8>,
     /// The value in place of a body, if the converter selects its schema.
@@ -236,7 +236,8 @@ impl AvroSerializers {
 
 impl AvroSerializer {
     fn new(converter: &Arc<AvroConverter>) -> Self {
-        let options = Options::of(converter).expect("the configuration has been validated");
+        let options =
+            AvroEncodingOptions::of(converter).expect("the configuration has been validated");
         Self {
             converter: Arc::clone(converter),
             encoder: DataEncoder::new(&options),
@@ -251,7 +252,7 @@ impl AvroSerializer {
         }
     }
 
-    pub(super) fn options(&self) -> &Options {
+    pub(super) fn options(&self) -> &AvroEncodingOptions {
         &self.options
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use crate::model::{Column, ColumnType, Property, Relation, Row, TableFacts, Value};
+use crate::model::{Column, ColumnType, MessageProperty, Relation, Row, TableFacts, Value};
 use crate::router::{Expression, MessageOptions, Plan, SelectorError};
 
 /// The computed columns of one table.
@@ -18,7 +18,7 @@ pub(super) struct ComputedColumns {
     /// The name and the column index of each header that has its own option.
     pub(super) headers: Vec<(String, usize)>,
     /// The column index of each property that is computed.
-    pub(super) properties: Vec<(Property, usize)>,
+    pub(super) properties: Vec<(MessageProperty, usize)>,
 }
 
 impl ComputedColumns {
@@ -94,7 +94,8 @@ impl ComputedColumns {
     /// Returns the routing key, if that is computed and its values suit it.
     pub(super) fn raw_routing_key(&self, row: &Row<'_>) -> Option<Vec<u8>> {
         let mut properties = self.properties.iter();
-        let (_, index) = properties.find(|(property, _)| *property == Property::RoutingKey)?;
+        let (_, index) =
+            properties.find(|(property, _)| *property == MessageProperty::RoutingKey)?;
         let expression = self.expression(*index)?;
 
         let mut key = Vec::new();

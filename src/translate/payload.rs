@@ -41,7 +41,7 @@ struct PayloadProcessing {
 
 /// The encoder for a payload that is written in Avro.
 pub(crate) struct AvroPayload {
-    encoder: avro::PayloadEncoder,
+    encoder: avro::AvroPayloadEncoder,
     processing: PayloadProcessing,
 }
 
@@ -136,7 +136,7 @@ impl AvroPayload {
         let (expansion, fields) = (options.expansion, options.envelope.as_ref());
         let fields = fields.map(Envelope::avro_columns);
         Ok(Self {
-            encoder: avro::PayloadEncoder::new(
+            encoder: avro::AvroPayloadEncoder::new(
                 (&column, &options.name),
                 expansion,
                 fields,

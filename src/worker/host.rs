@@ -17,7 +17,7 @@ use crate::relay::{RunFailure, Stop};
 ///
 /// No method may block the calling thread, which also serves HTTP.
 #[async_trait]
-pub(super) trait Host: Send + Sync {
+pub(super) trait WorkerHost: Send + Sync {
     /// Loads a registered connector. Must change nothing, because the call can be cancelled.
     async fn load(
         &self,
@@ -38,7 +38,7 @@ pub(super) trait Host: Send + Sync {
         config: Connector,
         status: ConnectorStatus,
         stop: CancellationToken,
-    ) -> Result<(), Exit>;
+    ) -> Result<(), ProcessExit>;
 }
 
 /// The reason that a call to the host has no result.
@@ -50,7 +50,7 @@ pub(super) enum CallError<E> {
 }
 
 /// The end of a connector's run that also ends the process.
-pub(super) enum Exit {
+pub(super) enum ProcessExit {
     Failed(RunFailure),
     Panicked(Box<dyn Any + Send>),
 }
@@ -59,7 +59,7 @@ pub(super) enum Exit {
 pub(super) struct ThreadHost(pub(super) Arc<WorkerConfig>);
 
 #[async_trait]
-impl Host for ThreadHost {
+impl WorkerHost for ThreadHost {
     async fn load(
         &self,
         name: &str,
@@ -81,15 +81,15 @@ impl Host for ThreadHost {
         config: Connector,
         status: ConnectorStatus,
         stop: CancellationToken,
-    ) -> Result<(), Exit> {
+    ) -> Result<(), ProcessExit> {
         let stop = Stop::new(stop, config.delivery.shutdown_timeout);
         let thread = move || driver::run_on_thread(&config, &stop, &status);
 
         match tokio::task::spawn_blocking(thread).await {
-            Ok(result) => result.map_err(Exit::Failed),
+            Ok(result) => result.map_err(ProcessExit::Failed),
             Err(error) => error
                 .try_into_panic()
-                .map_or(Ok(()), |panic| Err(Exit::Panicked(panic))),
+                .map_or(Ok(()), |panic| Err(ProcessExit::Panicked(panic))),
         }
     }
 }

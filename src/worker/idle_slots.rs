@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::host::Host;
+use super::host::WorkerHost;
 use super::plan::MAX_CONNECTORS;
 use crate::config::{Connector, shared_slot};
 use crate::model::scale_interval;
@@ -18,14 +18,14 @@ use crate::{clock, driver};
 const INTERVAL: Duration = Duration::from_secs(30);
 
 pub(super) struct AbandonedSlots {
-    host: Arc<dyn Host>,
+    host: Arc<dyn WorkerHost>,
     monitor: Monitor,
     /// The former configurations, with the guard that ends each watch once it has begun.
     slots: VecDeque<(Connector, Option<DropGuard>)>,
 }
 
 impl AbandonedSlots {
-    pub(super) fn new(host: &Arc<dyn Host>, monitor: &Monitor) -> Self {
+    pub(super) fn new(host: &Arc<dyn WorkerHost>, monitor: &Monitor) -> Self {
         Self {
             host: Arc::clone(host),
             monitor: monitor.clone(),
@@ -72,7 +72,7 @@ impl AbandonedSlots {
 }
 
 /// Exports the WAL that the slot retains, until it has been dropped or has another reader.
-async fn watch(host: Arc<dyn Host>, former: Connector, monitor: Monitor) {
+async fn watch(host: Arc<dyn WorkerHost>, former: Connector, monitor: Monitor) {
     let Some(slot) = driver::select(&former).slot().cloned() else {
         return;
     };
@@ -102,7 +102,11 @@ async fn watch(host: Arc<dyn Host>, former: Connector, monitor: Monitor) {
 }
 
 /// Reports the slot of a stopped or refused connector as its relay would. Runs until dropped.
-pub(super) async fn watch_stopped(host: &dyn Host, config: &Connector, status: &ConnectorStatus) {
+pub(super) async fn watch_stopped(
+    host: &dyn WorkerHost,
+    config: &Connector,
+    status: &ConnectorStatus,
+) {
     while driver::select(config).slot().is_some() {
         let started_at = clock::now();
         match host.log_in(config).await {

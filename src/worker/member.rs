@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::host::{CallError, Exit, Host};
+use super::host::{CallError, ProcessExit, WorkerHost};
 use super::idle_slots::watch_stopped;
 use super::offsets::OffsetKey;
 use super::plan::Mode;
@@ -20,10 +20,10 @@ pub(crate) type StatusFactory = Box<dyn Fn(&Connector) -> ConnectorStatus + Send
 
 pub(super) struct Launcher {
     pub(super) config: Arc<WorkerConfig>,
-    pub(super) host: Arc<dyn Host>,
+    pub(super) host: Arc<dyn WorkerHost>,
     pub(super) monitor: Monitor,
     pub(super) new_status: StatusFactory,
-    pub(super) exits: mpsc::Sender<Exit>,
+    pub(super) exits: mpsc::Sender<ProcessExit>,
     pub(super) shutdown: CancellationToken,
 }
 

@@ -17,7 +17,9 @@ use crate::config::{
 };
 use crate::model::finding::Severity;
 use crate::model::{HIDDEN_VALUE, Problem, SubmittedConfig, TargetState, scale_interval};
-use crate::ops::{Change, OptionDefinition, OptionError, Outcome, Refusal, Registrar};
+use crate::ops::{
+    ChangeOutcome, ConnectorChange, OptionDefinition, OptionError, Refusal, Registrar,
+};
 
 /// The number of reads that must reach a record that has just been written.
 const READ_BACK_ATTEMPTS: usize = 20;
@@ -30,7 +32,7 @@ pub(super) struct Requests(pub(super) Arc<Shared>);
 
 #[async_trait]
 impl Registrar for Requests {
-    async fn apply(&self, name: &str, change: Change) -> Result<Outcome, Refusal> {
+    async fn apply(&self, name: &str, change: ConnectorChange) -> Result<ChangeOutcome, Refusal> {
         let (shared, name) = (Arc::clone(&self.0), name.to_owned());
         // A client that disconnects must not interrupt the change.
         let task = tokio::spawn(async move {
@@ -88,15 +90,15 @@ impl Registrar for Requests {
 }
 
 impl Shared {
-    async fn apply(&self, name: &str, change: Change) -> Result<Outcome, Refusal> {
+    async fn apply(&self, name: &str, change: ConnectorChange) -> Result<ChangeOutcome, Refusal> {
         let mut state = self.state.lock().await;
         let stored = state.read_for_write(name).await?;
         let (config, initial_state) = match (change, &stored) {
-            (Change::Create(..), Some(_)) => return Err(Refusal::Exists),
-            (Change::Create(config, initial_state), None) => (config, initial_state),
-            (Change::Replace(config), _) => (config, None),
+            (ConnectorChange::Create(..), Some(_)) => return Err(Refusal::Exists),
+            (ConnectorChange::Create(config, initial_state), None) => (config, initial_state),
+            (ConnectorChange::Replace(config), _) => (config, None),
             (_, None) => return Err(Refusal::NotFound),
-            (Change::Patch(patch), Some(stored)) => {
+            (ConnectorChange::Patch(patch), Some(stored)) => {
                 let mut config = stored.config.clone();
                 config.retain(|key, _| !patch.contains_key(key));
                 config.extend(
@@ -106,15 +108,15 @@ impl Shared {
                 );
                 (config, None)
             }
-            (Change::Delete, Some(_)) => {
+            (ConnectorChange::Delete, Some(_)) => {
                 return state
                     .write(name, &[Update::Config(None), Update::Target(None)])
                     .await;
             }
-            (Change::SetTarget(target), Some(stored)) => {
+            (ConnectorChange::SetTarget(target), Some(stored)) => {
                 return state.set_target(name, stored.target, target).await;
             }
-            (Change::Restart { only_failed }, Some(_)) => {
+            (ConnectorChange::Restart { only_failed }, Some(_)) => {
                 return state.write(name, &[Update::Restart { only_failed }]).await;
             }
         };
@@ -214,7 +216,7 @@ impl State {
         connector: &Connector,
         config: SubmittedConfig,
         initial_state: Option<TargetState>,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<ChangeOutcome, Refusal> {
         if self.store.connectors().len() >= MAX_CONNECTORS {
             return Err(Refusal::invalid("", plan::describe_limit()));
         }
@@ -227,7 +229,7 @@ impl State {
             initial_state.is_some() || self.store.early_target(&connector.name) != target;
         let state = has_state.then_some(Update::Target(Some(target)));
         self.write_config(&connector.name, state, config).await?;
-        Ok(Outcome::Created)
+        Ok(ChangeOutcome::Created)
     }
 
     async fn replace(
@@ -235,10 +237,10 @@ impl State {
         connector: &Connector,
         config: SubmittedConfig,
         stored: &StoredConnector,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<ChangeOutcome, Refusal> {
         // Deployment scripts repeat their registration, which must not restart a snapshot.
         if config == stored.config && self.fleet.is_healthy(&connector.name) {
-            return Ok(Outcome::Changed);
+            return Ok(ChangeOutcome::Changed);
         }
         if stored.target != TargetState::Stopped {
             self.check_conflicts(connector)?;
@@ -252,7 +254,7 @@ impl State {
         name: &str,
         old: TargetState,
         new: TargetState,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<ChangeOutcome, Refusal> {
         if new == TargetState::Stopped {
             return self
                 .write(name, &[Update::NoTasks, Update::Target(Some(new))])
@@ -274,7 +276,7 @@ impl State {
         name: &str,
         first: Option<Update>,
         config: SubmittedConfig,
-    ) -> Result<Outcome, Refusal> {
+    ) -> Result<ChangeOutcome, Refusal> {
         let updates = first
             .into_iter()
             .chain([Update::Config(Some(config.clone()))]);
@@ -286,12 +288,12 @@ impl State {
     }
 
     /// Writes updates, and applies them by reading them back.
-    async fn write(&mut self, name: &str, updates: &[Update]) -> Result<Outcome, Refusal> {
+    async fn write(&mut self, name: &str, updates: &[Update]) -> Result<ChangeOutcome, Refusal> {
         let offset = self.store.append(name, updates).await?;
         for _ in 0..READ_BACK_ATTEMPTS {
             self.refresh(false).await;
             if self.store.has_read(offset) {
-                return Ok(Outcome::Changed);
+                return Ok(ChangeOutcome::Changed);
             }
             if self.obstacle.is_some() {
                 break;

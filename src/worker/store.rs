@@ -25,7 +25,7 @@ pub(super) struct Restarts {
 }
 
 #[derive(Clone)]
-pub(crate) struct Store {
+pub(crate) struct ConfigStore {
     pub(super) topic: Arc<dyn ConfigTopic>,
     /// The offset of the next record.
     position: i64,
@@ -38,7 +38,7 @@ pub(crate) struct Store {
     early_targets: BTreeMap<String, TargetState>,
 }
 
-impl Store {
+impl ConfigStore {
     pub(crate) fn new(topic: Arc<dyn ConfigTopic>) -> Self {
         Self {
             topic,

@@ -13,7 +13,7 @@ mod view;
 
 use super::plan::{MAX_CONNECTORS, count_shares};
 use super::records::Update;
-use super::store::Store;
+use super::store::ConfigStore;
 use crate::model::{Cause, SubmittedConfig, TargetState};
 use peers::load_worker;
 use topic::{Topic, record};
@@ -24,8 +24,8 @@ fn topic_with(records: &[(&str, &str)]) -> Topic {
     topic
 }
 
-fn read(records: &[(&str, &str)]) -> Store {
-    let mut store = Store::new(load_worker().settings.topic);
+fn read(records: &[(&str, &str)]) -> ConfigStore {
+    let mut store = ConfigStore::new(load_worker().settings.topic);
     store.accept(&topic_with(records).read(0)).unwrap();
     store
 }

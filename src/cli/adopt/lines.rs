@@ -4,7 +4,7 @@ use crate::cli::events::records::escape_line;
 use crate::cli::{print_data, print_line};
 use crate::config::Connector;
 use crate::infer::HEADER_PREFIX;
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::infer::records::derive;
 use crate::infer::setting::{Basis, Setting};
 use crate::model::java_properties::{escape_key, escape_value};
@@ -26,9 +26,9 @@ pub(super) fn print(config: &Connector, table: &TableHistory) {
         return;
     }
     let dialect = match config.source().kind().database() {
-        DatabaseKind::SqlServer => Dialect::SqlServer,
-        DatabaseKind::MySql => Dialect::MySql,
-        DatabaseKind::Postgres | DatabaseKind::Cosmos => Dialect::Postgres,
+        DatabaseKind::SqlServer => SqlFlavour::SqlServer,
+        DatabaseKind::MySql => SqlFlavour::MySql,
+        DatabaseKind::Postgres | DatabaseKind::Cosmos => SqlFlavour::Postgres,
     };
     let derived = derive(&table.relation, &table.records, dialect);
     let current = |key: &str| config.settings.get(key).map(|value| value.trim());

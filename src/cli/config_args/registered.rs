@@ -7,7 +7,7 @@ use super::LoadError;
 use crate::cli::block_on;
 use crate::config::WorkerConfig;
 use crate::model::{SubmittedConfig, registered_argument};
-use crate::worker::Store;
+use crate::worker::ConfigStore;
 
 /// Returns the `FILE` argument of each registered connector. Fails if there is none.
 pub(super) fn list(worker: &WorkerConfig) -> Result<Vec<PathBuf>, LoadError> {
@@ -43,8 +43,8 @@ pub(super) fn needs_worker(name: &str) -> LoadError {
     ))
 }
 
-fn read(worker: &WorkerConfig) -> Result<Store, LoadError> {
-    let mut store = Store::new(Arc::clone(&worker.settings.topic));
+fn read(worker: &WorkerConfig) -> Result<ConfigStore, LoadError> {
+    let mut store = ConfigStore::new(Arc::clone(&worker.settings.topic));
     let read = block_on(store.read()).map_err(|it| LoadError::Registered(format!("{it:#}")))?;
     read.map_err(|problem| LoadError::Registered(problem.detail))?;
     Ok(store)

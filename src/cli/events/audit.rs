@@ -13,7 +13,7 @@ use crate::cli::config_args::ConfigArgs;
 use crate::cli::{Exit, print_command_error, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
 use crate::driver;
-use crate::relay::{Audit, Gap, Progress, Selection, StoredGaps, recovery_command};
+use crate::relay::{Audit, AuditAttempt, Gap, Selection, StoredGaps, recovery_command};
 use report::{MissingList, format_counts, to_json};
 
 /// `outboxd audit`
@@ -179,8 +179,8 @@ impl AuditArgs {
         let (gap, is_stored) = stored.find(argument).await?;
         let id = gap.id;
         let result = match stored.audit(&gap, &mut |event| missing.push(event)).await? {
-            Progress::Done(result) => *result,
-            Progress::Waiting(reason) => {
+            AuditAttempt::Done(result) => *result,
+            AuditAttempt::Waiting(reason) => {
                 let message = format!("gap {id} cannot be audited yet: {reason}");
                 return Ok(print_error(&message, Exit::Failed));
             }
@@ -214,7 +214,7 @@ impl AuditArgs {
         let mut exit = Exit::Clean;
         for gap in &gaps.open {
             let progress = stored.audit(gap, &mut drop).await?;
-            let is_proven = matches!(progress, Progress::Done(result) if result.is_complete());
+            let is_proven = matches!(progress, AuditAttempt::Done(result) if result.is_complete());
             if !is_proven {
                 self.say(&format_args!("\n{}", gaps.view(config, gap).description));
             }

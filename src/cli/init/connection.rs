@@ -4,8 +4,8 @@ use std::collections::HashSet;
 
 use super::database_url::DatabaseUrl;
 use crate::config::Connector;
-use crate::infer::Table;
-use crate::infer::dialect::Dialect;
+use crate::infer::CandidateTable;
+use crate::infer::dialect::SqlFlavour;
 use crate::model::finding::Finding;
 use crate::model::{ErrorClass, Relation};
 use crate::relay::findings::LargeObjectColumn;
@@ -60,10 +60,10 @@ pub(super) async fn connect(
 pub(super) async fn survey(
     surveyor: &dyn Surveyor,
     relation: &Relation,
-    dialect: Dialect,
+    dialect: SqlFlavour,
 ) -> Result<(TableSurvey, Option<String>), DatabaseError> {
     let mut survey = surveyor.describe(relation).await?;
-    let columns = Table::new(&survey, dialect).columns_to_sample();
+    let columns = CandidateTable::new(&survey, dialect).columns_to_sample();
     let rows = match surveyor.sample(&survey, &columns).await {
         // The role may not have its privileges yet; `check` then prints the SQL that grants them.
         Err(error) if error.class() == ErrorClass::Fatal => {
@@ -80,7 +80,7 @@ pub(super) async fn survey(
         .rows
         .extend(rows.into_iter().filter(|row| seen.insert(row.clone())));
     for _ in 0..MAX_SEARCHES {
-        let predicate = Table::new(&survey, dialect).unsampled_sql();
+        let predicate = CandidateTable::new(&survey, dialect).unsampled_sql();
         let Some(predicate) = predicate.filter(|_| has_more) else {
             break;
         };
@@ -104,7 +104,7 @@ pub(super) async fn survey(
 pub(super) async fn find_large_objects(
     surveyor: &dyn Surveyor,
     survey: &TableSurvey,
-    table: &Table<'_>,
+    table: &CandidateTable<'_>,
 ) -> Option<Finding> {
     for payload in table.possible_payloads() {
         let Some(column) =

@@ -14,10 +14,10 @@ use super::report::Report;
 use super::{InitArgs, Mode, database_error, preview, usage_error};
 use crate::cli::{Exit, block_on, print_error, print_line};
 use crate::config::Connector;
-use crate::infer::document::{self, EVENTS_OPTION, Events, Selection};
+use crate::infer::document::{self, DocumentSelection, EVENTS_OPTION, Events};
 use crate::infer::setting::Setting;
 use crate::infer::{DELIVERED_OPTION, DUE_OPTION, KEEP_OPTION, PENDING_OPTION};
-use crate::model::{Condition, TableName, TopicName};
+use crate::model::{DocumentCondition, TableName, TopicName};
 use crate::source::cosmos::{CosmosError, Database, SampleEnd};
 use crate::source::poll::interface::PollSource;
 
@@ -181,15 +181,17 @@ impl Sample {
 async fn sample_events(
     database: &Database,
     name: &TableName,
-) -> Result<(Selection, Vec<Value>), CosmosError> {
+) -> Result<(DocumentSelection, Vec<Value>), CosmosError> {
     let mut sample = Sample::default();
     let mut has_more = sample.extend(database, "true").await?;
     if has_more {
-        sample.extend(database, &Selection::search_sql()).await?;
+        sample
+            .extend(database, &DocumentSelection::search_sql())
+            .await?;
     }
-    let selection = Selection::infer(&sample.documents, &name.name);
+    let selection = DocumentSelection::infer(&sample.documents, &name.name);
     let events = selection.condition.sql();
-    if has_more && selection.condition != Condition::ALWAYS {
+    if has_more && selection.condition != DocumentCondition::ALWAYS {
         has_more = sample.extend(database, &events).await?;
     }
     sample

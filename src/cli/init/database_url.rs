@@ -6,7 +6,7 @@ use secrecy::SecretString;
 use tokio_postgres::config::Host;
 
 use crate::config::MySqlUrl;
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::source::mysql::options::MySqlOptions;
 
 /// The URL parameters of SQL Server, and their options.
@@ -23,7 +23,7 @@ const MYSQL_EXAMPLE: &str = "mysql://user@localhost:3306/claims";
 /// Connection parameters parsed from a libpq, SQL Server, MySQL or JDBC URL.
 #[derive(Debug)]
 pub(super) struct DatabaseUrl {
-    pub(super) dialect: Dialect,
+    pub(super) dialect: SqlFlavour,
     pub(super) host: String,
     /// The port, or `None` for that of a named SQL Server instance.
     pub(super) port: Option<u16>,
@@ -56,7 +56,7 @@ impl DatabaseUrl {
         let url = MySqlUrl::parse(text).map_err(DatabaseUrlError::MySql)?;
         let missing = |part| DatabaseUrlError::Missing(part, MYSQL_EXAMPLE);
         Ok(Self {
-            dialect: Dialect::MySql,
+            dialect: SqlFlavour::MySql,
             options: Vec::from_iter(url.tls_option()),
             host: url.host.unwrap_or_else(|| "localhost".to_owned()),
             port: url.port.or(Some(MySqlOptions::DEFAULT_PORT)),
@@ -69,18 +69,18 @@ impl DatabaseUrl {
     /// Returns the environment variable from which the database's own client reads the password.
     pub(super) fn password_variable(&self) -> &'static str {
         match self.dialect {
-            Dialect::Postgres => "PGPASSWORD",
-            Dialect::SqlServer => "SQLCMDPASSWORD",
-            Dialect::MySql => "MYSQL_PWD",
+            SqlFlavour::Postgres => "PGPASSWORD",
+            SqlFlavour::SqlServer => "SQLCMDPASSWORD",
+            SqlFlavour::MySql => "MYSQL_PWD",
         }
     }
 
     /// Returns the schema of a table whose name has none.
     pub(super) fn default_schema(&self) -> &str {
         match self.dialect {
-            Dialect::Postgres => "public",
-            Dialect::SqlServer => "dbo",
-            Dialect::MySql => &self.database,
+            SqlFlavour::Postgres => "public",
+            SqlFlavour::SqlServer => "dbo",
+            SqlFlavour::MySql => &self.database,
         }
     }
 
@@ -101,21 +101,21 @@ impl FromStr for DatabaseUrl {
             Some(("mysql" | "mariadb", _)) => return Self::parse_mysql(text),
             Some(("sqlserver" | "mssql", rest)) => (
                 rest,
-                Dialect::SqlServer,
+                SqlFlavour::SqlServer,
                 "sqlserver://user@localhost:1433/claims",
             ),
             _ => (
                 text,
-                Dialect::Postgres,
+                SqlFlavour::Postgres,
                 "postgres://user@localhost:5432/claims",
             ),
         };
-        let is_postgres = dialect == Dialect::Postgres;
+        let is_postgres = dialect == SqlFlavour::Postgres;
         let decode =
             |query: &str| Vec::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
         let (base, parameters) = match (dialect, text.split_once(';')) {
             // The JDBC driver's parameters are separated by semicolons, and are not encoded.
-            (Dialect::SqlServer, Some((address, rest)))
+            (SqlFlavour::SqlServer, Some((address, rest)))
                 if !rest.contains('@') || !address.contains('@') && rest.contains('=') =>
             {
                 let pairs = rest.split(';').filter_map(|pair| pair.split_once('='));
@@ -140,10 +140,10 @@ impl FromStr for DatabaseUrl {
                 ("user" | "password" | "dbname" | "host" | "port", _) => {
                     query.append_pair(&name, &value);
                 }
-                ("database" | "databaseName", Dialect::SqlServer) => {
+                ("database" | "databaseName", SqlFlavour::SqlServer) => {
                     query.append_pair("dbname", &value);
                 }
-                (_, Dialect::SqlServer) => {
+                (_, SqlFlavour::SqlServer) => {
                     let mut known = SQL_SERVER_PARAMETERS.iter();
                     let known = known.find(|(parameter, _)| parameter.eq_ignore_ascii_case(&name));
                     options.push((known.ok_or(DatabaseUrlError::UnknownParameter)?.1, value));

@@ -3,7 +3,7 @@
 use super::database_url::DatabaseUrl;
 use super::destination::Destination;
 use super::{Mode, summary};
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::{Basis, PLACEHOLDER, Setting};
 use crate::model::TableName;
 use crate::model::java_properties::{escape_key, escape_value};
@@ -16,7 +16,7 @@ pub(super) struct ConfigDraft(pub(super) Vec<Setting>);
 
 /// The groups of options, in the order of the file: first what the user most often must change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Section {
+pub(super) enum DraftSection {
     Topic,
     Key,
     Value,
@@ -25,7 +25,7 @@ pub(super) enum Section {
     Connection,
 }
 
-impl Section {
+impl DraftSection {
     pub(super) fn of(key: &str) -> Self {
         let starts_with = |prefixes: &[&str]| prefixes.iter().any(|it| key.starts_with(it));
         match key {
@@ -61,9 +61,9 @@ impl ConfigDraft {
             false => format!("{name}-{}", sanitize_name(&table.to_string())),
         };
         let (class, database_option) = match url.dialect {
-            Dialect::Postgres => ("Postgres", "database.dbname"),
-            Dialect::SqlServer => ("SqlServer", "database.names"),
-            Dialect::MySql => ("MySql", "database.dbname"),
+            SqlFlavour::Postgres => ("Postgres", "database.dbname"),
+            SqlFlavour::SqlServer => ("SqlServer", "database.names"),
+            SqlFlavour::MySql => ("MySql", "database.dbname"),
         };
         let mode_name = match mode {
             Mode::Log => "log",
@@ -94,7 +94,7 @@ impl ConfigDraft {
             "table.include.list",
             table_pattern(&table.to_string()),
         ));
-        if (mode, url.dialect) == (Mode::Log, Dialect::Postgres) {
+        if (mode, url.dialect) == (Mode::Log, SqlFlavour::Postgres) {
             settings.extend([
                 Setting::new("slot.name", slot_name(&connector)).explain(
                     "The slot tracks the delivered position; the publication selects the tables.",
@@ -135,12 +135,15 @@ impl ConfigDraft {
     pub(super) fn render(&self) -> (String, Vec<(usize, &Setting)>) {
         let (mut lines, mut questions) = (Vec::new(), Vec::new());
         // A note stays below the option that it follows.
-        let settings = self.0.iter().scan(Section::Connection, |section, setting| {
-            if !setting.key.is_empty() {
-                *section = Section::of(&setting.key);
-            }
-            Some((*section, setting))
-        });
+        let settings = self
+            .0
+            .iter()
+            .scan(DraftSection::Connection, |section, setting| {
+                if !setting.key.is_empty() {
+                    *section = DraftSection::of(&setting.key);
+                }
+                Some((*section, setting))
+            });
         let mut settings = Vec::from_iter(settings);
         settings.sort_by_key(|(section, _)| *section);
         let mut previous = None;

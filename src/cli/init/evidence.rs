@@ -7,7 +7,7 @@ use super::unmatched::UnmatchedRows;
 use super::{InitArgs, Secret};
 use crate::config::Connector;
 use crate::driver;
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::{Basis, Setting};
 use crate::infer::{HEADER_PREFIX, records};
 use crate::model::quantity;
@@ -37,14 +37,14 @@ pub(super) async fn list_topics(config: &Connector) -> Result<Vec<String>, Strin
 }
 
 /// The result of reading the worker's records.
-pub(super) struct Reading {
+pub(super) struct RecordsRead {
     /// Whether the message options now follow the records.
     pub(super) has_records: bool,
     pub(super) unmatched: Option<UnmatchedRows>,
     pub(super) notes: Vec<String>,
 }
 
-impl Reading {
+impl RecordsRead {
     fn without_records(note: String, details: Vec<String>) -> Self {
         Self {
             has_records: false,
@@ -60,9 +60,9 @@ impl InitArgs {
     pub(super) async fn read_worker_records(
         &self,
         secret: Secret<'_>,
-        dialect: Dialect,
+        dialect: SqlFlavour,
         draft: &mut ConfigDraft,
-    ) -> Reading {
+    ) -> RecordsRead {
         let history = async {
             let config = self
                 .load_draft(secret, draft)
@@ -77,7 +77,7 @@ impl InitArgs {
                 let note = format!(
                     "Your worker's records were not read; `outboxd adopt` reads them once the file works. The cause: {error:#}"
                 );
-                return Reading::without_records(note, Vec::new());
+                return RecordsRead::without_records(note, Vec::new());
             }
         };
         let Some(table) = history.tables.iter().find(|it| !it.records.is_empty()) else {
@@ -85,7 +85,7 @@ impl InitArgs {
                 true => "No record was found for the newest delivered rows.",
                 false => "The table has no delivered rows whose records could be looked for.",
             };
-            return Reading::without_records(note.to_owned(), history.unread);
+            return RecordsRead::without_records(note.to_owned(), history.unread);
         };
         let derived = records::derive(&table.relation, &table.records, dialect);
         let mut notes = vec![format!(
@@ -93,7 +93,7 @@ impl InitArgs {
             quantity(table.records.len(), "delivered row", "delivered rows")
         )];
         notes.extend(replace_guesses(draft, derived));
-        Reading {
+        RecordsRead {
             has_records: true,
             unmatched: UnmatchedRows::new(&table.unmatched_kinds, dialect),
             notes,

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead, Write};
 
-use super::draft::{Section, wrap};
+use super::draft::{DraftSection, wrap};
 use crate::infer::setting::{Basis, Setting};
 use crate::router::MessageOptions;
 
@@ -30,7 +30,7 @@ pub(super) fn ask<'s>(
             continue;
         };
         // The reasons for a guess do not apply to the answer.
-        if setting.value.replace(answer).is_some() && Section::of(&setting.key).is_message() {
+        if setting.value.replace(answer).is_some() && DraftSection::of(&setting.key).is_message() {
             setting.comment = question;
         }
         setting.basis = Basis::Chosen;

@@ -2,7 +2,7 @@
 
 use super::draft::ConfigDraft;
 use crate::cli::events::records::escape_line;
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::{Basis, Setting};
 use crate::infer::{DELIVERED_OPTION, PENDING_OPTION};
 use crate::model::{MappingOptions, list_names};
@@ -17,7 +17,7 @@ pub(super) struct UnmatchedRows {
 }
 
 impl UnmatchedRows {
-    pub(super) fn new(kinds: &[RowKind], dialect: Dialect) -> Option<Self> {
+    pub(super) fn new(kinds: &[RowKind], dialect: SqlFlavour) -> Option<Self> {
         let column = kinds.first()?.column.as_ref();
         let kinds = kinds.iter().filter(|it| it.column.as_ref() == column);
         let values = Vec::from_iter(kinds.clone().map(|it| dialect.literal(&it.value)));
@@ -86,7 +86,7 @@ mod tests {
             column: Some("Type".to_owned()),
             value: "it's".to_owned(),
         };
-        let rows = UnmatchedRows::new(&[kind], Dialect::Postgres).unwrap();
+        let rows = UnmatchedRows::new(&[kind], SqlFlavour::Postgres).unwrap();
         let new_draft = || {
             let topic = Setting::new(MessageOptions::TOPIC, "a").based_on(Basis::Evidence);
             ConfigDraft(vec![topic, Setting::new(PENDING_OPTION, "x OR y")])

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal, Stderr, StdinLock, Write};
 
-use super::draft::{ConfigDraft, Section};
+use super::draft::{ConfigDraft, DraftSection};
 use super::{InitArgs, prompt};
 use crate::cli::{Exit, print_error};
 use crate::infer::choose_exchange;
@@ -23,9 +23,12 @@ fn on_terminal<T>(
 }
 
 /// Asks the questions of some sections, on a terminal.
-pub(super) fn ask(draft: &mut ConfigDraft, is_asked: impl Fn(Section) -> bool) -> Result<(), Exit> {
+pub(super) fn ask(
+    draft: &mut ConfigDraft,
+    is_asked: impl Fn(DraftSection) -> bool,
+) -> Result<(), Exit> {
     let settings = draft.0.iter_mut();
-    let settings = settings.filter(|setting| is_asked(Section::of(&setting.key)));
+    let settings = settings.filter(|setting| is_asked(DraftSection::of(&setting.key)));
     on_terminal(|input, output| prompt::ask(settings, input, output)).map(drop)
 }
 

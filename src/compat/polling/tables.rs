@@ -6,7 +6,7 @@ use super::{PolledConfig, PolledDatabase, PolledSource};
 use crate::compat::finding::{Finding, convert};
 use crate::model::{advice, finding};
 use crate::relay::findings::PreflightError;
-use crate::relay::{PeekedRecord, Planner, RelayError, check_polled_tables, peek_pending_rows};
+use crate::relay::{PeekedRecord, PollPlanner, RelayError, check_polled_tables, peek_pending_rows};
 use crate::source::cosmos;
 use crate::source::poll::interface::Inspection;
 use crate::source::postgres::{OutboxFacts, Queue, QueueFacts, SourceError};
@@ -59,7 +59,7 @@ impl PolledTables {
     ) -> Result<Self, RelayError> {
         let settings = config.common.into();
         let (planner, polling) = (
-            &mut Planner::new(config.to_current(&settings), run_id)?,
+            &mut PollPlanner::new(config.to_current(&settings), run_id)?,
             config.polling,
         );
         let (

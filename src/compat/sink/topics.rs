@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use crate::sink::{BrokerError, ConsumedRecord, KafkaOptions, RecordStore, Span, TimeWindow};
+use crate::sink::{
+    BrokerError, ConsumedRecord, KafkaOptions, RecordRange, RecordStore, TimeWindow,
+};
 
 /// The retention state of a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +33,7 @@ pub async fn read_topic<S: Send + 'static>(
     visit: fn(&mut S, &ConsumedRecord<'_>) -> ControlFlow<()>,
 ) -> Result<(S, Option<TopicExtent>), BrokerError> {
     let reader = options.open_reader(timeout, None).await?;
-    let spans = vec![(topic.to_owned(), Span::Time(window))];
+    let spans = vec![(topic.to_owned(), RecordRange::Time(window))];
     let (state, mut topics) = reader.read(spans, state, visit).await?;
     let extent = topics.remove(topic).map(|topic| TopicExtent {
         removed_until: topic

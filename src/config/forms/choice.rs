@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::document::{Diagnostic, RawProperty, Value};
+use super::document::{Diagnostic, DocumentValue, RawProperty};
 use crate::model::{ConnectorClass, DatabaseKind};
 
 const CLASS_KEYS: [&str; 2] = ["connector.class", "debezium.source.connector.class"];
@@ -145,7 +145,7 @@ pub(super) fn check_worker_file(properties: &[RawProperty]) -> Option<Diagnostic
 
 fn text(property: &RawProperty) -> Option<&str> {
     match &property.value {
-        Value::Text(text) => Some(text.trim()),
+        DocumentValue::Text(text) => Some(text.trim()),
         _ => None,
     }
 }

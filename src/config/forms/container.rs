@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::document::{Diagnostic, RawProperty, Value};
+use super::document::{Diagnostic, DocumentValue, RawProperty};
 
 /// The prefix of the properties that describe Debezium's container instead of setting an option.
 /// They travel with its settings until the inputs are merged.
@@ -13,7 +13,7 @@ pub(in crate::config) const FACT_PREFIX: &str = "outboxd.container.";
 #[derive(Debug, Clone)]
 pub(super) struct ContainerVariable {
     pub(super) name: String,
-    pub(super) value: Value,
+    pub(super) value: DocumentValue,
     pub(super) line: usize,
     /// The source file, if it differs from the file being read.
     pub(super) file: Option<Arc<str>>,
@@ -21,7 +21,7 @@ pub(super) struct ContainerVariable {
 
 /// A container, or the variables in an env file, a script or the process.
 #[derive(Default)]
-pub(super) struct Container {
+pub(super) struct ContainerDefinition {
     /// What the file calls it, such as "service". Empty if there are only variables.
     pub(super) kind: &'static str,
     pub(super) name: String,
@@ -53,7 +53,7 @@ pub(super) enum UnreadEffect {
     SetsConverters,
 }
 
-impl Container {
+impl ContainerDefinition {
     pub(super) fn from_variables(variables: Vec<ContainerVariable>) -> Self {
         Self {
             variables,

@@ -10,7 +10,7 @@ use crate::config::environment::Environment;
 use crate::config::limits::Limit;
 
 /// The text of a candidate configuration file.
-pub(super) struct Input<'a> {
+pub(super) struct CandidateFile<'a> {
     pub(super) text: &'a str,
     /// The first line that is not valid UTF-8. If set, the whole file was decoded as ISO-8859-1.
     pub(super) first_non_utf8_line: Option<usize>,
@@ -20,7 +20,7 @@ pub(super) struct Input<'a> {
     pub(super) environment: &'a Environment,
 }
 
-impl<'a> Input<'a> {
+impl<'a> CandidateFile<'a> {
     /// Returns the text after any leading blank lines and `/* */`, `//`, `#` or `--` comments.
     pub(super) fn skip_leading_comments(&self) -> &'a str {
         let mut rest = self.text.trim_start();
@@ -42,10 +42,10 @@ impl<'a> Input<'a> {
 }
 
 /// A format reader. Returns `None` if the input is in a different format.
-pub(super) type FormatReader = fn(&Input<'_>) -> Option<Result<Document, Diagnostic>>;
+pub(super) type FormatReader = fn(&CandidateFile<'_>) -> Option<Result<Document, Diagnostic>>;
 
 /// Parses a file that is embedded in another, and may be in any format.
-pub(super) type EmbeddedReader = fn(&Input<'_>) -> Result<Document, Diagnostic>;
+pub(super) type EmbeddedReader = fn(&CandidateFile<'_>) -> Result<Document, Diagnostic>;
 
 /// A parsed configuration file.
 #[derive(Debug, Default)]
@@ -60,7 +60,7 @@ pub(super) struct Document {
     /// The Connect worker properties that belong to no container, if the file has any.
     pub(super) worker: Option<Vec<RawProperty>>,
     /// The services, containers or resources that may be the Connect worker.
-    pub(super) workers: Vec<Worker>,
+    pub(super) workers: Vec<WorkerCandidate>,
     /// Warnings about content that has no effect.
     pub(super) warnings: Vec<Diagnostic>,
 }
@@ -70,7 +70,7 @@ pub(super) type Settings = BTreeMap<String, RawProperty>;
 
 /// A service, container or resource that may be the Connect worker.
 #[derive(Debug, Default)]
-pub(super) struct Worker {
+pub(super) struct WorkerCandidate {
     /// What the file calls it, such as "service".
     pub(super) kind: &'static str,
     /// The name that selects it, as in `compose.yml#connect`.
@@ -85,7 +85,7 @@ pub(super) struct Worker {
     pub(super) error: Option<Diagnostic>,
 }
 
-impl Worker {
+impl WorkerCandidate {
     pub(super) fn describe(&self) -> String {
         format!("{} {}", self.kind, self.name)
     }
@@ -95,7 +95,7 @@ impl Worker {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RawProperty {
     pub(super) key: String,
-    pub(super) value: Value,
+    pub(super) value: DocumentValue,
     /// The 1-based line number.
     pub(super) line: usize,
     /// The source file, if it differs from the file being read.
@@ -104,7 +104,7 @@ pub(super) struct RawProperty {
 
 /// The value of a property.
 #[derive(Clone, PartialEq, Eq)]
-pub(super) enum Value {
+pub(super) enum DocumentValue {
     /// The contents of a string, or the literal text of a number or boolean.
     Text(String),
     /// Text that includes an environment variable. Messages never quote it.
@@ -120,7 +120,7 @@ pub(super) enum Value {
     /// A value that cannot be verified, and that nothing in the file contradicts.
     Assumed {
         /// `None` if the option is assumed not to be set.
-        value: Option<Box<Value>>,
+        value: Option<Box<DocumentValue>>,
         message: String,
         fix: String,
     },
@@ -140,7 +140,7 @@ impl RawProperty {
     pub(super) fn text(key: impl Into<String>, text: impl Into<String>, line: usize) -> Self {
         Self {
             key: key.into(),
-            value: Value::Text(text.into()),
+            value: DocumentValue::Text(text.into()),
             line,
             file: None,
         }
@@ -216,7 +216,7 @@ impl Diagnostic {
     }
 }
 
-impl Value {
+impl DocumentValue {
     pub(super) fn unknown(message: impl Into<String>, fix: impl Into<String>) -> Self {
         Self::Unknown {
             message: message.into(),
@@ -265,7 +265,7 @@ impl Value {
 }
 
 /// Prints only the variant, because the text may be a secret.
-impl fmt::Debug for Value {
+impl fmt::Debug for DocumentValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Text(_) => "Text",

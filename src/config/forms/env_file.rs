@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::container::{Container, ContainerVariable};
-use super::document::{Diagnostic, Document, Input, RawProperty, Value};
+use super::container::{ContainerDefinition, ContainerVariable};
+use super::document::{CandidateFile, Diagnostic, Document, DocumentValue, RawProperty};
 use super::variables;
 use crate::config::environment::Environment;
 use crate::config::environment::file::{self, EnvLine, LineError};
 
 /// Reads the input if it is named like an env file or all of its keys look like environment
 /// variable names.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     let name = input.path.file_name()?.to_string_lossy();
     let has_env_file_name = name.ends_with(".env") || name.starts_with(".env");
     let lines = match file::parse(input.text) {
@@ -27,8 +27,8 @@ pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
     }
     let variable = |line: EnvLine| {
         let value = match line.value {
-            Some(text) => Value::Text(text),
-            None => Value::External(input.environment.get(&line.name)?.to_owned()),
+            Some(text) => DocumentValue::Text(text),
+            None => DocumentValue::External(input.environment.get(&line.name)?.to_owned()),
         };
         Some(ContainerVariable {
             name: line.name,
@@ -78,7 +78,7 @@ pub(super) fn worker_from_env(environment: &Environment) -> Option<Vec<RawProper
 
 /// Returns the properties that a Connect image would derive from the process environment.
 pub(super) fn worker_properties(environment: &Environment) -> Vec<RawProperty> {
-    let container = Container::from_variables(process_variables(environment));
+    let container = ContainerDefinition::from_variables(process_variables(environment));
     let settings = container.worker_settings(&mut Vec::new());
     settings.into_values().collect()
 }
@@ -99,7 +99,7 @@ fn process_variables(environment: &Environment) -> Vec<ContainerVariable> {
         let (file, line) = environment.location(name);
         ContainerVariable {
             name: name.to_owned(),
-            value: Value::Text(value.to_owned()),
+            value: DocumentValue::Text(value.to_owned()),
             line,
             file: Some(Arc::clone(&file)),
         }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::document::{Diagnostic, Value};
+use super::document::{Diagnostic, DocumentValue};
 
 /// A fragment of a document after unquoting, unindenting and variable expansion. It tracks the
 /// source line of each byte and the ranges that came from outside the document.
@@ -191,17 +191,17 @@ impl Excerpt {
     }
 
     /// Returns the value that the range represents.
-    pub(super) fn value(&self, part: &Range<usize>, text: String) -> Value {
+    pub(super) fn value(&self, part: &Range<usize>, text: String) -> DocumentValue {
         let missing = self.missing_values(part);
         if let Some(Missing { cause, .. }) = missing.iter().find(|it| it.assumption.is_none()) {
-            return Value::unknown(&cause.message, &cause.fix);
+            return DocumentValue::unknown(&cause.message, &cause.fix);
         }
         let value = match self.is_external(part) {
-            true => Value::External(text),
-            false => Value::Text(text),
+            true => DocumentValue::External(text),
+            false => DocumentValue::Text(text),
         };
         match missing.first() {
-            Some(Missing { cause, .. }) => Value::assumed(Some(value), cause),
+            Some(Missing { cause, .. }) => DocumentValue::assumed(Some(value), cause),
             None => value,
         }
     }

@@ -4,7 +4,9 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::document::{Diagnostic, Document, Input, RawProperty, Value, Worker};
+use super::document::{
+    CandidateFile, Diagnostic, Document, DocumentValue, RawProperty, WorkerCandidate,
+};
 use super::readers::parse_document;
 use super::{choice, size, text, worker};
 use crate::config::entry::{Entries, Entry};
@@ -61,7 +63,7 @@ impl File {
         report: &mut ConfigReport,
     ) -> Option<Document> {
         let result = text::read_file(&self.path).and_then(|text| {
-            let input = Input {
+            let input = CandidateFile {
                 text: &text.content,
                 first_non_utf8_line: text.first_non_utf8_line,
                 path: &self.path,
@@ -129,7 +131,7 @@ impl File {
         }))
     }
 
-    fn describe(&self, worker: &Worker) -> String {
+    fn describe(&self, worker: &WorkerCandidate) -> String {
         format!("{} ({})", worker.describe(), self.line(worker.line))
     }
 
@@ -195,27 +197,27 @@ impl File {
 }
 
 /// Returns the entry for a value, or `None` if the value is null.
-fn to_entry(key: &str, value: Value, origin: Origin) -> Option<Entry> {
+fn to_entry(key: &str, value: DocumentValue, origin: Origin) -> Option<Entry> {
     Some(match value {
-        Value::Null => return None,
-        Value::Text(text) => Entry::new(key, text, origin),
-        Value::External(text) => {
+        DocumentValue::Null => return None,
+        DocumentValue::Text(text) => Entry::new(key, text, origin),
+        DocumentValue::External(text) => {
             let mut entry = Entry::new(key, text, origin);
             entry.mark_external();
             entry
         }
-        Value::Secret(text) => {
+        DocumentValue::Secret(text) => {
             let mut entry = Entry::new(key, text, origin);
             entry.hide();
             entry
         }
-        Value::Nested => Entry::invalid(
+        DocumentValue::Nested => Entry::invalid(
             origin,
             "the value is an object or a list",
             "use a string, a number, true or false",
         ),
-        Value::Unknown { message, fix } => Entry::unknown(origin, &message, &fix),
-        Value::Assumed {
+        DocumentValue::Unknown { message, fix } => Entry::unknown(origin, &message, &fix),
+        DocumentValue::Assumed {
             value,
             message,
             fix,

@@ -11,7 +11,7 @@ use std::ops::Range;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::document::{Diagnostic, Document, Input, RawProperty, Value};
+use super::document::{CandidateFile, Diagnostic, Document, DocumentValue, RawProperty};
 use super::excerpt::Excerpt;
 use crate::config::dialect::Notation;
 use crate::config::limits::{Limit, MAX_PARTS};
@@ -22,7 +22,7 @@ const FORM_ENVELOPE: &str = "connector JSON, as posted to Kafka Connect";
 const FORM_LIST: &str = "a list of connectors, as returned by Kafka Connect";
 
 /// Reads the input if it has a `.json` extension or starts like JSON after any leading comments.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     let extension = input.path.extension();
     let is_json = extension.is_some_and(|extension| extension == "json")
         || input.skip_leading_comments().starts_with(['{', '[']);
@@ -220,8 +220,8 @@ impl<'a> Json<'a> {
             let text = |text| self.0.value(&span, text);
             let value = match raw.get().bytes().next() {
                 Some(b'"') => text(self.deserialize_raw(raw)?),
-                Some(b'{' | b'[') => Value::Nested,
-                Some(b'n') => Value::Null,
+                Some(b'{' | b'[') => DocumentValue::Nested,
+                Some(b'n') => DocumentValue::Null,
                 _ => text(raw.get().to_owned()),
             };
             let line = self.line(raw);

@@ -9,14 +9,16 @@ mod strimzi;
 mod template;
 mod values;
 
-use super::document::{Diagnostic, Document, EmbeddedReader, Input, RawProperty, Value};
-use super::yaml::{self, Content, Node, Pair, YamlError, YamlSchema};
+use super::document::{
+    CandidateFile, Diagnostic, Document, DocumentValue, EmbeddedReader, RawProperty,
+};
+use super::yaml::{self, Content, Pair, YamlError, YamlNode, YamlSchema};
 use crate::config::limits::Expansions;
 use crate::config::text::describe_invisible;
 
 /// Reads the input if it has a YAML extension or looks like YAML.
 pub(super) fn read(
-    input: &Input<'_>,
+    input: &CandidateFile<'_>,
     read_embedded: EmbeddedReader,
 ) -> Option<Result<Document, Diagnostic>> {
     let text = input.text;
@@ -47,7 +49,7 @@ pub(super) fn read(
 }
 
 /// Returns whether a map contains a nested map or list on separate lines.
-fn has_nesting(document: &Node) -> bool {
+fn has_nesting(document: &YamlNode) -> bool {
     let mut pairs = document.pairs().iter();
     pairs.any(|pair| pair.node.is_nested() && pair.node.line > pair.line)
 }
@@ -114,8 +116,8 @@ fn reject_unrendered(document: Document) -> Result<Document, Diagnostic> {
 
 /// Reads and merges all YAML documents in a file.
 fn read_documents(
-    documents: &[Node],
-    input: &Input<'_>,
+    documents: &[YamlNode],
+    input: &CandidateFile<'_>,
     read_embedded: EmbeddedReader,
 ) -> Result<Document, Diagnostic> {
     let mut merged = Document::default();
@@ -147,23 +149,23 @@ fn read_documents(
 
 /// Merges one YAML document, or adds its description to `skipped` if it has no configuration.
 fn read_document(
-    root: &Node,
-    input: &Input<'_>,
+    root: &YamlNode,
+    input: &CandidateFile<'_>,
     read_embedded: EmbeddedReader,
     expansions: &Expansions,
     merged: &mut Document,
     skipped: &mut Vec<String>,
 ) -> Result<(), Diagnostic> {
     let kind = root.get("apiVersion").and(root.get("kind"));
-    let Some(kind) = kind.and_then(Node::text) else {
-        let document = if root.get("services").is_some_and(Node::is_nested) || is_include_only(root)
-        {
-            compose::read(root, input, expansions)?
-        } else if application_yaml::is_server_config(root) {
-            application_yaml::read(root)
-        } else {
-            values::read(root)
-        };
+    let Some(kind) = kind.and_then(YamlNode::text) else {
+        let document =
+            if root.get("services").is_some_and(YamlNode::is_nested) || is_include_only(root) {
+                compose::read(root, input, expansions)?
+            } else if application_yaml::is_server_config(root) {
+                application_yaml::read(root)
+            } else {
+                values::read(root)
+            };
         if !document.has_config() {
             skipped.push(describe(root));
         }
@@ -177,7 +179,7 @@ fn read_document(
         "ConfigMap" | "Secret" => config_map::read(root, input, read_embedded)?,
         "HelmRelease" => values::read(root),
         "List" => {
-            for item in root.get("items").map(Node::items).unwrap_or_default() {
+            for item in root.get("items").map(YamlNode::items).unwrap_or_default() {
                 read_document(item, input, read_embedded, expansions, merged, skipped)?;
             }
             return Ok(());
@@ -198,13 +200,13 @@ fn read_document(
 }
 
 /// Returns whether the document is a Compose file that only includes others.
-fn is_include_only(root: &Node) -> bool {
+fn is_include_only(root: &YamlNode) -> bool {
     let is_project_key = |key: &str| ["include", "name", "networks", "volumes"].contains(&key);
     root.get("include").is_some() && root.pairs().iter().all(|it| is_project_key(it.key.text()))
 }
 
 /// Describes a document that has no connector by listing its first few keys.
-fn describe(root: &Node) -> String {
+fn describe(root: &YamlNode) -> String {
     let keys: Vec<_> = root.pairs().iter().map(|pair| pair.key.text()).collect();
     match keys.as_slice() {
         [] => "YAML without keys".to_owned(),
@@ -218,15 +220,15 @@ fn describe(root: &Node) -> String {
     }
 }
 
-impl Node {
+impl YamlNode {
     /// Creates a property from `key` and this node, converting scalars according to `schema`.
     pub(super) fn to_property(&self, key: &str, schema: YamlSchema) -> RawProperty {
         let value = match &self.content {
             Content::Scalar(scalar) => match scalar.read(schema) {
-                Some(text) => Value::Text(text.into_owned()),
-                None => Value::Null,
+                Some(text) => DocumentValue::Text(text.into_owned()),
+                None => DocumentValue::Null,
             },
-            Content::List(_) | Content::Map(_) => Value::Nested,
+            Content::List(_) | Content::Map(_) => DocumentValue::Nested,
         };
         RawProperty {
             key: key.to_owned(),

@@ -2,10 +2,10 @@
 //!
 //! This covers Terraform, ksqlDB, PowerShell, Python and JavaScript.
 
-use super::document::{Diagnostic, Document, Input, RawProperty, Value};
+use super::document::{CandidateFile, Diagnostic, Document, DocumentValue, RawProperty};
 
 /// Reads each block of key-value lines that includes `connector.class`.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     let mut connectors = Vec::new();
     let mut group: Vec<RawProperty> = Vec::new();
     for (line, number) in input.text.lines().chain(["the end"]).zip(1..) {
@@ -57,7 +57,7 @@ fn split_pair(line: &str) -> Option<(&str, &str)> {
     (!key.is_empty() && key.chars().all(is_key)).then_some((key, value))
 }
 
-fn parse_value(raw: &str) -> Value {
+fn parse_value(raw: &str) -> DocumentValue {
     let unquote = |quote| raw.strip_prefix(quote)?.strip_suffix(quote);
     // A quote in the middle ends the string, as in `"a" + x + "b"`.
     let text = if let Some(text) = unquote('\'') {
@@ -74,8 +74,8 @@ fn parse_value(raw: &str) -> Value {
         is_plain.then(|| raw.to_lowercase())
     };
     match text {
-        Some(text) => Value::Text(text),
-        None => Value::Unknown {
+        Some(text) => DocumentValue::Text(text),
+        None => DocumentValue::Unknown {
             message: "the value is an expression that only the enclosing program can evaluate"
                 .to_owned(),
             fix: "use a literal value, or pass it with --set".to_owned(),
@@ -120,7 +120,7 @@ mod tests {
             "CREATE SOURCE CONNECTOR a WITH (\n\n\n'connector.class' = 'P',\n\n'topic' = '${routedByValue}',\n'tasks.max' = '1',\n'host' = x,\n'slot' = y);",
             "config = dict(\n\n\n  'connector.class': 'P',\n\n  'topic': '${routedByValue}',\n  'tasks.max': 1,\n  'host': host,\n  'slot': f'x'\n)",
         ] {
-            let document = read(&Input {
+            let document = read(&CandidateFile {
                 text,
                 first_non_utf8_line: None,
                 path: Path::new("x"),
@@ -135,7 +135,7 @@ mod tests {
             ];
             assert!(properties[..3] == expected, "{text}: {properties:?}");
             let is_unknown =
-                |property: &RawProperty| matches!(property.value, Value::Unknown { .. });
+                |property: &RawProperty| matches!(property.value, DocumentValue::Unknown { .. });
             assert!(
                 properties[3..].iter().all(is_unknown) && properties.len() == 5,
                 "{properties:?}"

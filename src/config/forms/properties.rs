@@ -1,13 +1,13 @@
 //! Reads `.properties` files, following the rules of `java.util.Properties.load`.
 
-use super::document::{Diagnostic, Document, Input, RawProperty};
+use super::document::{CandidateFile, Diagnostic, Document, RawProperty};
 use crate::config::dialect::is_server_key;
 use crate::config::text::is_quoted;
 pub use crate::model::java_properties::{MalformedEscape, Property, parse};
 use crate::router::MessageOptions;
 
 /// Accepts any input as a fallback, because almost any text is a valid Java properties file.
-pub(super) fn read(input: &Input<'_>) -> Result<Document, Diagnostic> {
+pub(super) fn read(input: &CandidateFile<'_>) -> Result<Document, Diagnostic> {
     let properties = parse(input.text).map_err(|error| {
         let fix = "use \\\\u for a literal backslash followed by u";
         Diagnostic::new(error.line, error.to_string(), fix)
@@ -45,7 +45,7 @@ pub(super) fn read(input: &Input<'_>) -> Result<Document, Diagnostic> {
 /// # Errors
 /// Fails if the file contains a character that Debezium Server could not decode.
 fn check_encoding(
-    input: &Input<'_>,
+    input: &CandidateFile<'_>,
     properties: &[Property],
 ) -> Result<Vec<Diagnostic>, Diagnostic> {
     let is_server = properties.iter().any(|entry| is_server_key(&entry.key));

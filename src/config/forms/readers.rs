@@ -3,10 +3,10 @@
 //! A file's name or a single line can suggest the wrong format, so a failure of one reader is not
 //! final. The lenient readers accept almost any text, so they need more evidence after a failure.
 
-use super::document::{Diagnostic, Document, FormatReader, Input};
+use super::document::{CandidateFile, Diagnostic, Document, FormatReader};
 use super::{env_file, json, manifest, pairs, properties, script, unsupported};
 
-type Predicate = fn(&Input<'_>) -> bool;
+type Predicate = fn(&CandidateFile<'_>) -> bool;
 
 struct Reader {
     read: FormatReader,
@@ -46,7 +46,7 @@ const fn reader(read: FormatReader, is_likely: Predicate, is_fallback: Predicate
 ///
 /// # Errors
 /// Fails with the error of the likeliest reader if all fail.
-pub(super) fn parse_document(input: &Input<'_>) -> Result<Document, Diagnostic> {
+pub(super) fn parse_document(input: &CandidateFile<'_>) -> Result<Document, Diagnostic> {
     let mut failure: Option<(Diagnostic, bool)> = None;
     for reader in &READERS {
         if failure.is_some() && !(reader.is_fallback)(input) {
@@ -72,11 +72,11 @@ pub(super) fn parse_document(input: &Input<'_>) -> Result<Document, Diagnostic> 
     }
 }
 
-fn read_manifest(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+fn read_manifest(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     manifest::read(input, parse_document)
 }
 
-fn check_encoding(input: &Input<'_>) -> Result<(), Diagnostic> {
+fn check_encoding(input: &CandidateFile<'_>) -> Result<(), Diagnostic> {
     let message = "this line is not valid UTF-8; the file may use an encoding such as Windows-1252";
     match input.first_non_utf8_line {
         Some(line) => Err(Diagnostic::new(line, message, "save the file as UTF-8")),
@@ -84,24 +84,24 @@ fn check_encoding(input: &Input<'_>) -> Result<(), Diagnostic> {
     }
 }
 
-fn always(_: &Input<'_>) -> bool {
+fn always(_: &CandidateFile<'_>) -> bool {
     true
 }
 
-fn never(_: &Input<'_>) -> bool {
+fn never(_: &CandidateFile<'_>) -> bool {
     false
 }
 
-fn has_no_connector(input: &Input<'_>) -> bool {
+fn has_no_connector(input: &CandidateFile<'_>) -> bool {
     !input.text.contains("connector.class")
 }
 
-fn starts_like_json(input: &Input<'_>) -> bool {
+fn starts_like_json(input: &CandidateFile<'_>) -> bool {
     input.skip_leading_comments().starts_with(['{', '['])
 }
 
 /// Returns whether the first line after any comments is a YAML key, list item or template action.
-fn starts_like_yaml(input: &Input<'_>) -> bool {
+fn starts_like_yaml(input: &CandidateFile<'_>) -> bool {
     let text = input.skip_leading_comments();
     let word = text.split_whitespace().next().unwrap_or_default();
     let is_yaml = word.ends_with(':') || word == "-" || word.starts_with("{{");
@@ -110,7 +110,7 @@ fn starts_like_yaml(input: &Input<'_>) -> bool {
 
 /// Returns `false` for a Compose file, a Kubernetes resource or a template. JSON taken from one
 /// would lack the file's own escaping, conditions and worker settings.
-fn is_not_manifest(input: &Input<'_>) -> bool {
+fn is_not_manifest(input: &CandidateFile<'_>) -> bool {
     let is_marker = |line: &str| {
         let markers = ["services:", "apiVersion:", "{{"];
         markers.iter().any(|marker| line.starts_with(marker))
@@ -118,18 +118,18 @@ fn is_not_manifest(input: &Input<'_>) -> bool {
     !(starts_like_yaml(input) && input.text.lines().any(is_marker))
 }
 
-fn is_shell_script(input: &Input<'_>) -> bool {
+fn is_shell_script(input: &CandidateFile<'_>) -> bool {
     !starts_like_yaml(input) && !starts_like_json(input) && !input.text.contains("```")
 }
 
 /// Returns whether the file is a program. Elsewhere, reading line by line would hide broken JSON.
-fn is_source_code(input: &Input<'_>) -> bool {
+fn is_source_code(input: &CandidateFile<'_>) -> bool {
     let extension = input.path.extension().and_then(|it| it.to_str());
     extension.is_some_and(|extension| SOURCE_EXTENSIONS.contains(&extension))
 }
 
 /// Returns whether nearly all entries are unindented `dotted.key=value` lines.
-fn is_properties(input: &Input<'_>) -> bool {
+fn is_properties(input: &CandidateFile<'_>) -> bool {
     let is_key_char = |c: char| c.is_ascii_alphanumeric() || "._-%,$\"".contains(c);
     let is_assignment = |line: &&str| {
         let key = line.split_once('=').map_or("", |(key, _)| key.trim_end());

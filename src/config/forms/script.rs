@@ -8,7 +8,7 @@ mod loaded;
 use std::collections::HashMap;
 
 use super::container::ContainerVariable;
-use super::document::{Diagnostic, Document, Input, RawProperty};
+use super::document::{CandidateFile, Diagnostic, Document, RawProperty};
 use super::excerpt::Excerpt;
 use super::variables;
 use super::{json, shell};
@@ -19,7 +19,7 @@ use crate::spelling::Syntax;
 use loaded::LoadedVariables;
 
 /// Reads text that contains connector JSON but does not start with JSON.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     let text = input.text.trim_start();
     if starts_with_json(text) || !input.text.contains("connector.class") {
         return None;
@@ -72,7 +72,7 @@ fn starts_with_json(text: &str) -> bool {
 }
 
 /// Reads Markdown that has connector JSON in a code block.
-pub(super) fn read_markdown(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read_markdown(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     match fenced_blocks(input.text).is_empty() {
         true => None,
         false => read(input),
@@ -80,7 +80,7 @@ pub(super) fn read_markdown(input: &Input<'_>) -> Option<Result<Document, Diagno
 }
 
 /// Reads a script that sets Debezium Server or Connect worker variables.
-pub(super) fn read_variables(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read_variables(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     let names = ["DEBEZIUM_SINK_TYPE=", "CONNECT_BOOTSTRAP_SERVERS="];
     if !names.iter().any(|name| input.text.contains(name)) {
         return None;

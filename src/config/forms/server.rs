@@ -16,7 +16,7 @@ use crate::config::limits::{self, Expansions};
 use crate::config::options::avro::is_avro_class;
 use crate::config::options::{self, ROLES};
 use crate::config::origin::{Layer, Origin};
-use expressions::{ExpressionError, Lookup, to_variable_name};
+use expressions::{Lookup, PropertyExpressionError, to_variable_name};
 pub(super) use layers::apply_layers;
 
 /// The key prefixes that are read as settings. Other keys are only available to expressions.
@@ -228,9 +228,9 @@ fn expand(key: &str, entry: &mut Entry, lookup: &Lookup<'_>) {
         Ok((text, is_external)) => entry.expand(text, is_external),
         Err(error) => {
             let fix = match error {
-                ExpressionError::Missing(_) => "set the variable",
-                ExpressionError::Circular(_) => "use a literal value",
-                ExpressionError::Limit(limit) => limit.fix(),
+                PropertyExpressionError::Missing(_) => "set the variable",
+                PropertyExpressionError::Circular(_) => "use a literal value",
+                PropertyExpressionError::Limit(limit) => limit.fix(),
             };
             let fix = options::column_advice(key, entry.text()) + fix;
             entry.reject(error.to_string(), &fix);
@@ -247,7 +247,7 @@ fn values_by_key(entries: &Entries) -> BTreeMap<String, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::dialect::Dialect;
+    use crate::config::dialect::KeyConvention;
 
     #[test]
     fn key_spelling_round_trips() {
@@ -260,12 +260,12 @@ mod tests {
             "debezium.sink.type",
             "debezium.api.enabled",
         ] {
-            assert_eq!(Dialect::Server.spell_key(&connect_key(key)), key);
+            assert_eq!(KeyConvention::Server.spell_key(&connect_key(key)), key);
         }
         assert_eq!(
-            Dialect::Server.spell_key("key.converter.schemas.enable"),
+            KeyConvention::Server.spell_key("key.converter.schemas.enable"),
             "debezium.format.key.schemas.enable"
         );
-        assert_eq!(Dialect::Connect.spell_key("slot.name"), "slot.name");
+        assert_eq!(KeyConvention::Connect.spell_key("slot.name"), "slot.name");
     }
 }

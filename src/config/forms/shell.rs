@@ -40,7 +40,7 @@ pub(super) fn variables(script: &Excerpt, environment: &Environment) -> BTreeMap
     flow.names().filter_map(variable).collect()
 }
 
-/// Reads a script in two passes; see [`flow::Outline`].
+/// Reads a script in two passes; see [`flow::ScriptOutline`].
 fn read(script: &Excerpt, environment: &Environment, keeps_prefixes: bool) -> ParseState {
     let read_pass = |flow| {
         let mut shell = Shell {

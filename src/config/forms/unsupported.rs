@@ -1,9 +1,9 @@
 //! Identifies files that are passed by mistake and that Java would accept as properties.
 
-use super::document::{Diagnostic, Document, Input};
+use super::document::{CandidateFile, Diagnostic, Document};
 
 /// Rejects input that is clearly not a configuration.
-pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     let text = input.text.trim_start();
     let (line, message, fix) = if text.starts_with('<') {
         (1, "this is a web page or XML", "specify the connector file")
@@ -32,7 +32,7 @@ pub(super) fn read(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
 }
 
 /// Rejects files that may embed a configuration but would be mistaken for plain JSON or YAML.
-pub(super) fn read_wrapper(input: &Input<'_>) -> Option<Result<Document, Diagnostic>> {
+pub(super) fn read_wrapper(input: &CandidateFile<'_>) -> Option<Result<Document, Diagnostic>> {
     let is_markdown = input
         .path
         .extension()
@@ -114,7 +114,7 @@ mod tests {
             ("set = a;b", None),
             ("connector.class=x\n# \"connector.class\"", None),
         ] {
-            let input = Input {
+            let input = CandidateFile {
                 text,
                 first_non_utf8_line: None,
                 path: Path::new("x.md"),

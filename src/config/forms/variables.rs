@@ -2,8 +2,8 @@
 
 pub(super) mod image;
 
-use super::container::{Container, ContainerVariable, UnreadEffect};
-use super::document::{Diagnostic, Document, RawProperty, Settings, Worker};
+use super::container::{ContainerDefinition, ContainerVariable, UnreadEffect};
+use super::document::{Diagnostic, Document, RawProperty, Settings, WorkerCandidate};
 use super::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER};
 use crate::config::dialect::Notation;
 use crate::config::options::rows::OPTIONS;
@@ -62,7 +62,7 @@ pub(super) fn is_config_variable(name: &str) -> bool {
 
 /// Converts the variables of an env file or a script to a document.
 pub(super) fn document(variables: Vec<ContainerVariable>) -> Document {
-    let container = Container::from_variables(variables);
+    let container = ContainerDefinition::from_variables(variables);
     if let Some(properties) = container.server_properties() {
         return Document {
             connectors: vec![properties],
@@ -79,7 +79,7 @@ pub(super) fn document(variables: Vec<ContainerVariable>) -> Document {
     }
 }
 
-impl Container {
+impl ContainerDefinition {
     /// Records that the container's variables and files do not show the settings that it uses.
     pub(super) fn discard_settings(&mut self, cause: Diagnostic) {
         self.runs_connect |= self.has_worker_variables();
@@ -130,7 +130,7 @@ impl Container {
         let cause = cause.unwrap_or_else(|| Diagnostic::new(self.line, message, fix));
         let family = Family::of_container(&self).first().copied();
         self.fill_absent(&mut settings, family.unwrap_or(Family::Confluent), &cause);
-        document.workers.push(Worker {
+        document.workers.push(WorkerCandidate {
             kind,
             name: self.name,
             line: self.line,
@@ -264,20 +264,20 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::config::forms::document::Value;
+    use crate::config::forms::document::DocumentValue;
 
     /// Returns the worker properties and the number of variables that have no effect.
     fn worker_properties(names: &[(&str, &str)], image: &str) -> (BTreeMap<String, String>, usize) {
         let variable = |(name, text): &(&str, &str)| ContainerVariable {
             name: (*name).to_owned(),
-            value: Value::Text((*text).to_owned()),
+            value: DocumentValue::Text((*text).to_owned()),
             line: 1,
             file: None,
         };
         let variables: Vec<_> = names.iter().map(variable).collect();
-        let container = Container {
+        let container = ContainerDefinition {
             image: Some(image.to_owned()),
-            ..Container::from_variables(variables)
+            ..ContainerDefinition::from_variables(variables)
         };
         let mut warnings = Vec::new();
         let properties = container.worker_settings(&mut warnings);

@@ -1,13 +1,13 @@
 //! Selects the Connect worker among the containers or resources of a file.
 //!
-//! A setting that cannot be determined is a value, not a failure (`Value::Unknown`). It is an error
+//! A setting that cannot be determined is a value, not a failure (`DocumentValue::Unknown`). It is an error
 //! only if its option has an effect and nothing overrides it. If the file offers one candidate and
-//! nothing contradicts it, the value is `Value::Assumed`: a warning, and an error only for `adopt`.
+//! nothing contradicts it, the value is `DocumentValue::Assumed`: a warning, and an error only for `adopt`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::container::FACT_PREFIX;
-use super::document::{Diagnostic, RawProperty, Settings, Value, Worker};
+use super::document::{Diagnostic, DocumentValue, RawProperty, Settings, WorkerCandidate};
 use crate::config::options::{self, exactly_once::WORKER_SWITCH};
 use crate::config::origin::Layer;
 
@@ -21,10 +21,10 @@ pub(super) const JSON_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConve
 /// # Errors
 /// Fails if no worker has the requested name, or if the worker cannot be read.
 pub(super) fn select(
-    mut workers: Vec<Worker>,
+    mut workers: Vec<WorkerCandidate>,
     file: &str,
     selector: Option<&str>,
-) -> Result<Option<Worker>, Diagnostic> {
+) -> Result<Option<WorkerCandidate>, Diagnostic> {
     if let Some(selector) = selector {
         let message = format!(
             "the file contains no Connect worker {selector} (available workers: {})",
@@ -65,7 +65,7 @@ pub(super) fn select(
     Ok(Some(first))
 }
 
-fn list_names(workers: &[Worker]) -> String {
+fn list_names(workers: &[WorkerCandidate]) -> String {
     const MAX_NAMES: usize = 10;
     let names = workers.iter().map(|worker| worker.name.as_str());
     let names = names.take(MAX_NAMES).collect::<Vec<_>>().join(", ");
@@ -91,7 +91,7 @@ pub(super) fn mark_disagreements(
         .filter(|(key, _)| options::is_essential(key, Layer::Worker) || *key == WORKER_SWITCH)
         .filter(|(key, _)| others.iter().any(|other| !agree(settings, other, key)))
         .map(|(_, property)| RawProperty {
-            value: Value::unknown(format!("{cause}, which disagree on this option"), fix),
+            value: DocumentValue::unknown(format!("{cause}, which disagree on this option"), fix),
             ..property.clone()
         })
         .collect();
@@ -138,7 +138,8 @@ pub(super) fn assume_absent(settings: &mut Settings, converter: Option<&str>, ca
 pub(super) fn assume_present(settings: &mut Settings, cause: &Diagnostic) {
     for key in CONVERTERS.into_iter().chain([BROKERS]) {
         if let Some(property) = settings.get_mut(key).filter(|it| !it.value.is_uncertain()) {
-            property.value = Value::assumed(Some(property.value.clone()), &explain_unknown(cause));
+            property.value =
+                DocumentValue::assumed(Some(property.value.clone()), &explain_unknown(cause));
         }
     }
 }
@@ -156,7 +157,12 @@ pub(super) fn schema_switches(settings: &Settings) -> Vec<String> {
 
 pub(super) fn insert_unknown(settings: &mut Settings, key: &str, cause: &Diagnostic) {
     let Diagnostic { message, fix, .. } = explain_unknown(cause);
-    insert_absent(settings, key, Value::unknown(message, fix), cause.line);
+    insert_absent(
+        settings,
+        key,
+        DocumentValue::unknown(message, fix),
+        cause.line,
+    );
 }
 
 /// Assumes a value, or that the option is not set, unless `settings` has it.
@@ -166,12 +172,12 @@ pub(super) fn insert_assumed(
     text: Option<&str>,
     cause: &Diagnostic,
 ) {
-    let value = text.map(|text| Value::Text(text.to_owned()));
-    let value = Value::assumed(value, &explain_unknown(cause));
+    let value = text.map(|text| DocumentValue::Text(text.to_owned()));
+    let value = DocumentValue::assumed(value, &explain_unknown(cause));
     insert_absent(settings, key, value, cause.line);
 }
 
-fn insert_absent(settings: &mut Settings, key: &str, value: Value, line: usize) {
+fn insert_absent(settings: &mut Settings, key: &str, value: DocumentValue, line: usize) {
     let property = RawProperty {
         value,
         ..RawProperty::text(key, "", line)

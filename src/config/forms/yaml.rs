@@ -14,7 +14,7 @@ pub(super) use scalar::{YamlScalar, YamlSchema};
 
 /// A YAML value and the 1-based line on which it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Node {
+pub(super) struct YamlNode {
     pub(super) line: usize,
     pub(super) content: Content,
 }
@@ -23,11 +23,11 @@ pub(super) struct Node {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Content {
     Scalar(YamlScalar),
-    List(Vec<Node>),
+    List(Vec<YamlNode>),
     Map(Vec<Pair>),
 }
 
-impl Default for Node {
+impl Default for YamlNode {
     fn default() -> Self {
         Self {
             line: 0,
@@ -41,7 +41,7 @@ impl Default for Node {
 pub(super) struct Pair {
     pub(super) line: usize,
     pub(super) key: YamlScalar,
-    pub(super) node: Node,
+    pub(super) node: YamlNode,
 }
 
 /// An error for invalid or unsupported YAML. It never quotes the input.
@@ -61,7 +61,7 @@ impl std::fmt::Display for YamlError {
 }
 
 /// Parses all non-empty documents in the text.
-pub(super) fn documents(text: &str) -> Result<Vec<Node>, YamlError> {
+pub(super) fn documents(text: &str) -> Result<Vec<YamlNode>, YamlError> {
     let mut builder = Builder::default();
     for event in Parser::new_from_str(text) {
         // Stop at the first error, because the parser would repeat it indefinitely.
@@ -74,15 +74,15 @@ pub(super) fn documents(text: &str) -> Result<Vec<Node>, YamlError> {
     Ok(builder.documents)
 }
 
-impl Node {
+impl YamlNode {
     /// Returns the value of `key`. The last duplicate wins.
-    pub(super) fn get(&self, key: &str) -> Option<&Node> {
+    pub(super) fn get(&self, key: &str) -> Option<&YamlNode> {
         let pair = self.pairs().iter().rfind(|pair| pair.key.text() == key);
         pair.map(|pair| &pair.node)
     }
 
     /// Returns the value at a path of nested keys.
-    pub(super) fn at(&self, path: &[&str]) -> Option<&Node> {
+    pub(super) fn at(&self, path: &[&str]) -> Option<&YamlNode> {
         path.iter().try_fold(self, |node, key| node.get(key))
     }
 
@@ -95,7 +95,7 @@ impl Node {
     }
 
     /// Returns the items of a list, or an empty slice for any other node.
-    pub(super) fn items(&self) -> &[Node] {
+    pub(super) fn items(&self) -> &[YamlNode] {
         match &self.content {
             Content::List(items) => items,
             _ => &[],
@@ -181,18 +181,18 @@ impl Size {
 /// Builds documents from parser events.
 #[derive(Default)]
 struct Builder {
-    documents: Vec<Node>,
+    documents: Vec<YamlNode>,
     /// The stack of unfinished maps and lists.
     open: Vec<OpenCollection>,
     /// The anchored nodes, by anchor ID.
-    anchors: HashMap<usize, Node>,
+    anchors: HashMap<usize, YamlNode>,
     /// The total size, including each copy that an anchor or an alias makes.
     size: Size,
 }
 
 /// An unfinished map or list.
 struct OpenCollection {
-    node: Node,
+    node: YamlNode,
     anchor: usize,
     /// A map key whose value has not been read yet.
     key: Option<(usize, YamlScalar)>,
@@ -211,7 +211,7 @@ impl Builder {
             } => {
                 self.count(Size::of(&value), line)?;
                 let content = Content::Scalar(scalar(value, style, tag.as_deref()));
-                self.complete(Node { line, content }, anchor_id)
+                self.complete(YamlNode { line, content }, anchor_id)
             }
             Event::Alias { anchor_id, .. } => {
                 let node = self.anchors.get(&anchor_id).cloned();
@@ -249,7 +249,7 @@ impl Builder {
     fn open(&mut self, line: usize, content: Content, anchor: usize) -> Result<(), YamlError> {
         self.count(Size::of(""), line)?;
         self.open.push(OpenCollection {
-            node: Node { line, content },
+            node: YamlNode { line, content },
             anchor,
             key: None,
         });
@@ -272,7 +272,7 @@ impl Builder {
         Err(YamlError::Limit { line, limit })
     }
 
-    fn complete(&mut self, node: Node, anchor: usize) -> Result<(), YamlError> {
+    fn complete(&mut self, node: YamlNode, anchor: usize) -> Result<(), YamlError> {
         let line = node.line;
         if anchor != 0 {
             self.count(node.size(), line)?;
@@ -290,7 +290,7 @@ impl Builder {
                 (Some((line, key)), content) => pairs.push(Pair {
                     line,
                     key,
-                    node: Node {
+                    node: YamlNode {
                         line: node.line,
                         content,
                     },
@@ -327,7 +327,7 @@ fn scalar(text: Cow<'_, str>, style: ScalarStyle, tag: Option<&Tag>) -> YamlScal
 }
 
 /// Resolves `<<` merge keys by appending the referenced maps' entries after the map's own.
-fn merge(node: &mut Node) {
+fn merge(node: &mut YamlNode) {
     let Content::Map(pairs) = &mut node.content else {
         return;
     };
@@ -340,7 +340,7 @@ fn merge(node: &mut Node) {
     for Pair { node, .. } in merges {
         let maps = match node.content {
             Content::List(maps) => maps,
-            content => vec![Node { content, ..node }],
+            content => vec![YamlNode { content, ..node }],
         };
         for map in maps {
             for pair in map.pairs() {

@@ -10,7 +10,7 @@ use crate::config::environment::Environment;
 
 /// The outcome for a value that contains a placeholder.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::config) enum Placeholder {
+pub(in crate::config) enum PlaceholderOutcome {
     /// The placeholder was substituted from the environment; `text` is the result.
     Substituted {
         text: String,
@@ -65,7 +65,7 @@ pub(in crate::config) fn find(
     text: &str,
     is_secret: bool,
     environment: &Environment,
-) -> Option<Placeholder> {
+) -> Option<PlaceholderOutcome> {
     // Every pattern needs one of these characters, and compiling the patterns slows the start.
     if !text.contains(['$', '%', '{', '<']) {
         return None;
@@ -89,7 +89,7 @@ pub(in crate::config) fn find(
     } else {
         return None;
     };
-    Some(Placeholder::Unresolved(PlaceholderDiagnostic {
+    Some(PlaceholderOutcome::Unresolved(PlaceholderDiagnostic {
         message: message.to_owned(),
         remedy:
             "specify the actual value, or reference it with ${env:NAME} or ${file:/path/to/file.properties:key}"
@@ -148,7 +148,7 @@ fn name_and_default<'t>(captures: &Captures<'t, str>) -> (&'t str, Option<&'t st
     )
 }
 
-fn expand_variables(text: &str, pattern: &Regex, environment: &Environment) -> Placeholder {
+fn expand_variables(text: &str, pattern: &Regex, environment: &Environment) -> PlaceholderOutcome {
     let matches = || pattern.captures_iter(text).flatten();
     let value = |captures: &Captures<'_, str>| {
         let (name, default) = name_and_default(captures);
@@ -172,7 +172,7 @@ fn expand_variables(text: &str, pattern: &Regex, environment: &Environment) -> P
         let expanded_text = pattern.replace_all(text, |captures: &Captures<'_, str>| {
             value(captures).unwrap_or_default()
         });
-        return Placeholder::Substituted {
+        return PlaceholderOutcome::Substituted {
             text: expanded_text.into_owned(),
             diagnostic: substitution_warning(&placeholder, &name),
         };
@@ -183,19 +183,22 @@ fn expand_variables(text: &str, pattern: &Regex, environment: &Environment) -> P
     let variable = name.replace(['.', '-'], "_").to_uppercase();
     let remedy =
         format!("set the variable and use ${{env:{variable}}}, or specify the actual value");
-    Placeholder::Unresolved(PlaceholderDiagnostic { message, remedy })
+    PlaceholderOutcome::Unresolved(PlaceholderDiagnostic { message, remedy })
 }
 
 /// Handles `$NAME`. In rare cases this is a literal password, so it is substituted only if the
 /// variable exists.
-fn expand_shell_variable(captures: &Captures<'_, str>, environment: &Environment) -> Placeholder {
+fn expand_shell_variable(
+    captures: &Captures<'_, str>,
+    environment: &Environment,
+) -> PlaceholderOutcome {
     let name = captures.get(1).map_or("", |name| name.as_str());
     match environment.get(name) {
-        Some(value) => Placeholder::Substituted {
+        Some(value) => PlaceholderOutcome::Substituted {
             text: value.to_owned(),
             diagnostic: substitution_warning(&format!("${name}"), name),
         },
-        None => Placeholder::Ambiguous(PlaceholderDiagnostic {
+        None => PlaceholderOutcome::Ambiguous(PlaceholderDiagnostic {
             message: "the value looks like a shell variable but is treated literally".to_owned(),
             remedy: format!("to refer to an environment variable, use ${{env:{name}}}"),
         }),
@@ -206,7 +209,7 @@ fn expand_shell_variable(captures: &Captures<'_, str>, environment: &Environment
 mod tests {
     use super::*;
 
-    fn find_placeholder(text: &str, is_secret: bool) -> Option<Placeholder> {
+    fn find_placeholder(text: &str, is_secret: bool) -> Option<PlaceholderOutcome> {
         find(
             text,
             is_secret,
@@ -231,7 +234,7 @@ mod tests {
             ("${DB_HOST:db}", false, "db"),
         ] {
             match find_placeholder(text, is_secret) {
-                Some(Placeholder::Substituted {
+                Some(PlaceholderOutcome::Substituted {
                     text: expanded_text,
                     diagnostic,
                 }) => {
@@ -259,7 +262,7 @@ mod tests {
             ("<your password>", "example"),
         ] {
             match find_placeholder(text, true) {
-                Some(Placeholder::Unresolved(diagnostic)) => {
+                Some(PlaceholderOutcome::Unresolved(diagnostic)) => {
                     assert!(diagnostic.message.contains(expected), "{diagnostic:?}")
                 }
                 other => panic!("{text}: {other:?}"),
@@ -267,7 +270,7 @@ mod tests {
         }
         assert!(matches!(
             find_placeholder("$SECRET", true),
-            Some(Placeholder::Ambiguous(_))
+            Some(PlaceholderOutcome::Ambiguous(_))
         ));
     }
 

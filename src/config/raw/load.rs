@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{
     RawConfig, admission, credentials, effect, old_names, overrides, references, worker_settings,
 };
-use crate::config::dialect::Dialect;
+use crate::config::dialect::KeyConvention;
 use crate::config::entry::Entries;
 use crate::config::environment::Environment;
 use crate::config::forms::ConnectorInput;
@@ -46,7 +46,7 @@ pub(in crate::config) fn load_raw(
     if let Some(worker_file) = worker_file {
         input.add_worker(worker_file);
     }
-    if input.dialect == Dialect::Server {
+    if input.dialect == KeyConvention::Server {
         overrides::accept_server_keys(&mut override_entries);
     }
     let written = input.written();

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use super::RawConfig;
 use super::effect::is_unused_avro_option;
-use crate::config::dialect::Dialect;
+use crate::config::dialect::KeyConvention;
 use crate::config::entry::Entry;
 use crate::config::environment::Environment;
 use crate::config::options::{self, Section, Status};
-use crate::config::provider::placeholder::{self, Placeholder};
+use crate::config::provider::placeholder::{self, PlaceholderOutcome};
 use crate::config::provider::template::{Providers, Template};
 use crate::config::report::ConfigReport;
 
@@ -29,7 +29,7 @@ pub(super) fn expand(raw: &mut RawConfig, environment: &Environment, report: &mu
         }
     }
     // Debezium Server expressions are already expanded, so any remaining ones are literal.
-    let has_variables = raw.dialect() == Dialect::Connect;
+    let has_variables = raw.dialect() == KeyConvention::Connect;
     let unused_keys: Vec<String> = (raw.iter().filter(|(_, entry)| entry.text().contains('$')))
         .filter(|(key, _)| is_unused_avro_option(raw, key))
         .map(|(key, _)| key.to_owned())
@@ -99,15 +99,15 @@ fn expand_placeholder(
     let origin = entry.origin().clone();
     match placeholder::find(entry.text(), is_secret, environment) {
         None => {}
-        Some(Placeholder::Substituted { text, diagnostic }) => {
+        Some(PlaceholderOutcome::Substituted { text, diagnostic }) => {
             report.warning(&origin, key, diagnostic.message, diagnostic.remedy);
             entry.expand(text, true);
         }
-        Some(Placeholder::Ambiguous(diagnostic)) => {
+        Some(PlaceholderOutcome::Ambiguous(diagnostic)) => {
             report.warning(&origin, key, diagnostic.message, diagnostic.remedy);
         }
-        Some(Placeholder::Unresolved(_)) if !options::is_essential(key, origin.layer()) => {}
-        Some(Placeholder::Unresolved(mut diagnostic)) => {
+        Some(PlaceholderOutcome::Unresolved(_)) if !options::is_essential(key, origin.layer()) => {}
+        Some(PlaceholderOutcome::Unresolved(mut diagnostic)) => {
             if entry.is_submitted {
                 "the value has a placeholder that was not substituted before the request was sent"
                     .clone_into(&mut diagnostic.message);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::RawConfig;
-use crate::config::dialect::{self, Dialect, FORMAT, Notation, QUARKUS, SOURCE};
+use crate::config::dialect::{self, FORMAT, KeyConvention, Notation, QUARKUS, SOURCE};
 use crate::config::entry::Entry;
 use crate::config::options::{self, ROLES, Section, Status};
 use crate::config::origin::Layer;
@@ -18,7 +18,7 @@ const CLIENT_SYNONYMS: [(&str, &str); 1] = [("message.max.bytes", "max.request.s
 const SPECIFIC_WILDCARDS: [&str; 2] = ["topic.creation.", "outboxd.message.header."];
 
 struct OptionNames {
-    dialect: Dialect,
+    dialect: KeyConvention,
     notation: Notation,
     /// The prefix of the event router's options, if there is a router.
     router: Option<String>,
@@ -92,7 +92,7 @@ impl OptionNames {
         let client_name = options::client_name(&key, Layer::Connector);
         let configured = match client_name {
             // The prefix selects the connector's file.
-            Some(name) if name != word && key == word && self.dialect == Dialect::Connect => {
+            Some(name) if name != word && key == word && self.dialect == KeyConvention::Connect => {
                 let option = self.configured.get(&format!("{CLIENT}{name}"));
                 option.filter(|it| it.name == word)
             }
@@ -106,8 +106,8 @@ impl OptionNames {
     /// Returns the connector key that a word in a message stands for.
     fn to_key(&self, word: &str) -> Option<String> {
         let word = match self.dialect {
-            Dialect::Server => from_server_key(word),
-            Dialect::Connect => word.to_owned(),
+            KeyConvention::Server => from_server_key(word),
+            KeyConvention::Connect => word.to_owned(),
         };
         if let (Some(router), Some(name)) = (&self.router, word.strip_prefix(DEFAULT_ROUTER))
             && !self.has_default_alias

@@ -3,7 +3,7 @@
 //! Without these settings, records may be serialised differently or sent to the wrong brokers.
 
 use super::RawConfig;
-use crate::config::dialect::Dialect;
+use crate::config::dialect::KeyConvention;
 use crate::config::options::names::{MODE, SINK_TYPE, uses_worker_brokers};
 use crate::config::report::ConfigReport;
 
@@ -11,7 +11,7 @@ const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 
 /// Warns if neither the connector nor a worker specifies the converters or the brokers.
 pub(super) fn warn_if_missing(raw: &RawConfig, report: &mut ConfigReport) {
-    if raw.dialect() != Dialect::Connect {
+    if raw.dialect() != KeyConvention::Connect {
         return;
     }
     let worker = match raw.has_worker() {

@@ -14,7 +14,7 @@ use super::ConfigReader;
 use crate::config::options::avro::{DELEGATE, Vendor};
 use crate::config::raw::effect::avro_vendor;
 use crate::convert::ConverterError;
-use crate::convert::avro::Options;
+use crate::convert::avro::AvroEncodingOptions;
 use crate::model::{AvroConverter, AvroConverters};
 use reader::ConverterReader;
 
@@ -60,7 +60,7 @@ fn converter(reader: &mut ConfigReader<'_>, role: &str) -> Option<Option<Arc<Avr
         Vendor::Confluent => confluent::converter(reader),
         Vendor::Apicurio => apicurio::converter(reader),
     }?;
-    match Options::of(&converter) {
+    match AvroEncodingOptions::of(&converter) {
         Ok(_) => Some(Some(Arc::new(converter))),
         Err(error) => {
             let key = match error {

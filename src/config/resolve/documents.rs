@@ -2,7 +2,7 @@
 
 use super::ConfigReader;
 use crate::model::{
-    Condition, DocumentOptions, DocumentStates, MappingOptions, Naming, PropertyAssignment,
+    DocumentCondition, DocumentOptions, DocumentStates, MappingOptions, Naming, PropertyAssignment,
     PropertyPath, TopicName,
 };
 use crate::router::{self, MessageOptions, Place, Placement, TopicTemplate};
@@ -19,18 +19,18 @@ const MAX_LABEL_CHARS: usize = 100;
 enum EventSelection<'t> {
     /// A property and the text that it has in events.
     Pair(&'t str, &'t str),
-    Condition(Condition),
+    Condition(DocumentCondition),
 }
 
 impl<'t> EventSelection<'t> {
     fn parse(text: &'t str) -> Result<Self, String> {
         if text == "*" {
-            return Ok(Self::Condition(Condition::ALWAYS));
+            return Ok(Self::Condition(DocumentCondition::ALWAYS));
         }
         let pair = text.split_once('=');
         let name = pair.map_or(text, |(name, _)| name);
         let is_condition = name.starts_with("c.") || name.starts_with("c[") || name.contains('(');
-        match (Condition::parse(text), pair) {
+        match (DocumentCondition::parse(text), pair) {
             (result, _) if is_condition => result.map(Self::Condition),
             (Ok(condition), _) if text.contains('\'') => Ok(Self::Condition(condition)),
             (_, Some((name, value))) => Ok(Self::Pair(name.trim(), value.trim())),
@@ -41,7 +41,7 @@ impl<'t> EventSelection<'t> {
 
 /// Returns the name of the lease for the events that match a condition. A comparison with one text
 /// has the same lease as the equivalent pair.
-fn label(condition: &Condition) -> String {
+fn label(condition: &DocumentCondition) -> String {
     let values = condition.selected_values().into_iter();
     let mut parts: Vec<String> = values
         .map(|(_, value)| {
@@ -146,9 +146,9 @@ fn states(reader: &mut ConfigReader<'_>) -> Option<DocumentStates> {
     states
 }
 
-fn condition(reader: &mut ConfigReader<'_>, key: &str) -> Option<Condition> {
+fn condition(reader: &mut ConfigReader<'_>, key: &str) -> Option<DocumentCondition> {
     let fix = "specify a condition such as c.status = 'NEW' or c.sentAt IS NULL";
-    reader.parse_with(key, fix, Condition::parse)
+    reader.parse_with(key, fix, DocumentCondition::parse)
 }
 
 /// Defaults the router's columns to the conventional document properties, unless configured.

@@ -3,7 +3,7 @@
 use super::ConfigReader;
 use super::naming::naming;
 use crate::config::raw::RawConfig;
-use crate::model::{Computation, DatabaseKind, Formula, Predicate, Property};
+use crate::model::{Computation, DatabaseKind, Formula, MessageProperty, Predicate};
 use crate::router::{
     ComputedColumn, Expression, ID_HEADER, MessageKey, MessageOptions, RoutingKey, Selector,
     TopicTemplate, TraceOptions,
@@ -155,7 +155,7 @@ impl Parts<'_, '_> {
             let Some(expression) = self.property(option, property) else {
                 continue;
             };
-            if property == Property::RoutingKey {
+            if property == MessageProperty::RoutingKey {
                 if let Some(key) = expression.as_constant() {
                     self.message.routing_key = Some(RoutingKey::Constant(key.to_owned()));
                     continue;
@@ -166,7 +166,7 @@ impl Parts<'_, '_> {
         }
     }
 
-    fn property(&mut self, option: &'static str, property: Property) -> Option<Expression> {
+    fn property(&mut self, option: &'static str, property: MessageProperty) -> Option<Expression> {
         self.reader.configured_value(option)?;
         let fix = "specify a value, in which {column} stands for a column's value";
         let expression = parse_name(self.reader, option, fix, |text| {

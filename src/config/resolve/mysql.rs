@@ -16,7 +16,7 @@ pub(crate) use url::MySqlUrl;
 use super::{ConfigReader, source};
 use crate::config::reload::ReloadableConfig;
 use crate::model::{HostPort, Renewal, TableSelection};
-use crate::source::mysql::options::{MySqlOptions, TlsOptions};
+use crate::source::mysql::options::{MySqlOptions, MySqlTlsOptions};
 
 const DATABASES: &str = "database.include.list";
 const QUERY_TIMEOUT: &str = "database.query.timeout.ms";
@@ -30,7 +30,7 @@ struct Login {
     address: HostPort,
     user: String,
     password: SecretString,
-    tls: TlsOptions,
+    tls: MySqlTlsOptions,
     /// The database that `database.dbname` or the URL names.
     database: Option<String>,
 }

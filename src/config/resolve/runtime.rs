@@ -1,7 +1,7 @@
 //! What the environment of the replaced Debezium process shows about the libraries that it ran with.
 
 use super::ConfigReader;
-use crate::config::dialect::Dialect;
+use crate::config::dialect::KeyConvention;
 
 /// The versions of Apicurio's converter in Debezium's images (`connect-base/*/Dockerfile`).
 pub(super) const APICURIO_VERSIONS: &str =
@@ -34,7 +34,7 @@ pub(super) fn has_apicurio_3(reader: &ConfigReader<'_>) -> Option<bool> {
 
 /// Returns whether Debezium's image loads its own copy of Apicurio's converter.
 pub(super) fn uses_bundled_apicurio(reader: &ConfigReader<'_>) -> bool {
-    reader.raw().dialect() == Dialect::Server
+    reader.raw().dialect() == KeyConvention::Server
         || flag(variable(reader, "ENABLE_APICURIO_CONVERTERS")) == Some(true)
         || variable(reader, "APICURIO_REGISTRY").is_some()
 }
@@ -62,15 +62,15 @@ pub(super) fn is_tracing(reader: &ConfigReader<'_>) -> bool {
     });
     let mut keys = raw.iter().map(|(key, _)| key);
     match raw.dialect() {
-        Dialect::Server => {
+        KeyConvention::Server => {
             has_sdk
                 || is_sdk_disabled == Some(false)
                 || keys.any(|it| it.starts_with("quarkus.otel.") && it.ends_with(".endpoint"))
         }
-        Dialect::Connect if flag(variable(reader, "ENABLE_OTEL")) == Some(true) => {
+        KeyConvention::Connect if flag(variable(reader, "ENABLE_OTEL")) == Some(true) => {
             has_sdk || is_configured
         }
-        Dialect::Connect => {
+        KeyConvention::Connect => {
             raw.has_worker() && has_sdk || raw.container().get("tracing") == Some("opentelemetry")
         }
     }

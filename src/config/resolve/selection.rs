@@ -12,14 +12,14 @@ use crate::source::postgres::{Disposition, DispositionResolver, TableSelection};
 
 /// The context that transforms receive for a table's changes.
 #[derive(Debug, Clone)]
-pub(super) struct ChangeContext {
+pub(super) struct TransformContext {
     pub(super) topic_prefix: String,
     pub(super) topics: SourceTopics,
     /// Whether changes carry Debezium's context headers.
     pub(super) has_context: bool,
 }
 
-impl ChangeContext {
+impl TransformContext {
     fn change_for<'n>(&self, chain: &Chain, table: &dyn std::fmt::Display) -> TransformRecord<'n> {
         let names = ContextHeaders::NAMES.iter().filter(|_| self.has_context);
         let headers = names.enumerate().map(|(index, name)| TransformHeader {
@@ -42,7 +42,7 @@ pub(super) fn outboxes(
     lists: TableSelection,
     chain: &Arc<Chain>,
     router: &router::RouterSettings,
-    changes: ChangeContext,
+    changes: TransformContext,
 ) -> TableSelection {
     // The ID column is excluded because every table has one. If column names are auto-detected,
     // only the table lists identify outboxes.

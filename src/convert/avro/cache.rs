@@ -11,13 +11,13 @@ const MAX_CACHE_BYTES: usize = 2 * 1024 * 1024;
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 #[derive(Debug, Default)]
-pub(super) struct SchemaCache {
+pub(super) struct DerivedSchemas {
     /// `None` records that the key does not determine a schema.
     entries: foldhash::HashMap<Box<[u8]>, Option<Arc<AvroSchema>>>,
     size: usize,
 }
 
-impl SchemaCache {
+impl DerivedSchemas {
     pub(super) fn get(&self, key: &[u8]) -> Option<Option<&Arc<AvroSchema>>> {
         self.entries.get(key).map(Option::as_ref)
     }
@@ -82,13 +82,13 @@ pub(super) fn push_schema_key(key: &mut Vec<u8>, schema: &Schema) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::convert::avro::{Flavour, Options};
+    use crate::convert::avro::{AvroEncodingOptions, Flavour};
 
     #[test]
     fn size_stays_bounded() {
-        let options = Options::from_properties(Flavour::Confluent, &|_| None).unwrap();
+        let options = AvroEncodingOptions::from_properties(Flavour::Confluent, &|_| None).unwrap();
         let schema = Schema::optional(Kind::String).named(&"n".repeat(10_000), 1);
-        let mut cache = SchemaCache::default();
+        let mut cache = DerivedSchemas::default();
         for number in 0..1000_u32 {
             let derive = || AvroSchema::derive(&schema, &options);
             cache.get_or_derive(&number.to_le_bytes(), derive).unwrap();

@@ -1,6 +1,6 @@
 //! Checks that one schema can read the data of another (`org.apache.avro.SchemaCompatibility`).
 
-use super::parsed::{Record, Type, TypeId};
+use super::parsed::{ParsedRecord, ParsedType, TypeId};
 use super::{AvroError, ParsedSchema};
 
 /// The path of a whole key or value in messages.
@@ -21,10 +21,10 @@ struct Pair<'s> {
 impl Pair<'_> {
     fn check(self, reader: TypeId, writer: TypeId, path: &str) -> Result<(), AvroError> {
         match (self.reader.get(reader), self.writer.get(writer)) {
-            (_, Type::Union(branches)) => {
+            (_, ParsedType::Union(branches)) => {
                 (branches.iter()).try_for_each(|branch| self.check(reader, *branch, path))
             }
-            (Type::Union(branches), written) => {
+            (ParsedType::Union(branches), written) => {
                 let reason = format!("its union has no branch for {}", written.name());
                 let mut error = incompatible(path, reason);
                 for branch in branches {
@@ -38,10 +38,13 @@ impl Pair<'_> {
                 }
                 Err(error)
             }
-            (Type::Array(reader), Type::Array(writer)) | (Type::Map(reader), Type::Map(writer)) => {
+            (ParsedType::Array(reader), ParsedType::Array(writer))
+            | (ParsedType::Map(reader), ParsedType::Map(writer)) => {
                 self.check(*reader, *writer, path)
             }
-            (Type::Record(reader), Type::Record(writer)) => self.check_record(reader, writer, path),
+            (ParsedType::Record(reader), ParsedType::Record(writer)) => {
+                self.check_record(reader, writer, path)
+            }
             (read, written) if read.name() == written.name() => Ok(()),
             (read, written) if written.is_promotable_to(read) => Ok(()),
             (read, written) => {
@@ -51,7 +54,12 @@ impl Pair<'_> {
         }
     }
 
-    fn check_record(self, reader: &Record, writer: &Record, path: &str) -> Result<(), AvroError> {
+    fn check_record(
+        self,
+        reader: &ParsedRecord,
+        writer: &ParsedRecord,
+        path: &str,
+    ) -> Result<(), AvroError> {
         if !reader.accepts_name_of(writer) {
             let reason = format!("it expects a record named {}", reader.full_name);
             return Err(incompatible(path, reason));

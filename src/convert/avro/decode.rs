@@ -10,7 +10,7 @@ use super::binary::Reader;
 use super::default::encode_default;
 use super::logical::Logical;
 use super::number::Number;
-use super::parsed::{Type, TypeId};
+use super::parsed::{ParsedType, TypeId};
 use super::{AvroError, Flavour, ParsedSchema};
 use crate::convert::Decimal;
 
@@ -70,7 +70,7 @@ impl ParsedSchema {
 
     /// Returns whether a body is the value's bytes without a length.
     pub(super) fn has_raw_bytes(&self, flavour: Flavour) -> bool {
-        flavour == Flavour::Confluent && matches!(self.get(self.root), Type::Bytes)
+        flavour == Flavour::Confluent && matches!(self.get(self.root), ParsedType::Bytes)
     }
 }
 
@@ -88,20 +88,22 @@ impl Decoder<'_> {
         self.budget = budget.ok_or(AvroError::Malformed)?;
         let (reader, depth) = (&mut self.reader, depth + 1);
         Ok(match self.schema.get(id) {
-            Type::Null => Value::Null,
-            Type::Boolean => (reader.read_array()? != [0]).into(),
-            Type::Int | Type::Long => reader.read_long()?.into(),
-            Type::Float => float_to_json(f32::from_le_bytes(reader.read_array()?)),
-            Type::Double => float_to_json(f64::from_le_bytes(reader.read_array()?)),
-            Type::Bytes => bytes_to_json(reader.read_bytes()?, self.schema.logical(id)),
-            Type::Fixed(size) => bytes_to_json(reader.read_fixed(*size)?, self.schema.logical(id)),
-            Type::String => self.read_string()?.into(),
-            Type::Enum(symbols) => reader.read_choice(symbols)?.as_str().into(),
-            Type::Union(branches) => {
+            ParsedType::Null => Value::Null,
+            ParsedType::Boolean => (reader.read_array()? != [0]).into(),
+            ParsedType::Int | ParsedType::Long => reader.read_long()?.into(),
+            ParsedType::Float => float_to_json(f32::from_le_bytes(reader.read_array()?)),
+            ParsedType::Double => float_to_json(f64::from_le_bytes(reader.read_array()?)),
+            ParsedType::Bytes => bytes_to_json(reader.read_bytes()?, self.schema.logical(id)),
+            ParsedType::Fixed(size) => {
+                bytes_to_json(reader.read_fixed(*size)?, self.schema.logical(id))
+            }
+            ParsedType::String => self.read_string()?.into(),
+            ParsedType::Enum(symbols) => reader.read_choice(symbols)?.as_str().into(),
+            ParsedType::Union(branches) => {
                 let branch = *reader.read_choice(branches)?;
                 self.decode(branch, depth)?
             }
-            Type::Array(element) => {
+            ParsedType::Array(element) => {
                 let mut items = Vec::new();
                 while let count @ 1.. = self.reader.read_block_count()? {
                     for _ in 0..count {
@@ -110,7 +112,7 @@ impl Decoder<'_> {
                 }
                 items.into()
             }
-            Type::Map(values) => {
+            ParsedType::Map(values) => {
                 let mut entries = Map::new();
                 while let count @ 1.. = self.reader.read_block_count()? {
                     for _ in 0..count {
@@ -119,7 +121,7 @@ impl Decoder<'_> {
                 }
                 entries.into()
             }
-            Type::Record(record) => {
+            ParsedType::Record(record) => {
                 let mut members = Map::new();
                 for field in &record.fields {
                     let mut start = self.reader;

@@ -4,13 +4,13 @@ use serde_json::Value;
 
 use super::ParsedSchema;
 use super::binary::{END_OF_BLOCKS, push_bytes, push_length, push_long};
-use super::parsed::{Field, Type, TypeId};
+use super::parsed::{ParsedField, ParsedType, TypeId};
 
 /// The limit on the values in one default. The defaults of a recursive record can be infinite.
 const MAX_VALUES: usize = 1000;
 
 /// Returns the encoded default, or `None` if the field has none or it is not of the field's type.
-pub(super) fn encode_default(schema: &ParsedSchema, field: &Field) -> Option<Vec<u8>> {
+pub(super) fn encode_default(schema: &ParsedSchema, field: &ParsedField) -> Option<Vec<u8>> {
     let mut writer = Writer {
         schema,
         out: Vec::new(),
@@ -36,17 +36,19 @@ impl Writer<'_> {
             chars.map(|c| u8::try_from(c).ok()).collect()
         };
         match self.schema.get(id) {
-            Type::Null => json.as_null()?,
-            Type::Boolean => out.push(json.as_bool()?.into()),
-            Type::Int => push_long(out, i32::try_from(json.as_i64()?).ok()?.into()),
-            Type::Long => push_long(out, json.as_i64()?),
-            Type::Float => out.extend((json.as_f64()? as f32).to_le_bytes()),
-            Type::Double => out.extend(json.as_f64()?.to_le_bytes()),
-            Type::String => push_bytes(out, json.as_str()?.as_bytes()),
-            Type::Bytes => push_bytes(out, &latin1()?),
-            Type::Fixed(size) => out.extend(latin1().filter(|bytes| bytes.len() == *size)?),
-            Type::Enum(symbols) => push_length(out, symbols.iter().position(|it| json == it)?),
-            Type::Union(branches) => {
+            ParsedType::Null => json.as_null()?,
+            ParsedType::Boolean => out.push(json.as_bool()?.into()),
+            ParsedType::Int => push_long(out, i32::try_from(json.as_i64()?).ok()?.into()),
+            ParsedType::Long => push_long(out, json.as_i64()?),
+            ParsedType::Float => out.extend((json.as_f64()? as f32).to_le_bytes()),
+            ParsedType::Double => out.extend(json.as_f64()?.to_le_bytes()),
+            ParsedType::String => push_bytes(out, json.as_str()?.as_bytes()),
+            ParsedType::Bytes => push_bytes(out, &latin1()?),
+            ParsedType::Fixed(size) => out.extend(latin1().filter(|bytes| bytes.len() == *size)?),
+            ParsedType::Enum(symbols) => {
+                push_length(out, symbols.iter().position(|it| json == it)?)
+            }
+            ParsedType::Union(branches) => {
                 let start = out.len();
                 branches.iter().enumerate().find_map(|(index, branch)| {
                     self.out.truncate(start);
@@ -54,14 +56,14 @@ impl Writer<'_> {
                     self.push(*branch, json)
                 })?;
             }
-            Type::Array(element) => {
+            ParsedType::Array(element) => {
                 for item in json.as_array()? {
                     push_length(&mut self.out, 1);
                     self.push(*element, item)?;
                 }
                 self.out.push(END_OF_BLOCKS);
             }
-            Type::Map(values) => {
+            ParsedType::Map(values) => {
                 for (key, value) in json.as_object()? {
                     push_length(&mut self.out, 1);
                     push_bytes(&mut self.out, key.as_bytes());
@@ -69,7 +71,7 @@ impl Writer<'_> {
                 }
                 self.out.push(END_OF_BLOCKS);
             }
-            Type::Record(record) => {
+            ParsedType::Record(record) => {
                 let members = json.as_object()?;
                 for field in &record.fields {
                     let value = members.get(&field.name).or(field.default.as_ref())?;

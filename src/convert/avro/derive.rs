@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::binary::{Layout, is_null_first, or_default};
 use super::names::{split_record_name, valid_name};
-use super::{AvroError, Flavour, Options};
+use super::{AvroEncodingOptions, AvroError, Flavour};
 use crate::convert::{Data, Field, Kind, Schema, java_float, json};
 
 const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
@@ -20,19 +20,19 @@ const DEFAULT_PRECISION: i32 = 64;
 type Attributes = Vec<u8>;
 
 /// An Avro type.
-pub(super) enum Type {
+pub(super) enum DerivedType {
     Primitive(&'static str, Attributes),
-    Array(Box<Type>, Attributes),
-    Map(Box<Type>, Attributes),
-    Record(Rc<Record>),
+    Array(Box<DerivedType>, Attributes),
+    Map(Box<DerivedType>, Attributes),
+    Record(Rc<DerivedRecord>),
     /// A union with null.
     Nullable {
-        value: Box<Type>,
+        value: Box<DerivedType>,
         is_null_first: bool,
     },
 }
 
-pub(super) struct Record {
+pub(super) struct DerivedRecord {
     /// The namespace, which is empty if there is none.
     pub(super) namespace: String,
     pub(super) name: String,
@@ -42,11 +42,11 @@ pub(super) struct Record {
 
 pub(super) struct RecordField {
     pub(super) name: String,
-    pub(super) field_type: Type,
+    pub(super) field_type: DerivedType,
     pub(super) attributes: Attributes,
 }
 
-impl Record {
+impl DerivedRecord {
     pub(super) fn full_name(&self) -> String {
         match self.namespace.is_empty() {
             true => self.name.clone(),
@@ -56,7 +56,10 @@ impl Record {
 }
 
 /// Returns the type of a whole key or value.
-pub(super) fn derive(schema: &Schema, options: &Options) -> Result<Type, AvroError> {
+pub(super) fn derive(
+    schema: &Schema,
+    options: &AvroEncodingOptions,
+) -> Result<DerivedType, AvroError> {
     let mut derivation = Derivation {
         options,
         records: HashMap::new(),
@@ -67,21 +70,21 @@ pub(super) fn derive(schema: &Schema, options: &Options) -> Result<Type, AvroErr
 }
 
 /// A record and the fields that it was derived from.
-type DerivedRecord<'s> = (&'s [Field], Rc<Record>);
+type KnownRecord<'s> = (&'s [Field], Rc<DerivedRecord>);
 
 struct Derivation<'s> {
-    options: &'s Options,
+    options: &'s AvroEncodingOptions,
     /// The records by full name. A record is absent while its fields are being derived.
-    records: HashMap<String, Option<DerivedRecord<'s>>>,
+    records: HashMap<String, Option<KnownRecord<'s>>>,
     /// The records of unnamed structs. Structs with equal fields share a record.
-    unnamed: Vec<DerivedRecord<'s>>,
+    unnamed: Vec<KnownRecord<'s>>,
     unnamed_count: usize,
 }
 
 impl<'s> Derivation<'s> {
-    fn derive(&mut self, schema: &'s Schema, layout: Layout) -> Result<Type, AvroError> {
+    fn derive(&mut self, schema: &'s Schema, layout: Layout) -> Result<DerivedType, AvroError> {
         let options = self.options;
-        let primitive = |name| Type::Primitive(name, type_attributes(schema, options));
+        let primitive = |name| DerivedType::Primitive(name, type_attributes(schema, options));
         let value = match &schema.kind {
             Kind::Int8 | Kind::Int16 | Kind::Int32 => primitive("int"),
             Kind::Int64 => primitive("long"),
@@ -90,18 +93,18 @@ impl<'s> Derivation<'s> {
             Kind::Boolean => primitive("boolean"),
             Kind::String => primitive("string"),
             Kind::Bytes => primitive("bytes"),
-            Kind::Array(items) => Type::Array(
+            Kind::Array(items) => DerivedType::Array(
                 self.derive_nested(items)?.into(),
                 type_attributes(schema, options),
             ),
-            Kind::Map(_, values) => Type::Map(
+            Kind::Map(_, values) => DerivedType::Map(
                 self.derive_nested(values)?.into(),
                 type_attributes(schema, options),
             ),
-            Kind::Struct(fields) => Type::Record(self.derive_record(schema, fields)?),
+            Kind::Struct(fields) => DerivedType::Record(self.derive_record(schema, fields)?),
         };
         Ok(match layout.is_union() {
-            true => Type::Nullable {
+            true => DerivedType::Nullable {
                 value: value.into(),
                 is_null_first: is_null_first(schema),
             },
@@ -109,7 +112,7 @@ impl<'s> Derivation<'s> {
         })
     }
 
-    fn derive_nested(&mut self, schema: &'s Schema) -> Result<Type, AvroError> {
+    fn derive_nested(&mut self, schema: &'s Schema) -> Result<DerivedType, AvroError> {
         self.derive(schema, Layout::nested(schema))
     }
 
@@ -117,7 +120,7 @@ impl<'s> Derivation<'s> {
         &mut self,
         schema: &'s Schema,
         fields: &'s [Field],
-    ) -> Result<Rc<Record>, AvroError> {
+    ) -> Result<Rc<DerivedRecord>, AvroError> {
         let (namespace, name) = match &schema.name {
             Some(name) => split_record_name(name, self.options)
                 .ok_or_else(|| AvroError::RecordName(name.to_string()))?,
@@ -126,7 +129,7 @@ impl<'s> Derivation<'s> {
                 None => self.next_default_name(),
             },
         };
-        let mut record = Record {
+        let mut record = DerivedRecord {
             namespace,
             name,
             fields: Vec::with_capacity(fields.len()),
@@ -178,7 +181,7 @@ fn hide_member_name(error: AvroError) -> AvroError {
     }
 }
 
-fn field_attributes(schema: &Schema, options: &Options) -> Attributes {
+fn field_attributes(schema: &Schema, options: &AvroEncodingOptions) -> Attributes {
     let mut out = Attributes::new();
     if let Some(doc) = schema.doc.filter(|_| options.has_field_docs) {
         push_text_attribute(&mut out, "doc", doc);
@@ -190,7 +193,7 @@ fn field_attributes(schema: &Schema, options: &Options) -> Attributes {
     out
 }
 
-fn type_attributes(schema: &Schema, options: &Options) -> Attributes {
+fn type_attributes(schema: &Schema, options: &AvroEncodingOptions) -> Attributes {
     let mut out = Attributes::new();
     let decimal = schema.is_named(DECIMAL).then(|| {
         let parameter = |name: &str| {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::binary::{Layout, insert_length, or_default, push_bytes};
-use super::cache::{SchemaCache, push_schema_key};
-use super::{AvroError, AvroSchema, Options};
+use super::cache::{DerivedSchemas, push_schema_key};
+use super::{AvroEncodingOptions, AvroError, AvroSchema};
 use crate::convert::column::ValueParser;
 use crate::convert::{Column, ConvertError, Data, Schema, bytes};
 use crate::model::Value;
@@ -22,7 +22,7 @@ impl ColumnEncoder {
     ///
     /// # Errors
     /// Returns an error if the column has no Avro schema.
-    pub(crate) fn new(column: &Column, options: &Options) -> Result<Self, AvroError> {
+    pub(crate) fn new(column: &Column, options: &AvroEncodingOptions) -> Result<Self, AvroError> {
         Ok(Self {
             schema: Arc::new(AvroSchema::derive(column.schema(), options)?),
             layout: Layout::root(column.schema(), options.flavour),
@@ -95,16 +95,16 @@ fn push_unless_null(
 /// The encoder for values of any schema.
 #[derive(Debug)]
 pub(crate) struct DataEncoder {
-    options: Options,
-    cache: SchemaCache,
+    options: AvroEncodingOptions,
+    cache: DerivedSchemas,
     key: Vec<u8>,
 }
 
 impl DataEncoder {
-    pub(crate) fn new(options: &Options) -> Self {
+    pub(crate) fn new(options: &AvroEncodingOptions) -> Self {
         Self {
             options: options.clone(),
-            cache: SchemaCache::default(),
+            cache: DerivedSchemas::default(),
             key: Vec::new(),
         }
     }

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::parsed::Type;
+use super::parsed::ParsedType;
 
 const MILLISECOND: i128 = 1_000_000;
 const MICROSECOND: i128 = 1000;
@@ -42,23 +42,30 @@ pub(super) enum TemporalKind {
 impl Logical {
     /// Returns the logical type that a type's attributes declare, in Avro's way or else in Kafka
     /// Connect's. As in Avro, one that does not apply to `base` is ignored.
-    pub(super) fn from_attributes(attributes: &Map<String, Value>, base: &Type) -> Option<Self> {
+    pub(super) fn from_attributes(
+        attributes: &Map<String, Value>,
+        base: &ParsedType,
+    ) -> Option<Self> {
         let text = |name: &str| attributes.get(name).and_then(Value::as_str);
         let name = text("logicalType").or_else(|| text("connect.name"))?;
         match (base, name) {
-            (Type::Bytes | Type::Fixed(_), "decimal") => {
+            (ParsedType::Bytes | ParsedType::Fixed(_), "decimal") => {
                 let number = |name: &str| attributes.get(name).map(Value::as_u64);
                 let scale = number("scale").unwrap_or(Some(0));
                 Some(Self::decimal(number("precision").flatten(), scale))
             }
-            (Type::Bytes, "org.apache.kafka.connect.data.Decimal") => {
+            (ParsedType::Bytes, "org.apache.kafka.connect.data.Decimal") => {
                 let parameters = attributes.get("connect.parameters");
                 let scale = parameters.and_then(|it| it.get("scale")?.as_str()?.parse().ok());
                 Some(Self::decimal(None, scale))
             }
-            (Type::Bytes, "big-decimal") | (Type::Fixed(_), "duration") => Some(Self::Opaque),
-            (Type::String | Type::Fixed(UUID_BYTES), "uuid") => Some(Self::Uuid),
-            (Type::Int | Type::Long, name) => Temporal::from_name(name).map(Self::Temporal),
+            (ParsedType::Bytes, "big-decimal") | (ParsedType::Fixed(_), "duration") => {
+                Some(Self::Opaque)
+            }
+            (ParsedType::String | ParsedType::Fixed(UUID_BYTES), "uuid") => Some(Self::Uuid),
+            (ParsedType::Int | ParsedType::Long, name) => {
+                Temporal::from_name(name).map(Self::Temporal)
+            }
             _ => None,
         }
     }

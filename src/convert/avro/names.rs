@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use fancy_regex::Regex;
 
-use super::Options;
+use super::AvroEncodingOptions;
 
 pub(super) const PRIMITIVE_TYPES: [&str; 8] = [
     "null", "boolean", "int", "long", "float", "double", "bytes", "string",
@@ -13,13 +13,16 @@ pub(super) const PRIMITIVE_TYPES: [&str; 8] = [
 pub(super) const COMPLEX_TYPES: [&str; 6] = ["record", "enum", "array", "map", "union", "fixed"];
 
 /// Returns the name of a field or the last part of a record's name, or `None` if it is invalid.
-pub(super) fn valid_name<'n>(name: &'n str, options: &Options) -> Option<Cow<'n, str>> {
+pub(super) fn valid_name<'n>(name: &'n str, options: &AvroEncodingOptions) -> Option<Cow<'n, str>> {
     Some(scrub(name, options)).filter(|name| is_valid(name))
 }
 
 /// Returns the namespace and name of a record, or `None` if the name is invalid. The Java library
 /// does not validate namespaces.
-pub(super) fn split_record_name(full_name: &str, options: &Options) -> Option<(String, String)> {
+pub(super) fn split_record_name(
+    full_name: &str,
+    options: &AvroEncodingOptions,
+) -> Option<(String, String)> {
     let (namespace, name) = full_name.rsplit_once('.').unwrap_or(("", full_name));
     let parts: Vec<_> = (namespace.split('.').map(|part| scrub(part, options))).collect();
     let name = valid_name(name, options)?;
@@ -48,7 +51,7 @@ fn is_name_byte(byte: u8) -> bool {
 
 /// Applies `scrub.invalid.names`, which URL-encodes a name and replaces the remaining invalid
 /// characters with underscores (`AvroData.doScrubName`).
-pub(super) fn scrub<'n>(name: &'n str, options: &Options) -> Cow<'n, str> {
+pub(super) fn scrub<'n>(name: &'n str, options: &AvroEncodingOptions) -> Cow<'n, str> {
     if !options.is_scrubbing_names || name.is_empty() || is_valid_ascii(name) {
         return name.into();
     }

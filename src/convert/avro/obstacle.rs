@@ -2,9 +2,9 @@
 
 use super::compatibility::ROOT_PATH;
 use super::names::scrub;
-use super::parsed::{Field, Record, Type, TypeId};
+use super::parsed::{ParsedField, ParsedRecord, ParsedType, TypeId};
 use super::payload::PAYLOAD_FIELD;
-use super::{Options, ParsedSchema};
+use super::{AvroEncodingOptions, ParsedSchema};
 
 /// The simple name of the envelope of a table's rows.
 const ENVELOPE_NAME: &str = "Value";
@@ -19,7 +19,7 @@ pub(crate) struct Outline<'o> {
     pub(crate) is_strict: bool,
     /// Whether a transform can give the outermost record another name.
     pub(crate) is_renamed: bool,
-    pub(crate) options: &'o Options,
+    pub(crate) options: &'o AvroEncodingOptions,
 }
 
 impl ParsedSchema {
@@ -28,7 +28,7 @@ impl ParsedSchema {
         if outline.envelope_fields.is_empty() {
             return self.payload_obstacle(self.root, ROOT_PATH, outline);
         }
-        if !outline.is_strict && self.allows(self.root, |it| matches!(it, Type::Map(_))) {
+        if !outline.is_strict && self.allows(self.root, |it| matches!(it, ParsedType::Map(_))) {
             return None;
         }
         let records = self.records(self.root);
@@ -41,7 +41,7 @@ impl ParsedSchema {
         outline.is_strict && outline.envelope_fields.is_empty() && !self.is_nullable(self.root)
     }
 
-    fn envelope_obstacle(&self, record: &Record, outline: &Outline<'_>) -> Option<String> {
+    fn envelope_obstacle(&self, record: &ParsedRecord, outline: &Outline<'_>) -> Option<String> {
         if outline.is_strict
             && !outline.is_renamed
             && !has_name(record, &|name| name == ENVELOPE_NAME)
@@ -54,7 +54,7 @@ impl ParsedSchema {
             // The fields may be matched by position.
             return None;
         }
-        let is_payload = |field: &Field| field.names().any(|name| name == PAYLOAD_FIELD);
+        let is_payload = |field: &ParsedField| field.names().any(|name| name == PAYLOAD_FIELD);
         let Some(payload) = record.fields.iter().find(|field| is_payload(field)) else {
             return Some(format!(
                 "the envelope's record has no field {PAYLOAD_FIELD}"
@@ -77,7 +77,9 @@ impl ParsedSchema {
 
     /// Checks a key or payload. Without the strict check, any schema fits some text.
     fn payload_obstacle(&self, id: TypeId, path: &str, outline: &Outline<'_>) -> Option<String> {
-        let has_other_types = self.allows(id, |it| !matches!(it, Type::Null | Type::Record(_)));
+        let has_other_types = self.allows(id, |it| {
+            !matches!(it, ParsedType::Null | ParsedType::Record(_))
+        });
         let is_column = match outline.expanded_column {
             _ if !outline.is_strict => return None,
             None if has_other_types || self.records(id).any(is_column_type) => return None,
@@ -93,7 +95,7 @@ impl ParsedSchema {
                 "the strict check needs a union with null at {path}, because an expanded payload is optional"
             ));
         }
-        let obstacle = |record: &Record| {
+        let obstacle = |record: &ParsedRecord| {
             let is_renamed = outline.is_renamed && outline.envelope_fields.is_empty();
             if !is_renamed && !has_name(record, is_column) {
                 return Some(format!(
@@ -110,9 +112,9 @@ impl ParsedSchema {
         common_obstacle(self.records(id).map(obstacle), none)
     }
 
-    fn records(&self, id: TypeId) -> impl Iterator<Item = &Record> {
+    fn records(&self, id: TypeId) -> impl Iterator<Item = &ParsedRecord> {
         self.branches(id).filter_map(|branch| match branch {
-            Type::Record(record) => Some(record),
+            ParsedType::Record(record) => Some(record),
             _ => None,
         })
     }
@@ -128,13 +130,13 @@ fn common_obstacle(
 }
 
 /// Returns whether a record has the name of a column type that is a struct.
-fn is_column_type(record: &Record) -> bool {
+fn is_column_type(record: &ParsedRecord) -> bool {
     has_name(record, &|name| {
         matches!(name, "VariableScaleDecimal" | "Point")
     })
 }
 
-fn has_name(record: &Record, test: &dyn Fn(&str) -> bool) -> bool {
+fn has_name(record: &ParsedRecord, test: &dyn Fn(&str) -> bool) -> bool {
     let names = std::iter::once(&record.full_name).chain(&record.aliases);
     names.filter_map(|name| name.rsplit('.').next()).any(test)
 }

@@ -8,7 +8,7 @@ use crate::convert::{BOOLEAN_HINT, ConverterError};
 /// |---|---|---|
 /// | Expanded payload without an envelope | `["null", record]` | `record` |
 /// | NOT NULL `bytea` or `numeric(p,s)` as a whole key or value | No length prefix | Length prefix |
-/// | Nested records | Inline | Inline or references, see [`Options::has_references`] |
+/// | Nested records | Inline | Inline or references, see [`AvroEncodingOptions::has_references`] |
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flavour {
     Confluent,
@@ -25,7 +25,7 @@ pub(crate) enum Flavour {
 /// `ignore.default.for.nullables` has no effect, because the event router has already replaced
 /// NULL with the default.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Options {
+pub(crate) struct AvroEncodingOptions {
     pub(crate) flavour: Flavour,
     /// Whether types have `connect.*` attributes (`connect.meta.data`).
     pub(super) has_connect_metadata: bool,
@@ -38,7 +38,7 @@ pub(crate) struct Options {
     pub(super) has_references: bool,
 }
 
-impl Options {
+impl AvroEncodingOptions {
     /// Reads the options that this flavour honours. `property` looks up a converter property by
     /// its unprefixed name.
     ///

@@ -13,13 +13,13 @@ pub(super) type TypeId = usize;
 /// A schema that was parsed from its text.
 #[derive(Debug)]
 pub(crate) struct ParsedSchema {
-    types: Vec<Type>,
+    types: Vec<ParsedType>,
     logical_types: foldhash::HashMap<TypeId, Logical>,
     pub(super) root: TypeId,
 }
 
 #[derive(Debug)]
-pub(super) enum Type {
+pub(super) enum ParsedType {
     Null,
     Boolean,
     Int,
@@ -31,21 +31,21 @@ pub(super) enum Type {
     Array(TypeId),
     Map(TypeId),
     Union(Vec<TypeId>),
-    Record(Record),
+    Record(ParsedRecord),
     Enum(Vec<String>),
     Fixed(usize),
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Record {
+pub(super) struct ParsedRecord {
     pub(super) full_name: String,
     /// The full names of the record's aliases.
     pub(super) aliases: Vec<String>,
-    pub(super) fields: Vec<Field>,
+    pub(super) fields: Vec<ParsedField>,
 }
 
 #[derive(Debug)]
-pub(super) struct Field {
+pub(super) struct ParsedField {
     pub(super) name: String,
     pub(super) aliases: Vec<String>,
     pub(super) type_id: TypeId,
@@ -72,8 +72,8 @@ impl ParsedSchema {
         })
     }
 
-    pub(super) fn get(&self, id: TypeId) -> &Type {
-        self.types.get(id).unwrap_or(&Type::Null)
+    pub(super) fn get(&self, id: TypeId) -> &ParsedType {
+        self.types.get(id).unwrap_or(&ParsedType::Null)
     }
 
     pub(super) fn logical(&self, id: TypeId) -> Option<Logical> {
@@ -81,25 +81,25 @@ impl ParsedSchema {
     }
 
     /// Returns the branches of a union, or any other type itself.
-    pub(super) fn branches(&self, id: TypeId) -> impl Iterator<Item = &Type> {
+    pub(super) fn branches(&self, id: TypeId) -> impl Iterator<Item = &ParsedType> {
         let (branches, own) = match self.get(id) {
-            Type::Union(branches) => (branches.as_slice(), None),
+            ParsedType::Union(branches) => (branches.as_slice(), None),
             own => (&[][..], Some(own)),
         };
         branches.iter().map(|branch| self.get(*branch)).chain(own)
     }
 
     /// Returns whether a type or one of its branches passes `test`.
-    pub(super) fn allows(&self, id: TypeId, test: impl Fn(&Type) -> bool) -> bool {
+    pub(super) fn allows(&self, id: TypeId, test: impl Fn(&ParsedType) -> bool) -> bool {
         self.branches(id).any(test)
     }
 
     pub(super) fn is_nullable(&self, id: TypeId) -> bool {
-        self.allows(id, |it| matches!(it, Type::Null))
+        self.allows(id, |it| matches!(it, ParsedType::Null))
     }
 }
 
-impl Type {
+impl ParsedType {
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -132,7 +132,7 @@ impl Type {
     }
 }
 
-impl Record {
+impl ParsedRecord {
     /// Returns whether this record can read one with the name of `other`. Namespaces are ignored.
     pub(super) fn accepts_name_of(&self, other: &Self) -> bool {
         self.full_name.rsplit('.').next() == other.full_name.rsplit('.').next()
@@ -140,12 +140,12 @@ impl Record {
     }
 
     /// Returns the position of the field that has the name or an alias of `field`.
-    pub(super) fn position_for(&self, field: &Field) -> Option<usize> {
+    pub(super) fn position_for(&self, field: &ParsedField) -> Option<usize> {
         (field.names()).find_map(|name| self.fields.iter().position(|own| own.name == *name))
     }
 }
 
-impl Field {
+impl ParsedField {
     /// Returns the name, and then the aliases.
     pub(super) fn names(&self) -> impl Iterator<Item = &String> {
         std::iter::once(&self.name).chain(&self.aliases)
@@ -154,7 +154,7 @@ impl Field {
 
 #[derive(Default)]
 struct Parser {
-    types: Vec<Type>,
+    types: Vec<ParsedType>,
     logical_types: foldhash::HashMap<TypeId, Logical>,
     names: HashMap<String, TypeId>,
 }
@@ -166,7 +166,7 @@ impl Parser {
             Value::Array(branches) => {
                 let branches = branches.iter().map(|branch| self.parse(branch, namespace));
                 let branches = branches.collect::<Result<_, _>>()?;
-                Ok(self.add(Type::Union(branches)))
+                Ok(self.add(ParsedType::Union(branches)))
             }
             Value::Object(object) => {
                 let first_new = self.types.len();
@@ -183,14 +183,14 @@ impl Parser {
 
     fn resolve(&mut self, name: &str, namespace: &str) -> Result<TypeId, AvroError> {
         let primitives = [
-            Type::Null,
-            Type::Boolean,
-            Type::Int,
-            Type::Long,
-            Type::Float,
-            Type::Double,
-            Type::Bytes,
-            Type::String,
+            ParsedType::Null,
+            ParsedType::Boolean,
+            ParsedType::Int,
+            ParsedType::Long,
+            ParsedType::Float,
+            ParsedType::Double,
+            ParsedType::Bytes,
+            ParsedType::String,
         ];
         if let Some(primitive) = primitives.into_iter().find(|it| it.name() == name) {
             return Ok(self.add(primitive));
@@ -207,8 +207,12 @@ impl Parser {
     ) -> Result<TypeId, AvroError> {
         let kind = attribute(object, "type", Some)?;
         let parsed = match kind.as_str() {
-            Some("array") => Type::Array(self.parse(attribute(object, "items", Some)?, namespace)?),
-            Some("map") => Type::Map(self.parse(attribute(object, "values", Some)?, namespace)?),
+            Some("array") => {
+                ParsedType::Array(self.parse(attribute(object, "items", Some)?, namespace)?)
+            }
+            Some("map") => {
+                ParsedType::Map(self.parse(attribute(object, "values", Some)?, namespace)?)
+            }
             Some(kind @ ("record" | "error" | "enum" | "fixed")) => {
                 return self.parse_named(kind, object, namespace);
             }
@@ -227,18 +231,18 @@ impl Parser {
         let full_name = qualify(attribute(object, "name", Value::as_str)?, namespace);
         let namespace = full_name.rsplit_once('.').map_or("", |(start, _)| start);
         // The name is defined first, because a record's fields can refer to it.
-        let id = self.add(Type::Record(Record::default()));
+        let id = self.add(ParsedType::Record(ParsedRecord::default()));
         self.names.insert(full_name.clone(), id);
         let parsed = match kind {
-            "enum" => Type::Enum(strings(object, "symbols").map(str::to_owned).collect()),
-            "fixed" => Type::Fixed(attribute(object, "size", |size| {
+            "enum" => ParsedType::Enum(strings(object, "symbols").map(str::to_owned).collect()),
+            "fixed" => ParsedType::Fixed(attribute(object, "size", |size| {
                 usize::try_from(size.as_u64()?).ok()
             })?),
             _ => {
                 let fields = attribute(object, "fields", Value::as_array)?.iter();
                 let fields = fields.map(|field| self.parse_field(field, namespace));
                 let aliases = strings(object, "aliases").map(|alias| qualify(alias, namespace));
-                Type::Record(Record {
+                ParsedType::Record(ParsedRecord {
                     fields: fields.collect::<Result<_, _>>()?,
                     aliases: aliases.collect(),
                     full_name: full_name.clone(),
@@ -251,9 +255,9 @@ impl Parser {
         Ok(id)
     }
 
-    fn parse_field(&mut self, json: &Value, namespace: &str) -> Result<Field, AvroError> {
+    fn parse_field(&mut self, json: &Value, namespace: &str) -> Result<ParsedField, AvroError> {
         let object = (json.as_object()).ok_or_else(|| invalid("a field must be an object"))?;
-        Ok(Field {
+        Ok(ParsedField {
             name: attribute(object, "name", Value::as_str)?.to_owned(),
             aliases: strings(object, "aliases").map(str::to_owned).collect(),
             type_id: self.parse(attribute(object, "type", Some)?, namespace)?,
@@ -261,7 +265,7 @@ impl Parser {
         })
     }
 
-    fn add(&mut self, parsed: Type) -> TypeId {
+    fn add(&mut self, parsed: ParsedType) -> TypeId {
         self.types.push(parsed);
         self.types.len() - 1
     }

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::binary::{Layout, push_long};
-use super::cache::{SchemaCache, push_schema_key};
+use super::cache::{DerivedSchemas, push_schema_key};
 use super::encoder::push_column;
 use super::names::valid_name;
 use super::shape::{Members, Scan, has_regular_names};
-use super::{AvroError, AvroSchema, ColumnEncoder, Options};
+use super::{AvroEncodingOptions, AvroError, AvroSchema, ColumnEncoder};
 use crate::convert::{Column, Data, Expansion, ExpansionError, Field, Kind, Schema};
 use crate::model::{Row, Value};
 
@@ -42,9 +42,9 @@ pub(crate) struct EncodedPayload {
 /// The encoder for the record values of one table. Tombstones for empty payloads are left to the
 /// caller.
 #[derive(Debug)]
-pub(crate) struct PayloadEncoder {
+pub(crate) struct AvroPayloadEncoder {
     format: Format,
-    cache: SchemaCache,
+    cache: DerivedSchemas,
     /// The cache key of the current event: the envelope's version, a tag, and the payload's shape
     /// or schema.
     key: Vec<u8>,
@@ -53,7 +53,7 @@ pub(crate) struct PayloadEncoder {
 /// The parts of an encoder that are the same for every event.
 #[derive(Debug)]
 struct Format {
-    options: Options,
+    options: AvroEncodingOptions,
     column: Column,
     column_name: Box<str>,
     unexpanded: ColumnEncoder,
@@ -69,7 +69,7 @@ struct EnvelopeIdentity<'n> {
     name: &'n mut dyn FnMut(&Schema) -> Arc<str>,
 }
 
-impl PayloadEncoder {
+impl AvroPayloadEncoder {
     /// Creates an encoder for a payload column, whose name becomes that of an expanded payload's
     /// record. Only strings are expanded.
     ///
@@ -79,7 +79,7 @@ impl PayloadEncoder {
         (column, column_name): (&Column, &str),
         expansion: Option<Expansion>,
         envelope: Option<Vec<EnvelopeColumn>>,
-        options: &Options,
+        options: &AvroEncodingOptions,
     ) -> Result<Self, AvroError> {
         let mut fields = envelope.iter().flatten();
         if let Some(field) = fields.find(|field| valid_name(&field.name, options).is_none()) {
@@ -100,7 +100,7 @@ impl PayloadEncoder {
         };
         Ok(Self {
             format,
-            cache: SchemaCache::default(),
+            cache: DerivedSchemas::default(),
             key: Vec::new(),
         })
     }
@@ -206,7 +206,7 @@ impl Format {
 /// The expansion of one payload.
 struct Expander<'e, 'n> {
     format: &'e Format,
-    cache: &'e mut SchemaCache,
+    cache: &'e mut DerivedSchemas,
     key: &'e mut Vec<u8>,
     identity: &'e mut EnvelopeIdentity<'n>,
     expansion: Expansion,

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::rc::Rc;
 
-use super::derive::{Record, Type, derive, push_string, push_text_attribute};
+use super::derive::{DerivedRecord, DerivedType, derive, push_string, push_text_attribute};
 use super::names::{COMPLEX_TYPES, PRIMITIVE_TYPES};
-use super::{AvroError, Options};
+use super::{AvroEncodingOptions, AvroError};
 use crate::convert::{Schema, json};
 
 /// The schema that a converter registers for a key or value.
@@ -27,7 +27,10 @@ impl AvroSchema {
     ///
     /// # Errors
     /// Returns an error if a name is not valid in Avro.
-    pub(crate) fn derive(schema: &Schema, options: &Options) -> Result<Self, AvroError> {
+    pub(crate) fn derive(
+        schema: &Schema,
+        options: &AvroEncodingOptions,
+    ) -> Result<Self, AvroError> {
         let root = derive(schema, options)?;
         let mut derived = Self::new(&root, options.has_references);
         if !derived.references.is_empty() {
@@ -36,14 +39,14 @@ impl AvroSchema {
         Ok(derived)
     }
 
-    fn new(root: &Type, has_references: bool) -> Self {
+    fn new(root: &DerivedType, has_references: bool) -> Self {
         let mut records = Vec::new();
         if has_references {
             collect_references(root, &mut records);
         }
         let mut names = HashSet::new();
         records.retain(|record| names.insert(record.full_name()));
-        let reference = |record| Self::new(&Type::Record(record), true);
+        let reference = |record| Self::new(&DerivedType::Record(record), true);
         let references: Vec<_> = records.into_iter().map(reference).collect();
         let text = to_text(root, names);
         Self {
@@ -52,7 +55,7 @@ impl AvroSchema {
             standalone_text: None,
             references,
             record_name: match root {
-                Type::Record(record) => Some(record.full_name().into()),
+                DerivedType::Record(record) => Some(record.full_name().into()),
                 _ => None,
             },
         }
@@ -105,19 +108,19 @@ impl Hash for AvroSchema {
 /// Collects the records that Apicurio's converter turns into references
 /// (`AvroSchemaParser.handleReferences`). It looks through one union, array or map, so the
 /// elements of an optional array stay inline.
-fn collect_references(parent: &Type, records: &mut Vec<Rc<Record>>) {
-    let referenced = |child: &Type| match child {
-        Type::Record(record) => Some(Rc::clone(record)),
-        Type::Array(inner, _) | Type::Map(inner, _) | Type::Nullable { value: inner, .. } => {
-            match &**inner {
-                Type::Record(record) => Some(Rc::clone(record)),
-                _ => None,
-            }
-        }
-        Type::Primitive(..) => None,
+fn collect_references(parent: &DerivedType, records: &mut Vec<Rc<DerivedRecord>>) {
+    let referenced = |child: &DerivedType| match child {
+        DerivedType::Record(record) => Some(Rc::clone(record)),
+        DerivedType::Array(inner, _)
+        | DerivedType::Map(inner, _)
+        | DerivedType::Nullable { value: inner, .. } => match &**inner {
+            DerivedType::Record(record) => Some(Rc::clone(record)),
+            _ => None,
+        },
+        DerivedType::Primitive(..) => None,
     };
     match parent {
-        Type::Record(record) => {
+        DerivedType::Record(record) => {
             let fields = record.fields.iter();
             records.extend(fields.filter_map(|field| referenced(&field.field_type)));
         }
@@ -126,7 +129,7 @@ fn collect_references(parent: &Type, records: &mut Vec<Rc<Record>>) {
 }
 
 /// Returns the text of a type. Records whose full names are in `defined` are only named.
-fn to_text(root: &Type, defined: HashSet<String>) -> Box<str> {
+fn to_text(root: &DerivedType, defined: HashSet<String>) -> Box<str> {
     let mut printer = Printer {
         out: Vec::new(),
         defined,
@@ -151,27 +154,27 @@ impl Printer {
     }
 
     /// Appends a type inside a record with the given namespace.
-    fn push_type(&mut self, avro_type: &Type, namespace: &str) {
+    fn push_type(&mut self, avro_type: &DerivedType, namespace: &str) {
         match avro_type {
-            Type::Primitive(name, attributes) if attributes.is_empty() => {
+            DerivedType::Primitive(name, attributes) if attributes.is_empty() => {
                 push_string(&mut self.out, name);
             }
-            Type::Primitive(name, attributes) => {
+            DerivedType::Primitive(name, attributes) => {
                 self.push(r#"{"type":"#);
                 push_string(&mut self.out, name);
                 self.close(attributes);
             }
-            Type::Array(items, attributes) => {
+            DerivedType::Array(items, attributes) => {
                 self.push(r#"{"type":"array","items":"#);
                 self.push_type(items, namespace);
                 self.close(attributes);
             }
-            Type::Map(values, attributes) => {
+            DerivedType::Map(values, attributes) => {
                 self.push(r#"{"type":"map","values":"#);
                 self.push_type(values, namespace);
                 self.close(attributes);
             }
-            Type::Nullable {
+            DerivedType::Nullable {
                 value,
                 is_null_first,
             } => {
@@ -179,11 +182,11 @@ impl Printer {
                 self.push_type(value, namespace);
                 self.push(if *is_null_first { "]" } else { r#","null"]"# });
             }
-            Type::Record(record) => self.push_record(record, namespace),
+            DerivedType::Record(record) => self.push_record(record, namespace),
         }
     }
 
-    fn push_record(&mut self, record: &Record, namespace: &str) {
+    fn push_record(&mut self, record: &DerivedRecord, namespace: &str) {
         let name = record.name.as_str();
         if !self.defined.insert(record.full_name()) {
             let is_keyword = PRIMITIVE_TYPES.contains(&name) || COMPLEX_TYPES.contains(&name);

@@ -19,9 +19,9 @@ mod writer;
 use serde_json::Value;
 
 use super::binary::Reader;
-use super::{AvroError, AvroSchema, Options, ParsedSchema, compatibility};
+use super::{AvroEncodingOptions, AvroError, AvroSchema, ParsedSchema, compatibility};
 pub(crate) use input::Input;
-use writer::Writer;
+use writer::DatumWriter;
 
 /// A schema from the registry, with which values are written.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl SelectedSchema {
     pub(crate) fn write(
         &self,
         input: &Input,
-        options: &Options,
+        options: &AvroEncodingOptions,
         out: &mut Vec<u8>,
     ) -> Result<Deviations, AvroError> {
         match &self.incompatibility {
@@ -85,7 +85,7 @@ impl SelectedSchema {
 
     /// Returns what the value's record decodes to for a comparison, or `None` if no record of this
     /// schema holds the whole value.
-    pub(crate) fn read_back(&self, input: &Input, options: &Options) -> Option<Value> {
+    pub(crate) fn read_back(&self, input: &Input, options: &AvroEncodingOptions) -> Option<Value> {
         let mut body = Vec::new();
         let deviations = self.write_unchecked(input, options, &mut body).ok()?;
         let value = self.schema.decode_comparable(&body, options.flavour).ok()?;
@@ -95,11 +95,11 @@ impl SelectedSchema {
     fn write_unchecked(
         &self,
         input: &Input,
-        options: &Options,
+        options: &AvroEncodingOptions,
         out: &mut Vec<u8>,
     ) -> Result<Deviations, AvroError> {
         let start = out.len();
-        let deviations = Writer::run(&self.schema, options, input, out)?;
+        let deviations = DatumWriter::run(&self.schema, options, input, out)?;
         if self.schema.has_raw_bytes(options.flavour) {
             let rest = out.get(start..).unwrap_or_default();
             let length = Reader { rest }.read_bytes()?.len();

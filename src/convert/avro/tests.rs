@@ -15,12 +15,12 @@ use crate::model::{Row, Value};
 /// A schema and a body, or `None` for a Kafka null.
 type Encoded = Option<(Arc<AvroSchema>, Vec<u8>)>;
 
-fn options(flavour: Flavour, properties: &[(&str, &str)]) -> Options {
+fn options(flavour: Flavour, properties: &[(&str, &str)]) -> AvroEncodingOptions {
     let property = |name: &str| {
         let (_, value) = properties.iter().find(|(key, _)| *key == name)?;
         Some((*value).to_owned())
     };
-    Options::from_properties(flavour, &property).unwrap()
+    AvroEncodingOptions::from_properties(flavour, &property).unwrap()
 }
 
 fn record(name: &str, fields: &str) -> String {
@@ -33,12 +33,12 @@ fn payload(json: &str) -> Input {
     input.expand(Expansion::default(), "payload", false)
 }
 
-fn expanding_encoder(expansion: Expansion, options: &Options) -> PayloadEncoder {
-    PayloadEncoder::new((&Column::text(), "payload"), Some(expansion), None, options).unwrap()
+fn expanding_encoder(expansion: Expansion, options: &AvroEncodingOptions) -> AvroPayloadEncoder {
+    AvroPayloadEncoder::new((&Column::text(), "payload"), Some(expansion), None, options).unwrap()
 }
 
 /// Encodes a payload that has no envelope.
-fn encode(encoder: &mut PayloadEncoder, payload: Option<&str>) -> Result<Encoded, AvroError> {
+fn encode(encoder: &mut AvroPayloadEncoder, payload: Option<&str>) -> Result<Encoded, AvroError> {
     const EARLIER_OUTPUT: &[u8] = b"key";
     let payload = payload.map_or(Value::Null, |text| Value::Text(text.as_bytes()));
     let mut out = EARLIER_OUTPUT.to_vec();
@@ -50,7 +50,10 @@ fn encode(encoder: &mut PayloadEncoder, payload: Option<&str>) -> Result<Encoded
 }
 
 /// Expands and encodes a JSON object with the default expansion.
-fn expand(json: &str, options: &Options) -> Result<(Arc<AvroSchema>, Vec<u8>), AvroError> {
+fn expand(
+    json: &str,
+    options: &AvroEncodingOptions,
+) -> Result<(Arc<AvroSchema>, Vec<u8>), AvroError> {
     let mut encoder = expanding_encoder(Expansion::default(), options);
     encode(&mut encoder, Some(json)).map(Option::unwrap)
 }

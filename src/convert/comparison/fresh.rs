@@ -29,7 +29,7 @@ pub(crate) enum Freshness {
 
 /// What the records show about one key, header or member.
 #[derive(Default)]
-pub(crate) struct Evidence {
+pub(crate) struct FreshnessEvidence {
     ids: BTreeSet<Uuid>,
     is_refuted: bool,
     /// Whether any value is not a time close to its record's timestamp.
@@ -39,7 +39,7 @@ pub(crate) struct Evidence {
     balance: i64,
 }
 
-impl Evidence {
+impl FreshnessEvidence {
     /// Adds the value in one record, whose `timestamp` is in Unix milliseconds.
     pub(crate) fn add(&mut self, value: &Value, row: &[Option<String>], timestamp: Option<i64>) {
         if let Some(id) = parse_id(value) {
@@ -254,7 +254,7 @@ mod tests {
             (&[ID], r"\x4026baba6ccd780c95645b8c656024db", Refuted),
             (&["6ccd780c-baba-5026-9564-5b8c656024db"], CREATED, Refuted),
         ] {
-            let mut evidence = Evidence::default();
+            let mut evidence = FreshnessEvidence::default();
             for value in values {
                 let value = parse(value.as_bytes()).unwrap();
                 evidence.add(&value, &[Some(column.to_owned())], Some(SENT));

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde_json::Value;
 use time::OffsetDateTime;
 
-use crate::infer::syntax::Syntax;
+use crate::infer::syntax::QuerySyntax;
 use crate::infer::table::units_per_second;
 use crate::infer::words::{TIME, WordList, Words};
 use crate::model::{ColumnType, PropertyPath, TableName, TypeOid};
@@ -67,7 +67,7 @@ pub(super) fn properties<'d>(documents: impl IntoIterator<Item = &'d Value>) -> 
 }
 
 pub(super) fn words_of(path: &PropertyPath) -> Words {
-    Words::of(Syntax::Document.role_name(path.as_str()))
+    Words::of(QuerySyntax::Document.role_name(path.as_str()))
 }
 
 /// Returns whether a property is at the top level, or only inside objects such as `metadata`.

@@ -7,26 +7,26 @@ use serde_json::{Value, json};
 use super::columns::{is_in_envelope, properties, words_of};
 use super::{EVENT_TYPE_NAMES, EVENTS_OPTION, PAYLOAD_NAMES};
 use crate::infer::setting::Setting;
-use crate::infer::syntax::Syntax;
+use crate::infer::syntax::QuerySyntax;
 use crate::infer::words::{DELIVERED, STATUS, WordList, Words};
-use crate::model::{Condition, PropertyPath, quantity};
+use crate::model::{DocumentCondition, PropertyPath, quantity};
 
 /// The words of a type's name that says only that a document is an event.
 const EVENT_WORDS: WordList = "outbox event events message messages domain integration outgoing \
     outbound item entry record document doc entity";
 const MAX_CHOICES: usize = 8;
 
-pub(crate) struct Selection {
+pub(crate) struct DocumentSelection {
     pub(crate) setting: Setting,
     /// The events, or the first choice if the setting is a question.
-    pub(crate) condition: Condition,
+    pub(crate) condition: DocumentCondition,
 }
 
 /// A value of the option, and its meaning.
-type Choice = (String, Condition);
+type Choice = (String, DocumentCondition);
 
 fn all_documents() -> Choice {
-    ("*".to_owned(), Condition::ALWAYS)
+    ("*".to_owned(), DocumentCondition::ALWAYS)
 }
 
 fn with_values(property: &PropertyPath, values: &BTreeSet<&str>) -> Choice {
@@ -38,27 +38,27 @@ fn with_values(property: &PropertyPath, values: &BTreeSet<&str>) -> Choice {
     };
     let literals: Vec<_> = values
         .iter()
-        .map(|it| Syntax::Document.literal(it))
+        .map(|it| QuerySyntax::Document.literal(it))
         .collect();
     let text = match Vec::from_iter(values)[..] {
         [value] if is_plain(value) && is_plain(property.as_str()) => format!("{property}={value}"),
         _ => format!(
             "{} IN ({})",
-            Syntax::Document.identifier(property.as_str()),
+            QuerySyntax::Document.identifier(property.as_str()),
             literals.join(", ")
         ),
     };
     let terms = values
         .iter()
-        .map(|it| Condition::equals(property.clone(), json!(it)));
-    (text, Condition::Any(terms.collect()))
+        .map(|it| DocumentCondition::equals(property.clone(), json!(it)));
+    (text, DocumentCondition::Any(terms.collect()))
 }
 
 fn with_property(property: &PropertyPath) -> Choice {
-    let name = Syntax::Document.identifier(property.as_str());
+    let name = QuerySyntax::Document.identifier(property.as_str());
     (
         format!("IS_DEFINED({name})"),
-        Condition::IsDefined(property.clone()),
+        DocumentCondition::IsDefined(property.clone()),
     )
 }
 
@@ -84,7 +84,7 @@ struct Evidence<'d> {
     paths: Vec<PropertyPath>,
 }
 
-impl Selection {
+impl DocumentSelection {
     /// Returns a query condition that finds the usual forms of events among many other documents.
     pub(crate) fn search_sql() -> String {
         let types = "Type type docType DocType documentType DocumentType entityType EntityType kind Kind Discriminator discriminator $type";
@@ -97,7 +97,7 @@ impl Selection {
             })
         });
         let names = ["Payload", "payload", "EventType", "eventType", "event_type"];
-        let names = names.map(|name| Condition::IsDefined(PropertyPath::new(name)).sql());
+        let names = names.map(|name| DocumentCondition::IsDefined(PropertyPath::new(name)).sql());
         format!("({})", Vec::from_iter(types.chain(names)).join(" OR "))
     }
 
@@ -112,7 +112,10 @@ impl Selection {
             .by_type_name()
             .unwrap_or_else(|| evidence.by_shape(container));
         let (texts, conditions): (Vec<_>, Vec<_>) = choices.into_iter().take(MAX_CHOICES).unzip();
-        let condition = conditions.into_iter().next().unwrap_or(Condition::ALWAYS);
+        let condition = conditions
+            .into_iter()
+            .next()
+            .unwrap_or(DocumentCondition::ALWAYS);
         let count = documents.iter().filter(|it| condition.matches(it)).count();
         let setting = Setting::from_choices(EVENTS_OPTION, texts);
         let subject = if setting.value.is_some() {
@@ -141,7 +144,7 @@ impl<'d> Evidence<'d> {
         })
     }
 
-    fn split(&self, condition: &Condition) -> (Vec<&'d Value>, Vec<&'d Value>) {
+    fn split(&self, condition: &DocumentCondition) -> (Vec<&'d Value>, Vec<&'d Value>) {
         self.documents
             .iter()
             .copied()
@@ -218,7 +221,7 @@ impl<'d> Evidence<'d> {
         let Some((marker, is_certain)) = self.marker() else {
             return uniform();
         };
-        let (marked, rest) = self.split(&Condition::IsDefined(marker.clone()));
+        let (marked, rest) = self.split(&DocumentCondition::IsDefined(marker.clone()));
         if !has_own_properties(&rest, &marked) {
             // Unlike a flag, a status is as common in the application's own documents.
             let is_clear = is_certain

@@ -2,10 +2,10 @@
 
 use serde_json::{Value, json};
 
-use super::{Events, Selection, outline};
+use super::{DocumentSelection, Events, outline};
 use crate::infer::Addressing;
 use crate::infer::setting::Setting;
-use crate::model::{Condition, PropertyAssignment, TableName};
+use crate::model::{DocumentCondition, PropertyAssignment, TableName};
 use crate::source::cosmos::KeyPaths;
 
 const T1: &str = "2026-01-01T10:00:00Z";
@@ -26,7 +26,7 @@ fn infer(documents: &Value) -> Result<Vec<Setting>, String> {
         schema: "shop".to_owned(),
         name: "orders".to_owned(),
     };
-    let selection = Selection::infer(&documents, &name.name);
+    let selection = DocumentSelection::infer(&documents, &name.name);
     documents.retain(|it| selection.condition.matches(it));
     let events = Events::new(&documents, &selection.condition, &name);
     let mut settings = events.state_settings()?;
@@ -41,7 +41,9 @@ fn infer(documents: &Value) -> Result<Vec<Setting>, String> {
     for setting in &settings {
         for sql in setting.value.iter().chain(&setting.choices) {
             match setting.key.strip_prefix("outboxd.poll.") {
-                Some("pending" | "due" | "delivered") => drop(Condition::parse(sql).expect(sql)),
+                Some("pending" | "due" | "delivered") => {
+                    drop(DocumentCondition::parse(sql).expect(sql))
+                }
                 Some("on.delivered") => drop(PropertyAssignment::parse_list(sql).expect(sql)),
                 _ => {}
             }
@@ -367,7 +369,7 @@ fn exchange_and_routing_key_come_from_properties() {
         schema: "shop".to_owned(),
         name: "outbox".to_owned(),
     };
-    let events = Events::new(&documents, &Condition::ALWAYS, &name);
+    let events = Events::new(&documents, &DocumentCondition::ALWAYS, &name);
     let mapping = events.message_mapping("shop", Addressing::Exchange, &KeyPaths::new(["/pk"]));
     let route = mapping.settings[..2].iter().map(|it| it.value.as_deref());
     let expected = [Some("{exchange}"), Some("{routingKey}")];

@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::guess::is_volatile;
-use super::reference::{Reference, Term};
-use super::sample::Sample;
+use super::reference::{FilteredReference, Reference};
+use super::sample::RecordSample;
 use super::search::Remarks;
 use super::sql;
-use super::target::{Affinity, DESTINATION, Place, TYPE, Target};
-use crate::infer::dialect::Dialect;
+use super::target::{Affinity, DESTINATION, ExpressionUse, TYPE, Target};
+use crate::infer::dialect::SqlFlavour;
 use crate::model::quantity;
 use crate::source::table::survey::ColumnKind;
 
@@ -21,7 +21,7 @@ const ROWS_PER_CASE: usize = 10;
 
 /// A term that SQL can state, with its text in each row.
 struct Source<'r> {
-    term: Term<'r>,
+    term: FilteredReference<'r>,
     values: Vec<Option<Vec<u8>>>,
 }
 
@@ -40,20 +40,20 @@ fn expected<'t>(target: &Target<'t>, row: usize) -> Option<&'t [u8]> {
 
 /// Returns a `COALESCE` or a `CASE` that gives the target's text.
 pub(super) fn text(
-    sample: &Sample<'_>,
+    sample: &RecordSample<'_>,
     target: &Target<'_>,
     remarks: &mut Remarks,
 ) -> Option<String> {
-    if target.place == Place::Value || target.is_constant() {
+    if target.place == ExpressionUse::Value || target.is_constant() {
         return None;
     }
     let read = |term| {
-        let candidate = sample.candidate(Place::Text, term)?;
+        let candidate = sample.candidate(ExpressionUse::Text, term)?;
         let values = candidate.evaluate_all(|_, it| it.is_none_or(|it| it.len() <= MAX_LENGTH))?;
         Some(Source { term, values })
     };
     let mut terms = sample.terms_for(target);
-    terms.retain(|Term { reference, filters }| {
+    terms.retain(|FilteredReference { reference, filters }| {
         let is_case = *filters == "lower" && reference.kind == ColumnKind::Uuid;
         (filters.is_empty() || is_case) && !reference.is_document && !reference.is_state
     });
@@ -63,7 +63,7 @@ pub(super) fn text(
 
 /// Finds terms of which the worker takes the first that is not NULL or empty.
 fn first_present(
-    sample: &Sample<'_>,
+    sample: &RecordSample<'_>,
     target: &Target<'_>,
     sources: &[Source<'_>],
 ) -> Option<String> {
@@ -107,7 +107,7 @@ fn first_present(
 }
 
 /// Returns the constant that these rows share.
-fn literal(dialect: Dialect, target: &Target<'_>, rows: &[usize]) -> Option<String> {
+fn literal(dialect: SqlFlavour, target: &Target<'_>, rows: &[usize]) -> Option<String> {
     let value = expected(target, *rows.first()?)?;
     let is_shared = rows.iter().all(|&row| expected(target, row) == Some(value));
     let is_stable = value.len() <= MAX_LENGTH && !is_volatile(value, rows.len());
@@ -116,7 +116,7 @@ fn literal(dialect: Dialect, target: &Target<'_>, rows: &[usize]) -> Option<Stri
 
 /// Finds a column, such as the event's type, whose value selects a constant or a term.
 fn lookup(
-    sample: &Sample<'_>,
+    sample: &RecordSample<'_>,
     target: &Target<'_>,
     sources: &[Source<'_>],
     remarks: &mut Remarks,
@@ -140,7 +140,7 @@ fn lookup(
     let (term, _, seen, cases) = lookups
         .min_by_key(|(term, is_named, seen, _)| (!is_named, term.reference.is_field(), *seen))?;
     let otherwise = match target.place {
-        Place::Topic => "is not sent until you add its case",
+        ExpressionUse::Topic => "is not sent until you add its case",
         _ => "gets no such value until you add its case",
     };
     let values = quantity(seen, "value", "values");
@@ -164,7 +164,7 @@ fn names_a_type(reference: &Reference) -> bool {
 
 /// Returns a `WHEN` clause for each group that has a value.
 fn cases(
-    dialect: Dialect,
+    dialect: SqlFlavour,
     target: &Target<'_>,
     sources: &[Source<'_>],
     groups: &Groups<'_>,
@@ -179,7 +179,7 @@ fn cases(
         Some(sql::text(dialect, sources.iter().find(fits)?.term))
     };
     // A group can have one value only because it is small.
-    let is_variable = target.place == Place::Key
+    let is_variable = target.place == ExpressionUse::Key
         || groups
             .iter()
             .any(|(_, rows)| literal(dialect, target, rows).is_none());
@@ -193,10 +193,11 @@ fn cases(
 }
 
 /// Finds a number or UUID that is sent as bytes, as by Java's `LongSerializer`.
-pub(super) fn binary(sample: &Sample<'_>, target: &Target<'_>) -> Option<String> {
+pub(super) fn binary(sample: &RecordSample<'_>, target: &Target<'_>) -> Option<String> {
     let length = target.present().next()?.len();
     let call = match (sample.dialect, target.place, length) {
-        (Dialect::SqlServer | Dialect::MySql, ..) | (_, Place::Topic | Place::Value, _) => {
+        (SqlFlavour::SqlServer | SqlFlavour::MySql, ..)
+        | (_, ExpressionUse::Topic | ExpressionUse::Value, _) => {
             return None;
         }
         (.., 4) => ("int4send", "int"),
@@ -212,10 +213,10 @@ pub(super) fn binary(sample: &Sample<'_>, target: &Target<'_>) -> Option<String>
             _ => uuid::Uuid::try_parse(text).ok()?.as_bytes().to_vec(),
         })
     };
-    let fits = |term: &Term<'_>| {
+    let fits = |term: &FilteredReference<'_>| {
         let is_equal =
             |row, it: Option<&[u8]>| it.and_then(encode).as_deref() == expected(target, row);
-        let candidate = sample.candidate(Place::Text, *term);
+        let candidate = sample.candidate(ExpressionUse::Text, *term);
         term.filters.is_empty() && candidate.is_some_and(|it| it.evaluate_all(is_equal).is_some())
     };
     let term = sample.terms_for(target).into_iter().find(fits)?;

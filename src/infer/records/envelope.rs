@@ -5,12 +5,12 @@
 mod container;
 
 use super::guess::{self, is_time, is_volatile};
-use super::reference::Term;
-use super::sample::Sample;
+use super::reference::FilteredReference;
+use super::sample::RecordSample;
 use super::search::{Remarks, nearest_term};
-use super::target::{Place, Target};
+use super::target::{ExpressionUse, Target};
 use super::{choice, sql, text};
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::model::JsonPath;
 
 /// The depth to which nested objects and arrays are taken apart.
@@ -24,9 +24,9 @@ struct Json {
 }
 
 impl Json {
-    fn of_term(term: Term<'_>) -> Self {
+    fn of_term(term: FilteredReference<'_>) -> Self {
         Self {
-            template: Some(Place::Member.spell(term)),
+            template: Some(ExpressionUse::Member.spell(term)),
             ..Self::of_sql(sql::json(term))
         }
     }
@@ -42,7 +42,7 @@ impl Json {
     fn constant(json: &str) -> Self {
         let sql = match json {
             "null" => "NULL".to_owned(),
-            _ => format!("{}::jsonb", Dialect::Postgres.literal(json)),
+            _ => format!("{}::jsonb", SqlFlavour::Postgres.literal(json)),
         };
         Self {
             template: Some(json.to_owned()),
@@ -54,13 +54,13 @@ impl Json {
 
 /// Returns the expression for a target whose values are JSON objects or arrays.
 pub(super) fn expression(
-    sample: &Sample<'_>,
+    sample: &RecordSample<'_>,
     target: &Target<'_>,
     remarks: &mut Remarks,
 ) -> Option<String> {
     let mut own = remarks.clone();
     let json = container::derive(sample, &as_member(target)?, 0, &mut own)?;
-    if target.place == Place::Value && json.is_constant {
+    if target.place == ExpressionUse::Value && json.is_constant {
         return None;
     }
     let expression = match json.template {
@@ -68,7 +68,7 @@ pub(super) fn expression(
             .parse(target.place, &template)
             .map(|_| template.clone())?,
         // Other spaces would select another partition.
-        None if target.place == Place::Key => return None,
+        None if target.place == ExpressionUse::Key => return None,
         None => {
             own.add("The result is equal as JSON, but not byte for byte.".to_owned());
             format!("({})", json.sql)
@@ -80,14 +80,15 @@ pub(super) fn expression(
 
 /// Returns SQL for a column that is sent as one JSON string, as a JSON serialiser does with text.
 pub(super) fn quoted_expression(
-    sample: &Sample<'_>,
+    sample: &RecordSample<'_>,
     target: &Target<'_>,
     remarks: &mut Remarks,
 ) -> Option<String> {
-    if sample.dialect != Dialect::Postgres || !target.all_present(|it| it.starts_with(b"\"")) {
+    if sample.dialect != SqlFlavour::Postgres || !target.all_present(|it| it.starts_with(b"\"")) {
         return None;
     }
-    let (term, _) = sample.best_term(&as_member(target)?, 0, |it| Place::Member.spell(it))?;
+    let (term, _) =
+        sample.best_term(&as_member(target)?, 0, |it| ExpressionUse::Member.spell(it))?;
     remarks.add(format!(
         "Your worker sends {} as a quoted JSON string.",
         term.reference.column
@@ -97,26 +98,26 @@ pub(super) fn quoted_expression(
 
 fn as_member<'t>(target: &Target<'t>) -> Option<Target<'t>> {
     let values = target.values.iter().map(|it| it.map(<[u8]>::trim_ascii));
-    let member = Target::new(Place::Member, &target.name, values);
+    let member = Target::new(ExpressionUse::Member, &target.name, values);
     member.values.iter().all(Option::is_some).then_some(member)
 }
 
 /// Derives one value within the JSON. Returns `None` if nothing comes close.
 fn member(
-    sample: &Sample<'_>,
+    sample: &RecordSample<'_>,
     target: &Target<'_>,
     depth: usize,
     remarks: &mut Remarks,
 ) -> Option<Json> {
-    if let Some((term, _)) = sample.best_term(target, 0, |term| Place::Member.spell(term)) {
+    if let Some((term, _)) = sample.best_term(target, 0, |term| ExpressionUse::Member.spell(term)) {
         return Some(Json::of_term(term));
     }
     // Unlike the filter `string`, quotes turn NULL into an empty string.
-    let quote = |term: Term<'_>| format!("\"{{{term}}}\"");
+    let quote = |term: FilteredReference<'_>| format!("\"{{{term}}}\"");
     if let Some((term, _)) = sample.best_term(target, 0, quote) {
         return Some(Json {
             template: Some(quote(term)),
-            ..Json::of_sql(sql::concatenation(&[text::Piece::Term(term)]))
+            ..Json::of_sql(sql::concatenation(&[text::TemplatePiece::Term(term)]))
         });
     }
     let mut own = remarks.clone();
@@ -147,7 +148,7 @@ fn scalar(target: &Target<'_>) -> Option<Json> {
 }
 
 /// Derives a value that is a string, or null in some records.
-fn string(sample: &Sample<'_>, target: &Target<'_>, remarks: &mut Remarks) -> Option<Json> {
+fn string(sample: &RecordSample<'_>, target: &Target<'_>, remarks: &mut Remarks) -> Option<Json> {
     let mut contents = Vec::new();
     for &value in &target.values {
         let value = JsonPath::default().find(value?).ok()??;
@@ -157,7 +158,7 @@ fn string(sample: &Sample<'_>, target: &Target<'_>, remarks: &mut Remarks) -> Op
         contents.push(value.to_text().ok()?);
     }
     let texts = contents.iter().map(|it| it.as_deref().map(str::as_bytes));
-    let content = Target::new(Place::Text, &target.name, texts);
+    let content = Target::new(ExpressionUse::Text, &target.name, texts);
     let is_never_null = contents.iter().all(Option::is_some);
     if let Some(pieces) = text::pieces(sample, &content).filter(|_| is_never_null) {
         let escape = |text: &str| {
@@ -176,7 +177,7 @@ fn string(sample: &Sample<'_>, target: &Target<'_>, remarks: &mut Remarks) -> Op
             is_constant,
         });
     }
-    if sample.dialect != Dialect::Postgres {
+    if sample.dialect != SqlFlavour::Postgres {
         return None;
     }
     let sql = time_with_space(sample, &content).or_else(|| choice::text(sample, &content, remarks));
@@ -184,14 +185,14 @@ fn string(sample: &Sample<'_>, target: &Target<'_>, remarks: &mut Remarks) -> Op
 }
 
 /// Finds a time that has a space instead of the T, as Python's `str` and PHP's libraries write it.
-fn time_with_space(sample: &Sample<'_>, target: &Target<'_>) -> Option<String> {
+fn time_with_space(sample: &RecordSample<'_>, target: &Target<'_>) -> Option<String> {
     if !target.all_present(|it| is_time(it) && it.contains(&b' ')) {
         return None;
     }
     let respell = |time: &[u8]| String::from_utf8_lossy(time).replacen(' ', "T", 1);
     let times = Vec::from_iter(target.values.iter().map(|it| it.map(respell)));
     let times = times.iter().map(|it| it.as_deref().map(str::as_bytes));
-    let iso = Target::new(Place::Text, &target.name, times);
+    let iso = Target::new(ExpressionUse::Text, &target.name, times);
     let (term, _) = sample.best_term(&iso, 0, |term| term.to_string())?;
-    Some(sql::text(Dialect::Postgres, term).replace("DD\"T\"HH24", "DD HH24"))
+    Some(sql::text(SqlFlavour::Postgres, term).replace("DD\"T\"HH24", "DD HH24"))
 }

@@ -2,10 +2,10 @@
 
 use std::cmp::Reverse;
 
-use super::reference::{Reference, Term};
-use super::sample::Sample;
+use super::reference::{FilteredReference, Reference};
+use super::sample::RecordSample;
 use super::search::Remarks;
-use super::target::{Affinity, PAYLOAD, Place, Target};
+use super::target::{Affinity, ExpressionUse, PAYLOAD, Target};
 use crate::convert::comparison::fresh::{self, Freshness};
 use crate::router::format_time;
 use crate::source::table::survey::ColumnKind;
@@ -50,15 +50,15 @@ pub(super) fn is_volatile(value: &[u8], count: usize) -> bool {
 
 /// Finds a term that can stand in for a time, a random id or a rewritten payload.
 pub(super) fn substitute<'s>(
-    sample: &'s Sample<'_>,
+    sample: &'s RecordSample<'_>,
     target: &Target<'_>,
     remarks: &mut Remarks,
-) -> Option<Term<'s>> {
+) -> Option<FilteredReference<'s>> {
     match target.place {
-        Place::Topic | Place::Value => None,
+        ExpressionUse::Topic | ExpressionUse::Value => None,
         _ if target.all_present(is_any_time) => substitute_time(sample, target, remarks),
         _ if target.all_present(is_uuid) => substitute_id(sample, target, remarks),
-        Place::Member if target.words.has(PAYLOAD) => {
+        ExpressionUse::Member if target.words.has(PAYLOAD) => {
             let term = payload(sample)?;
             remarks.doubt(format!(
                 "{} differs from every column, so {} is sent.",
@@ -71,10 +71,10 @@ pub(super) fn substitute<'s>(
 }
 
 fn substitute_id<'s>(
-    sample: &'s Sample<'_>,
+    sample: &'s RecordSample<'_>,
     target: &Target<'_>,
     remarks: &mut Remarks,
-) -> Option<Term<'s>> {
+) -> Option<FilteredReference<'s>> {
     let name = &target.name;
     if sample.freshness(target) == Freshness::Refuted {
         remarks.ask(format!(
@@ -89,16 +89,16 @@ fn substitute_id<'s>(
     ));
     match target.place {
         // A key must be the same each time that its row is sent.
-        Place::Key => id(sample),
+        ExpressionUse::Key => id(sample),
         _ => Some(sample.random_id.with("")),
     }
 }
 
 fn substitute_time<'s>(
-    sample: &'s Sample<'_>,
+    sample: &'s RecordSample<'_>,
     target: &Target<'_>,
     remarks: &mut Remarks,
-) -> Option<Term<'s>> {
+) -> Option<FilteredReference<'s>> {
     let name = &target.name;
     if let Some(reference) = time_column(sample, target) {
         remarks.doubt(format!(
@@ -107,7 +107,7 @@ fn substitute_time<'s>(
         ));
         return nearest_format(reference, target);
     }
-    if target.place == Place::Key {
+    if target.place == ExpressionUse::Key {
         remarks.ask(format!("{name} is a time that the row does not have."));
         return None;
     }
@@ -126,7 +126,7 @@ fn substitute_time<'s>(
 }
 
 /// Returns whether the target is a column's time, apart from its zone and precision.
-fn is_shifted(sample: &Sample<'_>, target: &Target<'_>, reference: &Reference) -> bool {
+fn is_shifted(sample: &RecordSample<'_>, target: &Target<'_>, reference: &Reference) -> bool {
     /// The offset of every time zone is a multiple of this many microseconds.
     const ZONE_STEP: i64 = 15 * 60 * 1_000_000;
     let fits = |index: usize, stored: Option<&[u8]>| {
@@ -148,12 +148,12 @@ fn is_shifted(sample: &Sample<'_>, target: &Target<'_>, reference: &Reference) -
             (sent, stored) => sent == stored,
         }
     };
-    let candidate = sample.candidate(Place::Text, reference.with("iso"));
+    let candidate = sample.candidate(ExpressionUse::Text, reference.with("iso"));
     candidate.is_some_and(|it| it.evaluate_all(fits).is_some())
 }
 
 /// Returns the column that has the target's time.
-fn time_column<'s>(sample: &'s Sample<'_>, target: &Target<'_>) -> Option<&'s Reference> {
+fn time_column<'s>(sample: &'s RecordSample<'_>, target: &Target<'_>) -> Option<&'s Reference> {
     let times = sample.references.iter();
     let times = times.filter(|column| column.is_timestamp() && is_shifted(sample, target, column));
     times.min_by_key(|column| {
@@ -162,9 +162,12 @@ fn time_column<'s>(sample: &'s Sample<'_>, target: &Target<'_>) -> Option<&'s Re
     })
 }
 
-fn nearest_format<'r>(reference: &'r Reference, target: &Target<'_>) -> Option<Term<'r>> {
+fn nearest_format<'r>(
+    reference: &'r Reference,
+    target: &Target<'_>,
+) -> Option<FilteredReference<'r>> {
     // The worker's own format writes each of its times as it is.
-    let distance = |term: &Term<'_>| {
+    let distance = |term: &FilteredReference<'_>| {
         let distances = target.present().map(|value| {
             let expected = unquote(value);
             let result = format_time(term.filters, parse_time(value).unwrap_or_default());
@@ -203,7 +206,7 @@ fn time_form(value: &[u8]) -> [bool; 4] {
     ]
 }
 
-fn id<'s>(sample: &'s Sample<'_>) -> Option<Term<'s>> {
+fn id<'s>(sample: &'s RecordSample<'_>) -> Option<FilteredReference<'s>> {
     let ids = sample.references.iter().filter(|it| {
         let is_named = it.words.rank("id uuid eventid messageid").is_some();
         !it.is_field() && (it.is_row_key || is_named)
@@ -216,7 +219,7 @@ fn id<'s>(sample: &'s Sample<'_>) -> Option<Term<'s>> {
     }))
 }
 
-fn payload<'s>(sample: &'s Sample<'_>) -> Option<Term<'s>> {
+fn payload<'s>(sample: &'s RecordSample<'_>) -> Option<FilteredReference<'s>> {
     let documents = sample.references.iter();
     let documents = documents.filter(|it| it.is_document && !it.is_field());
     Some(

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::reference::Reference;
-use super::sample::Sample;
+use super::sample::RecordSample;
 use super::search;
-use super::target::{PAYLOAD, Place, Target};
+use super::target::{ExpressionUse, PAYLOAD, Target};
 use crate::convert::comparison::trace::{is_same_trace, is_trace_header};
 use crate::infer::setting::{Basis, Setting};
 use crate::infer::words::WordList;
@@ -18,7 +18,7 @@ const MAX_HEADERS: usize = 50;
 const SECRET: WordList =
     "authorization auth token secret password signature credentials apikey key";
 
-pub(super) fn settings(sample: &Sample<'_>, records: &[WorkerRecord]) -> Vec<Setting> {
+pub(super) fn settings(sample: &RecordSample<'_>, records: &[WorkerRecord]) -> Vec<Setting> {
     let all = records.iter().flat_map(|it| &it.headers);
     let mut seen = BTreeSet::new();
     let mut names = Vec::from_iter(
@@ -38,7 +38,7 @@ pub(super) fn settings(sample: &Sample<'_>, records: &[WorkerRecord]) -> Vec<Set
     }
     for (index, name) in names.into_iter().enumerate() {
         let values = records.iter().map(|record| header(record, name));
-        let target = Target::new(Place::Text, name, values);
+        let target = Target::new(ExpressionUse::Text, name, values);
         match (index < MAX_HEADERS)
             .then(|| setting(sample, &target))
             .flatten()
@@ -72,7 +72,7 @@ fn header<'r>(record: &'r WorkerRecord, name: &str) -> Option<&'r [u8]> {
     value.as_deref()
 }
 
-fn setting(sample: &Sample<'_>, target: &Target<'_>) -> Option<Setting> {
+fn setting(sample: &RecordSample<'_>, target: &Target<'_>) -> Option<Setting> {
     let (name, words) = (&target.name, &target.words);
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
     if name.is_empty() || !name.chars().all(is_plain) {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use super::guess::is_time;
-use crate::infer::dialect::Dialect;
-use crate::infer::role::Role;
+use crate::infer::dialect::SqlFlavour;
+use crate::infer::role::InferredRole;
 use crate::infer::search::outline;
-use crate::infer::table::{Field, Table};
+use crate::infer::table::{CandidateTable, SurveyedField};
 use crate::infer::words::{UPDATED, Words};
 use crate::model::{JsonPath, JsonValue, Relation, WorkerRecord};
 use crate::router::{NOW, RANDOM_ID, TIME_FORMATS};
@@ -42,7 +42,7 @@ pub(super) struct Reference {
 
 /// A reference with its filters.
 #[derive(Clone, Copy)]
-pub(super) struct Term<'r> {
+pub(super) struct FilteredReference<'r> {
     pub(super) reference: &'r Reference,
     /// The filters, separated by `|`.
     pub(super) filters: &'static str,
@@ -53,10 +53,10 @@ impl Reference {
     pub(super) fn list(
         relation: &Relation,
         records: &[WorkerRecord],
-        dialect: Dialect,
+        dialect: SqlFlavour,
     ) -> Vec<Self> {
         let survey = survey(relation, records);
-        let table = Table::new(&survey, dialect);
+        let table = CandidateTable::new(&survey, dialect);
         let (mut columns, mut fields) = (Vec::new(), Vec::new());
         for field in table
             .fields
@@ -67,10 +67,11 @@ impl Reference {
                 .iter()
                 .filter_map(|it| it.row.get(field.index)?.as_deref());
             let example = values.clone().find(|value| !value.is_empty());
-            let is_creation_time = matches!(field.role, Role::Created | Role::Occurred);
+            let is_creation_time =
+                matches!(field.role, InferredRole::Created | InferredRole::Occurred);
             let is_event = matches!(
                 field.role,
-                Role::Unknown | Role::ForeignStatus | Role::Status
+                InferredRole::Unknown | InferredRole::ForeignStatus | InferredRole::Status
             );
             columns.push(Self {
                 is_state: !is_event && !is_creation_time,
@@ -89,7 +90,7 @@ impl Reference {
         columns
     }
 
-    fn new(field: &Field<'_>, path: Vec<String>, example: &str) -> Self {
+    fn new(field: &SurveyedField<'_>, path: Vec<String>, example: &str) -> Self {
         let is_column = path.is_empty();
         let is_document = example.trim_start().starts_with(['{', '['])
             || is_column && matches!(field.kind, ColumnKind::Json | ColumnKind::Binary);
@@ -142,7 +143,7 @@ impl Reference {
     }
 
     /// Returns the column's name in SQL.
-    pub(super) fn sql(&self, dialect: Dialect) -> String {
+    pub(super) fn sql(&self, dialect: SqlFlavour) -> String {
         match self.column.as_str() {
             NOW => "clock_timestamp()".to_owned(),
             RANDOM_ID => "gen_random_uuid()".to_owned(),
@@ -158,20 +159,20 @@ impl Reference {
         matches!(self.kind, ColumnKind::Instant | ColumnKind::LocalTime)
     }
 
-    pub(super) fn with(&self, filters: &'static str) -> Term<'_> {
-        Term {
+    pub(super) fn with(&self, filters: &'static str) -> FilteredReference<'_> {
+        FilteredReference {
             reference: self,
             filters,
         }
     }
 
     /// Returns the reference with each sequence of filters that may suit it, the simplest first.
-    pub(super) fn terms(&self) -> impl Iterator<Item = Term<'_>> {
+    pub(super) fn terms(&self) -> impl Iterator<Item = FilteredReference<'_>> {
         self.filters.iter().map(|&filters| self.with(filters))
     }
 }
 
-impl fmt::Display for Term<'_> {
+impl fmt::Display for FilteredReference<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.reference.column)?;
         for name in &self.reference.path {
@@ -185,7 +186,7 @@ impl fmt::Display for Term<'_> {
 }
 
 fn add_fields(
-    column: &Field<'_>,
+    column: &SurveyedField<'_>,
     parent: &[String],
     object: JsonValue<'_>,
     seen: &mut BTreeSet<Vec<String>>,
@@ -211,17 +212,19 @@ fn add_fields(
 
 /// Returns whether the column got its value when the row was sent. It can equal a part of the
 /// worker's record, but has no such value when outboxd reads a pending row.
-fn is_set_by_worker(table: &Table<'_>, field: &Field<'_>) -> bool {
+fn is_set_by_worker(table: &CandidateTable<'_>, field: &SurveyedField<'_>) -> bool {
     match field.role {
-        Role::Mark | Role::WeakMark | Role::MarkOrDue => true,
-        Role::LeaseEnd | Role::LeaseStart | Role::LeaseHolder => true,
-        Role::Unused if field.is_time() && field.words.has(UPDATED) => {
+        InferredRole::Mark | InferredRole::WeakMark | InferredRole::MarkOrDue => true,
+        InferredRole::LeaseEnd | InferredRole::LeaseStart | InferredRole::LeaseHolder => true,
+        InferredRole::Unused if field.is_time() && field.words.has(UPDATED) => {
             table.survey.rows.iter().any(|row| {
                 field.seconds(row) > table.created().and_then(|created| created.seconds(row))
             })
         }
-        Role::Unused => field.is_time() && field.words.has("attempt attempted retried started"),
-        Role::Status => BTreeSet::from_iter(field.values()).len() <= 1,
+        InferredRole::Unused => {
+            field.is_time() && field.words.has("attempt attempted retried started")
+        }
+        InferredRole::Status => BTreeSet::from_iter(field.values()).len() <= 1,
         _ => false,
     }
 }

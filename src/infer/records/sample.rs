@@ -3,38 +3,38 @@
 use std::cmp::Reverse;
 
 use super::fit::Fit;
-use super::reference::{Reference, Term};
-use super::target::{Place, Target};
+use super::reference::{FilteredReference, Reference};
+use super::target::{ExpressionUse, Target};
 use crate::convert::Role;
-use crate::convert::comparison::fresh::{self, Evidence, Freshness};
-use crate::infer::dialect::Dialect;
+use crate::convert::comparison::fresh::{self, Freshness, FreshnessEvidence};
+use crate::infer::dialect::SqlFlavour;
 use crate::model::{Relation, Row, Value, WorkerRecord};
 use crate::router::{Expression, NOW, RANDOM_ID};
 
 /// A candidate that fits none of this many first records is abandoned, unless every record counts.
 const PROBED_RECORDS: usize = 5;
 
-pub(super) struct Sample<'s> {
+pub(super) struct RecordSample<'s> {
     relation: &'s Relation,
     records: &'s [WorkerRecord],
     pub(super) references: Vec<Reference>,
     pub(super) now: Reference,
     pub(super) random_id: Reference,
-    pub(super) dialect: Dialect,
+    pub(super) dialect: SqlFlavour,
 }
 
 /// An expression that can be evaluated on each row.
 pub(super) struct Candidate<'c> {
-    sample: &'c Sample<'c>,
+    sample: &'c RecordSample<'c>,
     expression: Expression,
-    place: Place,
+    place: ExpressionUse,
 }
 
-impl<'s> Sample<'s> {
+impl<'s> RecordSample<'s> {
     pub(super) fn new(
         relation: &'s Relation,
         records: &'s [WorkerRecord],
-        dialect: Dialect,
+        dialect: SqlFlavour,
     ) -> Self {
         Self {
             relation,
@@ -52,7 +52,7 @@ impl<'s> Sample<'s> {
 
     /// Returns what the records show about whether the worker makes the target as it sends.
     pub(super) fn freshness(&self, target: &Target<'_>) -> Freshness {
-        let mut evidence = Evidence::default();
+        let mut evidence = FreshnessEvidence::default();
         for (record, value) in self.records.iter().zip(&target.values) {
             if let Some(value) = value.and_then(fresh::parse) {
                 evidence.add(&value, &record.row, record.timestamp);
@@ -62,7 +62,7 @@ impl<'s> Sample<'s> {
     }
 
     /// Returns every term, those that suit the target best first.
-    pub(super) fn terms_for(&self, target: &Target<'_>) -> Vec<Term<'_>> {
+    pub(super) fn terms_for(&self, target: &Target<'_>) -> Vec<FilteredReference<'_>> {
         let mut references = Vec::from_iter(&self.references);
         // Unlike a field, a column exists in the events of every type.
         references
@@ -71,9 +71,9 @@ impl<'s> Sample<'s> {
     }
 
     /// Parses an expression. Returns `None` if it is not valid in this place.
-    pub(super) fn parse(&self, place: Place, text: &str) -> Option<Candidate<'_>> {
+    pub(super) fn parse(&self, place: ExpressionUse, text: &str) -> Option<Candidate<'_>> {
         let expression = match place {
-            Place::Member => Expression::parse(place.option(), &format!("[{text}]")),
+            ExpressionUse::Member => Expression::parse(place.option(), &format!("[{text}]")),
             _ => Expression::parse(place.option(), text),
         };
         Some(Candidate {
@@ -83,7 +83,11 @@ impl<'s> Sample<'s> {
         })
     }
 
-    pub(super) fn candidate(&self, place: Place, term: Term<'_>) -> Option<Candidate<'_>> {
+    pub(super) fn candidate(
+        &self,
+        place: ExpressionUse,
+        term: FilteredReference<'_>,
+    ) -> Option<Candidate<'_>> {
         self.parse(place, &place.spell(term))
     }
 
@@ -91,9 +95,9 @@ impl<'s> Sample<'s> {
     pub(super) fn fit(&self, text: &str, target: &Target<'_>, tolerance: usize) -> Option<Fit> {
         let candidate = self.parse(target.place, text)?;
         let role = match target.place {
-            Place::Topic | Place::Key => Role::Key,
-            Place::Value | Place::Member => Role::Value,
-            Place::Text => Role::Header,
+            ExpressionUse::Topic | ExpressionUse::Key => Role::Key,
+            ExpressionUse::Value | ExpressionUse::Member => Role::Value,
+            ExpressionUse::Text => Role::Header,
         };
 
         let mut fit = Fit::default();
@@ -115,8 +119,8 @@ impl<'s> Sample<'s> {
         &self,
         target: &Target<'_>,
         tolerance: usize,
-        spell: impl Fn(Term<'_>) -> String,
-    ) -> Option<(Term<'_>, Fit)> {
+        spell: impl Fn(FilteredReference<'_>) -> String,
+    ) -> Option<(FilteredReference<'_>, Fit)> {
         let mut terms = self.terms_for(target);
         terms.retain(|term| target.is_plausible(term.reference));
         let fits = terms.into_iter().filter_map(|term| {
@@ -141,7 +145,7 @@ impl Candidate<'_> {
             Row::new(values.map(|it| it.map_or(Value::Null, |it| Value::Text(it.as_bytes()))));
         let result = self.expression.evaluate(self.sample.relation, &row).ok()?;
         Some(match (self.place, result.as_deref()) {
-            (Place::Member, Some([_, element @ .., _])) => Some(element.to_vec()),
+            (ExpressionUse::Member, Some([_, element @ .., _])) => Some(element.to_vec()),
             _ => result,
         })
     }

@@ -1,9 +1,9 @@
 //! Finds the simplest expression for one part of the records, and states the evidence for it.
 
 use super::fit::Fit;
-use super::reference::Term;
-use super::sample::Sample;
-use super::target::{Place, Target};
+use super::reference::FilteredReference;
+use super::sample::RecordSample;
+use super::target::{ExpressionUse, Target};
 use super::{choice, envelope, guess, text};
 use crate::infer::setting::{Basis, Setting};
 use crate::model::quantity;
@@ -41,12 +41,16 @@ impl Remarks {
 }
 
 /// Returns the option that gives the target, a guess that comes close, or a question.
-pub(super) fn setting(sample: &Sample<'_>, target: &Target<'_>, key: &str) -> Option<Setting> {
+pub(super) fn setting(
+    sample: &RecordSample<'_>,
+    target: &Target<'_>,
+    key: &str,
+) -> Option<Setting> {
     let mut remarks = Remarks::default();
     let expression = expression(sample, target, &mut remarks);
     let expression = expression.filter(|found| !text::has_placeholder(found));
     if remarks.is_question {
-        let omission = (target.place != Place::Value).then(|| "none".to_owned());
+        let omission = (target.place != ExpressionUse::Value).then(|| "none".to_owned());
         let question = Setting::question(key, expression.into_iter().chain(omission).collect())
             .explain("Where does your worker get what the row does not explain?")
             .explain_all(remarks.sentences)
@@ -75,10 +79,14 @@ pub(super) fn setting(sample: &Sample<'_>, target: &Target<'_>, key: &str) -> Op
     Some(setting.explain(evidence).explain_all(remarks.sentences))
 }
 
-fn expression(sample: &Sample<'_>, target: &Target<'_>, remarks: &mut Remarks) -> Option<String> {
+fn expression(
+    sample: &RecordSample<'_>,
+    target: &Target<'_>,
+    remarks: &mut Remarks,
+) -> Option<String> {
     let place = target.place;
     if let Some((term, _)) = sample.best_term(target, 0, |term| place.spell(term)) {
-        if target.is_constant() && place != Place::Value {
+        if target.is_constant() && place != ExpressionUse::Value {
             remarks.add(format!(
                 "{term} is the same in all these rows, so your worker may use a constant instead."
             ));
@@ -86,14 +94,18 @@ fn expression(sample: &Sample<'_>, target: &Target<'_>, remarks: &mut Remarks) -
         return Some(place.spell(term));
     }
     target.present().next()?;
-    if place == Place::Value && sample.fit("*", target, 0).is_some() {
+    if place == ExpressionUse::Value && sample.fit("*", target, 0).is_some() {
         return Some("*".to_owned());
     }
     let is_container = |value: &[u8]| matches!(value.trim_ascii_start(), [b'{' | b'[', ..]);
     let template = match target.all_present(is_container) {
         true => envelope::expression(sample, target, remarks),
         // A text template would not escape the payload.
-        false if place == Place::Value && target.all_present(|it| it.starts_with(b"\"")) => None,
+        false
+            if place == ExpressionUse::Value && target.all_present(|it| it.starts_with(b"\"")) =>
+        {
+            None
+        }
         false => text::expression(sample, target),
     };
     template
@@ -106,9 +118,9 @@ fn expression(sample: &Sample<'_>, target: &Target<'_>, remarks: &mut Remarks) -
 
 /// Finds a term that fits all but a few records.
 pub(super) fn nearest_term<'s>(
-    sample: &'s Sample<'_>,
+    sample: &'s RecordSample<'_>,
     target: &Target<'_>,
-) -> Option<(Term<'s>, Fit)> {
+) -> Option<(FilteredReference<'s>, Fit)> {
     // Any constant column fits the records that have the most common value.
     let tolerance = target.variety() / OUTLIER_RATIO;
     sample.best_term(target, tolerance, |term| target.place.spell(term))

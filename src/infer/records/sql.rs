@@ -1,21 +1,21 @@
 //! Writes terms as SQL, for the expressions that no template can state.
 
-use super::reference::{Reference, Term};
-use super::text::Piece;
-use crate::infer::dialect::Dialect;
+use super::reference::{FilteredReference, Reference};
+use super::text::TemplatePiece;
+use crate::infer::dialect::SqlFlavour;
 use crate::model::binary_uuid::UuidOrder;
 use crate::router::TIME_FORMATS;
 use crate::source::table::survey::ColumnKind;
 
 /// Returns SQL for a term's text. Only PostgreSQL gets other filters than those for the case.
-pub(super) fn text(dialect: Dialect, term: Term<'_>) -> String {
+pub(super) fn text(dialect: SqlFlavour, term: FilteredReference<'_>) -> String {
     let reference = term.reference;
     let column = reference.sql(dialect);
     let value = match (dialect, reference.path.split_last()) {
-        (Dialect::Postgres, Some((last, parents))) => {
+        (SqlFlavour::Postgres, Some((last, parents))) => {
             format!("{}->>{}", field(reference, parents), dialect.literal(last))
         }
-        (Dialect::Postgres, None) => match reference.kind {
+        (SqlFlavour::Postgres, None) => match reference.kind {
             ColumnKind::Binary => match term.filters.split('|').find_map(UuidOrder::of_filter) {
                 Some(order) => uuid_text(&column, order),
                 None => format!("convert_from({column}, 'UTF8')"),
@@ -23,16 +23,16 @@ pub(super) fn text(dialect: Dialect, term: Term<'_>) -> String {
             _ if reference.is_timestamp() => return time(&column, term.filters),
             _ => format!("{column}::text"),
         },
-        (Dialect::SqlServer, Some(_)) => {
+        (SqlFlavour::SqlServer, Some(_)) => {
             let path = reference.path.join("\".\"");
             format!("JSON_VALUE({column}, N'$.\"{path}\"')")
         }
-        (Dialect::SqlServer, None) => format!("CAST({column} AS nvarchar(4000))"),
-        (Dialect::MySql, Some(_)) => {
+        (SqlFlavour::SqlServer, None) => format!("CAST({column} AS nvarchar(4000))"),
+        (SqlFlavour::MySql, Some(_)) => {
             let path = dialect.literal(&format!("$.\"{}\"", reference.path.join("\".\"")));
             format!("JSON_UNQUOTE(JSON_EXTRACT({column}, {path}))")
         }
-        (Dialect::MySql, None) => format!("CAST({column} AS CHAR)"),
+        (SqlFlavour::MySql, None) => format!("CAST({column} AS CHAR)"),
     };
     if is_time_format(term.filters) {
         return time(&format!("({value})::timestamptz"), term.filters);
@@ -47,8 +47,8 @@ pub(super) fn text(dialect: Dialect, term: Term<'_>) -> String {
 }
 
 /// Returns PostgreSQL's SQL for a term as an argument of `jsonb_build_object`.
-pub(super) fn json(term: Term<'_>) -> String {
-    let (reference, dialect) = (term.reference, Dialect::Postgres);
+pub(super) fn json(term: FilteredReference<'_>) -> String {
+    let (reference, dialect) = (term.reference, SqlFlavour::Postgres);
     let column = reference.sql(dialect);
     match term.filters.rsplit('|').next().unwrap_or_default() {
         "" if reference.is_field() => field(reference, &reference.path),
@@ -65,10 +65,10 @@ pub(super) fn json(term: Term<'_>) -> String {
 }
 
 /// Returns PostgreSQL's SQL for a text template within JSON, where NULL is empty.
-pub(super) fn concatenation(pieces: &[Piece<'_>]) -> String {
+pub(super) fn concatenation(pieces: &[TemplatePiece<'_>]) -> String {
     let pieces = pieces.iter().map(|piece| match piece {
-        Piece::Literal(literal) => Dialect::Postgres.literal(literal),
-        Piece::Term(term) => text(Dialect::Postgres, *term),
+        TemplatePiece::Literal(literal) => SqlFlavour::Postgres.literal(literal),
+        TemplatePiece::Term(term) => text(SqlFlavour::Postgres, *term),
     });
     match Vec::from_iter(pieces).as_slice() {
         [] => "''".to_owned(),
@@ -79,7 +79,7 @@ pub(super) fn concatenation(pieces: &[Piece<'_>]) -> String {
 
 /// Returns PostgreSQL's SQL for the JSON at this path in the reference's column.
 pub(super) fn field(reference: &Reference, path: &[String]) -> String {
-    let dialect = Dialect::Postgres;
+    let dialect = SqlFlavour::Postgres;
     let column = reference.sql(dialect);
     let document = match reference.kind {
         ColumnKind::Binary => format!("convert_from({column}, 'UTF8')::jsonb"),

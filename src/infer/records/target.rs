@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::reference::{Reference, Term};
+use super::reference::{FilteredReference, Reference};
 use crate::infer::words::{FILLER, WordList, Words};
 use crate::router::MessageOptions;
 
@@ -14,7 +14,7 @@ const DISTINCTIVE_LENGTH: usize = 12;
 
 /// Where an expression is used, which determines how a reference is written and evaluated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum ExpressionUse {
     Topic,
     Key,
     Value,
@@ -36,7 +36,7 @@ pub(super) enum Affinity {
 }
 
 pub(super) struct Target<'t> {
-    pub(super) place: Place,
+    pub(super) place: ExpressionUse,
     /// The header's or member's name, or else the part's, as the subject of a sentence.
     pub(super) name: String,
     pub(super) words: Words,
@@ -44,7 +44,7 @@ pub(super) struct Target<'t> {
     pub(super) values: Vec<Option<&'t [u8]>>,
 }
 
-impl Place {
+impl ExpressionUse {
     pub(super) fn option(self) -> &'static str {
         match self {
             Self::Topic => MessageOptions::TOPIC,
@@ -63,7 +63,7 @@ impl Place {
     }
 
     /// Writes a reference that stands alone.
-    pub(super) fn spell(self, term: Term<'_>) -> String {
+    pub(super) fn spell(self, term: FilteredReference<'_>) -> String {
         match self {
             Self::Topic | Self::Member => format!("{{{term}}}"),
             Self::Key | Self::Value | Self::Text => term.to_string(),
@@ -73,7 +73,7 @@ impl Place {
 
 impl<'t> Target<'t> {
     pub(super) fn new(
-        place: Place,
+        place: ExpressionUse,
         name: &str,
         values: impl Iterator<Item = Option<&'t [u8]>>,
     ) -> Self {
@@ -87,7 +87,7 @@ impl<'t> Target<'t> {
     }
 
     pub(super) fn present(&self) -> impl Iterator<Item = &'t [u8]> {
-        let is_member = self.place == Place::Member;
+        let is_member = self.place == ExpressionUse::Member;
         let values = self.values.iter().copied().flatten();
         values.filter(move |value| !is_member || *value != b"null")
     }
@@ -120,14 +120,14 @@ impl<'t> Target<'t> {
                 == "key"
         };
         match self.place {
-            Place::Topic if words.has(DESTINATION) => Affinity::Close,
-            Place::Topic if words.has(TYPE) => Affinity::Related,
-            Place::Key if is_key() => Affinity::Same,
-            Place::Key if words.has("aggregate entity stream") => Affinity::Close,
-            Place::Key if words.has("id uuid key") => Affinity::Related,
-            Place::Value if words.has(PAYLOAD) => Affinity::Close,
-            Place::Value if !reference.is_state => Affinity::Related,
-            Place::Topic | Place::Key | Place::Value => Affinity::None,
+            ExpressionUse::Topic if words.has(DESTINATION) => Affinity::Close,
+            ExpressionUse::Topic if words.has(TYPE) => Affinity::Related,
+            ExpressionUse::Key if is_key() => Affinity::Same,
+            ExpressionUse::Key if words.has("aggregate entity stream") => Affinity::Close,
+            ExpressionUse::Key if words.has("id uuid key") => Affinity::Related,
+            ExpressionUse::Value if words.has(PAYLOAD) => Affinity::Close,
+            ExpressionUse::Value if !reference.is_state => Affinity::Related,
+            ExpressionUse::Topic | ExpressionUse::Key | ExpressionUse::Value => Affinity::None,
             _ if words.joined() == self.words.joined() => Affinity::Same,
             _ if words.has(PAYLOAD) && self.words.has(PAYLOAD) => Affinity::Close,
             _ => match self.words.count_shared(words) {
@@ -151,7 +151,7 @@ impl<'t> Target<'t> {
         let is_word = value.iter().any(u8::is_ascii_alphabetic);
         match (affinity, self.place) {
             (Affinity::Same | Affinity::Close, _) => true,
-            (Affinity::Related, Place::Key | Place::Value) => true,
+            (Affinity::Related, ExpressionUse::Key | ExpressionUse::Value) => true,
             (Affinity::Related, _) if is_word => is_own,
             _ => is_own && value.len() >= DISTINCTIVE_LENGTH,
         }

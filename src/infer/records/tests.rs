@@ -4,7 +4,7 @@ mod envelopes;
 mod parts;
 
 use super::derive;
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::{Basis, Setting};
 use crate::model::{Column, Relation, RelationId, TableName, TypeOid, WorkerRecord};
 
@@ -123,10 +123,10 @@ struct Derived(Vec<Setting>);
 impl Derived {
     /// Derives the options from events of this many types.
     fn of(types: usize, worker: impl Fn(&mut Event)) -> Self {
-        Self::in_dialect(Dialect::Postgres, types, worker)
+        Self::in_dialect(SqlFlavour::Postgres, types, worker)
     }
 
-    fn in_dialect(dialect: Dialect, types: usize, worker: impl Fn(&mut Event)) -> Self {
+    fn in_dialect(dialect: SqlFlavour, types: usize, worker: impl Fn(&mut Event)) -> Self {
         let column = |(name, type_oid): (&str, TypeOid)| Column {
             name: name.to_owned(),
             type_oid,

@@ -4,23 +4,23 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use super::guess::is_volatile;
-use super::reference::Term;
-use super::sample::Sample;
+use super::reference::FilteredReference;
+use super::sample::RecordSample;
 use super::sql;
-use super::target::{Affinity, DESTINATION, Place, TYPE, Target};
-use crate::infer::dialect::Dialect;
+use super::target::{Affinity, DESTINATION, ExpressionUse, TYPE, Target};
+use crate::infer::dialect::SqlFlavour;
 
 /// The number of positions after which the search is abandoned. It also limits the recursion.
 const MAX_STEPS: usize = 400;
 
-pub(super) enum Piece<'r> {
+pub(super) enum TemplatePiece<'r> {
     Literal(String),
-    Term(Term<'r>),
+    Term(FilteredReference<'r>),
 }
 
 /// A term whose value occurs in each of the texts.
 struct Atom<'r> {
-    term: Term<'r>,
+    term: FilteredReference<'r>,
     values: Vec<String>,
     is_constant: bool,
 }
@@ -34,18 +34,18 @@ struct Matcher<'m, 'r> {
 }
 
 /// Returns the constant or the text template that gives the target.
-pub(super) fn expression(sample: &Sample<'_>, target: &Target<'_>) -> Option<String> {
+pub(super) fn expression(sample: &RecordSample<'_>, target: &Target<'_>) -> Option<String> {
     let pieces = pieces(sample, target)?;
-    if target.place == Place::Value && is_literal(&pieces) {
+    if target.place == ExpressionUse::Value && is_literal(&pieces) {
         return None;
     }
     let text = spell(&pieces, |text| text.replace('{', "{{").replace('}', "}}"));
     let text = match target.place {
-        Place::Topic => text,
+        ExpressionUse::Topic => text,
         _ => format!("'{text}'"),
     };
     sample.fit(&text, target, 0)?;
-    match has_placeholder(&text) && sample.dialect == Dialect::Postgres {
+    match has_placeholder(&text) && sample.dialect == SqlFlavour::Postgres {
         true => Some(format!("({})", sql::concatenation(&pieces))),
         false => Some(text),
     }
@@ -56,20 +56,25 @@ pub(super) fn has_placeholder(text: &str) -> bool {
     ["${", "#{", "{{"].iter().any(|start| text.contains(start))
 }
 
-pub(super) fn is_literal(pieces: &[Piece<'_>]) -> bool {
-    pieces.iter().all(|it| matches!(it, Piece::Literal(_)))
+pub(super) fn is_literal(pieces: &[TemplatePiece<'_>]) -> bool {
+    pieces
+        .iter()
+        .all(|it| matches!(it, TemplatePiece::Literal(_)))
 }
 
-pub(super) fn spell(pieces: &[Piece<'_>], escape: impl Fn(&str) -> String) -> String {
+pub(super) fn spell(pieces: &[TemplatePiece<'_>], escape: impl Fn(&str) -> String) -> String {
     let pieces = pieces.iter().map(|piece| match piece {
-        Piece::Literal(text) => escape(text),
-        Piece::Term(term) => format!("{{{term}}}"),
+        TemplatePiece::Literal(text) => escape(text),
+        TemplatePiece::Term(term) => format!("{{{term}}}"),
     });
     pieces.collect()
 }
 
 /// Splits the target into constant text and terms. Records without a value are left out.
-pub(super) fn pieces<'s>(sample: &'s Sample<'_>, target: &Target<'_>) -> Option<Vec<Piece<'s>>> {
+pub(super) fn pieces<'s>(
+    sample: &'s RecordSample<'_>,
+    target: &Target<'_>,
+) -> Option<Vec<TemplatePiece<'s>>> {
     let texts = target.present().map(|it| str::from_utf8(it).ok());
     let texts: Vec<&str> = texts.collect::<Option<_>>()?;
     let terms = sample.terms_for(target).into_iter();
@@ -86,7 +91,11 @@ pub(super) fn pieces<'s>(sample: &'s Sample<'_>, target: &Target<'_>) -> Option<
 }
 
 impl<'r> Atom<'r> {
-    fn new(sample: &Sample<'_>, target: &Target<'_>, term: Term<'r>) -> Option<Self> {
+    fn new(
+        sample: &RecordSample<'_>,
+        target: &Target<'_>,
+        term: FilteredReference<'r>,
+    ) -> Option<Self> {
         let candidate = sample.candidate(target.place.of_parts(), term)?;
         let mut values = Vec::new();
         for (index, text) in target.values.iter().enumerate() {
@@ -110,7 +119,7 @@ impl<'r> Atom<'r> {
 }
 
 /// Returns whether a term that is the same in all rows is more likely than the same constant text.
-fn is_plausible_part(target: &Target<'_>, term: Term<'_>, value: &str) -> bool {
+fn is_plausible_part(target: &Target<'_>, term: FilteredReference<'_>, value: &str) -> bool {
     let reference = term.reference;
     if value.is_empty() || reference.is_field() || reference.is_state {
         return false;
@@ -118,7 +127,8 @@ fn is_plausible_part(target: &Target<'_>, term: Term<'_>, value: &str) -> bool {
     if reference.words.has(DESTINATION) {
         return true;
     }
-    let is_entity = target.place == Place::Key && target.affinity(reference) >= Affinity::Close;
+    let is_entity =
+        target.place == ExpressionUse::Key && target.affinity(reference) >= Affinity::Close;
     // `order` in `order-events` proves nothing, unlike `OrderPaid` or `order.paid`.
     let is_distinctive = term.filters.is_empty() && !value.chars().all(char::is_lowercase);
     let is_type = reference.words.has(TYPE) && value.contains(char::is_alphabetic);
@@ -127,7 +137,7 @@ fn is_plausible_part(target: &Target<'_>, term: Term<'_>, value: &str) -> bool {
 
 impl<'r> Matcher<'_, 'r> {
     /// Returns the pieces that match the texts from these offsets on.
-    fn complete(&mut self, offsets: Vec<usize>) -> Option<Vec<Piece<'r>>> {
+    fn complete(&mut self, offsets: Vec<usize>) -> Option<Vec<TemplatePiece<'r>>> {
         let texts = self.texts.iter().zip(&offsets);
         let halves = texts.map(|(text, offset)| text.split_at_checked(*offset));
         let halves: Vec<(&str, &str)> = halves.collect::<Option<_>>()?;
@@ -152,7 +162,7 @@ impl<'r> Matcher<'_, 'r> {
         });
         for (term, ends) in Vec::from_iter(steps) {
             if let Some(mut pieces) = self.complete(ends) {
-                pieces.insert(0, Piece::Term(term));
+                pieces.insert(0, TemplatePiece::Term(term));
                 return Some(pieces);
             }
         }
@@ -162,8 +172,8 @@ impl<'r> Matcher<'_, 'r> {
         }
         let mut pieces = self.complete(offsets.iter().map(|it| it + next.len_utf8()).collect())?;
         match pieces.first_mut() {
-            Some(Piece::Literal(text)) => text.insert(0, next),
-            _ => pieces.insert(0, Piece::Literal(next.into())),
+            Some(TemplatePiece::Literal(text)) => text.insert(0, next),
+            _ => pieces.insert(0, TemplatePiece::Literal(next.into())),
         }
         Some(pieces)
     }

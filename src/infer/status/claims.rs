@@ -2,11 +2,11 @@
 //!
 //! `due` holds them back until the claim has expired.
 
-use super::{Doubt, Meaning, Status, Value};
+use super::{Meaning, PendingDoubt, StatusColumn, Value};
 use crate::infer::definition::compared_values;
 use crate::infer::mark::Mark;
 
-impl<'t> Status<'t> {
+impl<'t> StatusColumn<'t> {
     /// Returns the condition for rows that have one of these values, or that are claimed.
     pub(super) fn condition_with_claims<'v>(
         &'v self,
@@ -91,7 +91,7 @@ impl<'t> Status<'t> {
     }
 
     /// Returns a doubt if claimed rows cannot be recognised, or if their claims never expire.
-    pub(super) fn doubt_about_claims(&self) -> Option<Doubt> {
+    pub(super) fn doubt_about_claims(&self) -> Option<PendingDoubt> {
         let (table, name) = (self.table, &self.field.name);
         let unclaimed = self.condition(self.pending_values())?;
         if let Some(lease) = self.lease_without_value() {
@@ -100,7 +100,7 @@ impl<'t> Status<'t> {
                 return None;
             }
             let widest = unseen.map(|unseen| format!("({unclaimed} OR {unseen})"));
-            return Some(Doubt {
+            return Some(PendingDoubt {
                 reason: format!(
                     "Does your worker change {name} when it claims a row? {} shows that it claims rows. If so, add that value, or the rows that it holds when it stops are never sent.",
                     lease.field.name
@@ -110,7 +110,7 @@ impl<'t> Status<'t> {
         }
         let claim = self.with(Meaning::InProgress).next()?;
         let can_expire = table.lease().is_some() || table.claim_time().is_some();
-        (!can_expire && table.framework.is_none()).then(|| Doubt {
+        (!can_expire && table.framework.is_none()).then(|| PendingDoubt {
             reason: format!(
                 "Should outboxd send rows with {name} = {}? No column shows when a claim expires. Include them unless your worker keeps running, or the rows that it holds when it stops are never sent.",
                 self.constant(claim)

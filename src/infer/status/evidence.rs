@@ -1,12 +1,12 @@
 //! Corrects and completes the meanings of status values from definitions and sampled rows.
 
-use super::{Meaning, Status, Value};
+use super::{Meaning, StatusColumn, Value};
 use crate::infer::definition::compared_values;
 use crate::infer::mark::Mark;
-use crate::infer::role::Role;
+use crate::infer::role::InferredRole;
 use crate::source::table::survey::{ColumnKind, SampledRow};
 
-impl<'t> Status<'t> {
+impl<'t> StatusColumn<'t> {
     /// Compares each value with the mark in the same rows.
     pub(super) fn apply_mark(&mut self, mark: Option<&Mark<'_>>) {
         let Some(mark) = mark else { return };
@@ -124,8 +124,8 @@ impl<'t> Status<'t> {
             .into_iter()
             .map(|row| table.attempts(row))
             .max();
-        let has_schedule =
-            table.first(Role::Due).is_some() && table.first(Role::Attempts).is_some();
+        let has_schedule = table.first(InferredRole::Due).is_some()
+            && table.first(InferredRole::Attempts).is_some();
         self.assign(Meaning::Retry, "another value ends the retries", |value| {
             let is_below_limit =
                 |row: &&SampledRow| limit.is_some_and(|limit| table.attempts(row) < limit);

@@ -1,13 +1,13 @@
 //! Suggests the status of delivered rows where no row or definition shows it.
 
-use super::{Meaning, Status};
+use super::{Meaning, StatusColumn};
 use crate::infer::mark::Mark;
 use crate::infer::words::DELIVERED;
 use crate::source::table::survey::ColumnKind;
 
 const USUAL_WORDS: [&str; 3] = ["sent", "published", "processed"];
 
-impl Status<'_> {
+impl StatusColumn<'_> {
     /// Returns assignments of the values that workers often use, spelled like the pending value.
     /// The verb in the name of `mark` comes first.
     pub(in crate::infer) fn usual_deliveries(&self, mark: Option<&Mark<'_>>) -> Vec<String> {

@@ -1,8 +1,8 @@
 //! Tests of the order of rows that have a random id.
 
 use super::{assert_options, survey};
-use crate::infer::Table;
-use crate::infer::dialect::Dialect;
+use crate::infer::CandidateTable;
+use crate::infer::dialect::SqlFlavour;
 
 const COLUMNS: &str = "id uuid, payload json: aggregate_id text, created_at tz, version int";
 
@@ -17,7 +17,7 @@ fn version_of_an_entity_breaks_ties() {
     let mut survey = survey(COLUMNS, "");
     let key = ["aggregate_id", "version"].map(str::to_owned);
     survey.unique_keys.push(key.into());
-    let order = super::option(&survey, Dialect::Postgres, "order.by");
+    let order = super::option(&survey, SqlFlavour::Postgres, "order.by");
     assert_eq!(order, "created_at,version");
 }
 
@@ -31,7 +31,7 @@ fn ties_within_a_key_cause_a_warning() {
         let mut survey = survey(COLUMNS, rows);
         // Both ends of a small table are the same rows.
         survey.rows.extend_from_within(..);
-        let warning = Table::new(&survey, Dialect::Postgres).order_warning();
+        let warning = CandidateTable::new(&survey, SqlFlavour::Postgres).order_warning();
         let start = warning
             .as_deref()
             .and_then(|it| it.split(" the same").next());

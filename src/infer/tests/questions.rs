@@ -1,12 +1,12 @@
 //! Tests of the wording and the choices of questions about row states.
 
 use super::survey;
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::infer::setting::Setting;
-use crate::infer::{Disposal, Table};
+use crate::infer::{CandidateTable, Disposal};
 
 fn settings(columns: &str, rows: &str) -> Vec<Setting> {
-    Table::new(&survey(columns, rows), Dialect::Postgres).poll_settings(Disposal::Mark)
+    CandidateTable::new(&survey(columns, rows), SqlFlavour::Postgres).poll_settings(Disposal::Mark)
 }
 
 fn setting(columns: &str, rows: &str, name: &str) -> Setting {

@@ -1,8 +1,8 @@
 //! Tests of the inference for tables that may have several workers.
 
 use super::{STATE, assert_options, option, survey};
-use crate::infer::dialect::Dialect;
-use crate::infer::{Disposal, Table};
+use crate::infer::dialect::SqlFlavour;
+use crate::infer::{CandidateTable, Disposal};
 
 #[test]
 fn marks_that_may_belong_to_different_workers_are_questions() {
@@ -43,7 +43,7 @@ fn separate_indexes_for_pending_rows_show_two_workers() {
     ] {
         let mut survey = survey("status text, sent_at tz?", "SENT @10; NEW -");
         survey.index_predicates = vec!["(status = 'NEW'::text)".to_owned(), index.to_owned()];
-        assert_eq!(option(&survey, Dialect::Postgres, "pending"), expected);
+        assert_eq!(option(&survey, SqlFlavour::Postgres, "pending"), expected);
     }
 }
 
@@ -53,7 +53,8 @@ fn each_choice_has_the_columns_of_one_worker() {
         "Sent bool, SentAt tz?, KafkaSent bool, KafkaSentAt tz?, Error text?",
         "t @10 t @10 -; f - f - -",
     );
-    let settings = Table::new(&survey, Dialect::SqlServer).poll_settings(Disposal::Mark);
+    let settings =
+        CandidateTable::new(&survey, SqlFlavour::SqlServer).poll_settings(Disposal::Mark);
     assert_eq!(settings[0].choices, ["[Sent] = 0", "[KafkaSent] = 0"]);
     assert_eq!(
         settings[2].choices,
@@ -62,5 +63,5 @@ fn each_choice_has_the_columns_of_one_worker() {
             "[KafkaSent] = 1, [KafkaSentAt] = SYSDATETIMEOFFSET()"
         ]
     );
-    assert_eq!(option(&survey, Dialect::SqlServer, "on.failure"), "");
+    assert_eq!(option(&survey, SqlFlavour::SqlServer, "on.failure"), "");
 }

@@ -11,13 +11,13 @@ use time::OffsetDateTime;
 use super::{Operand, PropertyAssignment, PropertyPath};
 
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Condition {
+pub(crate) enum DocumentCondition {
     /// A conjunction. It is true if it is empty.
-    All(Vec<Condition>),
+    All(Vec<DocumentCondition>),
     /// A disjunction. It is false if it is empty.
-    Any(Vec<Condition>),
-    Not(Box<Condition>),
-    Compare(Operand, Comparison, Operand),
+    Any(Vec<DocumentCondition>),
+    Not(Box<DocumentCondition>),
+    Compare(Operand, ComparisonOperator, Operand),
     IsDefined(PropertyPath),
     /// The property is present, and is null.
     IsNull(PropertyPath),
@@ -26,9 +26,9 @@ pub(crate) enum Condition {
 
 /// An operator, and the results of a comparison that satisfy it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Comparison(&'static str, &'static [Ordering]);
+pub(crate) struct ComparisonOperator(&'static str, &'static [Ordering]);
 
-impl Comparison {
+impl ComparisonOperator {
     pub(super) const EQUAL: Self = Self("=", &[Ordering::Equal]);
     pub(super) const NOT_EQUAL: Self = Self("!=", &[Ordering::Less, Ordering::Greater]);
 
@@ -55,12 +55,12 @@ impl Comparison {
     }
 }
 
-impl Condition {
+impl DocumentCondition {
     pub(crate) const ALWAYS: Self = Self::All(Vec::new());
 
     pub(crate) fn equals(property: PropertyPath, value: Value) -> Self {
         let (left, right) = (Operand::Property(property), Operand::Constant(value));
-        Self::Compare(left, Comparison::EQUAL, right)
+        Self::Compare(left, ComparisonOperator::EQUAL, right)
     }
 
     /// Returns the condition that a property is null or missing.
@@ -168,7 +168,7 @@ impl Condition {
                 terms.iter().flat_map(Self::selected_values).collect()
             }
             Self::Compare(Operand::Property(path), comparison, Operand::Constant(value))
-                if *comparison == Comparison::EQUAL =>
+                if *comparison == ComparisonOperator::EQUAL =>
             {
                 vec![(path, value)]
             }
@@ -183,7 +183,7 @@ impl Condition {
             Self::All(terms) => join(terms.iter().map(Self::sql), true),
             Self::Any(terms) => join(terms.iter().map(Self::sql), false),
             Self::Not(term) => format!("NOT ({})", term.sql()),
-            Self::Compare(left, Comparison(symbol, _), right) => {
+            Self::Compare(left, ComparisonOperator(symbol, _), right) => {
                 format!("{} {symbol} {}", left.sql(now), right.sql(now))
             }
             Self::IsDefined(path) => format!("IS_DEFINED({})", path.sql()),

@@ -1,7 +1,7 @@
 //! Splits a document's condition or assignments into tokens.
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Token<'t> {
+pub(super) enum QueryToken<'t> {
     /// A keyword, or the name of a property or function.
     Word(&'t str),
     /// The content of a string in single or double quotes.
@@ -10,25 +10,25 @@ pub(super) enum Token<'t> {
     Symbol(&'t str),
 }
 
-pub(super) fn tokenize(sql: &str) -> Result<Vec<Token<'_>>, &'static str> {
+pub(super) fn tokenize(sql: &str) -> Result<Vec<QueryToken<'_>>, &'static str> {
     let (mut tokens, mut rest) = (Vec::new(), sql.trim_start());
     while let Some(first) = rest.chars().next() {
         let span = |matches: fn(char) -> bool| rest.find(|c| !matches(c)).unwrap_or(rest.len());
         let (token, length) = if matches!(first, '\'' | '"') {
             let (text, length) = unquote(rest, first)?;
-            (Token::Text(text), length)
+            (QueryToken::Text(text), length)
         } else if first.is_ascii_digit() {
             let length = span(|c| c.is_ascii_digit() || c == '.');
-            (Token::Number(&rest[..length]), length)
+            (QueryToken::Number(&rest[..length]), length)
         } else if is_word_character(first) {
             let length = span(is_word_character);
-            (Token::Word(&rest[..length]), length)
+            (QueryToken::Word(&rest[..length]), length)
         } else {
             let is_pair = ["<=", ">=", "!=", "<>", "->"]
                 .iter()
                 .any(|pair| rest.starts_with(pair));
             let length = if is_pair { 2 } else { first.len_utf8() };
-            (Token::Symbol(&rest[..length]), length)
+            (QueryToken::Symbol(&rest[..length]), length)
         };
         tokens.push(token);
         rest = rest[length..].trim_start();

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Value, json};
 use time::{Duration, OffsetDateTime};
 
-use super::{Condition, PropertyPath};
+use super::{DocumentCondition, PropertyPath};
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum Operand {
@@ -94,12 +94,12 @@ impl PropertyAssignment {
     }
 
     /// Returns the condition for documents to which this assignment has been applied.
-    pub(super) fn to_condition(&self) -> Condition {
+    pub(super) fn to_condition(&self) -> DocumentCondition {
         let property = self.property.clone();
         match &self.operand {
-            Operand::Constant(Value::Null) => Condition::IsNull(property),
-            Operand::Constant(value) => Condition::equals(property, value.clone()),
-            _ => Condition::is_unset(property).negate(),
+            Operand::Constant(Value::Null) => DocumentCondition::IsNull(property),
+            Operand::Constant(value) => DocumentCondition::equals(property, value.clone()),
+            _ => DocumentCondition::is_unset(property).negate(),
         }
     }
 }

@@ -4,9 +4,9 @@
 
 use serde_json::{Value, json};
 
-use super::condition::Comparison;
-use super::lexer::{Token, tokenize};
-use super::{Clock, Condition, Operand, PropertyAssignment, PropertyPath};
+use super::condition::ComparisonOperator;
+use super::lexer::{QueryToken, tokenize};
+use super::{Clock, DocumentCondition, Operand, PropertyAssignment, PropertyPath};
 
 type Result<T> = std::result::Result<T, String>;
 
@@ -14,7 +14,7 @@ const MAX_DEPTH: usize = 32;
 /// A patch has at most ten operations, and outboxd adds its own.
 const MAX_ASSIGNMENTS: usize = 6;
 
-impl Condition {
+impl DocumentCondition {
     pub(crate) fn parse(sql: &str) -> Result<Self> {
         Parser::parse_all(sql, Parser::disjunction)
     }
@@ -32,7 +32,7 @@ impl PropertyAssignment {
 }
 
 struct Parser<'t> {
-    tokens: Vec<Token<'t>>,
+    tokens: Vec<QueryToken<'t>>,
     position: usize,
     depth: usize,
 }
@@ -51,15 +51,15 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn peek(&self) -> Option<&Token<'t>> {
+    fn peek(&self) -> Option<&QueryToken<'t>> {
         self.tokens.get(self.position)
     }
 
     fn unexpected(&self, expected: &str) -> String {
         match self.peek() {
             None => format!("expected {expected} at the end"),
-            Some(Token::Text(_)) => format!("expected {expected}, but found a string"),
-            Some(Token::Word(text) | Token::Number(text) | Token::Symbol(text)) => {
+            Some(QueryToken::Text(_)) => format!("expected {expected}, but found a string"),
+            Some(QueryToken::Word(text) | QueryToken::Number(text) | QueryToken::Symbol(text)) => {
                 format!("expected {expected}, but found {text}")
             }
         }
@@ -69,7 +69,7 @@ impl<'t> Parser<'t> {
     fn take(&mut self, texts: &[&str]) -> bool {
         let is_match = texts.iter().zip(self.position..).all(|(text, index)| {
             let token = self.tokens.get(index);
-            matches!(token, Some(Token::Word(it) | Token::Symbol(it)) if it.eq_ignore_ascii_case(text))
+            matches!(token, Some(QueryToken::Word(it) | QueryToken::Symbol(it)) if it.eq_ignore_ascii_case(text))
         });
         self.position += if is_match { texts.len() } else { 0 };
         is_match
@@ -83,7 +83,11 @@ impl<'t> Parser<'t> {
     }
 
     /// Consumes the next token if `convert` accepts it.
-    fn next<T>(&mut self, expected: &str, convert: impl Fn(&Token<'t>) -> Option<T>) -> Result<T> {
+    fn next<T>(
+        &mut self,
+        expected: &str,
+        convert: impl Fn(&QueryToken<'t>) -> Option<T>,
+    ) -> Result<T> {
         let value = self.peek().and_then(convert);
         let value = value.ok_or_else(|| self.unexpected(expected))?;
         self.position += 1;
@@ -92,14 +96,14 @@ impl<'t> Parser<'t> {
 
     fn text(&mut self) -> Result<String> {
         self.next("a string", |token| match token {
-            Token::Text(text) => Some(text.clone()),
+            QueryToken::Text(text) => Some(text.clone()),
             _ => None,
         })
     }
 
     fn word(&mut self) -> Result<String> {
         self.next("a property", |token| match token {
-            Token::Word(word) => Some((*word).to_owned()),
+            QueryToken::Word(word) => Some((*word).to_owned()),
             _ => None,
         })
     }
@@ -107,7 +111,7 @@ impl<'t> Parser<'t> {
     fn number<T: std::str::FromStr>(&mut self) -> Result<T> {
         let sign = if self.take(&["-"]) { "-" } else { "" };
         self.next("a number", |token| match token {
-            Token::Number(digits) => format!("{sign}{digits}").parse().ok(),
+            QueryToken::Number(digits) => format!("{sign}{digits}").parse().ok(),
             _ => None,
         })
     }
@@ -120,12 +124,13 @@ impl<'t> Parser<'t> {
         Ok(items)
     }
 
-    fn disjunction(&mut self) -> Result<Condition> {
-        let conjunction = |parser: &mut Self| parser.list("and", Self::term).map(Condition::All);
-        self.list("or", conjunction).map(Condition::Any)
+    fn disjunction(&mut self) -> Result<DocumentCondition> {
+        let conjunction =
+            |parser: &mut Self| parser.list("and", Self::term).map(DocumentCondition::All);
+        self.list("or", conjunction).map(DocumentCondition::Any)
     }
 
-    fn term(&mut self) -> Result<Condition> {
+    fn term(&mut self) -> Result<DocumentCondition> {
         self.depth += 1;
         let term = if self.depth > MAX_DEPTH {
             return Err("it is nested too deeply".to_owned());
@@ -142,24 +147,24 @@ impl<'t> Parser<'t> {
     }
 
     /// Parses a group or a function call up to its closing parenthesis, if one follows.
-    fn parenthesised(&mut self) -> Result<Option<Condition>> {
+    fn parenthesised(&mut self) -> Result<Option<DocumentCondition>> {
         Ok(Some(if self.take(&["("]) {
             self.disjunction()?
         } else if self.take(&["is_defined", "("]) {
-            Condition::IsDefined(self.path()?)
+            DocumentCondition::IsDefined(self.path()?)
         } else if self.take(&["is_null", "("]) {
-            Condition::IsNull(self.path()?)
+            DocumentCondition::IsNull(self.path()?)
         } else if self.take(&["startswith", "("]) {
             let path = self.path()?;
             self.expect(",")?;
-            Condition::StartsWith(path, self.text()?)
+            DocumentCondition::StartsWith(path, self.text()?)
         } else {
             return Ok(None);
         }))
     }
 
     /// Parses an operand and what is required of it.
-    fn test(&mut self) -> Result<Condition> {
+    fn test(&mut self) -> Result<DocumentCondition> {
         if self.take(&["coalesce", "("]) {
             let path = self.path()?;
             self.expect(",")?;
@@ -168,10 +173,10 @@ impl<'t> Parser<'t> {
             let (comparison, right) = (self.comparison()?, self.operand()?);
             let by_default = compare(default, comparison, right.clone());
             let by_value = compare(Operand::Property(path.clone()), comparison, right);
-            let is_unset = Condition::is_unset(path);
-            return Ok(Condition::Any(vec![
-                Condition::All(vec![is_unset.clone(), by_default]),
-                Condition::All(vec![is_unset.negate(), by_value]),
+            let is_unset = DocumentCondition::is_unset(path);
+            return Ok(DocumentCondition::Any(vec![
+                DocumentCondition::All(vec![is_unset.clone(), by_default]),
+                DocumentCondition::All(vec![is_unset.negate(), by_value]),
             ]));
         }
         let left = self.operand()?;
@@ -180,29 +185,35 @@ impl<'t> Parser<'t> {
         }
         let path = match left {
             Operand::Property(path) => path,
-            Operand::Constant(Value::Bool(true)) => return Ok(Condition::ALWAYS),
+            Operand::Constant(Value::Bool(true)) => return Ok(DocumentCondition::ALWAYS),
             _ => return Err(self.unexpected("a comparison")),
         };
         let is_negated = self.take(&["not"]);
         let condition = if self.take(&["in", "("]) {
             let values = self.list(",", Self::operand)?.into_iter();
             self.expect(")")?;
-            let equals = |value| compare(Operand::Property(path.clone()), Comparison::EQUAL, value);
-            Condition::Any(values.map(equals).collect())
+            let equals = |value| {
+                compare(
+                    Operand::Property(path.clone()),
+                    ComparisonOperator::EQUAL,
+                    value,
+                )
+            };
+            DocumentCondition::Any(values.map(equals).collect())
         } else if self.take(&["like"]) {
             let pattern = self.text()?;
             let prefix = pattern.strip_suffix('%');
             let prefix = prefix.filter(|prefix| !prefix.contains(['%', '_', '[']));
             let prefix = prefix.ok_or("LIKE supports only patterns such as 'text%'")?;
-            Condition::StartsWith(path, prefix.to_owned())
+            DocumentCondition::StartsWith(path, prefix.to_owned())
         } else if is_negated {
             return Err(self.unexpected("IN or LIKE"));
         } else if self.take(&["is", "null"]) {
-            Condition::is_unset(path)
+            DocumentCondition::is_unset(path)
         } else if self.take(&["is", "not", "null"]) {
-            Condition::is_unset(path).negate()
+            DocumentCondition::is_unset(path).negate()
         } else {
-            Condition::equals(path, json!(true))
+            DocumentCondition::equals(path, json!(true))
         };
         Ok(match is_negated {
             true => condition.negate(),
@@ -210,9 +221,9 @@ impl<'t> Parser<'t> {
         })
     }
 
-    fn comparison(&mut self) -> Result<Comparison> {
+    fn comparison(&mut self) -> Result<ComparisonOperator> {
         self.next("a comparison", |token| match token {
-            Token::Symbol(symbol) => Comparison::from_symbol(symbol),
+            QueryToken::Symbol(symbol) => ComparisonOperator::from_symbol(symbol),
             _ => None,
         })
     }
@@ -231,11 +242,11 @@ impl<'t> Parser<'t> {
             }
         }
         Ok(match self.peek() {
-            Some(Token::Text(_)) => Operand::Constant(self.text()?.into()),
-            Some(Token::Number(_) | Token::Symbol("-")) => {
+            Some(QueryToken::Text(_)) => Operand::Constant(self.text()?.into()),
+            Some(QueryToken::Number(_) | QueryToken::Symbol("-")) => {
                 Operand::Constant(Value::Number(self.number()?))
             }
-            Some(Token::Word(_)) => Operand::Property(self.path()?),
+            Some(QueryToken::Word(_)) => Operand::Property(self.path()?),
             _ => return Err(self.unexpected("a property or a value")),
         })
     }
@@ -279,7 +290,7 @@ impl<'t> Parser<'t> {
             Some((false, true, factor @ (1000 | 1_000_000))) => 1000 * factor,
             _ => return Err("a timestamp can only be converted to s, µs or ns".to_owned()),
         };
-        let offset = match self.take(&["+"]) || self.peek() == Some(&Token::Symbol("-")) {
+        let offset = match self.take(&["+"]) || self.peek() == Some(&QueryToken::Symbol("-")) {
             true => self.number()?,
             false => 0,
         };
@@ -292,7 +303,8 @@ impl<'t> Parser<'t> {
     /// Parses `c.a.b`, `c["a"]["b"]`, `a.b` or `a->b`.
     fn path(&mut self) -> Result<PropertyPath> {
         let mut names = vec![self.word()?];
-        let has_alias = names == ["c"] && matches!(self.peek(), Some(Token::Symbol("." | "[")));
+        let has_alias =
+            names == ["c"] && matches!(self.peek(), Some(QueryToken::Symbol("." | "[")));
         loop {
             if self.take(&["."]) || self.take(&[PropertyPath::SEPARATOR]) {
                 names.push(self.word()?);
@@ -303,7 +315,7 @@ impl<'t> Parser<'t> {
                 break;
             }
         }
-        if self.peek() == Some(&Token::Symbol("(")) {
+        if self.peek() == Some(&QueryToken::Symbol("(")) {
             return Err(format!("the function {} is not supported", names.join(".")));
         }
         if names.iter().any(|it| it.contains(PropertyPath::SEPARATOR)) {
@@ -329,13 +341,13 @@ impl<'t> Parser<'t> {
 }
 
 /// Builds a comparison. One with null becomes a function, whose result is never undefined.
-fn compare(left: Operand, comparison: Comparison, right: Operand) -> Condition {
+fn compare(left: Operand, comparison: ComparisonOperator, right: Operand) -> DocumentCondition {
     match (left, right) {
         (Operand::Property(path), Operand::Constant(Value::Null)) => match comparison {
-            Comparison::EQUAL => Condition::IsNull(path),
-            Comparison::NOT_EQUAL => Condition::is_unset(path).negate(),
-            _ => Condition::Any(Vec::new()),
+            ComparisonOperator::EQUAL => DocumentCondition::IsNull(path),
+            ComparisonOperator::NOT_EQUAL => DocumentCondition::is_unset(path).negate(),
+            _ => DocumentCondition::Any(Vec::new()),
         },
-        (left, right) => Condition::Compare(left, comparison, right),
+        (left, right) => DocumentCondition::Compare(left, comparison, right),
     }
 }

@@ -7,7 +7,11 @@ use super::*;
 
 fn states(pending: &str, on_delivered: &str) -> Option<DocumentStates> {
     let assignments = PropertyAssignment::parse_list(on_delivered).unwrap();
-    DocumentStates::new(Condition::parse(pending).unwrap(), None, assignments)
+    DocumentStates::new(
+        DocumentCondition::parse(pending).unwrap(),
+        None,
+        assignments,
+    )
 }
 
 #[test]
@@ -40,20 +44,20 @@ fn conditions_have_three_results() {
         ("c.x = 1 AND done", Some(false)),
         ("c.x = 1 OR true", Some(true)),
     ] {
-        let condition = Condition::parse(sql).unwrap();
+        let condition = DocumentCondition::parse(sql).unwrap();
         assert_eq!(condition.evaluate(&document), expected, "{sql}");
     }
 }
 
 #[test]
 fn names_and_values_stay_text_in_queries() {
-    let condition = Condition::parse(r#"c['a"]'].b = '" OR true' or not (x)"#).unwrap();
+    let condition = DocumentCondition::parse(r#"c['a"]'].b = '" OR true' or not (x)"#).unwrap();
     assert_eq!(
         condition.sql(),
         r#"(c["a\"]"]["b"] = "\" OR true" OR NOT (c["x"] = true))"#
     );
     assert_eq!(
-        Condition::parse("a = 1").unwrap().complement_sql(),
+        DocumentCondition::parse("a = 1").unwrap().complement_sql(),
         r#"(NOT IS_NUMBER(c["a"]) OR NOT (c["a"] = 1))"#
     );
 }
@@ -71,7 +75,7 @@ fn unsupported_syntax_is_explained() {
         ("a LIKE '%x'", "LIKE supports only"),
         (nested.as_str(), "nested too deeply"),
     ] {
-        let error = Condition::parse(sql).unwrap_err();
+        let error = DocumentCondition::parse(sql).unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
     for sql in ["a = b", "a = a + 1", "id = 'x'", "a", "a = 1,"] {

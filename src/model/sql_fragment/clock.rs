@@ -1,6 +1,6 @@
 //! Rewrites a condition so that it is evaluated in the distant future.
 
-use super::lexer::{Token, TokenKind};
+use super::lexer::{SqlToken, TokenKind};
 use super::{is_immutable, join};
 use crate::model::DatabaseKind;
 use crate::model::source_kind::SqlSyntax;
@@ -20,14 +20,14 @@ pub(crate) struct FutureCondition {
     pub(crate) is_certain: bool,
 }
 
-fn is_one_of(token: &Token<'_>, words: &str) -> bool {
+fn is_one_of(token: &SqlToken<'_>, words: &str) -> bool {
     words
         .split(' ')
         .any(|word| token.text.eq_ignore_ascii_case(word))
 }
 
 /// Returns the number of tokens of the clock with which these start, if they do.
-fn clock_length(tokens: &[Token<'_>], syntax: SqlSyntax) -> Option<usize> {
+fn clock_length(tokens: &[SqlToken<'_>], syntax: SqlSyntax) -> Option<usize> {
     let (name, rest) = tokens.split_first()?;
     if is_one_of(name, "pg_catalog") {
         return Some(2 + clock_length(tokens.get(2..)?, syntax)?);
@@ -46,7 +46,10 @@ fn clock_length(tokens: &[Token<'_>], syntax: SqlSyntax) -> Option<usize> {
     is_keyword.then_some(1)
 }
 
-pub(super) fn advance_clocks(mut tokens: &[Token<'_>], database: DatabaseKind) -> FutureCondition {
+pub(super) fn advance_clocks(
+    mut tokens: &[SqlToken<'_>],
+    database: DatabaseKind,
+) -> FutureCondition {
     // A number of seconds or milliseconds may have to fit into 32 bits.
     let has_word = |words| tokens.iter().any(|it| is_one_of(it, words));
     let days = match () {

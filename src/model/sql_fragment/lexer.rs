@@ -20,14 +20,14 @@ pub(super) enum TokenKind {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Token<'t> {
+pub(super) struct SqlToken<'t> {
     pub(super) kind: TokenKind,
     pub(super) text: &'t str,
     /// The number of enclosing parentheses and brackets.
     pub(super) depth: usize,
 }
 
-impl Token<'_> {
+impl SqlToken<'_> {
     /// Returns whether this is the keyword or symbol `text`, outside all parentheses.
     pub(super) fn is_top_level(&self, text: &str) -> bool {
         self.depth == 0 && self.text.eq_ignore_ascii_case(text)
@@ -35,7 +35,10 @@ impl Token<'_> {
 }
 
 /// Returns the tokens, or the reason why the fragment would not stay within its clause.
-pub(super) fn tokenize(sql: &str, database: DatabaseKind) -> Result<Vec<Token<'_>>, &'static str> {
+pub(super) fn tokenize(
+    sql: &str,
+    database: DatabaseKind,
+) -> Result<Vec<SqlToken<'_>>, &'static str> {
     const UNBALANCED: &str = "its parentheses are not balanced";
     let (mut tokens, mut rest, mut depth) = (Vec::new(), sql, 0_usize);
     while !rest.is_empty() {
@@ -47,7 +50,7 @@ pub(super) fn tokenize(sql: &str, database: DatabaseKind) -> Result<Vec<Token<'_
             _ => {}
         }
         let text = if kind == TokenKind::Space { " " } else { text };
-        tokens.push(Token { kind, text, depth });
+        tokens.push(SqlToken { kind, text, depth });
         depth += usize::from(matches!(text, "(" | "["));
         rest = remainder;
     }

@@ -19,7 +19,7 @@ use super::{
 use crate::model::TargetState;
 use crate::ops::access::guard_control;
 use crate::ops::http::{AppState, json};
-use crate::ops::{Change, ConnectorStatus};
+use crate::ops::{ConnectorChange, ConnectorStatus};
 
 /// Returns the routes that change state, all protected by the access check.
 pub(super) fn routes(state: &AppState) -> Router<AppState> {
@@ -70,7 +70,7 @@ async fn set_target(state: &AppState, name: &str, target: TargetState) -> ApiRes
     let unknown = || not_found(format!("Unknown connector {name}"));
     match state.connector(name).filter(|it| !is_registered(it)) {
         Some(connector) => connector.request_pause(target == TargetState::Paused),
-        None => drop(store(state, name, Change::SetTarget(target), unknown).await?),
+        None => drop(store(state, name, ConnectorChange::SetTarget(target), unknown).await?),
     }
     Ok(StatusCode::ACCEPTED.into_response())
 }
@@ -85,7 +85,13 @@ async fn request_restart(
     let name = connector.name();
     if is_registered(connector) {
         let unknown = || not_found(format!("Unknown connector: {name}"));
-        store(state, name, Change::Restart { only_failed }, unknown).await?;
+        store(
+            state,
+            name,
+            ConnectorChange::Restart { only_failed },
+            unknown,
+        )
+        .await?;
     } else if !only_failed || connector.task_failure().is_some() {
         connector.control().restart();
     }

@@ -11,7 +11,7 @@ use axum::routing::{get, put};
 use serde_json::{Value, json};
 
 use super::body::{self, bad_request, to_config};
-use super::registration::Client;
+use super::registration::Requester;
 use super::{ApiError, ApiResult, VERSION, not_found, with_trailing_slashes};
 use crate::model::{AvroConverter, ConnectorClass};
 use crate::ops::http::{AppState, json};
@@ -131,7 +131,7 @@ fn define(name: &str, option: Option<&OptionDefinition>) -> Value {
     })
 }
 
-async fn validate(client: Client, Path(plugin): Path<String>, body: Body) -> ApiResult {
+async fn validate(client: Requester, Path(plugin): Path<String>, body: Body) -> ApiResult {
     if client.state.registrar.is_none() {
         find_plugin(&client.state, &plugin)?;
         let message =

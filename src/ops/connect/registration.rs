@@ -14,7 +14,9 @@ use super::body::{self, NewConnector, bad_request, to_config};
 use super::{ApiError, ApiResult, ConnectorResponse, find_connector, is_registered, not_found};
 use crate::model::{HIDDEN_VALUE, SubmittedConfig, TargetState};
 use crate::ops::http::{AppState, json};
-use crate::ops::{Change, ConnectorStatus, Outcome, Refusal, Registrar, Registration};
+use crate::ops::{
+    ChangeOutcome, ConnectorChange, ConnectorStatus, Refusal, Registrar, Registration,
+};
 
 const NO_WORKER: &str = "outboxd reads its connectors from files and manages its position itself; \
     edit the file and restart outboxd, or pause the connector instead of stopping it. To register \
@@ -23,13 +25,13 @@ const FROM_FILE: &str = "this connector comes from a file; edit the file and res
     connector instead of stopping it";
 
 /// The sender of a request.
-pub(super) struct Client {
+pub(super) struct Requester {
     pub(super) state: AppState,
     peer: SocketAddr,
     pub(super) headers: HeaderMap,
 }
 
-impl FromRequestParts<AppState> for Client {
+impl FromRequestParts<AppState> for Requester {
     type Rejection = <ConnectInfo<SocketAddr> as FromRequestParts<AppState>>::Rejection;
 
     async fn from_request_parts(
@@ -45,7 +47,7 @@ impl FromRequestParts<AppState> for Client {
     }
 }
 
-impl Client {
+impl Requester {
     /// Returns the worker, if there is one and the client may register connectors.
     pub(super) fn authorise(&self) -> Result<&Arc<dyn Registrar>, ApiError> {
         let registrar = self.state.registrar.as_ref();
@@ -108,9 +110,9 @@ fn already_exists(name: &str) -> ApiError {
 pub(super) async fn store(
     state: &AppState,
     name: &str,
-    change: Change,
+    change: ConnectorChange,
     unknown: impl Fn() -> ApiError,
-) -> Result<Outcome, ApiError> {
+) -> Result<ChangeOutcome, ApiError> {
     let registrar = state.registrar.as_ref().ok_or_else(&unknown)?;
     let result = registrar.apply(name, change).await;
     result.map_err(|refusal| match refusal {
@@ -141,7 +143,7 @@ pub(super) async fn store(
 }
 
 /// Stores a configuration, and responds with the connector.
-async fn store_config(client: &Client, name: &str, change: Change) -> ApiResult {
+async fn store_config(client: &Requester, name: &str, change: ConnectorChange) -> ApiResult {
     const RESERVED: &AsciiSet = &CONTROLS
         .add(b' ')
         .add(b'"')
@@ -153,7 +155,7 @@ async fn store_config(client: &Client, name: &str, change: Change) -> ApiResult 
     let state = &client.state;
     let outcome = store(state, name, change, unknown).await?;
     let mut connector = ConnectorResponse::new(&find_connector(state, name)?);
-    if outcome == Outcome::Changed {
+    if outcome == ChangeOutcome::Changed {
         return Ok(json(StatusCode::OK, &connector));
     }
     // Connect responds before it has created the task.
@@ -173,7 +175,7 @@ async fn store_config(client: &Client, name: &str, change: Change) -> ApiResult 
     Ok(response)
 }
 
-pub(super) async fn create(client: Client, body: Body) -> ApiResult {
+pub(super) async fn create(client: Requester, body: Body) -> ApiResult {
     let request = body::read_object(&client.headers, body)
         .await
         .and_then(NewConnector::parse);
@@ -186,11 +188,11 @@ pub(super) async fn create(client: Client, body: Body) -> ApiResult {
     }
     client.authorise()?;
     let request = request?;
-    let change = Change::Create(to_config(request.options)?, request.initial_state);
+    let change = ConnectorChange::Create(to_config(request.options)?, request.initial_state);
     store_config(&client, &request.name, change).await
 }
 
-pub(super) async fn replace(client: Client, Path(name): Path<String>, body: Body) -> ApiResult {
+pub(super) async fn replace(client: Requester, Path(name): Path<String>, body: Body) -> ApiResult {
     let options = body::read_object(&client.headers, body)
         .await
         .and_then(body::to_options);
@@ -206,30 +208,30 @@ pub(super) async fn replace(client: Client, Path(name): Path<String>, body: Body
         )));
     }
     client.authorise_for(&name)?;
-    store_config(&client, &name, Change::Replace(config?)).await
+    store_config(&client, &name, ConnectorChange::Replace(config?)).await
 }
 
-pub(super) async fn patch(client: Client, Path(name): Path<String>, body: Body) -> ApiResult {
+pub(super) async fn patch(client: Requester, Path(name): Path<String>, body: Body) -> ApiResult {
     client.authorise_for(&name)?;
     let options = body::to_options(body::read_object(&client.headers, body).await?)?;
     body::check_name(&name, &options)?;
-    store_config(&client, &name, Change::Patch(options)).await
+    store_config(&client, &name, ConnectorChange::Patch(options)).await
 }
 
-pub(super) async fn delete(client: Client, Path(name): Path<String>) -> ApiResult {
+pub(super) async fn delete(client: Requester, Path(name): Path<String>) -> ApiResult {
     client.authorise_for(&name)?;
     let unknown = || not_found(format!("Connector {name} not found"));
-    store(&client.state, &name, Change::Delete, unknown).await?;
+    store(&client.state, &name, ConnectorChange::Delete, unknown).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 
-pub(super) async fn stop(client: Client, Path(name): Path<String>) -> ApiResult {
+pub(super) async fn stop(client: Requester, Path(name): Path<String>) -> ApiResult {
     client.authorise_for(&name)?;
     let unknown = || not_found(format!("Unknown connector {name}"));
     store(
         &client.state,
         &name,
-        Change::SetTarget(TargetState::Stopped),
+        ConnectorChange::SetTarget(TargetState::Stopped),
         unknown,
     )
     .await?;
@@ -238,7 +240,7 @@ pub(super) async fn stop(client: Client, Path(name): Path<String>) -> ApiResult 
 
 /// Empties the list of topics in this process. Without a worker, responds as Connect does when
 /// `topic.tracking.allow.reset` is false.
-pub(super) async fn reset_topics(client: Client, Path(name): Path<String>) -> ApiResult {
+pub(super) async fn reset_topics(client: Requester, Path(name): Path<String>) -> ApiResult {
     if client.state.registrar.is_none() {
         let message = "Topic tracking reset is disabled.".to_owned();
         return Err(ApiError(StatusCode::FORBIDDEN, message));
@@ -250,7 +252,7 @@ pub(super) async fn reset_topics(client: Client, Path(name): Path<String>) -> Ap
     Ok(StatusCode::ACCEPTED.into_response())
 }
 
-pub(super) async fn reject_offset_change(client: Client, Path(name): Path<String>) -> ApiResult {
+pub(super) async fn reject_offset_change(client: Requester, Path(name): Path<String>) -> ApiResult {
     find_connector(&client.state, &name)?;
     Err(not_allowed(
         "outboxd manages its position itself; use `outboxd replay` to send events again, or \
@@ -259,7 +261,7 @@ pub(super) async fn reject_offset_change(client: Client, Path(name): Path<String
 }
 
 /// Handles the remaining methods.
-pub(super) async fn reject_change(client: Client, params: RawPathParams) -> ApiResult {
+pub(super) async fn reject_change(client: Requester, params: RawPathParams) -> ApiResult {
     if let Some((_, name)) = params.iter().find(|(key, _)| *key == "name") {
         find_connector(&client.state, name)?;
     }

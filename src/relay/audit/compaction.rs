@@ -6,16 +6,16 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::ControlFlow::Continue;
 
 use super::ledger::NearMatch;
-use super::limits::{Limits, Omission};
+use super::limits::{AuditLimits, Omission};
 use super::proof::{Digest, Evidence, hash};
-use super::rows::{AuditedRow, Order, Output, for_all_rows, for_each_row};
+use super::rows::{AuditedRow, Order, RowOutput, for_all_rows, for_each_row};
 use super::verdict::Judge;
 use super::{read_error, unix_millis};
 use crate::clock;
 use crate::relay::error::Failure;
-use crate::relay::event::{Comparison, RecordDecoder};
+use crate::relay::event::{RecordComparison, RecordDecoder};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
-use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader};
+use crate::sink::{ConsumedRecord, RecordRange, TimeWindow, TopicReader};
 
 /// The time for which Kafka keeps a tombstone by default (`delete.retention.ms`).
 const TOMBSTONE_RETENTION_MS: i64 = 24 * 60 * 60 * 1000;
@@ -54,10 +54,10 @@ pub(super) async fn find_superseded(
     let max_candidates = judge
         .assumptions
         .limits
-        .map_or(usize::MAX, Limits::compacted_rows);
+        .map_or(usize::MAX, AuditLimits::compacted_rows);
     let mut superseded = HashSet::new();
     for_all_rows(rows, |row| {
-        if let Output::Record(record) = &row.output
+        if let RowOutput::Record(record) = &row.output
             && record.key.is_some()
             && absent.contains_key(&row.digest)
             && !judge.may_be_older(&row)
@@ -87,7 +87,7 @@ pub(super) async fn find_superseded(
         .map(|row| row.earliest_time)
         .min()
         .flatten();
-    let span = Span::Time(TimeWindow {
+    let span = RecordRange::Time(TimeWindow {
         since: earliest.filter(|time| *time >= tombstones_since),
         ..TimeWindow::default()
     });
@@ -96,7 +96,7 @@ pub(super) async fn find_superseded(
         .map(|topic| (topic, span.clone()))
         .collect();
     let latest: HashMap<_, _> = candidates.iter().map(|row| (row.key, None)).collect();
-    let decoder = Comparison::of(&rows.translator).decoder();
+    let decoder = RecordComparison::of(&rows.translator).decoder();
     let read = reader.read(spans, (latest, decoder), |(latest, decoder), record| {
         let [key, _] = decoder.decode([record.key(), None], || record.headers());
         if let Some(entry) = latest.get_mut(&hash((record.topic(), key.as_deref()))) {

@@ -8,14 +8,14 @@ use std::ops::ControlFlow::Continue;
 
 use super::proof::{Evidence, hash};
 use super::read_error;
-use super::rows::{AuditedRow, Output, for_all_rows};
+use super::rows::{AuditedRow, RowOutput, for_all_rows};
 use super::search::Search;
 use super::verdict::Assumptions;
 use crate::model::Record;
 use crate::relay::error::Failure;
-use crate::relay::event::{Comparison, ValueForm};
+use crate::relay::event::{RecordComparison, ValueForm};
 use crate::relay::replay::{Replay, StoredEvents};
-use crate::sink::{Span, TimeWindow};
+use crate::sink::{RecordRange, TimeWindow};
 
 /// The result of comparing the absent rows with the records that have no id.
 #[derive(Default)]
@@ -66,7 +66,7 @@ impl ContentMatches {
         };
         let trusts_times = !search.survey.has_future_rows && !search.has_early_records;
         for_all_rows(rows, |row| {
-            if let Output::Record(record) = &row.output
+            if let RowOutput::Record(record) = &row.output
                 && search.absent.contains_key(&row.digest)
             {
                 let earliest = row.earliest_time().filter(|_| trusts_times);
@@ -74,9 +74,9 @@ impl ContentMatches {
             }
         })
         .await?;
-        let whole = |topic: &String| (topic.clone(), Span::Time(TimeWindow::default()));
+        let whole = |topic: &String| (topic.clone(), RecordRange::Time(TimeWindow::default()));
         let spans = search.survey.topics.iter().map(whole).collect();
-        let decoder = Comparison::of(&rows.translator).decoder();
+        let decoder = RecordComparison::of(&rows.translator).decoder();
         let read = reader.read(spans, (matches, decoder), |(matches, decoder), record| {
             let evidence = Evidence::of_record(record, "", decoder);
             if !evidence.is_some_and(|it| it.names_row(matches.has_row_ids)) {
@@ -128,7 +128,7 @@ impl ContentMatches {
 
     /// Returns whether there are as many records with the row's content as there are rows.
     pub(super) fn is_proven(&self, row: &AuditedRow<'_>) -> bool {
-        let Output::Record(record) = &row.output else {
+        let RowOutput::Record(record) = &row.output else {
             return false;
         };
         !self.is_value_ignored && self.twins(record).is_some_and(|it| it.records >= it.rows)

@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::limits::{Limits, Omission};
+use super::limits::{AuditLimits, Omission};
 use super::proof::is_uuid;
 use super::rows::id_column;
 use crate::config::DeliveryOptions;
@@ -126,7 +126,7 @@ async fn read_discards(rows: &mut Replay, absent: &IdSet) -> Result<Decisions, F
 pub(in crate::relay) async fn exclude_skipped(
     rows: &mut Replay,
     skipped: &[Skipped],
-    limits: Option<Limits>,
+    limits: Option<AuditLimits>,
 ) -> Result<Option<Omission>, Failure> {
     let mut omission = None;
     for table in &mut rows.tables {
@@ -184,7 +184,7 @@ struct SkippedRow<'r> {
 }
 
 impl SkippedRow<'_> {
-    fn exceeds(&self, limits: Limits) -> bool {
+    fn exceeds(&self, limits: AuditLimits) -> bool {
         let checksum = self.skip.checksum;
         checksum.is_some_and(|checksum| checksum.bytes as usize > limits.row_bytes)
     }

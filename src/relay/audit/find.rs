@@ -7,10 +7,10 @@ use std::time::Duration;
 use super::decisions::read_skips;
 use super::latest::read_latest;
 use super::proof::Digest;
-use super::rows::{AuditedRow, Order, Output, for_each_row};
-use super::state::{EventState, PolledRow, read_polled_rows};
+use super::rows::{AuditedRow, Order, RowOutput, for_each_row};
+use super::state::{EventState, PolledRowState, read_polled_rows};
 use super::trace::{AvroValues, MAX_EVENTS, Place, Trace, TracedRecord};
-use super::verdict::{Assumptions, Doubt, Verdict};
+use super::verdict::{Assumptions, Doubt, RowVerdict};
 use super::{Audit, LogHistory};
 use crate::config::Settings;
 use crate::model::{Blocker, TableName, canonical_uuid};
@@ -105,7 +105,7 @@ impl EventSearch {
                     written: row.written.map(str::to_owned),
                 }),
                 places: Vec::new(),
-                absence: matches!(row.output, Output::Excluded).then_some(Absence::NotKnown),
+                absence: matches!(row.output, RowOutput::Excluded).then_some(Absence::NotKnown),
             });
             match events.len() {
                 ..=MAX_EVENTS => Continue(()),
@@ -168,18 +168,18 @@ impl EventSearch {
         audit: &Audit,
         event: &Whereabouts,
         (table, digest): (&TableName, &Digest),
-        polled: Option<&PolledRow>,
+        polled: Option<&PolledRowState>,
     ) -> Option<EventState> {
         let unknown = |reason: &str| EventState::Unknown(reason.to_owned());
         let is_blocker = |blocker: &Blocker| blocker.is_event(&event.id, &table.to_string());
 
         Some(match audit.verdicts.get(digest) {
             _ if event.absence.is_some() => unknown("the configuration produces no record for it"),
-            Some(Verdict::Missing) => EventState::Missing,
-            Some(Verdict::Unknown(Doubt::Unreadable)) => self.judge_passed_row(polled),
-            Some(Verdict::Unknown(doubt)) => unknown(doubt.explanation()),
+            Some(RowVerdict::Missing) => EventState::Missing,
+            Some(RowVerdict::Unknown(Doubt::Unreadable)) => self.judge_passed_row(polled),
+            Some(RowVerdict::Unknown(doubt)) => unknown(doubt.explanation()),
             _ if !event.places.is_empty() => return None,
-            Some(Verdict::Delivered) => unknown("a record has its content, but no id"),
+            Some(RowVerdict::Delivered) => unknown("a record has its content, but no id"),
             _ if let Some(decision) = audit.decisions.get(&(table.clone(), digest.id)) => {
                 EventState::Discarded(decision.reason.clone())
             }
@@ -194,7 +194,7 @@ impl EventSearch {
     }
 
     /// Judges a row that is no longer pending, and whose broker keeps no records.
-    fn judge_passed_row(&self, polled: Option<&PolledRow>) -> EventState {
+    fn judge_passed_row(&self, polled: Option<&PolledRowState>) -> EventState {
         match polled {
             Some(row) => EventState::Delivered(Some(row.mark.clone())),
             None if self.history.is_unbroken => EventState::Delivered(Some(
@@ -267,7 +267,7 @@ impl Whereabouts {
 
 impl Trace {
     fn add_topic(&mut self, row: &AuditedRow<'_>) {
-        if let Output::Record(record) = &row.output {
+        if let RowOutput::Record(record) = &row.output {
             self.topics.insert(record.topic.to_owned());
         }
     }

@@ -13,7 +13,7 @@ use super::{open_topics, read_error};
 use crate::config::Settings;
 use crate::relay::error::Failure;
 use crate::relay::event::RecordDecoder;
-use crate::sink::{ConsumedRecord, Offsets, Span, TimeWindow, TopicState};
+use crate::sink::{ConsumedRecord, Offsets, RecordRange, TimeWindow, TopicState};
 
 /// The factor by which each further read extends the range.
 const RANGE_FACTOR: i64 = 8;
@@ -36,7 +36,7 @@ pub(super) async fn read_latest(
     limit: usize,
 ) -> Result<Vec<TracedRecord>, Failure> {
     let mut depth = i64::try_from(limit).unwrap_or(i64::MAX).max(1);
-    let span = Span::Time(TimeWindow {
+    let span = RecordRange::Time(TimeWindow {
         last: Some(depth),
         ..TimeWindow::default()
     });
@@ -89,7 +89,7 @@ impl Collector {
         &self,
         states: &BTreeMap<String, TopicState>,
         depth: i64,
-    ) -> Vec<(String, Span)> {
+    ) -> Vec<(String, RecordRange)> {
         let span_of = |(topic, state): (&String, &TopicState)| {
             let (mut from, mut to) = (Offsets::new(), Offsets::new());
             for (number, partition) in &state.partitions {
@@ -100,7 +100,7 @@ impl Collector {
                     to.insert(*number, end - depth);
                 }
             }
-            (!to.is_empty()).then(|| (topic.clone(), Span::Offsets { from, to }))
+            (!to.is_empty()).then(|| (topic.clone(), RecordRange::Offsets { from, to }))
         };
         states.iter().filter_map(span_of).collect()
     }

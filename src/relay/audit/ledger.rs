@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::Counts;
-use super::proof::{Digest, Evidence, Origin};
+use super::proof::{Digest, Evidence, RecordOrigin};
 use crate::relay::event::ids::IdHash;
 
 /// The maximum number of stray records whose ids are kept.
@@ -13,7 +13,7 @@ const ROWS_PER_BUCKET: usize = 4;
 /// The rows of one shard, and the records that were found for them.
 pub(super) struct Ledger {
     /// Sorted by digest, so that rows with the same id are adjacent.
-    entries: Vec<Entry>,
+    entries: Vec<RowEntry>,
     /// For each range of id hashes, the index of its first entry. A binary search would miss the
     /// CPU's cache at every step.
     bucket_starts: Vec<usize>,
@@ -41,7 +41,7 @@ impl Shard {
 
 /// A row. The fields of its digest are inlined, so that the others fit into the padding.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Entry {
+pub(super) struct RowEntry {
     id: IdHash,
     content: u32,
     records: u8,
@@ -50,7 +50,7 @@ pub(super) struct Entry {
     has_stray: bool,
 }
 
-impl Entry {
+impl RowEntry {
     pub(super) fn new(Digest { id, content }: Digest) -> Self {
         Self {
             id,
@@ -85,8 +85,8 @@ pub(super) enum NearMatch {
 }
 
 impl Ledger {
-    pub(super) fn new(mut entries: Vec<Entry>, shard: Shard) -> Self {
-        entries.sort_unstable_by_key(Entry::digest);
+    pub(super) fn new(mut entries: Vec<RowEntry>, shard: Shard) -> Self {
+        entries.sort_unstable_by_key(RowEntry::digest);
         let count = entries.len() / ROWS_PER_BUCKET + 1;
         let mut bucket_starts = Vec::with_capacity(count);
         for (index, entry) in entries.iter().enumerate() {
@@ -103,7 +103,7 @@ impl Ledger {
         }
     }
 
-    fn rows_with_id(&mut self, id: IdHash) -> &mut [Entry] {
+    fn rows_with_id(&mut self, id: IdHash) -> &mut [RowEntry] {
         let bucket = self.bucket_starts.get(id.bucket(self.bucket_starts.len()));
         let start = bucket.copied().unwrap_or_default();
         let rest = self.entries.get_mut(start..).unwrap_or_default();
@@ -121,7 +121,7 @@ impl Ledger {
         };
         let Digest { id, content } = evidence.digest;
         let rows = self.rows_with_id(id);
-        if rows.is_empty() || evidence.origin == Origin::Other {
+        if rows.is_empty() || evidence.origin == RecordOrigin::Other {
             self.records_without_row += u64::from(self.shard.contains(id));
             return;
         }
@@ -146,7 +146,7 @@ impl Ledger {
     pub(super) fn add_pending(&mut self, id: IdHash, content: Option<u32>) -> bool {
         let rows = self.rows_with_id(id);
         let is_only_row = rows.len() == 1;
-        let is_match = |row: &&mut Entry| {
+        let is_match = |row: &&mut RowEntry| {
             // A row that was updated after its insert no longer matches its pending event.
             row.is_absent() && (is_only_row || content.is_none_or(|hash| hash == row.content))
         };
@@ -239,7 +239,7 @@ mod tests {
 
     /// A record is `id=value`, followed by `!` for a dead letter or `?` for another connector's.
     fn ledger(rows: &[&str], records: &[&str]) -> Ledger {
-        let entries = rows.iter().map(|row| Entry::new(digest(row)));
+        let entries = rows.iter().map(|row| RowEntry::new(digest(row)));
         let mut ledger = Ledger::new(entries.collect(), Shard::ALL);
         for record in records {
             ledger.add_record(Some(&Evidence {
@@ -248,8 +248,8 @@ mod tests {
                 digest: digest(record.trim_end_matches(['!', '?'])),
                 is_dead_letter: record.ends_with('!'),
                 origin: match record.ends_with('?') {
-                    true => Origin::Other,
-                    false => Origin::Unnamed,
+                    true => RecordOrigin::Other,
+                    false => RecordOrigin::Unnamed,
                 },
             }));
         }
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn record_proves_one_row_with_same_content_and_connector() {
-        assert_eq!(size_of::<Entry>(), 16);
+        assert_eq!(size_of::<RowEntry>(), 16);
         type Events = &'static [&'static str];
         let cases: [(Events, Events, u64, Option<NearMatch>); 8] = [
             (&["1=a"], &["1=a", "1=a", "2=a"], 1, None),

@@ -15,16 +15,16 @@ const BYTES_PER_ROW: usize = 320;
 const MIN_ROWS: usize = 4096;
 
 #[derive(Debug, Clone, Copy)]
-pub(in crate::relay) struct Limits {
+pub(in crate::relay) struct AuditLimits {
     pub(in crate::relay) rows: usize,
     /// The size of the largest skipped row that is read. The relay may never have held a larger one.
-    pub(super) row_bytes: usize,
+    pub(in crate::relay) row_bytes: usize,
     /// The size of the pages that are scanned, and of the rows that are fetched.
     pub(in crate::relay) table_bytes: u64,
     pub(in crate::relay) topics: ReadLimits,
 }
 
-impl Limits {
+impl AuditLimits {
     pub(in crate::relay) fn new(config: &Settings) -> Self {
         let max_bytes = config.gap_audit.max_bytes;
         Self {

@@ -47,7 +47,7 @@ impl Digest {
 
 /// The connector that a record comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::relay) enum Origin {
+pub(in crate::relay) enum RecordOrigin {
     /// The record names this connector, or has a UUID, which no other event shares.
     Own,
     /// The record names no connector.
@@ -62,7 +62,7 @@ pub(in crate::relay) struct Evidence<'r> {
     /// The key and value as they are compared.
     pub(in crate::relay) parts: [Option<Cow<'r, [u8]>>; 2],
     pub(in crate::relay) is_dead_letter: bool,
-    pub(in crate::relay) origin: Origin,
+    pub(in crate::relay) origin: RecordOrigin,
 }
 
 impl<'r> Evidence<'r> {
@@ -84,10 +84,10 @@ impl<'r> Evidence<'r> {
         }
         let id = dead_letter_id.map(Cow::Borrowed).or(id.map(decode_id))?;
         let origin = match sender {
-            _ if is_uuid(&id) => Origin::Own,
-            Some(sender) if *decode_id(sender) == *connector.as_bytes() => Origin::Own,
-            Some(_) => Origin::Other,
-            None => Origin::Unnamed,
+            _ if is_uuid(&id) => RecordOrigin::Own,
+            Some(sender) if *decode_id(sender) == *connector.as_bytes() => RecordOrigin::Own,
+            Some(_) => RecordOrigin::Other,
+            None => RecordOrigin::Unnamed,
         };
         let parts = [record.key(), record.value()];
         let [key, value] = match dead_letter_id.is_some() {

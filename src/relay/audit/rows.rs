@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-use super::ledger::{Entry, Ledger, Shard};
+use super::ledger::{Ledger, RowEntry, Shard};
 use super::proof::Digest;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, MAX_ROWS, TIME_ZONE_MS, unix_millis};
@@ -30,10 +30,10 @@ pub(super) struct AuditedRow<'r> {
     /// The value of the table's time column.
     pub(super) written: Option<&'r str>,
     time_type: Option<TypeOid>,
-    pub(super) output: Output<'r>,
+    pub(super) output: RowOutput<'r>,
 }
 
-pub(super) enum Output<'r> {
+pub(super) enum RowOutput<'r> {
     Record(Record<'r>),
     /// The configuration drops the event.
     Excluded,
@@ -143,7 +143,7 @@ fn visit_event<T>(
     let row_hash = IdHash::of_row(translator, event);
     let mut columns = table.table.relation.columns.iter().enumerate();
     let time_column = columns.find(|(_, column)| table.time_column.as_ref() == Some(&column.name));
-    let mut visit = |digest, output: Output<'_>| {
+    let mut visit = |digest, output: RowOutput<'_>| {
         visit(AuditedRow {
             table,
             id,
@@ -155,8 +155,8 @@ fn visit_event<T>(
         })
     };
     let result = with_record(translator, event, |record| match record {
-        Some(record) => visit(Digest::of_row(id, &record), Output::Record(record)),
-        None => visit(Digest::of_unsendable_row(id), Output::Excluded),
+        Some(record) => visit(Digest::of_row(id, &record), RowOutput::Record(record)),
+        None => visit(Digest::of_unsendable_row(id), RowOutput::Excluded),
     });
     let error = match result? {
         Ok(visited) => return Ok(visited),
@@ -165,7 +165,7 @@ fn visit_event<T>(
     let reason = describe_rejection(translator, event, error)?;
     Ok(visit(
         Digest::of_unsendable_row(id),
-        Output::Unsendable(reason),
+        RowOutput::Unsendable(reason),
     ))
 }
 
@@ -228,7 +228,7 @@ pub(super) fn digest_of(translator: &mut EventTranslator, event: &Event<'_>) -> 
 
 /// A summary of all selected rows.
 #[derive(Default)]
-pub(super) struct Survey {
+pub(super) struct RowSummary {
     pub(super) topics: BTreeSet<String>,
     pub(super) rows: u64,
     pub(super) excluded: u64,
@@ -248,24 +248,24 @@ pub(super) async fn survey(
     rows: &mut Replay,
     assumptions: &Assumptions,
     shard: &mut Shard,
-) -> Result<(Survey, Ledger), Failure> {
-    let (mut survey, mut entries) = (Survey::default(), Vec::new());
+) -> Result<(RowSummary, Ledger), Failure> {
+    let (mut survey, mut entries) = (RowSummary::default(), Vec::new());
     let now = unix_millis(clock::wall_time());
     let has_row_ids = has_row_ids(rows);
     for_all_rows(rows, |row| {
         survey.rows += 1;
         match &row.output {
-            Output::Excluded => {
+            RowOutput::Excluded => {
                 survey.excluded += 1;
                 return;
             }
-            Output::Record(record) if !survey.topics.contains(record.topic) => {
+            RowOutput::Record(record) if !survey.topics.contains(record.topic) => {
                 survey.topics.insert(record.topic.to_owned());
                 if !has_row_ids || record.headers.iter().all(|it| it.name != ID_HEADER) {
                     survey.topic_without_ids = Some(record.topic.to_owned());
                 }
             }
-            Output::Record(_) | Output::Unsendable(_) => {}
+            RowOutput::Record(_) | RowOutput::Unsendable(_) => {}
         }
         match row.earliest_time() {
             Some(time) => {
@@ -281,10 +281,10 @@ pub(super) async fn survey(
         }
         if entries.len() == MAX_ROWS && shard.index == 0 {
             shard.count *= 2;
-            entries.retain(|entry: &Entry| shard.contains(entry.digest().id));
+            entries.retain(|entry: &RowEntry| shard.contains(entry.digest().id));
         }
         if shard.contains(row.digest.id) {
-            entries.push(Entry::new(row.digest));
+            entries.push(RowEntry::new(row.digest));
         }
     })
     .await?;

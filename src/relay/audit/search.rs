@@ -7,16 +7,16 @@ use super::ledger::{Ledger, NearMatch, Shard};
 use super::limits::Omission;
 use super::pending::Bookmark;
 use super::proof::{Digest, Evidence, connector_name};
-use super::rows::{AuditedRow, Survey, for_all_rows, has_row_ids, survey};
+use super::rows::{AuditedRow, RowSummary, for_all_rows, has_row_ids, survey};
 use super::trace::Trace;
 use super::verdict::Assumptions;
 use super::{CLOCK_SKEW_MS, Counts, MAX_ROWS, open_topics, read_error};
 use crate::config::PoisonPolicy;
 use crate::model::ErrorChain;
 use crate::relay::error::Failure;
-use crate::relay::event::{Comparison, RecordDecoder};
+use crate::relay::event::{RecordComparison, RecordDecoder};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
-use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader, TopicState};
+use crate::sink::{ConsumedRecord, RecordRange, TimeWindow, TopicReader, TopicState};
 
 /// The result of a search.
 #[derive(Default)]
@@ -25,7 +25,7 @@ pub(super) struct Search {
     pub(super) counts: Counts,
     /// The other rows.
     pub(super) absent: HashMap<Digest, NearMatch>,
-    pub(super) survey: Survey,
+    pub(super) survey: RowSummary,
     /// The names of the searched topics.
     pub(super) names: BTreeSet<String>,
     /// The state of those that exist.
@@ -38,7 +38,7 @@ pub(super) struct Search {
     /// Whether a row's record turned out to be older than its time column allows.
     pub(super) has_early_records: bool,
     pub(super) trace: Option<Trace>,
-    comparison: Comparison,
+    comparison: RecordComparison,
     pub(super) has_row_ids: bool,
 }
 
@@ -75,7 +75,7 @@ impl Search {
     ) -> Result<Self, Failure> {
         let mut search = Self {
             trace,
-            comparison: Comparison::of(&rows.translator),
+            comparison: RecordComparison::of(&rows.translator),
             has_row_ids: has_row_ids(rows),
             ..Self::default()
         };
@@ -199,7 +199,7 @@ impl Search {
             .filter(|_| assumptions.tolerates_unreadable)
         {
             // Only a fetch reveals a missing Read permission.
-            let last_record = Span::Time(TimeWindow {
+            let last_record = RecordRange::Time(TimeWindow {
                 last: Some(1),
                 ..TimeWindow::default()
             });
@@ -252,7 +252,7 @@ impl Search {
             trace: self.trace.take(),
         };
         let spans = self.names.iter();
-        let spans = spans.map(|topic| (topic.clone(), Span::Time(window)));
+        let spans = spans.map(|topic| (topic.clone(), RecordRange::Time(window)));
         let read = reader.read(spans.collect(), matcher, Matcher::visit);
         let (matcher, topics) = read.await.map_err(read_error)?;
         matcher.decoder.check()?;

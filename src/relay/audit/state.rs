@@ -80,7 +80,7 @@ impl EventState {
 }
 
 /// What a polled row's own columns say about its event.
-pub(super) struct PolledRow {
+pub(super) struct PolledRowState {
     pub(super) if_unmarked: EventState,
     /// The description of its mark, if it has one.
     pub(super) mark: String,
@@ -90,7 +90,7 @@ pub(super) struct PolledRow {
 pub(super) async fn read_polled_rows(
     rows: &mut Replay,
     blockers: &[Blocker],
-) -> Result<HashMap<(TableName, String), PolledRow>, Failure> {
+) -> Result<HashMap<(TableName, String), PolledRowState>, Failure> {
     let mut result = HashMap::new();
     for table in &rows.tables {
         let Some(polled) = &table.polled else {
@@ -141,7 +141,7 @@ pub(super) async fn read_polled_rows(
                 Some((column, value)) => format!("its row is marked, with {column} = {value}"),
                 None => "its row is marked".to_owned(),
             };
-            result.insert((name.clone(), id), PolledRow { if_unmarked, mark });
+            result.insert((name.clone(), id), PolledRowState { if_unmarked, mark });
         }
     }
     Ok(result)

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::proof::{Digest, Evidence, Origin};
+use super::proof::{Digest, Evidence, RecordOrigin};
 use crate::relay::event::RecordDecoder;
 use crate::relay::event::ids::{IdSet, decode_id};
 use crate::sink::ConsumedRecord;
@@ -62,7 +62,7 @@ impl Trace {
         let is_wanted = self.matches_all
             || self.ids.contains(evidence.digest.id)
             || self.keys.iter().any(has_key);
-        if is_wanted && evidence.origin != Origin::Other && self.records.len() < MAX_EVENTS {
+        if is_wanted && evidence.origin != RecordOrigin::Other && self.records.len() < MAX_EVENTS {
             if let Some(values) = &mut self.values {
                 let location = (
                     record.topic().to_owned(),

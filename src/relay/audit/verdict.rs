@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, HashSet};
 use super::CLOCK_SKEW_MS;
 use super::content::ContentMatches;
 use super::ledger::NearMatch;
-use super::limits::Limits;
+use super::limits::AuditLimits;
 use super::proof::{Digest, is_uuid};
-use super::rows::{AuditedRow, Output};
+use super::rows::{AuditedRow, RowOutput};
 use crate::model::{Partitioner, Record};
 use crate::relay::event::ids::IdSet;
 use crate::relay::ledger::Skipped;
@@ -16,7 +16,7 @@ use crate::translate::avro::readable_text;
 
 /// The result for a row that has no record and is not pending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum RowVerdict {
     /// A record without an id has the row's content, or this process sent the event although its
     /// record can no longer be read.
     Delivered,
@@ -26,7 +26,7 @@ pub(super) enum Verdict {
     Unknown(Doubt),
 }
 
-impl Verdict {
+impl RowVerdict {
     pub(super) const fn is_unresolved(self) -> bool {
         matches!(self, Self::Missing | Self::Unknown(_))
     }
@@ -125,7 +125,7 @@ pub(in crate::relay) struct Assumptions {
     /// Whether to wait for a log that receives changes late, instead of judging rows by their time.
     pub(in crate::relay) waits_for_capture: bool,
     /// The limits, if any. The caller has applied them to the selection of rows.
-    pub(in crate::relay) limits: Option<Limits>,
+    pub(in crate::relay) limits: Option<AuditLimits>,
     /// Whether to omit a search that could prove rows, but could not show any to be missing.
     pub(in crate::relay) seeks_only_losses: bool,
 }
@@ -146,17 +146,17 @@ pub(super) struct Judge<'j> {
 }
 
 impl Judge<'_> {
-    pub(super) fn verdict(&self, row: &AuditedRow<'_>, near_match: NearMatch) -> Verdict {
+    pub(super) fn verdict(&self, row: &AuditedRow<'_>, near_match: NearMatch) -> RowVerdict {
         let topic = match &row.output {
-            Output::Record(record) => self.topics.and_then(|topics| topics.get(record.topic)),
-            Output::Excluded | Output::Unsendable(_) => None,
+            RowOutput::Record(record) => self.topics.and_then(|topics| topics.get(record.topic)),
+            RowOutput::Excluded | RowOutput::Unsendable(_) => None,
         };
         let streamed = &self.assumptions.streamed;
         let was_streamed = row.row_hash.is_some_and(|hash| streamed.contains(hash));
         let doubt = if self.by_content.is_proven(row) {
-            return Verdict::Delivered;
+            return RowVerdict::Delivered;
         } else if near_match == NearMatch::TooFew {
-            return Verdict::Unknown(Doubt::SharedId);
+            return RowVerdict::Unknown(Doubt::SharedId);
         } else if !self.is_pending_known {
             Some(Doubt::MayBePending)
         } else if self.may_be_older(row) {
@@ -175,7 +175,7 @@ impl Judge<'_> {
             Some(Doubt::Unreadable)
         } else if near_match == NearMatch::OtherContent {
             Some(Doubt::OtherContent)
-        } else if let (Output::Record(record), Some(topic)) = (&row.output, topic) {
+        } else if let (RowOutput::Record(record), Some(topic)) = (&row.output, topic) {
             let earliest = self.earliest_time(row);
             may_have_expired(
                 record,
@@ -190,13 +190,13 @@ impl Judge<'_> {
             None
         };
         match doubt {
-            None if self.assumptions.are_skips_unknown => Verdict::Unknown(Doubt::SkipsUnknown),
-            None => Verdict::Missing,
-            Some(_) if was_streamed => Verdict::Delivered,
+            None if self.assumptions.are_skips_unknown => RowVerdict::Unknown(Doubt::SkipsUnknown),
+            None => RowVerdict::Missing,
+            Some(_) if was_streamed => RowVerdict::Delivered,
             Some(Doubt::WithoutId) if self.by_content.is_value_ignored => {
-                Verdict::Unknown(Doubt::FreshValue)
+                RowVerdict::Unknown(Doubt::FreshValue)
             }
-            Some(doubt) => Verdict::Unknown(doubt),
+            Some(doubt) => RowVerdict::Unknown(doubt),
         }
     }
 

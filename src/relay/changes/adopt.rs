@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use serde_json::Value;
 
 use super::ChangeConfig;
-use super::preflight::Preflight;
-use super::scan::{Entry, scan};
+use super::preflight::ChangePreflight;
+use super::scan::{ScanEntry, scan};
 use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
 use crate::relay::offsets::{self, OffsetLookup};
@@ -36,7 +36,7 @@ impl ChangeAdoption {
         config: &dyn ChangeConfig,
         is_inside: fn(&Value) -> bool,
     ) -> Result<Self, Failure> {
-        let (mut session, mut preflight) = Preflight::connect(config).await?;
+        let (mut session, mut preflight) = ChangePreflight::connect(config).await?;
         let offset = offsets::find(config.settings(), |_| true, |it| Some(it.clone())).await;
         let mut obstacles = std::mem::take(&mut preflight.findings);
         obstacles.retain(|finding| finding.severity >= Severity::Wait);
@@ -47,9 +47,9 @@ impl ChangeAdoption {
                 let mut count = 0;
                 let planner = &mut preflight.planner;
                 let counted = scan(&mut *session, planner, Some(start), |_, entry| {
-                    count += u64::from(matches!(entry, Entry::Event(..)));
+                    count += u64::from(matches!(entry, ScanEntry::Event(..)));
                     Ok(match entry {
-                        Entry::End(_) if count > 0 => ControlFlow::Break(()),
+                        ScanEntry::End(_) if count > 0 => ControlFlow::Break(()),
                         _ => ControlFlow::Continue(()),
                     })
                 });

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::gaps::ChangeLedger;
 use super::obstacle::to_finding;
-use super::planner::{Planner, to_failure};
+use super::planner::{ChangePlanner, to_failure};
 use super::preflight::ensure_readable;
 use super::progress::Progress;
 use super::recorder::Recorder;
@@ -38,7 +38,7 @@ const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// The read loop of one attempt. Its session holds the connector's claim.
 pub(super) struct ChangeLoop<'r, 'c> {
     pub(super) session: Box<dyn ChangeSession>,
-    pub(super) planner: Planner<'c>,
+    pub(super) planner: ChangePlanner<'c>,
     pub(super) delivery: &'r mut Delivery,
     pub(super) progress: &'r mut Progress,
     /// The position of the open transaction's next event, and its commit time.

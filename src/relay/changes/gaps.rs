@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-pub(super) use record::{Listing, Record};
+pub(super) use record::{LedgerRecord, ListedOutboxes};
 pub(in crate::relay) use store::LedgerAccess;
 pub(super) use store::{LedgerStore, Loaded};
 
@@ -44,9 +44,9 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    record: Record,
+    record: LedgerRecord,
     /// What the connector's store has.
-    stored: Record,
+    stored: LedgerRecord,
     /// Whether a read loop is running, which will store a change.
     is_reading: bool,
 }
@@ -58,9 +58,9 @@ impl State {
 }
 
 /// The sign of a running read loop.
-pub(super) struct Reading(ChangeLedger);
+pub(super) struct ReadingGuard(ChangeLedger);
 
-impl Drop for Reading {
+impl Drop for ReadingGuard {
     fn drop(&mut self) {
         self.0.modify(|state| state.is_reading = false);
     }
@@ -118,7 +118,7 @@ impl ChangeLedger {
     }
 
     /// Changes the record in memory, and reports the gaps that this opens.
-    pub(super) fn change<T>(&self, change: impl FnOnce(&mut Record) -> T) -> T {
+    pub(super) fn change<T>(&self, change: impl FnOnce(&mut LedgerRecord) -> T) -> T {
         let last_id = self.0.state.lock().record.last_id();
         let result = self.modify(|state| {
             let result = change(&mut state.record);
@@ -144,7 +144,7 @@ impl ChangeLedger {
     /// change, whose cause must then be read from the log again.
     pub(super) fn on_loaded(&self, loaded: Loaded) -> bool {
         let is_complete = self.modify(|state| {
-            let is_own = |record: &Record| *record == state.stored || *record == state.record;
+            let is_own = |record: &LedgerRecord| *record == state.stored || *record == state.record;
             let foreign = loaded.record.clone().filter(|record| !is_own(record));
             let is_complete = foreign.is_none() || state.is_stored();
             if let Some(record) = foreign {
@@ -168,23 +168,23 @@ impl ChangeLedger {
     }
 
     /// Returns the record if the store does not have it yet.
-    pub(super) fn unstored(&self) -> Option<Record> {
+    pub(super) fn unstored(&self) -> Option<LedgerRecord> {
         let state = self.0.state.lock();
         (!state.is_stored()).then(|| state.record.clone())
     }
 
-    pub(super) fn on_stored(&self, record: Record) {
+    pub(super) fn on_stored(&self, record: LedgerRecord) {
         self.modify(|state| state.stored = record);
     }
 
-    /// See [`Record::holds_position`].
+    /// See [`LedgerRecord::holds_position`].
     pub(super) fn holds_position(&self) -> bool {
         self.0.state.lock().record.holds_position
     }
 
-    pub(super) fn start_reading(&self) -> Reading {
+    pub(super) fn start_reading(&self) -> ReadingGuard {
         self.modify(|state| state.is_reading = true);
-        Reading(self.clone())
+        ReadingGuard(self.clone())
     }
 
     /// Shows the open gaps on the status page and in the metrics.

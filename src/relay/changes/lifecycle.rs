@@ -15,7 +15,7 @@ use super::progress::Progress;
 use super::recorder::Recorder;
 use super::skip::ChangeSkip;
 use super::watch::CaptureMonitor;
-use super::writer::Writer;
+use super::writer::StateWriter;
 use crate::model::Problem;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
 use crate::relay::error::Failure;
@@ -32,7 +32,7 @@ pub(in crate::relay) struct ChangeRelay<'c> {
     run_id: String,
     /// The producer, used only while the session holds the connector's claim.
     producer: Producer,
-    writer: Writer<'c>,
+    writer: StateWriter<'c>,
     /// `None` until a position has been loaded.
     progress: Option<Progress>,
     /// The obstacle that has ended the last attempt. A retry is not healthy until it has passed it.
@@ -49,7 +49,7 @@ impl<'c> ChangeRelay<'c> {
     pub(in crate::relay) fn new(source: Arc<dyn ChangeSource>, context: RunContext<'c>) -> Self {
         Self {
             watch: CaptureMonitor::start(Arc::clone(&source), context.status),
-            writer: Writer::new(context.config, &*source, context.status),
+            writer: StateWriter::new(context.config, &*source, context.status),
             source,
             context,
             run_id: new_run_id().to_string(),

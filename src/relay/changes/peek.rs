@@ -3,8 +3,8 @@
 use std::ops::ControlFlow;
 
 use super::obstacle;
-use super::preflight::{Preflight, ensure_readable};
-use super::scan::{Entry, scan, scan_snapshot};
+use super::preflight::{ChangePreflight, ensure_readable};
+use super::scan::{ScanEntry, scan, scan_snapshot};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::OwnedRecord;
@@ -24,7 +24,7 @@ pub(crate) async fn peek_pending_changes(
     config: &dyn ChangeConfig,
     visit: &mut Visitor<'_>,
 ) -> Result<(), Failure> {
-    let (mut session, mut preflight) = Preflight::connect(config).await?;
+    let (mut session, mut preflight) = ChangePreflight::connect(config).await?;
     ensure_readable(&preflight.findings)?;
     let mut show = |translator: &mut EventTranslator,
                     event: &Event<'_>,
@@ -47,9 +47,9 @@ pub(crate) async fn peek_pending_changes(
         planner,
         after.as_ref(),
         |translator, entry| match entry {
-            Entry::Event(event, at) => show(translator, event, Some(&at.transaction)),
-            Entry::Obstacle(it) => Err(obstacle::to_finding(config.settings(), it).into()),
-            Entry::End(_) => Ok(ControlFlow::Continue(())),
+            ScanEntry::Event(event, at) => show(translator, event, Some(&at.transaction)),
+            ScanEntry::Obstacle(it) => Err(obstacle::to_finding(config.settings(), it).into()),
+            ScanEntry::End(_) => Ok(ControlFlow::Continue(())),
         },
     )
     .await

@@ -7,18 +7,18 @@ use crate::relay::error::Failure;
 use crate::relay::event::translation::build_translator;
 use crate::relay::recovery_command::missing_events_command;
 use crate::source::DatabaseError;
-use crate::source::changes::{ChangeContext, ChangeSession, ChangeSource, Inspection};
+use crate::source::changes::{ChangeContext, ChangeSession, ChangeSource, LogInspection};
 use crate::source::table::Table;
 use crate::translate::EventTranslator;
 
-pub(in crate::relay) struct Planner<'c> {
+pub(in crate::relay) struct ChangePlanner<'c> {
     pub(super) settings: &'c Settings,
     pub(super) translator: EventTranslator,
     /// The ledger that records the outboxes which appear during delivery.
     pub(super) ledger: Option<ChangeLedger>,
 }
 
-impl<'c> Planner<'c> {
+impl<'c> ChangePlanner<'c> {
     pub(super) fn new(
         settings: &'c Settings,
         source: &dyn ChangeSource,
@@ -35,7 +35,7 @@ impl<'c> Planner<'c> {
     pub(super) async fn inspect(
         &mut self,
         session: &mut dyn ChangeSession,
-    ) -> Result<Inspection, Failure> {
+    ) -> Result<LogInspection, Failure> {
         session.inspect(self).await.map_err(to_failure)
     }
 
@@ -56,7 +56,7 @@ impl<'c> Planner<'c> {
     }
 }
 
-impl ChangeContext for Planner<'_> {
+impl ChangeContext for ChangePlanner<'_> {
     fn register(&mut self, table: &Table) -> Result<Option<Vec<bool>>, DatabaseError> {
         let relation = &table.relation;
         let result = self.translator.register_relation(relation, &table.facts);

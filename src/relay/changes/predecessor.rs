@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::gaps::{LedgerStore, Loaded};
-use super::planner::Planner;
+use super::planner::ChangePlanner;
 use super::store::Positions;
 use crate::config::{OffsetStore, Settings};
 use crate::model::finding::{Finding, Severity};
@@ -44,7 +44,7 @@ impl Name {
 }
 
 /// What the connector has stored under its former key.
-pub(super) struct Predecessor {
+pub(super) struct FormerState {
     pub(super) position: SourcePosition,
     pub(super) ledger: Loaded,
     /// A sentence that says where the position is from.
@@ -74,14 +74,14 @@ pub(super) async fn find(
     source: &dyn ChangeSource,
     session: &mut dyn ChangeSession,
     findings: &mut Vec<Finding>,
-) -> Result<Option<Predecessor>, Failure> {
+) -> Result<Option<FormerState>, Failure> {
     let Some(former) = find_former_settings(settings, source, session, findings).await? else {
         return Ok(None);
     };
 
     let source = source.with_name(&former.name, &former.topic_prefix);
     let mut session = source.connect().await?;
-    let mut planner = Planner::new(&former, &*source, "")?;
+    let mut planner = ChangePlanner::new(&former, &*source, "")?;
     planner.inspect(&mut *session).await?;
 
     let mut positions = Positions::for_command(&former, &*source);
@@ -96,7 +96,7 @@ pub(super) async fn find(
     } else {
         format!("topic {}", former.offsets.position_topic())
     };
-    Ok(Some(Predecessor {
+    Ok(Some(FormerState {
         position,
         ledger: ledger.into_former(),
         description: format!(

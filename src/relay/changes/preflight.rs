@@ -1,6 +1,6 @@
 //! Preflight checks for a connector that reads a change log.
 
-use super::planner::Planner;
+use super::planner::ChangePlanner;
 use super::store::Positions;
 use super::{obstacle, predecessor};
 use crate::config::Settings;
@@ -12,8 +12,8 @@ use crate::source::changes::{ChangeSession, ChangeSource, LogGap, SourcePosition
 use crate::source::table::Table;
 
 /// The result of the checks that precede every use of a session.
-pub(in crate::relay) struct Preflight<'c> {
-    pub(in crate::relay) planner: Planner<'c>,
+pub(in crate::relay) struct ChangePreflight<'c> {
+    pub(in crate::relay) planner: ChangePlanner<'c>,
     pub(super) tables: Vec<Table>,
     /// Whether the server keeps no log at all.
     pub(super) is_disabled: bool,
@@ -29,7 +29,7 @@ pub(in crate::relay) struct Preflight<'c> {
     pub(in crate::relay) gap: Option<LogGap>,
 }
 
-impl<'c> Preflight<'c> {
+impl<'c> ChangePreflight<'c> {
     /// Opens a session for a command, and runs the checks.
     pub(in crate::relay) async fn connect(
         config: &'c dyn ChangeConfig,
@@ -60,7 +60,7 @@ impl<'c> Preflight<'c> {
         session: &mut dyn ChangeSession,
         run_id: &str,
     ) -> Result<Self, Failure> {
-        let mut planner = Planner::new(settings, source, run_id)?;
+        let mut planner = ChangePlanner::new(settings, source, run_id)?;
         let inspection = planner.inspect(session).await?;
         let (tables, mut findings) = (inspection.tables, inspection.findings);
         findings.extend(planner.check_columns(&tables));
@@ -182,7 +182,7 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
         if !missing_privileges.is_empty() {
             return Ok(missing_privileges);
         }
-        let mut preflight = Preflight::inspect(settings, &*source, &mut *session, "").await?;
+        let mut preflight = ChangePreflight::inspect(settings, &*source, &mut *session, "").await?;
         let mut positions = Positions::for_command(settings, &*source);
         let store_findings = match preflight
             .locate(&*source, &mut positions, &mut *session)

@@ -10,7 +10,7 @@ use super::progress::{Delivered, Progress};
 use super::store::idle_interval;
 use super::topic::TopicRequest;
 use super::watch::CaptureMonitor;
-use super::writer::Writer;
+use super::writer::StateWriter;
 use crate::model::scale_interval;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
@@ -29,7 +29,7 @@ const OVERDUE_GRACE: Duration = Duration::from_secs(1);
 /// The writes of one attempt. Delivery continues during a write to the topic, and after its
 /// transient failure.
 pub(super) struct Recorder<'r, 'c> {
-    writer: &'r Writer<'c>,
+    writer: &'r StateWriter<'c>,
     watch: &'r CaptureMonitor,
     has_stored: &'r mut bool,
     /// The write in progress, with its position unless it stores only gaps.
@@ -45,7 +45,7 @@ pub(super) struct Recorder<'r, 'c> {
 
 impl<'r, 'c> Recorder<'r, 'c> {
     pub(super) fn new(
-        writer: &'r Writer<'c>,
+        writer: &'r StateWriter<'c>,
         watch: &'r CaptureMonitor,
         has_stored: &'r mut bool,
     ) -> Self {

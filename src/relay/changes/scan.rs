@@ -2,9 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use super::planner::{Planner, to_failure};
+use super::planner::{ChangePlanner, to_failure};
 use super::preflight::ensure_readable;
-use super::snapshot::Snapshot;
+use super::snapshot::SnapshotTables;
 use crate::relay::error::{Failure, ProtocolViolation};
 use crate::relay::event::event_from_row;
 use crate::source::changes::{Change, ChangeSession, ChangeSource, Obstacle, SourcePosition};
@@ -19,7 +19,7 @@ pub(super) struct EventPosition {
 }
 
 /// What a scan meets in the log.
-pub(super) enum Entry<'a, 'e> {
+pub(super) enum ScanEntry<'a, 'e> {
     Event(&'a Event<'e>, &'a EventPosition),
     Obstacle(&'a Obstacle),
     End(&'a SourcePosition),
@@ -30,9 +30,9 @@ type Step = Result<ControlFlow<()>, Failure>;
 /// Visits the entries between `after` and the current end of the log, until `visit` breaks.
 pub(super) async fn scan(
     session: &mut dyn ChangeSession,
-    planner: &mut Planner<'_>,
+    planner: &mut ChangePlanner<'_>,
     after: Option<&SourcePosition>,
-    mut visit: impl FnMut(&mut EventTranslator, Entry<'_, '_>) -> Step,
+    mut visit: impl FnMut(&mut EventTranslator, ScanEntry<'_, '_>) -> Step,
 ) -> Result<(), Failure> {
     session.scan(after).await?;
     let mut next = None;
@@ -53,15 +53,15 @@ pub(super) async fn scan(
                     let position = next.as_mut();
                     let position = position.ok_or(ProtocolViolation::EventOutsideTransaction)?;
                     let event = event_from_row(relation, &row)?;
-                    let step = visit(translator, Entry::Event(&event, position));
+                    let step = visit(translator, ScanEntry::Event(&event, position));
                     position.index += 1;
                     step
                 }
-                Change::Obstacle(obstacle) => visit(translator, Entry::Obstacle(&obstacle)),
+                Change::Obstacle(obstacle) => visit(translator, ScanEntry::Obstacle(&obstacle)),
                 Change::Suspicion(_) => continue,
                 Change::End(position) => {
                     next = None;
-                    visit(translator, Entry::End(&position))
+                    visit(translator, ScanEntry::End(&position))
                 }
             };
             if step?.is_break() {
@@ -77,10 +77,10 @@ pub(super) async fn scan(
 /// Visits the events that a snapshot would send now, until `visit` breaks.
 pub(super) async fn scan_snapshot(
     source: &dyn ChangeSource,
-    planner: &mut Planner<'_>,
+    planner: &mut ChangePlanner<'_>,
     mut visit: impl FnMut(&mut EventTranslator, &Event<'_>) -> Step,
 ) -> Step {
-    let snapshot = Snapshot::open(source, None, None, planner).await?;
+    let snapshot = SnapshotTables::open(source, None, None, planner).await?;
     let mut rows = snapshot.scan(planner);
     while let Some(row) = rows.next(&mut planner.translator).await? {
         if visit(&mut planner.translator, &row.event()?)?.is_break() {

@@ -5,8 +5,8 @@ use std::ops::ControlFlow;
 use super::gaps::ChangeLedger;
 use super::lifecycle::ChangeRelay;
 use super::obstacle::{describe_recovery, record_skip};
-use super::preflight::{Preflight, ensure_readable};
-use super::scan::{Entry, EventPosition, scan};
+use super::preflight::{ChangePreflight, ensure_readable};
+use super::scan::{EventPosition, ScanEntry, scan};
 use crate::config::OnFatal;
 use crate::model::Timestamp;
 use crate::ops::ConnectorStatus;
@@ -264,7 +264,7 @@ async fn find_stretch(
     config: &dyn ChangeConfig,
     place: &str,
 ) -> Result<(Obstacle, Option<SourcePosition>), ChangeSkipError> {
-    let (mut session, mut preflight) = Preflight::connect(config).await?;
+    let (mut session, mut preflight) = ChangePreflight::connect(config).await?;
     let (first, end) = match preflight.gap.take() {
         Some(gap) => (gap.obstacle, None),
         None => {
@@ -272,7 +272,7 @@ async fn find_stretch(
             let mut stretch = Stretch::default();
             let after = preflight.log_start();
             let planner = &mut preflight.planner;
-            let visit = |_: &mut _, entry: Entry<'_, '_>| Ok(stretch.extend(&entry));
+            let visit = |_: &mut _, entry: ScanEntry<'_, '_>| Ok(stretch.extend(&entry));
             let outcome = scan(&mut *session, planner, after.as_ref(), visit).await;
 
             // Whatever stops the scan after the stretch is a problem for later.
@@ -301,9 +301,9 @@ struct Stretch {
 }
 
 impl Stretch {
-    fn extend(&mut self, entry: &Entry<'_, '_>) -> ControlFlow<()> {
+    fn extend(&mut self, entry: &ScanEntry<'_, '_>) -> ControlFlow<()> {
         match *entry {
-            Entry::Obstacle(obstacle) => {
+            ScanEntry::Obstacle(obstacle) => {
                 let first = self.first.get_or_insert_with(|| obstacle.clone());
                 if first.kind != obstacle.kind {
                     return ControlFlow::Break(());
@@ -312,7 +312,7 @@ impl Stretch {
                 first.since = times.map(|(first, other)| Timestamp(first.0.min(other.0)));
                 self.is_inside = true;
             }
-            Entry::End(position) if self.is_inside => {
+            ScanEntry::End(position) if self.is_inside => {
                 self.end = Some(position.clone());
                 self.is_inside = false;
             }
@@ -327,7 +327,7 @@ async fn find_targets(
     config: &dyn ChangeConfig,
     request: &ChangeSkipRequest,
 ) -> Result<Vec<Target>, Failure> {
-    let (mut session, mut preflight) = Preflight::connect(config).await?;
+    let (mut session, mut preflight) = ChangePreflight::connect(config).await?;
     ensure_readable(&preflight.findings)?;
     let (after, planner) = (preflight.log_start(), &mut preflight.planner);
     let mut targets = Vec::new();
@@ -336,7 +336,7 @@ async fn find_targets(
         planner,
         after.as_ref(),
         |translator, entry| {
-            if let Entry::Event(event, at) = entry
+            if let ScanEntry::Event(event, at) = entry
                 && let Some((id, outbox)) = translator.identify(event)
                 && request.table.iter().all(|table| *table == outbox.name())
                 && request.events.contains(&id)

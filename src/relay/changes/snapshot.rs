@@ -4,7 +4,7 @@
 //! position at which it is due stays stored until every row is acknowledged. An interrupted snapshot
 //! therefore starts again, and the log still supplies the rows that were deleted meanwhile.
 
-use super::planner::{Planner, to_failure};
+use super::planner::{ChangePlanner, to_failure};
 use crate::model::quantity;
 use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
@@ -16,18 +16,18 @@ use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows, SourcePo
 use crate::source::table::{RowSelection, Table};
 
 /// The outboxes of a snapshot, and their reader.
-pub(super) struct Snapshot {
+pub(super) struct SnapshotTables {
     rows: Box<dyn SnapshotRows>,
     outboxes: Vec<(Table, RowSelection)>,
 }
 
-impl Snapshot {
+impl SnapshotTables {
     /// Selects all outboxes, or those of a backfill.
     pub(super) async fn open(
         source: &dyn ChangeSource,
         position: Option<&SourcePosition>,
         backfill: Option<&Gap>,
-        planner: &mut Planner<'_>,
+        planner: &mut ChangePlanner<'_>,
     ) -> Result<Self, Failure> {
         let (rows, mut outboxes) = (source.open_snapshot(position).await?, Vec::new());
         for (table, selection) in rows.tables() {
@@ -39,7 +39,7 @@ impl Snapshot {
         Ok(Self { rows, outboxes })
     }
 
-    pub(super) fn scan(&self, planner: &Planner<'_>) -> RowScan<'_> {
+    pub(super) fn scan(&self, planner: &ChangePlanner<'_>) -> RowScan<'_> {
         let outboxes = self.outboxes.iter().map(|(table, rows)| (table, rows));
         RowScan::new(&*self.rows, outboxes, planner.settings.delivery)
     }
@@ -60,7 +60,7 @@ pub(super) async fn send(
     source: &dyn ChangeSource,
     position: &SourcePosition,
     backfill: Option<&Gap>,
-    planner: &mut Planner<'_>,
+    planner: &mut ChangePlanner<'_>,
     delivery: &mut Delivery,
     RunContext {
         config,
@@ -69,7 +69,7 @@ pub(super) async fn send(
     }: RunContext<'_>,
 ) -> Result<(), Failure> {
     let open = Box::pin(async {
-        let mut snapshot = Snapshot::open(source, Some(position), backfill, planner).await?;
+        let mut snapshot = SnapshotTables::open(source, Some(position), backfill, planner).await?;
         snapshot.wait_for_commits().await.map(|()| snapshot)
     });
     let snapshot = tokio::select! {

@@ -1,7 +1,7 @@
 //! The status of a connector that reads a change log.
 
 use super::ChangeConfig;
-use super::preflight::Preflight;
+use super::preflight::ChangePreflight;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
 use crate::source::changes::{ChangeSession, SourcePosition};
@@ -23,14 +23,14 @@ pub(crate) struct ChangeStatus {
 impl ChangeStatus {
     /// Queries the database without changing anything.
     pub(crate) async fn read(config: &dyn ChangeConfig) -> Result<Self, Failure> {
-        let (session, preflight) = Preflight::connect(config).await?;
+        let (session, preflight) = ChangePreflight::connect(config).await?;
         Self::of_session(&*session, preflight).await
     }
 
     /// Completes the result of a session's checks, without changing anything.
     pub(in crate::relay) async fn of_session(
         session: &dyn ChangeSession,
-        preflight: Preflight<'_>,
+        preflight: ChangePreflight<'_>,
     ) -> Result<Self, Failure> {
         let pending = match preflight.log_start().filter(|_| preflight.gap.is_none()) {
             Some(start) => session.count_pending(&start).await?,

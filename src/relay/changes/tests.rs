@@ -23,7 +23,7 @@ use crate::relay::error::{Failure, RunFailure};
 use crate::relay::event::OwnedRecord;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::source::changes::{ChangeSource, SourcePosition};
-use crate::source::memory::changes::{LogState, MemoryLog, Offset, position, side_record};
+use crate::source::memory::changes::{MemoryLog, MemoryLogState, Offset, position, side_record};
 use crate::source::memory::table;
 
 const SETTINGS: &str = "
@@ -89,7 +89,7 @@ impl TestConnector {
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut LogState)) {
+    fn change(&self, change: impl FnOnce(&mut MemoryLogState)) {
         self.log.state.send_modify(change);
     }
 

@@ -4,9 +4,9 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use super::planner::Planner;
-use super::preflight::Preflight;
-use super::scan::{Entry, scan, scan_snapshot};
+use super::planner::ChangePlanner;
+use super::preflight::ChangePreflight;
+use super::scan::{ScanEntry, scan, scan_snapshot};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::Failure;
 use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
@@ -14,7 +14,7 @@ use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
 /// A snapshot of a connector's position, used later to determine which events were still pending.
 pub(in crate::relay) struct PositionSnapshot<'c> {
     session: Box<dyn ChangeSession>,
-    planner: Planner<'c>,
+    planner: ChangePlanner<'c>,
     /// `None` if the log had no position yet, so that every event is pending.
     position: Option<SourcePosition>,
     /// The source, if a snapshot is due, so that every row is pending.
@@ -26,7 +26,7 @@ impl<'c> PositionSnapshot<'c> {
     pub(in crate::relay) async fn read(
         config: &'c dyn ChangeConfig,
     ) -> Result<Option<Self>, Failure> {
-        let (session, mut preflight) = Preflight::connect(config).await?;
+        let (session, mut preflight) = ChangePreflight::connect(config).await?;
         if preflight.tables.is_empty() {
             return Ok(None);
         }
@@ -69,7 +69,7 @@ impl<'c> PositionSnapshot<'c> {
         }
         // The events that an obstacle hides will not be sent, so they are not pending.
         scan(session, planner, after, |translator, entry| {
-            if let Entry::Event(event, at) = entry
+            if let ScanEntry::Event(event, at) = entry
                 && let Some(id) = translator.row_id(event)
             {
                 visit(id, !position.is_some_and(|it| it.covers(&at.transaction)));

@@ -11,13 +11,13 @@ use crate::relay::error::Failure;
 use crate::source::changes::{ChangeSession, ChangeSource, SideRecord, SourcePosition};
 
 /// Everything that a running connector stores. It outlives the sessions.
-pub(super) struct Writer<'c> {
+pub(super) struct StateWriter<'c> {
     pub(super) positions: Positions<'c>,
     pub(super) ledger: ChangeLedger,
     pub(super) ledger_store: LedgerStore<'c>,
 }
 
-impl<'c> Writer<'c> {
+impl<'c> StateWriter<'c> {
     pub(super) fn new(
         settings: &'c Settings,
         source: &dyn ChangeSource,

@@ -5,14 +5,14 @@ use std::ops::ControlFlow;
 
 use tokio::sync::mpsc;
 
-use super::proof::{Fingerprint, is_proof, verify_rows};
+use super::proof::{RecordFingerprint, is_proof, verify_rows};
 use super::survey::CleanupTable;
 use crate::model::RelationId;
 use crate::relay::audit::proof::{Digest, Evidence};
 use crate::relay::error::Failure;
 use crate::relay::event::{RecordDecoder, event_from_row, selected};
 use crate::sink::ConsumedRecord;
-use crate::source::postgres::{RowVersion, SlotSession, StoredRow};
+use crate::source::postgres::{SlotSession, StoredRow, TupleVersion};
 use crate::translate::avro::{Form, UnresolvedSchema};
 use crate::translate::{EventTranslator, Position, TranslationFailure};
 
@@ -26,7 +26,7 @@ const SCHEMA_ROUNDS: usize = 2;
 #[derive(Default)]
 pub(super) struct RecordBatch {
     ids_by_topic: BTreeMap<String, BTreeSet<String>>,
-    fingerprints: Vec<Fingerprint>,
+    fingerprints: Vec<RecordFingerprint>,
 }
 
 /// A collector that forwards records in batches.
@@ -51,9 +51,9 @@ pub(super) struct Deleter<'a> {
 /// A row whose id occurs in a record of the row's topic.
 struct Candidate {
     table: RelationId,
-    version: RowVersion,
+    version: TupleVersion,
     topic: String,
-    fingerprint: Fingerprint,
+    fingerprint: RecordFingerprint,
 }
 
 impl Batcher {
@@ -80,7 +80,7 @@ impl Batcher {
         {
             let ids = self.batch.ids_by_topic.entry(record.topic().to_owned());
             ids.or_default().insert(id.to_owned());
-            let fingerprint = Fingerprint::new(evidence.digest, record.headers());
+            let fingerprint = RecordFingerprint::new(evidence.digest, record.headers());
             self.batch.fingerprints.push(fingerprint);
         }
         if self.batch.fingerprints.len() < DELETE_BATCH_ROWS {
@@ -139,7 +139,7 @@ impl<'a> Deleter<'a> {
         for table in self.tables.iter_mut() {
             let rows = verified.iter();
             let rows = rows.filter(|row| row.table == table.outbox.table.id);
-            let versions: Vec<&RowVersion> = rows.map(|row| &row.version).collect();
+            let versions: Vec<&TupleVersion> = rows.map(|row| &row.version).collect();
             let deleted = self
                 .database
                 .delete_versions(&table.outbox, &table.id_column, &versions)
@@ -218,7 +218,7 @@ impl<'a> Deleter<'a> {
 fn to_candidate(
     translator: &mut EventTranslator,
     records: &RecordBatch,
-    (table, version): (RelationId, RowVersion),
+    (table, version): (RelationId, TupleVersion),
     row: &StoredRow,
     unresolved: &mut Vec<UnresolvedSchema>,
 ) -> Option<Candidate> {
@@ -242,6 +242,6 @@ fn to_candidate(
         table,
         version,
         topic: record.topic.to_owned(),
-        fingerprint: Fingerprint::new(Digest::of_row(id.as_bytes(), &record), headers),
+        fingerprint: RecordFingerprint::new(Digest::of_row(id.as_bytes(), &record), headers),
     })
 }

@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
 
-use super::survey::Survey;
+use super::survey::CleanupSurvey;
 use crate::model::RelationId;
-use crate::sink::{Offsets, Span, TimeWindow};
+use crate::sink::{Offsets, RecordRange, TimeWindow};
 
 /// The cleanup progress of all topics and tables, preserved across reconnects.
 #[derive(Clone, Default)]
 pub(in crate::relay) struct CleanupProgress {
     topics: Arc<Mutex<BTreeMap<String, TopicProgress>>>,
-    surveys: Arc<Mutex<HashMap<RelationId, Survey>>>,
+    surveys: Arc<Mutex<HashMap<RelationId, CleanupSurvey>>>,
 }
 
 /// The cleanup progress of one topic. Times are milliseconds since the Unix epoch.
@@ -37,15 +37,15 @@ impl CleanupProgress {
         f(topics.entry(topic.to_owned()).or_default())
     }
 
-    pub(super) fn surveys(&self) -> MutexGuard<'_, HashMap<RelationId, Survey>> {
+    pub(super) fn surveys(&self) -> MutexGuard<'_, HashMap<RelationId, CleanupSurvey>> {
         self.surveys.lock()
     }
 }
 
 impl TopicProgress {
     /// Returns the span of unread records with timestamps between `oldest` and `until`.
-    pub(super) fn by_timestamp(&self, oldest: Option<i64>, until: i64) -> Span {
-        Span::Time(TimeWindow {
+    pub(super) fn by_timestamp(&self, oldest: Option<i64>, until: i64) -> RecordRange {
+        RecordRange::Time(TimeWindow {
             since: self.until.or(oldest),
             until: Some(until),
             last: None,
@@ -54,20 +54,20 @@ impl TopicProgress {
 
     /// Returns the span of unread records that had been observed in the topic by `until`. Used when
     /// record timestamps are not delivery times.
-    pub(super) fn span_by_observed_offsets(&self, until: i64) -> Span {
+    pub(super) fn span_by_observed_offsets(&self, until: i64) -> RecordRange {
         let observation = self
             .end_offset_history
             .iter()
             .rfind(|(observed_at, _)| *observed_at <= until);
-        Span::Offsets {
+        RecordRange::Offsets {
             from: self.offsets.clone(),
             to: observation.map_or(&self.offsets, |(_, ends)| ends).clone(),
         }
     }
 
     /// Advances past the span for `until`, and records `ends` as the end offsets observed at `now`.
-    pub(super) fn advance(&mut self, span: Span, until: i64, (now, ends): (i64, Offsets)) {
-        let Span::Offsets { to, .. } = span else {
+    pub(super) fn advance(&mut self, span: RecordRange, until: i64, (now, ends): (i64, Offsets)) {
+        let RecordRange::Offsets { to, .. } = span else {
             self.until = Some(until);
             return;
         };
@@ -101,7 +101,7 @@ mod tests {
             (70, 3, (0, 2)),
         ] {
             let span = progress.span_by_observed_offsets(now - DELAY);
-            let Span::Offsets { from, to } = &span else {
+            let RecordRange::Offsets { from, to } = &span else {
                 panic!("{span:?}")
             };
             let offset = |offsets: &Offsets| offsets.get(&0).copied().unwrap_or_default();

@@ -7,21 +7,21 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
-use crate::relay::audit::proof::{Digest, Evidence, Origin};
+use crate::relay::audit::proof::{Digest, Evidence, RecordOrigin};
 
 /// Headers that describe the process or the position, not the event.
 const VOLATILE_HEADERS: [&str; 2] = ["__debezium.context.", "__outboxd.position."];
 
 /// Hashes of a record's contents, or of the record that a row would produce.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Fingerprint {
+pub(super) struct RecordFingerprint {
     /// The digest of the topic, id, key and value.
     content: Digest,
     /// The hashes of each header's name and value.
     headers: Vec<(u64, u64)>,
 }
 
-impl Fingerprint {
+impl RecordFingerprint {
     pub(super) fn new<'h>(
         content: Digest,
         headers: impl Iterator<Item = (&'h str, Option<&'h [u8]>)>,
@@ -53,10 +53,10 @@ impl Fingerprint {
 /// Each record accounts for one row. Identical rows need one record each, or all of them are kept.
 /// Otherwise a record that is reread after a restart would be counted for a second row.
 pub(super) fn verify_rows<'r>(
-    records: &[Fingerprint],
-    rows: impl Iterator<Item = &'r Fingerprint>,
+    records: &[RecordFingerprint],
+    rows: impl Iterator<Item = &'r RecordFingerprint>,
 ) -> Vec<bool> {
-    let mut by_content: HashMap<Digest, Vec<(usize, &Fingerprint)>> = HashMap::new();
+    let mut by_content: HashMap<Digest, Vec<(usize, &RecordFingerprint)>> = HashMap::new();
     // For each row: the number of matching records, and the maximum number of rows matched by any
     // one of those records.
     let mut tallies = Vec::new();
@@ -89,10 +89,10 @@ pub(super) fn is_proof(evidence: &Evidence<'_>) -> bool {
     let is_number = |id: &[u8]| id.iter().all(|byte| b"0123456789-.".contains(byte));
     !evidence.is_dead_letter
         && match evidence.origin {
-            Origin::Own => true,
+            RecordOrigin::Own => true,
             // Other producers count from 1 too.
-            Origin::Unnamed => !is_number(&evidence.id),
-            Origin::Other => false,
+            RecordOrigin::Unnamed => !is_number(&evidence.id),
+            RecordOrigin::Other => false,
         }
 }
 
@@ -105,11 +105,11 @@ mod tests {
     use super::*;
     use crate::model::Record;
 
-    fn event(key: &str, value: &str, headers: &[(&str, &str)]) -> Fingerprint {
+    fn event(key: &str, value: &str, headers: &[(&str, &str)]) -> RecordFingerprint {
         let headers = headers
             .iter()
             .map(|(name, value)| (*name, Some(value.as_bytes())));
-        Fingerprint::new(digest(key, value), headers)
+        RecordFingerprint::new(digest(key, value), headers)
     }
 
     fn digest(key: &str, value: &str) -> Digest {
@@ -126,11 +126,11 @@ mod tests {
     #[test]
     fn numeric_id_is_proof_only_if_record_names_connector() {
         for (id, origin, is_dead_letter, expected) in [
-            ("17", Origin::Own, false, true),
-            ("17", Origin::Own, true, false),
-            ("17", Origin::Unnamed, false, false),
-            ("evt_17", Origin::Unnamed, false, true),
-            ("evt_17", Origin::Other, false, false),
+            ("17", RecordOrigin::Own, false, true),
+            ("17", RecordOrigin::Own, true, false),
+            ("17", RecordOrigin::Unnamed, false, false),
+            ("evt_17", RecordOrigin::Unnamed, false, true),
+            ("evt_17", RecordOrigin::Other, false, false),
         ] {
             let evidence = Evidence {
                 id: id.as_bytes().into(),

@@ -24,7 +24,7 @@ const SMALL_TABLE_BYTES: i64 = 128 * 1024;
 
 /// The result of scanning a table. Times are milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Survey {
+pub(super) struct CleanupSurvey {
     started_at: i64,
     /// The topics that the rows route to, each with the creation time of its oldest row, if known.
     pub(super) topics: BTreeMap<String, Option<i64>>,
@@ -38,27 +38,27 @@ pub(super) struct CleanupTable {
     pub(super) id_column: Column,
     /// Empty if the topic is fixed.
     route_column: String,
-    pub(super) survey: Survey,
+    pub(super) survey: CleanupSurvey,
     pub(super) metrics: TableMetrics,
     /// Whether this run has deleted rows.
     pub(super) has_deletions: bool,
 }
 
 /// The surveys of one cleanup run.
-pub(super) struct Surveyor<'a> {
+pub(super) struct CleanupSurveyor<'a> {
     task: &'a CleanupTask,
     database: &'a dyn SlotSession,
     interval: Duration,
 }
 
-impl Survey {
+impl CleanupSurvey {
     /// Returns whether the survey saw every remaining row that was delivered before `time`.
     pub(super) fn covers(&self, time: i64) -> bool {
         self.started_at >= time
     }
 }
 
-impl<'a> Surveyor<'a> {
+impl<'a> CleanupSurveyor<'a> {
     pub(super) fn new(
         task: &'a CleanupTask,
         database: &'a dyn SlotSession,
@@ -154,7 +154,7 @@ impl<'a> Surveyor<'a> {
         let oldest = groups.iter().filter_map(|group| group.oldest);
         let rows = groups.iter().map(|group| group.rows).sum();
         table.metrics.set_size(rows, oldest.reduce(f64::min));
-        table.survey = Survey {
+        table.survey = CleanupSurvey {
             started_at,
             topics,
             is_settled: table.has_deletions,

@@ -1,7 +1,7 @@
 //! Records for the dead-letter topic.
 
 use crate::model::{
-    ERROR_HEADER_PREFIX, Header, Lsn, Outbox, Properties, Property, Record, TopicName,
+    ERROR_HEADER_PREFIX, Header, Lsn, MessageProperty, Outbox, Properties, Record, TopicName,
 };
 use crate::relay::error::EventError;
 
@@ -46,7 +46,7 @@ impl DeadLetter {
         // A property can be the reason why the event was rejected, and a dead letter must not expire.
         let mut kept = Properties::default();
         for (property, value) in properties.iter() {
-            if property != Property::Expiration && property.validate(value).is_ok() {
+            if property != MessageProperty::Expiration && property.validate(value).is_ok() {
                 kept.set(property, Some(value));
             }
         }
@@ -188,13 +188,13 @@ mod tests {
     fn valid_routing_key_is_kept_but_no_expiry() {
         for (key, is_kept) in [(&b"a.b"[..], true), (&[b'k'; 256], false), (b"\xff", false)] {
             let value = Some(key);
-            let mut properties = Properties::only(Property::RoutingKey, value);
-            properties.set(Property::Expiration, Some(b"1000"));
+            let mut properties = Properties::only(MessageProperty::RoutingKey, value);
+            properties.set(MessageProperty::Expiration, Some(b"1000"));
             let headers = [Header { name: "h", value }].into_iter();
             let mut dead_letter = DeadLetter::from_raw(None, None, headers, &properties);
             assert!(dead_letter.drop_largest());
 
-            let expected = Properties::only(Property::RoutingKey, value.filter(|_| is_kept));
+            let expected = Properties::only(MessageProperty::RoutingKey, value.filter(|_| is_kept));
             assert_eq!(dead_letter.properties, expected);
         }
     }

@@ -26,7 +26,7 @@ use std::sync::Arc;
 pub(crate) use rows::{RowHistory, RowJournal};
 pub(crate) use start::Guarantee;
 pub(crate) use wal::{Divergence, WalJournal, WalOrigin};
-pub(crate) use writer::{Writer, namesake_warning};
+pub(crate) use writer::{WriterIdentity, namesake_warning};
 
 use super::Delivery;
 use super::lifecycle::OpenSink;
@@ -36,7 +36,7 @@ use crate::sink::{
     DeliveryFailure, DeliveryReport, Reports, SinkDriver, SinkError, SinkProducer, StoredValue,
     TransactionControl,
 };
-use transactions::{Client, POSITION, REPEATED_POSITION, Transactions};
+use transactions::{POSITION, REPEATED_POSITION, TransactionClient, Transactions};
 
 /// The field that marks a stored position as outboxd's, and gives its format.
 const FORMAT_FIELD: &str = "outboxd_format";
@@ -108,7 +108,7 @@ struct SinkClient<'c> {
     journal: &'c mut dyn Journal,
 }
 
-impl Client for SinkClient<'_> {
+impl TransactionClient for SinkClient<'_> {
     fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         self.sink.enqueue(sequence, record)
     }

@@ -53,7 +53,7 @@ struct TransactionProgress {
 
 /// Whether a new connection continues the WAL of the previous one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Continuity {
+pub(crate) enum StreamContinuity {
     /// This is the first connection, or the WAL is the same.
     Continues,
     /// The system is the same but its WAL has diverged, for the given reason. The history is
@@ -63,7 +63,7 @@ pub(crate) enum Continuity {
     OtherSystem(String),
 }
 
-impl Continuity {
+impl StreamContinuity {
     /// Returns the reason the WAL is not continuous, if any.
     pub(crate) fn break_reason(&self) -> Option<&str> {
         match self {
@@ -90,28 +90,30 @@ impl ResumeHistory {
     }
 
     /// Records a new connection to `system`. Clears the history if the WAL is not the same.
-    pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> Continuity {
+    pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> StreamContinuity {
         let continuity = match &self.system {
-            None => Continuity::Continues,
+            None => StreamContinuity::Continues,
             Some(previous) if previous.system_id != system.system_id => {
-                Continuity::OtherSystem(format!(
+                StreamContinuity::OtherSystem(format!(
                     "the server's system identifier has changed (now {}, previously {})",
                     system.system_id, previous.system_id
                 ))
             }
-            Some(previous) if previous.timeline != system.timeline => Continuity::Broken(format!(
-                "the server is on timeline {} instead of {}, after a failover or a restore",
-                system.timeline, previous.timeline
-            )),
-            Some(_) if system.wal_end < self.received.lsn() => Continuity::Broken(format!(
+            Some(previous) if previous.timeline != system.timeline => {
+                StreamContinuity::Broken(format!(
+                    "the server is on timeline {} instead of {}, after a failover or a restore",
+                    system.timeline, previous.timeline
+                ))
+            }
+            Some(_) if system.wal_end < self.received.lsn() => StreamContinuity::Broken(format!(
                 "the server's WAL ends at {}, but outboxd has already received WAL up to {}",
                 system.wal_end,
                 self.received.lsn()
             )),
-            Some(_) => Continuity::Continues,
+            Some(_) => StreamContinuity::Continues,
         };
         self.system = Some(system);
-        if continuity != Continuity::Continues {
+        if continuity != StreamContinuity::Continues {
             self.clear();
             self.received = Checkpoint::None;
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::resume::Continuity;
+use super::resume::StreamContinuity;
 use super::{Checkpoint, Delivery, Isolation, Transaction};
 use crate::clock;
 use crate::model::{Begin, Lsn, Timestamp};
@@ -11,10 +11,10 @@ use crate::source::postgres::SystemIdentity;
 
 impl Delivery {
     /// Records a new connection to `system`.
-    pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> Continuity {
+    pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> StreamContinuity {
         self.disconnected_at = None;
         let continuity = self.resume.on_connected(system);
-        if continuity != Continuity::Continues {
+        if continuity != StreamContinuity::Continues {
             self.window.forget_positions();
             self.isolation = Isolation::default();
         }

@@ -80,12 +80,12 @@ struct PartDecoder {
 
 /// What it takes to compare records with the rows of a translator's tables.
 #[derive(Default)]
-pub(crate) struct Comparison {
+pub(crate) struct RecordComparison {
     converters: AvroConverters,
     value_form: ValueForm,
 }
 
-impl Comparison {
+impl RecordComparison {
     pub(crate) fn of(translator: &EventTranslator) -> Self {
         Self {
             converters: translator.avro_in_use(),

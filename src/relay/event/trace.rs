@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use super::ids::decode_id;
 use crate::clock;
-use crate::model::Property;
+use crate::model::MessageProperty;
 use crate::ops::{ConnectorStatus, SpanMessage};
 use crate::relay::delivery::Spans;
 use crate::router::ID_HEADER;
@@ -44,7 +44,10 @@ pub(super) fn start_span<'a>(
     };
     let context = record.trace.and_then(|trace| trace.context.as_ref());
     spans.next = context.and_then(|context| {
-        let id = record.properties.get(Property::MessageId).map(Cow::from);
+        let id = record
+            .properties
+            .get(MessageProperty::MessageId)
+            .map(Cow::from);
         let id = id.or_else(|| header_text(record, ID_HEADER));
         let message = SpanMessage {
             topic: record.topic.as_str(),

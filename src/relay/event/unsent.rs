@@ -1,6 +1,6 @@
 //! Errors and dead letters for events that cannot be sent.
 
-use crate::model::{Properties, Property};
+use crate::model::{MessageProperty, Properties};
 use crate::relay::delivery::dead_letter::DeadLetter;
 use crate::relay::error::{EventError, EventLocation, EventRejection, Failure};
 use crate::translate::avro::UnresolvedSchema;
@@ -86,7 +86,7 @@ pub(crate) fn build_dead_letter(
     };
     let mut dead_letter = from_record.unwrap_or_else(|| {
         let routing_key = translator.raw_routing_key(event);
-        let properties = Properties::only(Property::RoutingKey, routing_key.as_deref());
+        let properties = Properties::only(MessageProperty::RoutingKey, routing_key.as_deref());
         DeadLetter::from_raw(
             key.as_deref(),
             value.as_deref(),

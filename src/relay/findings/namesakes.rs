@@ -6,8 +6,8 @@ use std::time::Duration;
 use crate::config::Settings;
 use crate::model::advice;
 use crate::model::finding::Finding;
-use crate::relay::delivery::exactly_once::{Guarantee, Writer, namesake_warning};
-use crate::sink::{ConsumedRecord, Span, TimeWindow, TopicReader};
+use crate::relay::delivery::exactly_once::{Guarantee, WriterIdentity, namesake_warning};
+use crate::sink::{ConsumedRecord, RecordRange, TimeWindow, TopicReader};
 
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of offsets that are read at the end of each partition.
@@ -17,7 +17,7 @@ struct Search {
     /// The start of the keys of all connectors with this name.
     key_prefix: String,
     key: Vec<u8>,
-    writer: Writer,
+    writer: WriterIdentity,
     /// The times of this connector's first position, and of a namesake's last.
     own_since: Option<i64>,
     foreign_until: Option<i64>,
@@ -68,7 +68,7 @@ pub(crate) async fn check_namesakes(
             Some(reader) => reader,
             None => store.open_reader(BROKER_TIMEOUT, None).await?,
         };
-        let spans = vec![(topic.name.clone(), Span::Time(window))];
+        let spans = vec![(topic.name.clone(), RecordRange::Time(window))];
         reader.read(spans, search, Search::visit).await
     };
     match read.await {

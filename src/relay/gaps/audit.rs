@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use crate::model::quantity;
 use crate::relay::audit::{Assumptions, Audit, MissingEvent, Omission};
 use crate::relay::error::Failure;
-use crate::relay::ledger::{AuditResult, Gap, Scope};
+use crate::relay::ledger::{AuditResult, Gap, GapScope};
 use crate::relay::replay::{Replay, StoredEvents};
 
 /// The outcome of an attempt to audit a gap.
-pub(crate) enum Progress {
+pub(crate) enum AuditAttempt {
     /// The gap cannot be audited yet, for this reason.
     Waiting(String),
     Done(Box<GapAudit>),
@@ -24,7 +24,7 @@ pub(crate) struct GapAudit {
     pub(super) is_doubt_unfounded: bool,
     /// The number of missing events in each table.
     pub(super) missing: BTreeMap<String, u64>,
-    pub(super) scope: Option<Scope>,
+    pub(super) scope: Option<GapScope>,
     /// The reason that only some of the rows were examined.
     pub(super) omitted_rows: Option<Omission>,
 }

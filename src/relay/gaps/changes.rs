@@ -12,14 +12,14 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::audit::{GapAudit, Progress};
+use super::audit::{AuditAttempt, GapAudit};
 use super::list::GapList;
 use super::resolver::AuditedLog;
 use crate::clock;
 use crate::config::Settings;
 use crate::model::{ExponentialBackoff, TableName, scale_interval};
 use crate::relay::audit::{
-    Assumptions, Limits, MissingEvent, Omission, TIME_ZONE_MS, exclude_skipped,
+    Assumptions, AuditLimits, MissingEvent, Omission, TIME_ZONE_MS, exclude_skipped,
 };
 use crate::relay::changes::{ChangeConfig, ChangeLedger, LedgerAccess};
 use crate::relay::error::Failure;
@@ -44,10 +44,10 @@ pub(super) async fn audit(
     config: &dyn ChangeConfig,
     gap: &Gap,
     on_missing: &mut dyn FnMut(MissingEvent),
-) -> Result<Progress, Failure> {
+) -> Result<AuditAttempt, Failure> {
     let ledger = LedgerAccess::open(config).await?.read().await?;
     let result = audit_rows(config, gap, &ledger.skipped, None, on_missing);
-    Ok(Progress::Done(Box::new(Box::pin(result).await?)))
+    Ok(AuditAttempt::Done(Box::new(Box::pin(result).await?)))
 }
 
 fn routing(config: &dyn ChangeConfig) -> u32 {
@@ -60,7 +60,7 @@ async fn audit_rows(
     config: &dyn ChangeConfig,
     gap: &Gap,
     skipped: &[Skipped],
-    limits: Option<Limits>,
+    limits: Option<AuditLimits>,
     on_missing: &mut dyn FnMut(MissingEvent),
 ) -> Result<GapAudit, Failure> {
     let start = gap.since.time;
@@ -94,7 +94,7 @@ async fn audit_since(
     config: &dyn ChangeConfig,
     gap: &Gap,
     skipped: &[Skipped],
-    limits: Option<Limits>,
+    limits: Option<AuditLimits>,
     on_missing: &mut dyn FnMut(MissingEvent),
 ) -> Result<GapAudit, Failure> {
     let events = StoredEvents::Changes(config);
@@ -161,7 +161,7 @@ fn written_since(rows: &SelectedRows, time: Option<i64>) -> Option<RowCondition>
 async fn find_excess(
     catalog: &dyn StoredTables,
     rows: &Replay,
-    limits: Limits,
+    limits: AuditLimits,
 ) -> Result<Option<Omission>, Failure> {
     let mut bytes = 0;
     let mut count = 0;
@@ -285,7 +285,7 @@ impl AuditedLog for ChangeLogGaps {
             *not_before = clock::now() + pauses.next_delay();
         }
 
-        let limits = Limits::new(&self.settings);
+        let limits = AuditLimits::new(&self.settings);
         let skipped = self.ledger.gaps().skipped;
         audit_rows(self, gap, &skipped, Some(limits), &mut drop).await
     }
@@ -312,7 +312,7 @@ impl AuditedLog for ChangeLogGaps {
 mod tests {
     use super::*;
     use crate::model::Timestamp;
-    use crate::relay::ledger::Mark;
+    use crate::relay::ledger::GapBoundary;
 
     #[test]
     fn only_a_record_of_deletions_that_covers_a_gap_proves_it() {
@@ -322,7 +322,7 @@ mod tests {
             name: "outbox".to_owned(),
         };
         let purge = Gap {
-            since: Mark::from_time(Some(at(100))),
+            since: GapBoundary::from_time(Some(at(100))),
             ..Gap::default()
         };
         let restore = Gap::default();

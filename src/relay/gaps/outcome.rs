@@ -4,7 +4,7 @@ use super::audit::GapAudit;
 use crate::relay::ledger::{AuditResult, Gap};
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(super) enum GapOutcome {
     /// No event is missing.
     Proven,
     /// The tables were published by the transactions that created them. No audit can verify the
@@ -15,7 +15,7 @@ pub(super) enum Outcome {
     Open(Box<Gap>),
 }
 
-impl Outcome {
+impl GapOutcome {
     /// Returns the outcome of an audit that has finished.
     pub(super) fn of_result(gap: &Gap, result: &GapAudit, is_rerouted: bool) -> Self {
         let counts = &result.audit.counts;
@@ -76,7 +76,7 @@ mod tests {
             result: Some(result),
             ..Gap::default()
         };
-        let outcome = Outcome::without_result(&gap, "disabled".to_owned());
-        assert_eq!(outcome, Outcome::Open(Box::new(gap)));
+        let outcome = GapOutcome::without_result(&gap, "disabled".to_owned());
+        assert_eq!(outcome, GapOutcome::Open(Box::new(gap)));
     }
 }

@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tracing::Instrument;
 
 use super::audit::GapAudit;
-use super::outcome::Outcome;
+use super::outcome::GapOutcome;
 use super::schedule::{MAX_ATTEMPTS, Schedule};
 use crate::clock;
 use crate::config::Settings;
@@ -143,7 +143,7 @@ impl<L: AuditedLog> Resolver<L> {
         &self,
         gap: &mut Gap,
         schedule: &mut Schedule,
-    ) -> Result<Option<Outcome>, Failure> {
+    ) -> Result<Option<GapOutcome>, Failure> {
         let wait = match gap.reason_to_wait() {
             None => self.log.wait_until_auditable(gap).await,
             reason => Ok(reason),
@@ -158,7 +158,7 @@ impl<L: AuditedLog> Resolver<L> {
         }
         if let Some(reason) = self.find_refusal(gap, schedule) {
             schedule.is_finished = true;
-            return Ok(Some(Outcome::without_result(gap, reason)));
+            return Ok(Some(GapOutcome::without_result(gap, reason)));
         }
         let _lock = AUDIT_LOCK.lock().await;
         if !schedule.has_open_attempt {
@@ -211,7 +211,7 @@ impl<L: AuditedLog> Resolver<L> {
     async fn store(
         &self,
         gap: &Gap,
-        outcome: Outcome,
+        outcome: GapOutcome,
         schedule: &mut Schedule,
     ) -> Result<bool, Failure> {
         let log = &self.log;
@@ -220,9 +220,9 @@ impl<L: AuditedLog> Resolver<L> {
                 .description
         };
         let audited = match &outcome {
-            Outcome::Open(audited) => Some(&**audited),
-            Outcome::Proven | Outcome::PublishedAtCreation(_) => None,
-            Outcome::Unverified(result) => {
+            GapOutcome::Open(audited) => Some(&**audited),
+            GapOutcome::Proven | GapOutcome::PublishedAtCreation(_) => None,
+            GapOutcome::Unverified(result) => {
                 // This comes first, so that a kill cannot leave the period without a record.
                 let period = self.log.add_unverified(gap, result).await?;
                 tracing::warn!(cause = %Cause::GapUnverified, "{}", describe(&period));
@@ -235,18 +235,18 @@ impl<L: AuditedLog> Resolver<L> {
         let (id, cause) = (gap.id, &gap.cause);
         match outcome {
             // A change of the publication is rare enough to be worth a line.
-            Outcome::Proven if gap.is_tentative && !gap.holds_cleanup => {
+            GapOutcome::Proven if gap.is_tentative && !gap.holds_cleanup => {
                 tracing::debug!("The background audit has found no missing event.");
             }
-            Outcome::Proven => {
+            GapOutcome::Proven => {
                 tracing::info!("Gap {id} closed: no event is missing, although {cause}.")
             }
-            Outcome::PublishedAtCreation(reason) => tracing::info!(
+            GapOutcome::PublishedAtCreation(reason) => tracing::info!(
                 "No gap was opened for an outbox that was created and published in one transaction, but the \
                  events of that transaction could not be verified: {reason}."
             ),
-            Outcome::Unverified(_) => {}
-            Outcome::Open(gap) => {
+            GapOutcome::Unverified(_) => {}
+            GapOutcome::Open(gap) => {
                 let message = describe(&gap);
                 if schedule.is_news(&message) {
                     let problem = Problem::new(Cause::GapOpen, message);

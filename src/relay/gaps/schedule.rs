@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use tokio::time::timeout;
 
 use super::audit::GapAudit;
-use super::outcome::Outcome;
+use super::outcome::GapOutcome;
 use crate::clock;
 use crate::model::{ErrorChain, ExponentialBackoff, scale_interval};
 use crate::relay::error::Failure;
@@ -51,14 +51,14 @@ impl Schedule {
         gap: &Gap,
         is_rerouted: bool,
         audit: impl Future<Output = Result<GapAudit, Failure>>,
-    ) -> Option<Outcome> {
+    ) -> Option<GapOutcome> {
         let mut outcome = match timeout(AUDIT_TIMEOUT, audit).await {
             Ok(Ok(result)) => {
                 self.is_finished = result.omission().is_some();
                 if result.audit.topic_bytes > COSTLY_READ_BYTES {
                     self.delays.raise_to(MAX_DELAY);
                 }
-                Outcome::of_result(gap, &result, is_rerouted)
+                GapOutcome::of_result(gap, &result, is_rerouted)
             }
             Ok(Err(error)) => self.on_error(gap, &error)?,
             Err(_) => {
@@ -67,18 +67,18 @@ impl Schedule {
                     "the automatic audit did not finish within {} s",
                     AUDIT_TIMEOUT.as_secs()
                 );
-                Outcome::without_result(gap, reason)
+                GapOutcome::without_result(gap, reason)
             }
         };
         self.has_open_attempt = false;
-        if let Outcome::Open(gap) = &mut outcome {
+        if let GapOutcome::Open(gap) = &mut outcome {
             gap.attempts = 0;
         }
         Some(outcome)
     }
 
     /// Returns the outcome of a failed audit, unless it must be repeated.
-    pub(super) fn on_error(&mut self, gap: &Gap, error: &Failure) -> Option<Outcome> {
+    pub(super) fn on_error(&mut self, gap: &Gap, error: &Failure) -> Option<GapOutcome> {
         let reason = ErrorChain(error).to_string();
         let postgres = error.database_error().and_then(|it| it.downcast_ref());
         let is_migration = postgres.is_some_and(SourceError::is_undefined_name);
@@ -88,7 +88,7 @@ impl Schedule {
         } else if is_migration && gap.attempts < MAX_ATTEMPTS {
             self.has_open_attempt = false;
         } else {
-            return Some(Outcome::without_result(
+            return Some(GapOutcome::without_result(
                 gap,
                 format!("the audit failed: {reason}"),
             ));
@@ -132,7 +132,7 @@ mod tests {
         let outcome = schedule
             .run_audit(&gap, false, std::future::pending())
             .await;
-        assert!(matches!(outcome, Some(Outcome::Unverified(_))) && schedule.is_finished);
+        assert!(matches!(outcome, Some(GapOutcome::Unverified(_))) && schedule.is_finished);
     }
 
     #[test]
@@ -153,7 +153,7 @@ mod tests {
         assert!(schedule.on_error(&first, &migration).is_none() && !schedule.has_open_attempt);
         assert!(matches!(
             schedule.on_error(&last, &migration),
-            Some(Outcome::Unverified(_))
+            Some(GapOutcome::Unverified(_))
         ));
     }
 }

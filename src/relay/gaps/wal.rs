@@ -8,7 +8,7 @@ mod audit;
 mod retention;
 mod sample;
 
-use super::audit::{GapAudit, Progress};
+use super::audit::{AuditAttempt, GapAudit};
 use super::list::GapList;
 use super::resolver::AuditedLog;
 use crate::config::{PostgresSettings, Settings};
@@ -61,12 +61,12 @@ pub(super) async fn audit(
     config: &PostgresSettings,
     gap: &Gap,
     on_missing: &mut dyn FnMut(MissingEvent),
-) -> Result<Progress, Failure> {
+) -> Result<AuditAttempt, Failure> {
     if let Some(reason) = wait_for_writers(config, gap, false).await? {
-        return Ok(Progress::Waiting(reason));
+        return Ok(AuditAttempt::Waiting(reason));
     }
     let result = Box::pin(GapAudit::of_wal(config, gap, None, on_missing)).await?;
-    Ok(Progress::Done(Box::new(result)))
+    Ok(AuditAttempt::Done(Box::new(result)))
 }
 
 /// Returns `false` if the gap has been extended since it was read.

@@ -10,7 +10,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::gap::{Gap, Mark};
+use super::gap::{Gap, GapBoundary};
 use crate::model::{RelationId, TableName, list_names};
 
 /// The first bytes of a name's SHA-256 hash. After a collision, a new table counts as known, so it is
@@ -22,7 +22,7 @@ const MAX_DROPPED: usize = 1024;
 
 /// What a connector knows about an outbox.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum OutboxOrigin {
     /// It is or was streamed.
     Streamed,
     New,
@@ -32,7 +32,7 @@ pub(crate) enum Origin {
     Replaced,
 }
 
-impl Origin {
+impl OutboxOrigin {
     /// Returns whether the table may contain the delivered rows of another.
     pub(crate) fn is_recreated(self) -> bool {
         matches!(self, Self::Dropped | Self::Replaced)
@@ -57,13 +57,13 @@ pub(crate) struct KnownTables {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     awaited: Vec<NameHash>,
     /// A time before which no other table was an outbox of this connector.
-    pub(crate) since: Mark,
+    pub(crate) since: GapBoundary,
     /// The [`selection_hash`](super::selection_hash) of the settings. Earlier releases store none.
     #[serde(skip_serializing_if = "Option::is_none")]
     selection: Option<u32>,
     /// A time before which the settings had left out none of the `dropped` outboxes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    unlisted_since: Option<Mark>,
+    unlisted_since: Option<GapBoundary>,
 }
 
 /// The outboxes that a change of the settings has added.
@@ -77,7 +77,7 @@ pub(crate) struct Uncovered<'t> {
 
 impl Uncovered<'_> {
     /// Returns a gap for all rows of the new outboxes, and one for the time without the others.
-    pub(crate) fn into_gaps(self, unlisted_since: Mark) -> Vec<Gap> {
+    pub(crate) fn into_gaps(self, unlisted_since: GapBoundary) -> Vec<Gap> {
         let to_strings = |tables: &[&TableName]| tables.iter().map(ToString::to_string).collect();
         let new = Gap {
             cause: format!(
@@ -118,7 +118,7 @@ impl KnownTables {
     }
 
     /// Returns a time before which no event of a relisted outbox was passed.
-    pub(crate) fn unlisted_since(&self) -> Mark {
+    pub(crate) fn unlisted_since(&self) -> GapBoundary {
         self.unlisted_since.clone().unwrap_or_default()
     }
 
@@ -146,11 +146,12 @@ impl KnownTables {
         tables: &[(RelationId, TableName)],
         is_streamed: impl Fn(&TableName) -> bool,
         selection: u32,
-        since: Mark,
+        since: GapBoundary,
     ) {
         match self.selection.replace(selection) {
             None => {
-                self.unlisted_since = Some(Mark::default()).filter(|_| !self.dropped.is_empty())
+                self.unlisted_since =
+                    Some(GapBoundary::default()).filter(|_| !self.dropped.is_empty())
             }
             Some(earlier) if earlier != selection && self.has_other_than(tables) => {
                 self.unlisted_since.get_or_insert_with(|| since.clone());
@@ -191,13 +192,13 @@ impl KnownTables {
         self.ids.contains(&id.0.to_be_bytes())
     }
 
-    pub(crate) fn origin(&self, id: RelationId, table: &TableName) -> Origin {
+    pub(crate) fn origin(&self, id: RelationId, table: &TableName) -> OutboxOrigin {
         let is_same = self.ids.is_empty() || self.contains_id(id);
         match self.contains(table) {
-            true if is_same => Origin::Streamed,
-            true => Origin::Replaced,
-            false if self.dropped.contains(&hash(table)) => Origin::Dropped,
-            false => Origin::New,
+            true if is_same => OutboxOrigin::Streamed,
+            true => OutboxOrigin::Replaced,
+            false if self.dropped.contains(&hash(table)) => OutboxOrigin::Dropped,
+            false => OutboxOrigin::New,
         }
     }
 
@@ -248,7 +249,7 @@ mod tests {
         let [kept, relisted, new] = ["kept", "relisted", "new"].map(table);
         let all = [&kept, &relisted, &new];
         let tables = all.map(|name| (RelationId(1), name.clone()));
-        let at = |time| Mark::from_time(Some(Timestamp(time)));
+        let at = |time| GapBoundary::from_time(Some(Timestamp(time)));
         let mut known = KnownTables::default();
         assert_eq!(known.find_uncovered(1, all), Uncovered::default());
 
@@ -270,22 +271,25 @@ mod tests {
         let stored: KnownTables = serde_json::from_str(r#"{"names":"oSrFburjQ+k"}"#).unwrap();
         assert!(stored.contains(&table("t1")) && stored.contains(&table("t2")));
         assert!(!stored.contains(&table("t3")));
-        assert_eq!(stored.origin(RelationId(1), &table("t1")), Origin::Streamed);
+        assert_eq!(
+            stored.origin(RelationId(1), &table("t1")),
+            OutboxOrigin::Streamed
+        );
 
         let mut known = stored;
         known.update(
             &[(RelationId(1), table("t1"))],
             |_| true,
             1,
-            Mark::default(),
+            GapBoundary::default(),
         );
         let written = serde_json::to_string(&known).unwrap();
         let known: KnownTables = serde_json::from_str(&written).unwrap();
         for (id, schema, expected) in [
-            (1, "t1", Origin::Streamed),
-            (9, "t1", Origin::Replaced),
-            (9, "t2", Origin::Dropped),
-            (9, "t3", Origin::New),
+            (1, "t1", OutboxOrigin::Streamed),
+            (9, "t1", OutboxOrigin::Replaced),
+            (9, "t2", OutboxOrigin::Dropped),
+            (9, "t3", OutboxOrigin::New),
         ] {
             assert_eq!(known.origin(RelationId(id), &table(schema)), expected);
         }

@@ -25,7 +25,7 @@ const UNVERIFIED_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
 /// A point in time before which every event is accounted for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Mark {
+pub(crate) struct GapBoundary {
     /// The end of the WAL at that time, or 0 if unknown.
     pub(crate) lsn: u64,
     /// The oldest transaction that can have committed since.
@@ -39,7 +39,7 @@ pub(crate) struct Mark {
     pub(crate) activity: Option<TableActivity>,
 }
 
-impl Mark {
+impl GapBoundary {
     /// Returns the mark for a time in a change log. Without one, it precedes every event.
     pub(crate) fn from_time(time: Option<Timestamp>) -> Self {
         Self {
@@ -66,7 +66,7 @@ pub(crate) struct Gap {
     pub(crate) tables: Vec<String>,
     /// The cluster that the transaction ids belong to.
     pub(crate) system: String,
-    pub(crate) since: Mark,
+    pub(crate) since: GapBoundary,
     /// The first transaction that began after the gap.
     pub(crate) until_xid: u32,
     /// The position from which the slot was moved. It is used only while the gap is tentative.
@@ -95,7 +95,7 @@ pub(crate) struct Gap {
     /// Whether the log still has every event that is owed besides the backfill's rows.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) ends_with_backfill: bool,
-    pub(crate) scope: Option<Scope>,
+    pub(crate) scope: Option<GapScope>,
     pub(crate) result: Option<AuditResult>,
     /// The number of automatic audits that have started since one last finished.
     pub(crate) attempts: u32,
@@ -142,7 +142,7 @@ pub(crate) enum BackfillState {
 /// The rows that an audit left unresolved. Later audits of the gap read only these.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Scope {
+pub(crate) struct GapScope {
     pub(crate) first_xid: u32,
     pub(crate) last_xid: u32,
     /// The number of rows that these transactions wrote.

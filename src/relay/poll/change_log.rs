@@ -9,12 +9,12 @@ use crate::model::{TableName, scale_interval};
 const MIN_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-pub(super) struct ChangeLog {
+pub(super) struct CountLog {
     logged: Option<Finding>,
     quiet_until: Option<Instant>,
 }
 
-impl ChangeLog {
+impl CountLog {
     /// Logs the finding about a table's rows of this kind, or that it no longer applies.
     pub(super) fn report(&mut self, table: &TableName, kind: &str, finding: Option<Finding>) {
         if self.accept(finding, clock::now()) {
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn only_changes_are_logged_and_once_a_minute() {
-        let (mut log, start) = (ChangeLog::default(), Instant::now());
+        let (mut log, start) = (CountLog::default(), Instant::now());
         for (text, minutes, expected) in [
             (None, 0, false),
             (Some("a"), 0, true),

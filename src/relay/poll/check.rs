@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::backlog::{BacklogReport, SEARCH_TIME};
-use super::outboxes::Planner;
+use super::outboxes::PollPlanner;
 use super::retention;
 use super::table_guard::TableGuard;
 use crate::config::{PollConfig, Polling};
@@ -64,7 +64,7 @@ async fn check_session(
     backlogs: &mut Vec<(RelationId, BacklogReport)>,
 ) -> Result<(Vec<Finding>, Vec<String>), Failure> {
     let mut findings = session.check_server().await?;
-    let mut planner = Planner::new(config, "")?;
+    let mut planner = PollPlanner::new(config, "")?;
     let inspection = session.inspect(config.polling, &mut planner).await?;
     findings.extend(inspection.findings);
     let has_errors = findings.iter().any(|it| it.severity == Severity::Error);

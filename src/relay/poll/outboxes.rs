@@ -30,7 +30,7 @@ impl PolledOutboxes {
     /// Fails if the database is unavailable or no table can be polled.
     pub(crate) async fn open(config: PollConfig<'_>) -> Result<Self, Failure> {
         let session = config.source.connect().await?;
-        let mut planner = Planner::new(config, &new_run_id().to_string())?;
+        let mut planner = PollPlanner::new(config, &new_run_id().to_string())?;
         let Inspection { tables, findings } = session.inspect(config.polling, &mut planner).await?;
         match PreflightError::from_findings(&findings) {
             Some(error) if tables.is_empty() => Err(error.into()),
@@ -45,13 +45,13 @@ impl PolledOutboxes {
 }
 
 /// A planner that prepares the translator for each table that a session discovers.
-pub(crate) struct Planner {
+pub(crate) struct PollPlanner {
     pub(super) translator: EventTranslator,
     /// Whether a table has had the warning about message IDs, whose fix applies to all tables.
     has_id_warning: bool,
 }
 
-impl Planner {
+impl PollPlanner {
     /// Creates a planner. `run_id` identifies this process in the context headers.
     pub(crate) fn new(config: PollConfig<'_>, run_id: &str) -> Result<Self, Failure> {
         let translator = build_translator(config.common, config.source.origin(), run_id)?;
@@ -62,7 +62,7 @@ impl Planner {
     }
 }
 
-impl EventPlanner for Planner {
+impl EventPlanner for PollPlanner {
     fn plan(&mut self, table: &Table, findings: &mut Vec<Finding>) -> Option<EventColumns> {
         let Table {
             relation, facts, ..

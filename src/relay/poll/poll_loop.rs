@@ -34,7 +34,7 @@ use crate::sink::SinkError;
 use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
 use crate::translate::EventTranslator;
-use action::{Action, MAX_LOCK_TIME, REORDERING_DELAY, State, next_action};
+use action::{LoopAction, LoopState, MAX_LOCK_TIME, REORDERING_DELAY, next_action};
 use send::{must_withdraw_held, topic_to_hold};
 
 pub(super) use action::{Marking, Timers};
@@ -111,19 +111,19 @@ impl PollLoop<'_, '_> {
                 self.refresh_metrics().await?;
             }
             let (should_mark, next) = match next_action(&self.state(now), now) {
-                Action::Mark { read } => {
+                LoopAction::Mark { read } => {
                     self.timers.on_mark(now);
                     (true, read)
                 }
-                Action::Read(table) => (false, Some(table)),
-                Action::Unlock => {
+                LoopAction::Read(table) => (false, Some(table)),
+                LoopAction::Unlock => {
                     self.session.unlock_rows().await?;
                     self.marking = Marking::Unlocked;
                     // Some work is done only while no locks are held, also during a long backlog.
                     continue;
                 }
-                Action::AbandonLocks => return Err(expired_locks()),
-                Action::Wait(until) => {
+                LoopAction::AbandonLocks => return Err(expired_locks()),
+                LoopAction::Wait(until) => {
                     self.wait(started, until).await;
                     continue;
                 }
@@ -139,8 +139,8 @@ impl PollLoop<'_, '_> {
         self.finish().await.map(|()| LoopExit::Stopped)
     }
 
-    fn state(&self, now: Instant) -> State {
-        State {
+    fn state(&self, now: Instant) -> LoopState {
+        LoopState {
             marking: self.marking,
             timers: self.timers,
             due_table: self.next_table(now),

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-use super::outboxes::Planner;
+use super::outboxes::PollPlanner;
 use crate::clock;
 use crate::config::{PollConfig, Settings};
 use crate::model::finding::{Finding, Severity};
@@ -195,7 +195,7 @@ pub(super) async fn preview(
 /// Connects and reports the number of expired rows in every table that can be polled.
 pub(crate) async fn preview_retention(config: PollConfig<'_>) -> Result<Vec<Finding>, Failure> {
     let session = config.source.connect().await?;
-    let mut planner = Planner::new(config, "")?;
+    let mut planner = PollPlanner::new(config, "")?;
     let mut findings = Vec::new();
     for table in session.inspect(config.polling, &mut planner).await?.tables {
         findings.extend(preview(&*session, config.common, &table).await);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::backlog::failed_search;
-use super::change_log::ChangeLog;
+use super::change_log::CountLog;
 use crate::clock;
 use crate::model::{ErrorClass, scale_interval};
 use crate::source::DatabaseError;
@@ -46,7 +46,7 @@ pub(super) struct StrandedWatch {
     newest: StrandedRows,
     next_page: Instant,
     next_newest: Instant,
-    log: ChangeLog,
+    log: CountLog,
 }
 
 impl StrandedWatch {
@@ -59,7 +59,7 @@ impl StrandedWatch {
             newest: StrandedRows::unknown(),
             next_page: now,
             next_newest: now + scale_interval(INTERVAL),
-            log: ChangeLog::default(),
+            log: CountLog::default(),
         }
     }
 
@@ -144,7 +144,7 @@ impl StrandedWatch {
         let rows = std::mem::replace(&mut self.scan, StrandedScan::new()).rows;
         if self.last_pass.replace(rows).is_none() {
             // The first total is logged even if a partial count has just been.
-            self.log = ChangeLog::default();
+            self.log = CountLog::default();
         }
         let pause = INTERVAL.max(std::mem::take(&mut self.work) * PASS_PAUSE);
         self.next_newest = self.next_page + scale_interval(INTERVAL);

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::backlog::dead_rows_finding;
 use super::backoff::PollBackoff;
 use super::blocked::{BlockedRows, max_dead_keys};
-use super::change_log::ChangeLog;
+use super::change_log::CountLog;
 use super::doubts::{DefaultMark, StoppedRow};
 use super::held_topics::HeldTopics;
 use super::marking::MarkOutcome;
@@ -75,7 +75,7 @@ pub(super) struct PolledTable {
     default_mark: DefaultMark,
     retention: Retention,
     stranded: StrandedWatch,
-    dead_log: ChangeLog,
+    dead_log: CountLog,
     /// The first dead rows.
     named_dead_rows: Vec<Problem>,
 }
@@ -118,7 +118,7 @@ impl PolledTable {
             },
             retention: Retention::new(config.common, now),
             stranded: StrandedWatch::new(search_budget, now),
-            dead_log: ChangeLog::default(),
+            dead_log: CountLog::default(),
             named_dead_rows: Vec::new(),
         }
     }

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::event_columns::FirstColumns;
-use super::outboxes::Planner;
+use super::outboxes::PollPlanner;
 use super::stranded::SearchBudget;
 use super::table::PolledTable;
 use super::table_guard::TableGuard;
@@ -83,7 +83,7 @@ impl PolledTables {
         } = context;
         // A change during the inspection then causes another one.
         let version = session.catalog_version().await?;
-        let mut planner = Planner::new(config, context.run_id)?;
+        let mut planner = PollPlanner::new(config, context.run_id)?;
         let mut inspection = session.inspect(config.polling, &mut planner).await?;
         let changes = self.first_columns.remove_changed(&mut inspection.tables);
         inspection.findings.extend(changes);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::rows::SampledRow;
 use crate::convert::Role;
-use crate::convert::comparison::fresh::{self, Evidence, Freshness};
+use crate::convert::comparison::fresh::{self, Freshness, FreshnessEvidence};
 use crate::convert::comparison::{Likeness, trace};
 use crate::model::{TraceParent, shell_word};
 use crate::relay::event::OwnedRecord;
@@ -119,7 +119,7 @@ pub(super) struct Differences<'m> {
     /// The parts that differ only in times and ids, which are judged once all records are known.
     replaced: BTreeMap<Aspect, Difference>,
     /// The evidence on those times and ids, by their names.
-    evidence: BTreeMap<Aspect, BTreeMap<String, Evidence>>,
+    evidence: BTreeMap<Aspect, BTreeMap<String, FreshnessEvidence>>,
 }
 
 impl<'m> Differences<'m> {

@@ -1,6 +1,6 @@
 //! The rows of one table, delivered or not, by which its mapping is judged.
 
-use super::pairing::Outcome;
+use super::pairing::PairingOutcome;
 use super::rows::{Extent, RowSource, SampledRow, values_by_column};
 use super::sample::SCANNED_ROWS;
 use super::verdict::WorkerVerdict;
@@ -19,13 +19,13 @@ pub(super) struct DeliveredRow {
     pub(super) is_recent: bool,
     /// Whether a record was found, even if that may belong to an identical row.
     pub(super) has_record: bool,
-    pub(super) place: Option<Place>,
+    pub(super) place: Option<WrittenAt>,
 }
 
 impl DeliveredRow {
-    pub(super) fn new(row: &SampledRow, is_recent: bool, outcome: &Outcome) -> Self {
+    pub(super) fn new(row: &SampledRow, is_recent: bool, outcome: &PairingOutcome) -> Self {
         let place = match outcome {
-            Outcome::Found(record, offset) => Some(Place {
+            PairingOutcome::Found(record, offset) => Some(WrittenAt {
                 topic: record.topic.clone(),
                 partition: record.partition,
                 offset: *offset,
@@ -37,14 +37,14 @@ impl DeliveredRow {
         Self {
             row: shorten(row.clone()),
             is_recent,
-            has_record: !matches!(outcome, Outcome::NotFound),
+            has_record: !matches!(outcome, PairingOutcome::NotFound),
             place,
         }
     }
 }
 
 /// Where and when the worker has written a row's record.
-pub(super) struct Place {
+pub(super) struct WrittenAt {
     pub(super) topic: String,
     pub(super) partition: Option<i32>,
     pub(super) offset: i64,
@@ -52,7 +52,7 @@ pub(super) struct Place {
     pub(super) timestamp: Option<i64>,
 }
 
-pub(super) struct Evidence<'e> {
+pub(super) struct WorkerEvidence<'e> {
     pub(super) name: &'e TableName,
     pub(super) rehearsal: &'e Rehearsal,
     /// The index of the creation time.
@@ -77,7 +77,7 @@ fn shorten(mut row: SampledRow) -> SampledRow {
     row
 }
 
-impl Evidence<'_> {
+impl WorkerEvidence<'_> {
     pub(super) fn columns(&self) -> impl Iterator<Item = (usize, &ColumnUse)> {
         self.rehearsal.columns.iter().enumerate()
     }
@@ -91,7 +91,7 @@ impl Evidence<'_> {
     }
 
     /// Returns the recent rows whose record is known, newest first.
-    pub(super) fn placed(&self) -> impl Iterator<Item = (&SampledRow, &Place)> {
+    pub(super) fn placed(&self) -> impl Iterator<Item = (&SampledRow, &WrittenAt)> {
         self.recent()
             .filter_map(|delivered| Some((&delivered.row, delivered.place.as_ref()?)))
     }
@@ -215,10 +215,10 @@ impl Queries<'_> {
     /// whether it selects rows that the file leaves out.
     pub(super) async fn test_selection(
         &mut self,
-        evidence: &Evidence<'_>,
+        evidence: &WorkerEvidence<'_>,
         id_column: &str,
     ) -> Result<(), Failure> {
-        let Evidence {
+        let WorkerEvidence {
             name, rehearsal, ..
         } = evidence;
         if let Some((ready, ignored)) = rehearsal.ready.as_ref().zip(rehearsal.ignored.as_ref())

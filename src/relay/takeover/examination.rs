@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use super::evidence::{Evidence, Queries};
+use super::evidence::{Queries, WorkerEvidence};
 use super::rows::{Extent, RowSource, SampledRow};
 use super::sample::{SCANNED_BYTES, find_kind_columns};
 use super::verdict::{Reason, WorkerVerdict};
@@ -144,7 +144,7 @@ async fn examine_tables(
             order_by: &order_by,
             verdict: &mut *verdict,
         };
-        let evidence = Evidence {
+        let evidence = WorkerEvidence {
             name: table.name(),
             rehearsal,
             created: table.created(),
@@ -178,7 +178,7 @@ async fn examine_tables(
 
 /// Reports the rows that outboxd would never send, unless the worker is busy with all of them.
 async fn judge_stranded_rows(
-    evidence: &Evidence<'_>,
+    evidence: &WorkerEvidence<'_>,
     backlog: &BacklogReport,
     queries: &mut Queries<'_>,
 ) -> Result<(), Failure> {
@@ -219,7 +219,7 @@ async fn judge_stranded_rows(
 }
 
 /// Reports an old failed row that would hold back pending rows with its key.
-fn judge_dead_rows(evidence: &Evidence<'_>, dead: &[DeadRow], verdict: &mut WorkerVerdict) {
+fn judge_dead_rows(evidence: &WorkerEvidence<'_>, dead: &[DeadRow], verdict: &mut WorkerVerdict) {
     let keys = evidence
         .pending()
         .filter_map(|row| row.record()?.key.as_deref());
@@ -243,7 +243,11 @@ fn judge_dead_rows(evidence: &Evidence<'_>, dead: &[DeadRow], verdict: &mut Work
 }
 
 /// Reports defaults that look like a mark. A new pending row shows that the application overrides them.
-fn judge_default_mark(evidence: &Evidence<'_>, table: &TableMapping, verdict: &mut WorkerVerdict) {
+fn judge_default_mark(
+    evidence: &WorkerEvidence<'_>,
+    table: &TableMapping,
+    verdict: &mut WorkerVerdict,
+) {
     if let Some(mut finding) = table.default_mark_warning() {
         finding.is_hazard = !evidence.has_new_pending_row();
         verdict.add_finding(&finding);

@@ -31,7 +31,7 @@ const ID_NAMES: [&str; 6] = [
 
 /// A scalar value, without case and hyphens.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Token {
+pub(super) struct Scalar {
     pub(super) hash: u64,
     /// The number of its digits, which measures how unlikely a coincidence is.
     pub(super) digits: usize,
@@ -41,7 +41,7 @@ pub(super) struct Token {
 
 /// The digest of a payload, or of what may be one.
 #[derive(Clone, Copy)]
-pub(super) struct Document {
+pub(super) struct PayloadDigest {
     pub(super) digest: u64,
     /// Whether it is so common, like `{}` or a number, that it identifies nothing by itself.
     pub(super) is_trivial: bool,
@@ -51,18 +51,18 @@ pub(super) struct Document {
 pub(super) struct RowPrint {
     /// The identifiers that are too long to occur by chance.
     pub(super) ids: Vec<u64>,
-    pub(super) documents: Vec<Document>,
+    pub(super) documents: Vec<PayloadDigest>,
     /// The values of the columns that do not also occur in a document.
-    pub(super) columns: Vec<Token>,
+    pub(super) columns: Vec<Scalar>,
     /// The values within documents.
-    pub(super) fields: Vec<Token>,
+    pub(super) fields: Vec<Scalar>,
 }
 
 /// The sorted digests and tokens of a record.
 #[derive(Default)]
 pub(super) struct RecordPrint {
     pub(super) documents: Vec<u64>,
-    pub(super) tokens: Vec<Token>,
+    pub(super) tokens: Vec<Scalar>,
 }
 
 /// Returns the form of a digest that matches only a record's entire value.
@@ -128,13 +128,13 @@ impl RowPrint {
             false => 12,
         };
         if id.len() >= min_length {
-            self.ids.extend(Token::new(id).map(|token| token.hash));
+            self.ids.extend(Scalar::new(id).map(|token| token.hash));
         }
     }
 
     fn add_document(&mut self, digest: u64, is_trivial: bool) {
         if self.documents.len() < MAX_ROW_DOCUMENTS {
-            self.documents.push(Document { digest, is_trivial });
+            self.documents.push(PayloadDigest { digest, is_trivial });
         }
     }
 
@@ -213,7 +213,7 @@ impl RecordPrint {
     }
 }
 
-impl Token {
+impl Scalar {
     fn new(bytes: &[u8]) -> Option<Self> {
         let is_binary_uuid = bytes.len() == 16 && !bytes.is_ascii();
         let text = match is_binary_uuid {
@@ -252,15 +252,15 @@ impl Token {
 }
 
 /// Adds the token of a value, and of each UUID in it. Binary formats keep strings readable too.
-fn add_tokens(tokens: &mut Vec<Token>, bytes: &[u8]) {
+fn add_tokens(tokens: &mut Vec<Scalar>, bytes: &[u8]) {
     const UUID_BYTES: usize = 36;
     const MAX_SEARCHED_BYTES: usize = 2048;
-    tokens.extend(Token::new(bytes).into_iter().chain(Token::of_time(bytes)));
+    tokens.extend(Scalar::new(bytes).into_iter().chain(Scalar::of_time(bytes)));
     if bytes.len() > UUID_BYTES {
         let windows = bytes.windows(UUID_BYTES).take(MAX_SEARCHED_BYTES);
         let is_uuid =
             |it: &&[u8]| it.get(8) == Some(&b'-') && uuid::Uuid::try_parse_ascii(it).is_ok();
-        tokens.extend(windows.filter(is_uuid).filter_map(Token::new));
+        tokens.extend(windows.filter(is_uuid).filter_map(Scalar::new));
     }
 }
 

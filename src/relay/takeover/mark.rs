@@ -3,7 +3,7 @@
 //! If they differ in a column by which the worker selects rows, it sends outboxd's rows again after a
 //! rollback. Its query is unknown, so each column that can be such a one counts.
 
-use super::evidence::Evidence;
+use super::evidence::WorkerEvidence;
 use super::rows::SampledRow;
 use super::verdict::{Reason, WorkerVerdict};
 use crate::model::{MappingOptions, list_names, quantity};
@@ -148,7 +148,7 @@ impl Comparison<'_> {
     }
 }
 
-pub(super) fn judge(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+pub(super) fn judge(evidence: &WorkerEvidence<'_>, verdict: &mut WorkerVerdict) {
     let name = evidence.name;
     let delivered = Vec::from_iter(evidence.recent().map(|sent| &sent.row));
     if delivered.is_empty() {
@@ -194,7 +194,7 @@ pub(super) fn judge(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
 
 /// Reports a mark that changes the event. Either the worker does not do that, or the compared messages
 /// were made from values that pending rows do not have yet.
-fn judge_overwritten_columns(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+fn judge_overwritten_columns(evidence: &WorkerEvidence<'_>, verdict: &mut WorkerVerdict) {
     for (index, column) in evidence.columns() {
         let has_values = evidence.recent().any(|sent| sent.row.text(index).is_some());
         if column.is_of_event && column.mark.is_some() && has_values {
@@ -217,7 +217,7 @@ fn forms<'r>(column: &ColumnUse, index: usize, rows: &[&'r SampledRow]) -> Vec<F
 }
 
 fn report(
-    evidence: &Evidence<'_>,
+    evidence: &WorkerEvidence<'_>,
     outcomes: &[(Outcome, Comparison<'_>)],
     verdict: &mut WorkerVerdict,
 ) {
@@ -258,7 +258,7 @@ fn report(
 /// Adds the mark that leaves the worker's values, or says that there is none.
 fn with_fix(
     text: String,
-    evidence: &Evidence<'_>,
+    evidence: &WorkerEvidence<'_>,
     outcomes: &[(Outcome, Comparison<'_>)],
 ) -> Reason {
     let option = MappingOptions::ON_DELIVERED;

@@ -7,7 +7,7 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
-use super::evidence::{Evidence, Place};
+use super::evidence::{WorkerEvidence, WrittenAt};
 use super::rows::SampledRow;
 use super::verdict::{Reason, WorkerVerdict};
 use crate::model::{MappingOptions, quantity};
@@ -19,7 +19,7 @@ type Pair = (usize, usize);
 
 /// The rows whose records are known, and the connector's order of them.
 struct Orders<'o> {
-    evidence: &'o Evidence<'o>,
+    evidence: &'o WorkerEvidence<'o>,
     /// The order columns before the first that is neither a number nor a time.
     leading: Vec<usize>,
     /// In the connector's order.
@@ -44,7 +44,7 @@ fn count_reversed(pairs: &[Pair]) -> usize {
 }
 
 impl<'o> Orders<'o> {
-    fn new(evidence: &'o Evidence<'o>) -> Self {
+    fn new(evidence: &'o WorkerEvidence<'o>) -> Self {
         let order = &evidence.rehearsal.order;
         let is_leading = |index: &usize| {
             evidence
@@ -68,7 +68,7 @@ impl<'o> Orders<'o> {
                 Reverse(age),
             )
         });
-        let (rows, places): (Vec<&SampledRow>, Vec<&Place>) =
+        let (rows, places): (Vec<&SampledRow>, Vec<&WrittenAt>) =
             placed.into_iter().map(|(_, entry)| entry).unzip();
 
         let mut pairs = Vec::new();
@@ -187,7 +187,10 @@ fn with_fix(text: String, better: Option<String>) -> Reason {
 
 /// Returns the first order column if it is the key, a type, a document, always NULL or set on delivery.
 /// A topic's records can be in perfect order of such a column, which says nothing about later rows.
-fn find_meaningless_order<'e>(evidence: &Evidence<'e>, key: Option<&str>) -> Option<&'e ColumnUse> {
+fn find_meaningless_order<'e>(
+    evidence: &WorkerEvidence<'e>,
+    key: Option<&str>,
+) -> Option<&'e ColumnUse> {
     let order = &evidence.rehearsal.order;
     let index = *order.first()?;
     let column = evidence.rehearsal.columns.get(index)?;
@@ -213,7 +216,7 @@ fn find_meaningless_order<'e>(evidence: &Evidence<'e>, key: Option<&str>) -> Opt
 }
 
 /// `key` is the name of the key's column, if several rows can have the same key.
-pub(super) fn judge(evidence: &Evidence<'_>, key: Option<&str>, verdict: &mut WorkerVerdict) {
+pub(super) fn judge(evidence: &WorkerEvidence<'_>, key: Option<&str>, verdict: &mut WorkerVerdict) {
     let name = evidence.name;
     let orders = Orders::new(evidence);
 

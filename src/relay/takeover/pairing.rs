@@ -85,7 +85,7 @@ struct Candidate {
 }
 
 /// The result for one row.
-pub(super) enum Outcome {
+pub(super) enum PairingOutcome {
     /// The record and its offset.
     Found(OwnedRecord, i64),
     /// outboxd has sent the row's record.
@@ -97,7 +97,7 @@ pub(super) enum Outcome {
 
 /// The result for the rows of one table.
 pub(super) struct Pairs {
-    pub(super) outcomes: Vec<Outcome>,
+    pub(super) outcomes: Vec<PairingOutcome>,
     /// The topics, other than the connector's, of rows that have records in several.
     pub(super) further_topics: BTreeSet<String>,
     /// Whether all records have the row's id in the header that outboxd sends.
@@ -279,10 +279,10 @@ impl Pairing {
         let may_be_own = discard_trial_run(&mut slots);
         let is_seen = |content: u64| self.contents.get(&content) == Some(&true);
         let outcome = |slot: Slot| match slot.best {
-            Some(best) => Outcome::Found(best.record, best.offset),
-            None if slot.has_own_record => Outcome::Own,
-            None if slot.wanted.content.is_some_and(is_seen) => Outcome::Equal,
-            None => Outcome::NotFound,
+            Some(best) => PairingOutcome::Found(best.record, best.offset),
+            None if slot.has_own_record => PairingOutcome::Own,
+            None if slot.wanted.content.is_some_and(is_seen) => PairingOutcome::Equal,
+            None => PairingOutcome::NotFound,
         };
         Pairs {
             outcomes: slots.into_iter().map(outcome).collect(),

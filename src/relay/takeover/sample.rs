@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::fingerprint::RowPrint;
-use super::pairing::{Outcome, Pairing, Wanted, content, size};
+use super::pairing::{Pairing, PairingOutcome, Wanted, content, size};
 use super::rows::{Extent, MAX_KINDS, RowSource, SampledRow, values_by_column};
 use crate::clock;
 use crate::convert::comparison::json::hash;
@@ -257,23 +257,26 @@ impl TableSample {
 
     /// Returns the ids of the rows without a record that are newer than half of those with one.
     /// Partitions expire, and are read back, to different times, so older rows say nothing.
-    pub(super) fn unmatched_ids(&self, outcomes: &[Outcome]) -> Vec<String> {
+    pub(super) fn unmatched_ids(&self, outcomes: &[PairingOutcome]) -> Vec<String> {
         let found = outcomes.iter().take(self.recent_rows()).enumerate();
-        let found = Vec::from_iter(found.filter(|(_, it)| matches!(it, Outcome::Found(..))));
+        let found = Vec::from_iter(found.filter(|(_, it)| matches!(it, PairingOutcome::Found(..))));
         let recent = found.get(found.len() / 2).map_or(0, |(index, _)| *index);
         let rows = self.rows.iter().zip(outcomes).take(recent);
-        let rows = rows.filter(|(_, outcome)| matches!(outcome, Outcome::NotFound));
+        let rows = rows.filter(|(_, outcome)| matches!(outcome, PairingOutcome::NotFound));
         rows.map(|(row, _)| row.id.clone()).collect()
     }
 
     /// Returns the event types and topics of which no recent row has a record of the worker.
-    pub(super) fn unmatched_kinds(&self, outcomes: &[Outcome]) -> Vec<RowKind> {
+    pub(super) fn unmatched_kinds(&self, outcomes: &[PairingOutcome]) -> Vec<RowKind> {
         let unmatched = |column: Option<&String>,
                          value_of: &dyn Fn(&SampledRow) -> Option<String>| {
             let mut kinds = BTreeMap::<String, bool>::new();
             for (row, outcome) in self.rows.iter().zip(outcomes).take(self.recent_rows()) {
-                if let Some(value) = value_of(row).filter(|_| !matches!(outcome, Outcome::Own)) {
-                    *kinds.entry(value).or_default() |= !matches!(outcome, Outcome::NotFound);
+                if let Some(value) =
+                    value_of(row).filter(|_| !matches!(outcome, PairingOutcome::Own))
+                {
+                    *kinds.entry(value).or_default() |=
+                        !matches!(outcome, PairingOutcome::NotFound);
                 }
             }
             let is_kind = kinds.len() <= MAX_KINDS;

@@ -17,7 +17,7 @@ use crate::config::Settings;
 use crate::model::{Partitioner, format_size, list_names, quantity};
 use crate::relay::event::OwnedRecord;
 use crate::sink::{
-    BrokerError, ConsumedRecord, ReadLimits, RecordStore, Span, TimeWindow, TopicReader,
+    BrokerError, ConsumedRecord, ReadLimits, RecordRange, RecordStore, TimeWindow, TopicReader,
 };
 
 /// The limit for the whole search, and for each wait for the brokers.
@@ -273,17 +273,17 @@ impl Search<'_> {
         (records / partitions.max(1)).max(MIN_PARTITION_RECORDS)
     }
 
-    fn span(&self, topic: &str, records: usize, until: Option<i64>) -> (String, Span) {
+    fn span(&self, topic: &str, records: usize, until: Option<i64>) -> (String, RecordRange) {
         let window = TimeWindow {
             since: None,
             until,
             last: i64::try_from(self.per_partition(topic, records)).ok(),
         };
-        (topic.to_owned(), Span::Time(window))
+        (topic.to_owned(), RecordRange::Time(window))
     }
 
     /// Reads the topics together, or else one by one, so that a failure affects only its own topic.
-    async fn read(&mut self, mut spans: Vec<(String, Span)>) -> HashMap<String, Seen> {
+    async fn read(&mut self, mut spans: Vec<(String, RecordRange)>) -> HashMap<String, Seen> {
         spans.retain(|(topic, _)| !self.failures.contains_key(topic));
         if self.reader.is_exhausted() {
             return HashMap::new();
@@ -305,7 +305,7 @@ impl Search<'_> {
 
     async fn try_read(
         &self,
-        spans: Vec<(String, Span)>,
+        spans: Vec<(String, RecordRange)>,
     ) -> Result<HashMap<String, Seen>, BrokerError> {
         let state: Visit = (Arc::clone(&self.pairing), HashMap::new());
         let ((_, seen), _) = self.reader.read(spans, state, visit).await?;

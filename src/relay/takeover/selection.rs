@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::evidence::Evidence;
+use super::evidence::WorkerEvidence;
 use super::rows::SampledRow;
 use super::verdict::WorkerVerdict;
 use crate::model::{MappingOptions, Relation, list_names, quantity};
@@ -14,7 +14,7 @@ const SIGNIFICANT_ROWS: usize = 20;
 /// The milliseconds by which the worker must be past a row to have left it behind.
 const LEFT_BEHIND_AFTER: i64 = 3_600_000;
 
-pub(super) fn judge(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+pub(super) fn judge(evidence: &WorkerEvidence<'_>, verdict: &mut WorkerVerdict) {
     judge_new_rows(evidence, verdict);
     judge_untested_columns(evidence, verdict);
     judge_time_tests(evidence, verdict);
@@ -47,7 +47,7 @@ fn list_ids<'r>(rows: impl Iterator<Item = &'r SampledRow>) -> String {
 }
 
 /// Returns whether the worker has delivered rows that were written long after this one last changed.
-pub(super) fn is_left_behind(evidence: &Evidence<'_>, row: &SampledRow) -> bool {
+pub(super) fn is_left_behind(evidence: &WorkerEvidence<'_>, row: &SampledRow) -> bool {
     let Some(created) = evidence.created else {
         return false;
     };
@@ -63,7 +63,7 @@ pub(super) fn is_left_behind(evidence: &Evidence<'_>, row: &SampledRow) -> bool 
         .is_some_and(|(changed_at, progress)| progress - changed_at > LEFT_BEHIND_AFTER)
 }
 
-fn judge_new_rows(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+fn judge_new_rows(evidence: &WorkerEvidence<'_>, verdict: &mut WorkerVerdict) {
     let name = evidence.name;
     let option = MappingOptions::PENDING;
     let has_unclaimed_row = evidence.pending().any(|row| !evidence.is_claimed(row));
@@ -84,7 +84,7 @@ fn judge_new_rows(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
     }
 }
 
-fn judge_time_tests(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+fn judge_time_tests(evidence: &WorkerEvidence<'_>, verdict: &mut WorkerVerdict) {
     let name = evidence.name;
     for TimeTest {
         option,
@@ -110,7 +110,7 @@ fn judge_time_tests(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
 }
 
 /// Reports columns by which the worker probably holds rows back, while the connector would not.
-fn judge_untested_columns(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+fn judge_untested_columns(evidence: &WorkerEvidence<'_>, verdict: &mut WorkerVerdict) {
     for (_, column) in evidence.columns().filter(|(_, column)| !column.is_tested) {
         let quoted = &column.quoted;
         let withdraws_row = column.is_soft_deletion()
@@ -136,7 +136,7 @@ fn judge_untested_columns(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) 
 /// Reports the pending rows that are unlike every row whose message was compared. If no record is
 /// known, the delivered rows take the place of those.
 pub(super) fn judge_kinds(
-    evidence: &Evidence<'_>,
+    evidence: &WorkerEvidence<'_>,
     relation: &Relation,
     kind_columns: &[usize],
     verdict: &mut WorkerVerdict,

@@ -3,7 +3,7 @@
 //! A worker sends some rows soon after they are written or due, and marks each soon afterwards. The
 //! records' timestamps therefore show the zone of a column that stores none.
 
-use super::evidence::Evidence;
+use super::evidence::WorkerEvidence;
 use super::verdict::WorkerVerdict;
 use crate::convert;
 use crate::model::{MappingOptions, ZoneSetting};
@@ -17,7 +17,7 @@ const MAX_OFFSET: i64 = 15 * 60 * MINUTE;
 /// The number of newest records that count. Older ones may precede a change of the clocks.
 const RECORDS: usize = 50;
 
-pub(super) fn judge(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
+pub(super) fn judge(evidence: &WorkerEvidence<'_>, verdict: &mut WorkerVerdict) {
     for (index, column) in evidence.columns() {
         if column.role == ColumnRole::DueTime && column.is_tested {
             judge_early_rows(evidence, index, column, verdict);
@@ -41,7 +41,7 @@ pub(super) fn judge(evidence: &Evidence<'_>, verdict: &mut WorkerVerdict) {
 }
 
 /// Returns the milliseconds by which a column is ahead of UTC, judging by the promptest record.
-fn find_offset(evidence: &Evidence<'_>, column: usize) -> Option<i64> {
+fn find_offset(evidence: &WorkerEvidence<'_>, column: usize) -> Option<i64> {
     let offsets = evidence
         .placed()
         .filter_map(|(row, place)| row.time(column)?.checked_sub(place.timestamp?));
@@ -53,7 +53,7 @@ fn find_offset(evidence: &Evidence<'_>, column: usize) -> Option<i64> {
 
 /// Like [`find_offset`], for a column that is often NULL. If it is ahead of the records, it may be
 /// the end of a lease, so the creation time is the better evidence.
-fn offset_of_schedule(evidence: &Evidence<'_>, column: usize) -> Option<i64> {
+fn offset_of_schedule(evidence: &WorkerEvidence<'_>, column: usize) -> Option<i64> {
     let mut local_times = evidence
         .columns()
         .filter(|(_, column)| column.kind == ColumnKind::LocalTime);
@@ -68,7 +68,7 @@ fn offset_of_schedule(evidence: &Evidence<'_>, column: usize) -> Option<i64> {
     }
 }
 
-fn offset_of_mark(evidence: &Evidence<'_>, column: &ColumnUse) -> Option<i64> {
+fn offset_of_mark(evidence: &WorkerEvidence<'_>, column: &ColumnUse) -> Option<i64> {
     let Some((_, Evaluated::Text(time))) = &column.mark else {
         return None;
     };
@@ -79,7 +79,7 @@ fn offset_of_mark(evidence: &Evidence<'_>, column: &ColumnUse) -> Option<i64> {
 }
 
 fn compare(
-    evidence: &Evidence<'_>,
+    evidence: &WorkerEvidence<'_>,
     column: &ColumnUse,
     own: i64,
     found: Option<i64>,
@@ -123,7 +123,7 @@ fn format_offset(millis: i64) -> String {
 
 /// Reports a row that would be sent now, although its time has not come.
 fn judge_early_rows(
-    evidence: &Evidence<'_>,
+    evidence: &WorkerEvidence<'_>,
     index: usize,
     column: &ColumnUse,
     verdict: &mut WorkerVerdict,

@@ -20,7 +20,7 @@ use crate::relay::stop::Stop;
 use crate::source::postgres::{
     OutboxFacts, Server, SlotReader, SlotSession, SourceError, StreamFacts,
 };
-use rows::Extent;
+use rows::VisibleRows;
 
 /// The maximum number of tables that one transaction locks.
 const MAX_BATCH: usize = 200;
@@ -63,7 +63,7 @@ impl Backfiller<'_> {
         for gap in gaps.filter(|gap| gap.has_backfill(BackfillState::Pending)) {
             // The original snapshot is gone, so rows that are also in the stream become duplicates.
             let reader = self.connect().await?.begin_reading(None).await?;
-            self.complete(gap, &stream, reader, Extent::All, health)
+            self.complete(gap, &stream, reader, VisibleRows::All, health)
                 .await?;
         }
         let new_outboxes = NewOutboxes::find(&stream, self.config);
@@ -134,7 +134,7 @@ impl Backfiller<'_> {
         );
         match gap.has_backfill(BackfillState::Pending) {
             true => {
-                self.complete(&gap, stream, reader, Extent::Unpublished, health)
+                self.complete(&gap, stream, reader, VisibleRows::Unpublished, health)
                     .await
             }
             false => Ok(()),
@@ -195,14 +195,14 @@ impl Backfiller<'_> {
         gap: &Gap,
         stream: &StreamFacts,
         reader: Box<dyn SlotReader>,
-        extent: Extent,
+        extent: VisibleRows,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<(), Failure> {
         let (source, names) = (&self.config.source, list_names(&gap.tables));
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         self.gaps.on_backfill(position.unwrap_or_default());
         let state = match self.send_rows(gap, stream, reader, extent, health).await {
-            Ok(rows::Sent { rows, is_complete }) => {
+            Ok(rows::BackfillOutcome { rows, is_complete }) => {
                 tracing::info!(
                     "Rows sent that were written to {names} before it was published: {rows}."
                 );

@@ -34,7 +34,7 @@ pub(crate) use slot_history::check_slot_history;
 pub use slot_use::SlotUse;
 pub(super) use warning_log::WarningLog;
 
-use isolation::{Scope, ScopedFindings, isolate};
+use isolation::{ErrorScope, ScopedFindings, isolate};
 
 use crate::config::PostgresSettings;
 use crate::model::Cause;
@@ -131,7 +131,7 @@ fn check_stream_scoped(
     slot_use: SlotUse,
 ) -> ScopedFindings {
     let mut findings = ScopedFindings::default();
-    findings.add(Scope::Connector, check_slot(stream, config, slot_use));
+    findings.add(ErrorScope::Connector, check_slot(stream, config, slot_use));
     // Listed in the order in which they should be fixed.
     findings.0.extend(table::findings(stream, config).0);
     findings.0.extend(other_tables::findings(stream, config).0);

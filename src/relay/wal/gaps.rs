@@ -41,7 +41,7 @@ use crate::ops::ConnectorStatus;
 use crate::relay::event::ids::IdHash;
 use crate::relay::ledger::{Skipped, routing_hash, selection_hash};
 use crate::source::postgres::{SlotServer, SlotSession, SnapshotMode, SourceError, SourceOptions};
-use tracker::{Settings, Tracker};
+use tracker::{Tracker, TrackerSettings};
 
 /// A shared handle to a connector's gap detection.
 #[derive(Clone)]
@@ -71,7 +71,7 @@ impl Gaps {
     ) -> Self {
         let destination = format!("{} {}", config.sink, config.router.topic_pattern());
         let mut tracker = Tracker::default();
-        tracker.settings = Settings {
+        tracker.settings = TrackerSettings {
             slot: config.source.slot.to_string(),
             publication: config.source.publication.to_string(),
             writer: fastrand::u32(..),

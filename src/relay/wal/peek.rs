@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use self::changes::ChangeReader;
+use self::changes::StreamDecoder;
 use super::relations::SessionCatalog;
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, Lsn};
@@ -81,7 +81,7 @@ pub(in crate::relay) async fn peek_copy(
     let reader = SlotReader {
         source,
         database,
-        changes: ChangeReader {
+        changes: StreamDecoder {
             tables: &source.tables,
             translator,
             outboxes,
@@ -94,7 +94,7 @@ pub(in crate::relay) async fn peek_copy(
 struct SlotReader<'s> {
     source: &'s SourceOptions,
     database: Database,
-    changes: ChangeReader<'s>,
+    changes: StreamDecoder<'s>,
 }
 
 impl SlotReader<'_> {

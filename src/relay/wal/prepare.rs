@@ -58,7 +58,7 @@ pub(crate) struct PreparedStream {
 }
 
 /// The checks and the setup that precede a stream, with the connector's state that they use.
-pub(super) struct Preflight<'p, 'c> {
+pub(super) struct WalPreflight<'p, 'c> {
     pub(super) config: &'p PostgresSettings,
     pub(super) status: &'p ops::ConnectorStatus,
     pub(super) gaps: &'p Gaps,
@@ -80,7 +80,7 @@ struct Inspection {
     awaited: Option<AwaitedTable>,
 }
 
-impl Preflight<'_, '_> {
+impl WalPreflight<'_, '_> {
     /// Checks the server, and creates the publication and slot if they are missing and may be created.
     ///
     /// Waits while another instance reads the slot, or while the first outbox is awaited.

@@ -15,7 +15,7 @@ use crate::simulation::fault::Fault;
 use crate::simulation::oracle::Record;
 use crate::simulation::world::World;
 use crate::sink::DeliveryFailure;
-use crate::sink::queued::{ErrorKind, Limits, Transport, TransportError};
+use crate::sink::queued::{DestinationLimits, ErrorKind, Transport, TransportError};
 
 type Result<T> = std::result::Result<T, TransportError>;
 
@@ -101,7 +101,7 @@ impl Transport for Exchange {
         self.0.timeout()
     }
 
-    async fn attach(&self, exchange: &str) -> Result<(Channel, Limits)> {
+    async fn attach(&self, exchange: &str) -> Result<(Channel, DestinationLimits)> {
         let (_, mut limits) = self.0.attach(exchange).await?;
         limits.max_batch_messages = 1;
         Ok((Channel::default(), limits))

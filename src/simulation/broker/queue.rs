@@ -11,7 +11,9 @@ use crate::model;
 use crate::simulation::oracle::Record;
 use crate::simulation::world::World;
 use crate::sink::DeliveryFailure;
-use crate::sink::queued::{ErrorKind, Limits, Message, Transport, TransportError};
+use crate::sink::queued::{
+    DestinationLimits, EncodedMessage, ErrorKind, Transport, TransportError,
+};
 
 type Result<T> = std::result::Result<T, TransportError>;
 
@@ -37,7 +39,7 @@ impl Queue {
     }
 }
 
-impl Message for HeldRecord {
+impl EncodedMessage for HeldRecord {
     fn ordering_key(&self) -> Option<&[u8]> {
         Some(&self.record.key)
     }
@@ -77,11 +79,11 @@ impl Transport for Queue {
         Duration::from_secs(3)
     }
 
-    async fn attach(&self, _: &str) -> Result<(bool, Limits)> {
+    async fn attach(&self, _: &str) -> Result<(bool, DestinationLimits)> {
         let options = self.access.world().options;
         let limit = self.access.exchange(|broker, _| broker.size_limit()).await;
         let limit = limit.ok_or_else(|| self.no_response())?;
-        let limits = Limits {
+        let limits = DestinationLimits {
             max_message_bytes: match options.reveals_size_limit {
                 true => limit,
                 false => usize::MAX,

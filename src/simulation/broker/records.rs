@@ -11,7 +11,7 @@ use super::{Broker, BrokerAccess};
 use crate::simulation::oracle::Row;
 use crate::simulation::world::World;
 use crate::sink::{
-    BrokerError, ConsumedRecord, ReadLimits, RecordSource, RecordStore, Span, StoredRecord,
+    BrokerError, ConsumedRecord, ReadLimits, RecordRange, RecordSource, RecordStore, StoredRecord,
     TopicReader, TopicState, Visitor,
 };
 
@@ -99,7 +99,7 @@ impl RecordStore for BrokerAccess {
 impl RecordSource for BrokerAccess {
     async fn read(
         &self,
-        spans: Vec<(String, Span)>,
+        spans: Vec<(String, RecordRange)>,
         mut visit: Visitor,
     ) -> Result<BTreeMap<String, TopicState>, BrokerError> {
         let records = self.exchange(read_all).await;

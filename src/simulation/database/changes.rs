@@ -25,10 +25,10 @@ use crate::simulation::process::Process;
 use crate::simulation::world::{World, delay};
 use crate::source::SourceOrigin;
 use crate::source::changes::{
-    Batch, ChangeContext, ChangeSession, ChangeSource, Continuity, EarlierRows, Inspection,
-    PositionStore, Result, SideRecord, SnapshotRows, SourcePosition,
+    ChangeBatch, ChangeContext, ChangeSession, ChangeSource, Continuity, EarlierRows,
+    LogInspection, PositionStore, Result, SideRecord, SnapshotRows, SourcePosition,
 };
-use crate::source::memory::changes::{LogState, MemoryLog, Offset};
+use crate::source::memory::changes::{MemoryLog, MemoryLogState, Offset};
 use crate::source::memory::table;
 
 /// The interval at which an idle log is read, which shows a lost connection.
@@ -37,7 +37,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 struct Server {
     world: Arc<World>,
     network: Network,
-    state: watch::Sender<LogState>,
+    state: watch::Sender<MemoryLogState>,
     committed: Notify,
     /// The furthest position so far. A delayed write to the topic can replace it with an earlier one.
     furthest: Mutex<usize>,
@@ -144,14 +144,14 @@ pub(super) struct ChangeDatabase {
 
 impl ChangeDatabase {
     pub(super) fn new(world: &Arc<World>) -> Self {
-        let state = watch::Sender::new(LogState {
+        let state = watch::Sender::new(MemoryLogState {
             read_ahead: world.options.batch_size - 1,
             stored: (!world.options.has_snapshot).then_some(0),
             starts_with_snapshot: world.options.has_snapshot,
             accepts_gaps: world.options.accepts_gaps,
             second_table: (world.options.tables > 1).then(Vec::new),
             uses_topic: world.options.has_offsets_topic,
-            ..LogState::default()
+            ..MemoryLogState::default()
         });
         Self {
             server: Arc::new(Server {
@@ -381,7 +381,7 @@ struct LogSession {
 
 #[async_trait]
 impl ChangeSession for LogSession {
-    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection> {
+    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<LogInspection> {
         self.session
             .request(|it| execute(it.inspect(context)))
             .await
@@ -473,7 +473,7 @@ impl ChangeSession for LogSession {
         }
     }
 
-    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
+    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<ChangeBatch> {
         self.last_read = Instant::now();
         self.session.request(|it| execute(it.read(context))).await
     }

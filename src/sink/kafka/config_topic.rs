@@ -15,7 +15,7 @@ use super::access::{KafkaClientSettings, QuietContext};
 use super::blocking::run_blocking;
 use super::inspect::{cancellable_metadata, wait_for_token};
 use super::read::KafkaReader;
-use super::retention::{Retention, deletes_old_records};
+use super::retention::{TopicRetention, deletes_old_records};
 use super::{KafkaOptions, compacted_topic, group};
 use crate::model::finding::Finding;
 use crate::sink::{BrokerError, ConfigRecord, ConfigTail, ConfigTopic};
@@ -32,11 +32,11 @@ pub(crate) struct KafkaConfigTopic {
     /// `None` after a failure, so that the next read reloads the credentials and diagnoses the cause.
     reader: Mutex<Option<KafkaReader>>,
     /// `None` after a failure.
-    writer: Mutex<Option<Writer>>,
+    writer: Mutex<Option<SingleRecordProducer>>,
 }
 
 /// A producer of single records, which it places as Kafka Connect does.
-pub(super) struct Writer {
+pub(super) struct SingleRecordProducer {
     producer: FutureProducer<QuietContext, Tokio>,
     /// The topics that are known to exist and to keep their records.
     prepared: BTreeSet<String>,
@@ -86,7 +86,7 @@ impl KafkaConfigTopic {
         let mut slot = self.writer.lock().await;
         let mut writer = match slot.take() {
             Some(writer) => writer,
-            None => Writer::open(&self.load_settings().await?).map_err(explain)?,
+            None => SingleRecordProducer::open(&self.load_settings().await?).map_err(explain)?,
         };
         if writer.prepared.insert(topic.to_owned()) {
             self.prepare(topic).await?;
@@ -143,7 +143,7 @@ impl KafkaConfigTopic {
     }
 }
 
-impl Writer {
+impl SingleRecordProducer {
     pub(super) fn open(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
         let mut config = settings.config.clone();
         config.set("message.timeout.ms", TIMEOUT.as_millis().to_string());
@@ -214,7 +214,7 @@ impl ConfigTopic for KafkaConfigTopic {
     }
 
     async fn check_retention(&self) -> Result<Option<Finding>, BrokerError> {
-        let retention = Retention::inspect(&self.client, &self.name).await?;
+        let retention = TopicRetention::inspect(&self.client, &self.name).await?;
         let contents = "connectors, which must then be registered again";
         Ok(retention.to_finding(&self.client, &self.name, contents))
     }

@@ -5,9 +5,9 @@ use parking_lot::Mutex;
 use rdkafka::error::RDKafkaErrorCode;
 
 use super::access::KafkaClientSettings;
-use super::config_topic::Writer;
+use super::config_topic::SingleRecordProducer;
 use super::inspect::wait_for_token;
-use super::retention::Retention;
+use super::retention::TopicRetention;
 use crate::model::finding::Finding;
 use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
 use crate::sink::{
@@ -20,7 +20,7 @@ pub(super) struct KafkaOffsetTopic {
     kafka: KafkaOptions,
     topic: PositionTopic,
     /// `None` after a failure, so that the next write reloads the credentials.
-    writer: Mutex<Option<Writer>>,
+    writer: Mutex<Option<SingleRecordProducer>>,
 }
 
 impl KafkaOffsetTopic {
@@ -33,7 +33,7 @@ impl KafkaOffsetTopic {
         }
     }
 
-    fn describe(&self, retention: Retention) -> Option<Finding> {
+    fn describe(&self, retention: TopicRetention) -> Option<Finding> {
         retention.to_finding(&self.kafka, &self.topic.name, "the position")
     }
 
@@ -67,7 +67,7 @@ impl KafkaOffsetTopic {
                 "Topic {name} will be created to store the position."
             )));
         };
-        let retention = Retention::inspect(&self.kafka, name).await?;
+        let retention = TopicRetention::inspect(&self.kafka, name).await?;
         // Only a compacted topic rejects the record with which the permission is tested.
         if let Some(warning) = self.describe(retention) {
             return Ok(warning);
@@ -85,8 +85,8 @@ impl OffsetTopic for KafkaOffsetTopic {
     }
 
     async fn prepare(&self) -> Result<Option<Finding>> {
-        let retention = Retention::inspect(&self.kafka, &self.topic.name).await?;
-        if retention == Retention::Missing {
+        let retention = TopicRetention::inspect(&self.kafka, &self.topic.name).await?;
+        if retention == TopicRetention::Missing {
             let creation = self.topic.create_on_cluster(&self.kafka, false).await;
             self.explain("create", creation)?;
         }
@@ -111,7 +111,7 @@ impl OffsetTopic for KafkaOffsetTopic {
             None => {
                 let settings = KafkaClientSettings::load(&self.kafka);
                 wait_for_token(&settings).await?;
-                Writer::open(&settings).map_err(explain)?
+                SingleRecordProducer::open(&settings).map_err(explain)?
             }
         };
         let record = ConfigRecord {

@@ -10,7 +10,7 @@ use crate::sink::BrokerError;
 use crate::sink::driver::CHECK_TIMEOUT;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Retention {
+pub(super) enum TopicRetention {
     /// The topic does not exist.
     Missing,
     Compacted,
@@ -22,7 +22,7 @@ pub(super) enum Retention {
     Expired,
 }
 
-impl Retention {
+impl TopicRetention {
     pub(super) async fn inspect(kafka: &KafkaOptions, topic: &str) -> Result<Self, BrokerError> {
         let deletes = deletes_old_records(kafka, topic).await;
         if deletes == Some(false) {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::pending::PendingMessage;
-use super::{MAX_BACKOFF, Message};
+use super::{EncodedMessage, MAX_BACKOFF};
 use crate::model::ExponentialBackoff;
 use crate::sink::probe_schedule::Pause;
 use crate::sink::{ProbeSchedule, Reports, RouteRefusal};
@@ -45,7 +45,7 @@ pub(super) enum Released<M> {
     Alone(PendingMessage<M>),
 }
 
-impl<M: Message> HeldRoutes<M> {
+impl<M: EncodedMessage> HeldRoutes<M> {
     pub(super) fn new(destination: &str, schedule: ProbeSchedule, reports: Arc<Reports>) -> Self {
         Self {
             destination: destination.to_owned(),

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::held_routes::{HeldRoutes, Released};
 use super::pending::{PendingMessage, remove_from};
-use super::{ErrorKind, Message, TransportError};
+use super::{EncodedMessage, ErrorKind, TransportError};
 use crate::model::Sequence;
 use crate::sink::RouteRefusal;
 
@@ -34,7 +34,7 @@ pub(super) struct Lanes<M> {
     refusals: BTreeMap<Sequence, TransportError>,
 }
 
-impl<M: Message> Lanes<M> {
+impl<M: EncodedMessage> Lanes<M> {
     pub(super) fn new(held: HeldRoutes<M>) -> Self {
         Self {
             ready: VecDeque::new(),

@@ -6,7 +6,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::held_routes::HeldRoutes;
 use super::lanes::Lanes;
-use super::{Limits, Message};
+use super::{DestinationLimits, EncodedMessage};
 use crate::model::Sequence;
 
 /// A message that has not been delivered yet.
@@ -61,11 +61,11 @@ enum BatchMode {
 struct Batch<M> {
     messages: TransferGroup<M>,
     bytes: usize,
-    limits: Limits,
+    limits: DestinationLimits,
 }
 
-impl<M: Message> Batch<M> {
-    fn new(limits: Limits) -> Self {
+impl<M: EncodedMessage> Batch<M> {
+    fn new(limits: DestinationLimits) -> Self {
         Self {
             messages: Vec::new(),
             bytes: 0,
@@ -88,7 +88,7 @@ impl<M: Message> Batch<M> {
     }
 }
 
-impl<M: Message> PendingMessages<M> {
+impl<M: EncodedMessage> PendingMessages<M> {
     const MAX_IN_FLIGHT_TRANSFERS: usize = 100;
 
     pub(super) fn new(held: HeldRoutes<M>) -> Self {
@@ -119,7 +119,7 @@ impl<M: Message> PendingMessages<M> {
 
     /// Removes and returns the transfers that can be in flight together, each within the size
     /// limit.
-    pub(super) fn take_transfers(&mut self, limits: Limits) -> Vec<TransferGroup<M>> {
+    pub(super) fn take_transfers(&mut self, limits: DestinationLimits) -> Vec<TransferGroup<M>> {
         if limits.max_batch_messages == 1 {
             self.mode = BatchMode::Unbatched;
             self.queue.drain(..).for_each(|it| self.lanes.push(it));
@@ -148,7 +148,7 @@ impl<M: Message> PendingMessages<M> {
     }
 
     /// Removes the oldest messages that fit into one transfer.
-    fn take_combined(&mut self, limits: Limits) -> TransferGroup<M> {
+    fn take_combined(&mut self, limits: DestinationLimits) -> TransferGroup<M> {
         let mut batch = Batch::new(limits);
         while let Some(next) = self.queue.pop_front() {
             if let Some(surplus) = batch.add(next) {
@@ -161,7 +161,7 @@ impl<M: Message> PendingMessages<M> {
 
     /// Removes one transfer for each of the oldest keys, wherever in the queue its messages are. A
     /// message without a key is a transfer of its own.
-    fn take_groups_by_key(&mut self, limits: Limits) -> Vec<TransferGroup<M>> {
+    fn take_groups_by_key(&mut self, limits: DestinationLimits) -> Vec<TransferGroup<M>> {
         let mut batches: Vec<Batch<M>> = Vec::new();
         let mut indexes: HashMap<Vec<u8>, usize> = HashMap::new();
         for _ in 0..self.queue.len() {
@@ -211,7 +211,7 @@ mod tests {
 
     struct Letter(u8, [u8; 1]);
 
-    impl Message for Letter {
+    impl EncodedMessage for Letter {
         fn ordering_key(&self) -> Option<&[u8]> {
             (self.0 != b'-').then_some(&self.1)
         }
@@ -239,8 +239,8 @@ mod tests {
         pending
     }
 
-    const fn limits(max_batch_bytes: usize) -> Limits {
-        Limits {
+    const fn limits(max_batch_bytes: usize) -> DestinationLimits {
+        DestinationLimits {
             max_message_bytes: usize::MAX,
             max_batch_messages: 250,
             max_batch_bytes,
@@ -255,7 +255,7 @@ mod tests {
         groups.iter().map(numbers).collect()
     }
 
-    const LARGE_LIMIT: Limits = limits(256 * 1024);
+    const LARGE_LIMIT: DestinationLimits = limits(256 * 1024);
 
     #[test]
     fn messages_are_batched_up_to_the_size_limit() {
@@ -276,7 +276,7 @@ mod tests {
         for max_batch_messages in [1, 250] {
             let mut pending = pending("abc");
             pending.is_probing = true;
-            let limits = Limits {
+            let limits = DestinationLimits {
                 max_batch_messages,
                 ..LARGE_LIMIT
             };
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn keys_are_pipelined_without_atomic_batches() {
-        let limits = Limits {
+        let limits = DestinationLimits {
             max_batch_messages: 1,
             ..LARGE_LIMIT
         };

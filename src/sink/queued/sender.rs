@@ -12,7 +12,7 @@ use super::held_routes::HeldRoutes;
 use super::key_order::KeyOrder;
 use super::pending::{PendingMessage, PendingMessages, TransferGroup};
 use super::transport::Request;
-use super::{ErrorKind, Limits, MAX_BACKOFF, Message, Transport, TransportError};
+use super::{DestinationLimits, EncodedMessage, ErrorKind, MAX_BACKOFF, Transport, TransportError};
 use crate::model::{ExponentialBackoff, UnsentReason};
 use crate::sink::{DeliveryFailure, DeliveryReport, ProbeSchedule, Reports};
 
@@ -79,7 +79,7 @@ impl<T: Transport> DestinationSender<T> {
     async fn wait_for_messages(
         &mut self,
         pending: &mut PendingMessages<T::Message>,
-        slot: &mut Option<(T::Link, Limits)>,
+        slot: &mut Option<(T::Link, DestinationLimits)>,
     ) -> bool {
         loop {
             self.drop_skipped(pending);
@@ -137,8 +137,8 @@ impl<T: Transport> DestinationSender<T> {
     /// Returns a link that is ready for sending.
     async fn prepare_link<'s>(
         &self,
-        slot: &'s mut Option<(T::Link, Limits)>,
-    ) -> Result<&'s mut (T::Link, Limits), TransportError> {
+        slot: &'s mut Option<(T::Link, DestinationLimits)>,
+    ) -> Result<&'s mut (T::Link, DestinationLimits), TransportError> {
         match slot {
             Some(attached) => match self.transport.refresh(&mut attached.0).await {
                 // Success is no sign of a response, because it may have needed no request.
@@ -159,7 +159,7 @@ impl<T: Transport> DestinationSender<T> {
     async fn send(
         &self,
         pending: &mut PendingMessages<T::Message>,
-        slot: &mut Option<(T::Link, Limits)>,
+        slot: &mut Option<(T::Link, DestinationLimits)>,
     ) -> Result<(), TransportError> {
         let (link, limits) = self.prepare_link(slot).await?;
         let mut deadline = Deadline {

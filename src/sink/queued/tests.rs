@@ -60,7 +60,7 @@ impl Event {
     }
 }
 
-impl Message for Event {
+impl EncodedMessage for Event {
     fn ordering_key(&self) -> Option<&[u8]> {
         self.key.as_deref()
     }
@@ -240,7 +240,7 @@ impl Transport for Scripted {
         TIMEOUT
     }
 
-    async fn attach(&self, destination: &str) -> Result<(Link, Limits), TransportError> {
+    async fn attach(&self, destination: &str) -> Result<(Link, DestinationLimits), TransportError> {
         self.delay().await;
         let mut broker = self.0.lock();
         if broker.missing_destination.as_deref() == Some(destination) {
@@ -248,7 +248,7 @@ impl Transport for Scripted {
         } else if broker.draws(Fault::AttachFails) {
             return Err(error(ErrorKind::Unreachable));
         }
-        let limits = Limits {
+        let limits = DestinationLimits {
             max_message_bytes: MAX_MESSAGE_BYTES,
             max_batch_messages: broker.max_batch_messages,
             max_batch_bytes: 3 * MAX_MESSAGE_BYTES,

@@ -12,7 +12,7 @@ use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 /// limit their own time, because only the transport knows what a late response does to a shared
 /// connection.
 pub(crate) trait Transport: Send + Sync + 'static {
-    type Message: Message;
+    type Message: EncodedMessage;
     /// A channel to one destination.
     type Link: Send;
     /// A handle to the broker's response to one batch.
@@ -42,7 +42,7 @@ pub(crate) trait Transport: Send + Sync + 'static {
     fn timeout(&self) -> Duration;
 
     /// Opens a link, and a connection if there is none.
-    fn attach(&self, destination: &str) -> impl Request<(Self::Link, Limits)>;
+    fn attach(&self, destination: &str) -> impl Request<(Self::Link, DestinationLimits)>;
 
     /// Prepares a link for further batches, for example by renewing its token.
     fn refresh(&self, _link: &mut Self::Link) -> impl Request<()> {
@@ -111,7 +111,7 @@ pub(crate) trait Request<T>: Future<Output = Result<T, TransportError>> + Send {
 impl<T, F: Future<Output = Result<T, TransportError>> + Send> Request<T> for F {}
 
 /// An encoded record.
-pub(crate) trait Message: Send + Sync + 'static {
+pub(crate) trait EncodedMessage: Send + Sync + 'static {
     /// Returns the key within which order is kept. Messages without one may overtake each other.
     fn ordering_key(&self) -> Option<&[u8]>;
 
@@ -125,13 +125,13 @@ pub(crate) trait Message: Send + Sync + 'static {
         ""
     }
 
-    /// Returns the size in bytes to which the [`Limits`] apply.
+    /// Returns the size in bytes to which the [`DestinationLimits`] apply.
     fn size(&self) -> usize;
 }
 
 /// What a destination accepts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Limits {
+pub(crate) struct DestinationLimits {
     /// `usize::MAX` if it is unknown.
     pub(crate) max_message_bytes: usize,
     /// 1 if the broker has no atomic batches. Each key then has one message in flight.

@@ -13,7 +13,7 @@ use super::Format;
 use super::connection::MAX_FRAME_BYTES;
 use super::error::short_string;
 use crate::clock;
-use crate::model::{ERROR_HEADER_PREFIX, Header, Property, Record};
+use crate::model::{ERROR_HEADER_PREFIX, Header, MessageProperty, Record};
 use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
 use crate::sink::{MessagePreview, queued};
 
@@ -22,7 +22,7 @@ const PERSISTENT: u8 = 2;
 const EMPTY_FRAME_BYTES: usize = 22;
 
 /// A record converted to a message.
-pub(super) struct Message {
+pub(super) struct RabbitMessage {
     key: Option<Box<[u8]>>,
     pub(super) content: Arc<Content>,
 }
@@ -41,7 +41,7 @@ pub(super) struct Content {
     pub(super) is_dead_letter: bool,
 }
 
-impl queued::Message for Message {
+impl queued::EncodedMessage for RabbitMessage {
     fn ordering_key(&self) -> Option<&[u8]> {
         self.key.as_deref()
     }
@@ -60,7 +60,7 @@ impl queued::Message for Message {
     }
 }
 
-impl Message {
+impl RabbitMessage {
     /// Converts a record to a message.
     ///
     /// # Errors
@@ -162,16 +162,16 @@ impl Builder {
         Ok(())
     }
 
-    fn add_property(&mut self, property: Property, value: &[u8]) -> Result<(), String> {
+    fn add_property(&mut self, property: MessageProperty, value: &[u8]) -> Result<(), String> {
         let text = short_string("a property", property.validate(value)?)?;
         let mut properties = std::mem::take(&mut self.properties);
         match property {
-            Property::RoutingKey => self.routing_key = text,
-            Property::Expiration => self.expiration = Some(text),
-            Property::MessageId => properties = properties.with_message_id(text),
-            Property::ReplyTo => properties = properties.with_reply_to(text),
-            Property::ContentEncoding => properties = properties.with_content_encoding(text),
-            Property::Priority => {
+            MessageProperty::RoutingKey => self.routing_key = text,
+            MessageProperty::Expiration => self.expiration = Some(text),
+            MessageProperty::MessageId => properties = properties.with_message_id(text),
+            MessageProperty::ReplyTo => properties = properties.with_reply_to(text),
+            MessageProperty::ContentEncoding => properties = properties.with_content_encoding(text),
+            MessageProperty::Priority => {
                 properties = properties.with_priority(text.as_str().parse().unwrap_or_default())
             }
         }
@@ -339,7 +339,7 @@ pub(super) mod tests {
         format: &Format,
         value: Option<&str>,
         headers: &[(&str, &str)],
-        mapped: &[(Property, &str)],
+        mapped: &[(MessageProperty, &str)],
     ) -> Result<Arc<Content>, String> {
         let mut properties = Properties::default();
         for (property, value) in mapped {
@@ -358,7 +358,7 @@ pub(super) mod tests {
             partition: None,
             properties: &properties,
         };
-        Message::from_record(&record, format).map(|it| it.content)
+        RabbitMessage::from_record(&record, format).map(|it| it.content)
     }
 
     fn encode(headers: &[(&str, &str)]) -> Result<Arc<Content>, String> {
@@ -370,7 +370,7 @@ pub(super) mod tests {
             &Format::Plain,
             Some(body),
             &[],
-            &[(Property::RoutingKey, routing_key)],
+            &[(MessageProperty::RoutingKey, routing_key)],
         )
         .unwrap()
     }
@@ -389,11 +389,11 @@ pub(super) mod tests {
         ("tenant", "\"north\""),
     ];
 
-    const MAPPED: [(Property, &str); 4] = [
-        (Property::Expiration, "60000"),
-        (Property::Priority, "9"),
-        (Property::ReplyTo, "replies"),
-        (Property::ContentEncoding, "utf-8"),
+    const MAPPED: [(MessageProperty, &str); 4] = [
+        (MessageProperty::Expiration, "60000"),
+        (MessageProperty::Priority, "9"),
+        (MessageProperty::ReplyTo, "replies"),
+        (MessageProperty::ContentEncoding, "utf-8"),
     ];
 
     #[test]
@@ -407,7 +407,7 @@ pub(super) mod tests {
 
     #[test]
     fn invalid_property_is_rejected() {
-        use Property::*;
+        use MessageProperty::*;
         let (longest, long) = ("x".repeat(255), "x".repeat(256));
         for (property, valid, invalid) in [
             (RoutingKey, &*longest, &*long),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use secrecy::SecretString;
 
 use crate::model::{Renewal, TopicName};
-use crate::tls::TlsOptions;
+use crate::tls::ClientTlsOptions;
 
 /// The options for publishing to one virtual host of a RabbitMQ node or cluster.
 #[derive(Debug, Clone)]
@@ -13,7 +13,7 @@ pub(crate) struct RabbitMqOptions {
     /// The host and port of each node, which are tried in turn. An IPv6 address has no brackets.
     pub(crate) hosts: Vec<(String, u16)>,
     pub(crate) virtual_host: String,
-    pub(crate) tls: Option<TlsOptions>,
+    pub(crate) tls: Option<ClientTlsOptions>,
     pub(crate) login: Login,
     /// A callback that reloads the login from its files, before each connection.
     pub(crate) renewal: Option<Renewal<Login>>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::model::{Header, Record, TopicName, UnsentReason};
-use crate::sink::queued::{ErrorKind, Message, Transport};
+use crate::sink::queued::{EncodedMessage, ErrorKind, Transport};
 
 type Outcome = Result<(), ErrorKind>;
 

@@ -10,12 +10,12 @@ use lapin::types::ShortString;
 
 use super::client::{Client, declare_exchange};
 use super::connection::Connection;
-use super::message::{Content, Message};
+use super::message::{Content, RabbitMessage};
 use super::round::Round;
 use super::{CAPABILITIES, Format, Unroutable, error};
 use crate::model::{Cause, Record, UnsentReason};
 use crate::sink::DeliveryFailure;
-use crate::sink::queued::{ErrorKind, Limits, Transport, TransportError};
+use crate::sink::queued::{DestinationLimits, ErrorKind, Transport, TransportError};
 
 /// The time after which an unused channel is closed, because a connection has only so many.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -160,7 +160,7 @@ fn outcome_at(outcomes: &[(Arc<Content>, Outcome)], index: usize, exchange: &str
 }
 
 impl Transport for Client {
-    type Message = Message;
+    type Message = RabbitMessage;
     type Link = Link;
     /// The message's index in its round.
     type Receipt = usize;
@@ -170,8 +170,8 @@ impl Transport for Client {
     const SIZE_HINT: &'static str =
         "; raise max_message_size in rabbitmq.conf, after which outboxd needs a restart";
 
-    fn encode(&self, record: &Record<'_>) -> Result<Message, DeliveryFailure> {
-        Message::from_record(record, &self.options.format)
+    fn encode(&self, record: &Record<'_>) -> Result<RabbitMessage, DeliveryFailure> {
+        RabbitMessage::from_record(record, &self.options.format)
             .map_err(|reason| Self::rejection(record.topic, reason, false))
     }
 
@@ -179,13 +179,13 @@ impl Transport for Client {
         self.options.timeout
     }
 
-    async fn attach(&self, exchange: &str) -> Result<(Link, Limits), TransportError> {
+    async fn attach(&self, exchange: &str) -> Result<(Link, DestinationLimits), TransportError> {
         let link = Link {
             events: self.open_publisher(exchange).await?,
             dead_letters: None,
             outcomes: Vec::new(),
         };
-        let limits = Limits {
+        let limits = DestinationLimits {
             max_message_bytes: self.max_body_bytes.load(Ordering::Relaxed),
             max_batch_messages: 1,
             max_batch_bytes: usize::MAX,
@@ -194,8 +194,12 @@ impl Transport for Client {
         Ok((link, limits))
     }
 
-    async fn send(&self, link: &mut Link, batch: &[&Message]) -> Result<usize, TransportError> {
-        let [Message { content, .. }] = batch else {
+    async fn send(
+        &self,
+        link: &mut Link,
+        batch: &[&RabbitMessage],
+    ) -> Result<usize, TransportError> {
+        let [RabbitMessage { content, .. }] = batch else {
             let message = "RabbitMQ has no atomic batches";
             return Err(TransportError::new(ErrorKind::Service, message));
         };

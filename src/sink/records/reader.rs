@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use super::{ConsumedRecord, ReadLimits, RecordSource, Span, TimeWindow, TopicState, Visitor};
+use super::{
+    ConsumedRecord, ReadLimits, RecordRange, RecordSource, TimeWindow, TopicState, Visitor,
+};
 use crate::sink::BrokerError;
 
 /// A reader of any number of topics. Clones share its connection, and their reads take turns.
@@ -34,7 +36,7 @@ impl TopicReader {
     /// read is an error. Dropping the future stops the read.
     pub(crate) async fn read<S: Send + 'static>(
         &self,
-        spans: Vec<(String, Span)>,
+        spans: Vec<(String, RecordRange)>,
         state: S,
         visit: fn(&mut S, &ConsumedRecord<'_>) -> ControlFlow<()>,
     ) -> Result<(S, BTreeMap<String, TopicState>), BrokerError> {
@@ -68,7 +70,7 @@ impl TopicReader {
         is_ignored: fn(&[u8]) -> bool,
     ) -> Result<Option<HashMap<Vec<u8>, Vec<u8>>>, BrokerError> {
         let task = self.read(
-            vec![(topic.to_owned(), Span::Time(TimeWindow::default()))],
+            vec![(topic.to_owned(), RecordRange::Time(TimeWindow::default()))],
             (HashMap::new(), is_ignored),
             |(latest_values, is_ignored), record| {
                 let key = record.key().unwrap_or_default().to_vec();

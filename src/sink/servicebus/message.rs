@@ -64,7 +64,7 @@ impl AmqpMessage {
     }
 }
 
-impl queued::Message for AmqpMessage {
+impl queued::EncodedMessage for AmqpMessage {
     fn ordering_key(&self) -> Option<&[u8]> {
         self.key().map(str::as_bytes)
     }
@@ -127,7 +127,7 @@ mod tests {
     use fe2o3_amqp::types::primitives::SimpleValue;
 
     use super::*;
-    use crate::model::{Header as RecordHeader, Properties, Property};
+    use crate::model::{Header as RecordHeader, MessageProperty, Properties};
 
     fn build_message(key: &[u8], headers: &[(&str, &str)]) -> Result<AmqpMessage, DeliveryFailure> {
         build_with_id(None, key, headers)
@@ -150,7 +150,7 @@ mod tests {
             key: Some(key),
             value: Some(b"{}"),
             headers: &headers,
-            properties: &Properties::only(Property::MessageId, id),
+            properties: &Properties::only(MessageProperty::MessageId, id),
             ..Record::EMPTY
         })
     }

@@ -6,7 +6,7 @@ use fe2o3_amqp::types::messaging::{ApplicationProperties, MessageId, Properties}
 use fe2o3_amqp::types::primitives::{Binary, SimpleValue, Symbol};
 
 use super::namespace::NamespaceClient;
-use crate::model::{ERROR_HEADER_PREFIX, Property, Record};
+use crate::model::{ERROR_HEADER_PREFIX, MessageProperty, Record};
 use crate::sink::MessagePreview;
 use crate::sink::failure::DeliveryFailure;
 use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
@@ -42,7 +42,7 @@ pub(super) fn from_record(
         };
         builder.add_header(header.name, target, value)?;
     }
-    if let Some(id) = record.properties.get(Property::MessageId) {
+    if let Some(id) = record.properties.get(MessageProperty::MessageId) {
         builder.add_header(
             "id",
             HeaderTarget::Id,

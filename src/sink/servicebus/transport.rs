@@ -13,7 +13,7 @@ use super::message::{AmqpMessage, BATCH_FORMAT, build_batch};
 use super::namespace::{Link, NamespaceClient};
 use crate::model::Record;
 use crate::sink::DeliveryFailure;
-use crate::sink::queued::{Limits, Transport, TransportError};
+use crate::sink::queued::{DestinationLimits, Transport, TransportError};
 
 /// Kept small for fast acknowledgements, because a timeout causes the entire batch to be resent.
 const MAX_BATCH_MESSAGES: usize = 250;
@@ -41,11 +41,11 @@ impl Transport for NamespaceClient {
         self.request_timeout()
     }
 
-    async fn attach(&self, entity: &str) -> Result<(Link, Limits), TransportError> {
+    async fn attach(&self, entity: &str) -> Result<(Link, DestinationLimits), TransportError> {
         let link = self.attach_link(entity).await?;
         let max_message_bytes = link.max_message_bytes();
         let max_batch_bytes = max_message_bytes.min(MAX_BATCH_BYTES);
-        let limits = Limits {
+        let limits = DestinationLimits {
             max_message_bytes,
             max_batch_messages: MAX_BATCH_MESSAGES,
             max_batch_bytes: max_batch_bytes.saturating_sub(BATCH_OVERHEAD),

@@ -7,7 +7,7 @@ use crate::model::{TableName, Timestamp};
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 
 /// The columns that record when a table's rows were written.
-pub(crate) struct RowOrder {
+pub(crate) struct OrderColumns {
     /// The column that sorts the rows in that order.
     pub(crate) order_column: String,
     /// The column with a row's creation time, if any.
@@ -39,7 +39,7 @@ pub(crate) trait StoredTables: Send + Sync {
     async fn deletions(&self, table: &TableName) -> Result<Deletions>;
 
     /// Detects the order of a table's rows. `key` is the column with the record's key.
-    async fn row_order(&self, _outbox: &OutboxFacts, _key: &str) -> Result<Option<RowOrder>> {
+    async fn row_order(&self, _outbox: &OutboxFacts, _key: &str) -> Result<Option<OrderColumns>> {
         Ok(None)
     }
 

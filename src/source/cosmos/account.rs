@@ -13,7 +13,7 @@ use ureq::http;
 
 use super::budget::Budget;
 use super::concurrency::ConcurrencyLimit;
-use super::request::Request;
+use super::request::CosmosRequest;
 use super::response::{CosmosResponse, ResponseClass, execute};
 use super::session::SessionTokens;
 use super::signature::{self, AccountKey};
@@ -202,7 +202,7 @@ impl Account {
     pub(super) async fn send(
         &self,
         operation: &'static str,
-        request: &Request,
+        request: &CosmosRequest,
     ) -> Result<(ResponseClass, CosmosResponse), CosmosError> {
         let mut permit = match self.is_exempt {
             true => None,
@@ -280,7 +280,7 @@ impl Account {
     async fn refresh_write_region(&self) -> Result<(), CosmosError> {
         const OPERATION: &str = "looking up the write region";
         self.with_state(|state| state.endpoint.clone_from(&self.inner.endpoint));
-        let response = self.send_once(&Request::account(), 0.0).await;
+        let response = self.send_once(&CosmosRequest::account(), 0.0).await;
         let response = response
             .map_err(|(AttemptError::Transient(error) | AttemptError::Final(error))| error)?;
         if response.classify() != ResponseClass::Success {
@@ -300,7 +300,7 @@ impl Account {
     /// Sends a request for which `reserved` request units were taken from the budget.
     async fn send_once(
         &self,
-        request: &Request,
+        request: &CosmosRequest,
         reserved: f64,
     ) -> Result<CosmosResponse, AttemptError> {
         let (endpoint, session) = self.with_state(|state| {
@@ -312,7 +312,7 @@ impl Account {
             (state.endpoint.clone(), session.map(str::to_owned))
         });
         let date = httpdate::fmt_http_date(SystemTime::now());
-        let Request {
+        let CosmosRequest {
             method,
             resource_type,
             link,

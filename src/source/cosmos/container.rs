@@ -9,7 +9,7 @@ use super::CosmosError;
 use super::account::Account;
 use super::key::PartitionKey;
 use super::page::Page;
-use super::request::Request;
+use super::request::CosmosRequest;
 use super::response::{CosmosResponse, ResponseClass};
 
 /// Without a limit, the server can issue a continuation token that it then refuses as too large for
@@ -114,7 +114,7 @@ impl Container {
     pub async fn settings(&self) -> Result<Value, CosmosError> {
         const OPERATION: &str = "reading the container's settings";
         let response = self
-            .send_required(OPERATION, &Request::new("GET", "colls", &self.link))
+            .send_required(OPERATION, &CosmosRequest::new("GET", "colls", &self.link))
             .await?;
         response.json(OPERATION)
     }
@@ -131,7 +131,7 @@ impl Container {
         };
         let (mut entries, mut continuation) = (Vec::new(), None);
         loop {
-            let mut request = Request::new_feed("GET", "pkranges", &self.link);
+            let mut request = CosmosRequest::new_feed("GET", "pkranges", &self.link);
             if let Some(continuation) = continuation {
                 request = request.with_header("x-ms-continuation", continuation);
             }
@@ -212,7 +212,8 @@ impl Container {
         key: &PartitionKey,
     ) -> Result<Option<FetchedDocument>, CosmosError> {
         const OPERATION: &str = "reading a document";
-        let request = Request::new("GET", "docs", &self.document_link(id)).with_partition_key(key);
+        let request =
+            CosmosRequest::new("GET", "docs", &self.document_link(id)).with_partition_key(key);
         let (class, response) = self.account.send(OPERATION, &request).await?;
         match (class, response.json(OPERATION)) {
             (ResponseClass::NotFound, _) => Ok(None),
@@ -242,7 +243,7 @@ impl Container {
     ) -> Result<PatchOutcome, CosmosError> {
         const OPERATION: &str = "marking an event";
         let operations: Vec<Value> = updates.iter().map(PatchOperation::to_json).collect();
-        let request = Request::new("PATCH", "docs", &self.document_link(id))
+        let request = CosmosRequest::new("PATCH", "docs", &self.document_link(id))
             .with_partition_key(key)
             .with_header("content-type", "application/json-patch+json")
             .with_header("if-match", etag)
@@ -267,7 +268,7 @@ impl Container {
         key: &PartitionKey,
         document: &Value,
     ) -> Result<Option<String>, CosmosError> {
-        let request = Request::new_feed("POST", "docs", &self.link)
+        let request = CosmosRequest::new_feed("POST", "docs", &self.link)
             .with_partition_key(key)
             .with_header("content-type", "application/json")
             .with_body(document);
@@ -287,7 +288,7 @@ impl Container {
     async fn send_required(
         &self,
         operation: &'static str,
-        request: &Request,
+        request: &CosmosRequest,
     ) -> Result<CosmosResponse, CosmosError> {
         match self.account.send(operation, request).await? {
             (ResponseClass::Success, response) => Ok(response),
@@ -325,8 +326,8 @@ impl Query {
     }
 
     /// Returns the request for the first page of a range of the container at `link`.
-    fn to_request(&self, link: &str, range: &Range, max_items: usize) -> Request {
-        let mut request = Request::new_feed("POST", "docs", link)
+    fn to_request(&self, link: &str, range: &Range, max_items: usize) -> CosmosRequest {
+        let mut request = CosmosRequest::new_feed("POST", "docs", link)
             .with_header("x-ms-documentdb-query-enablecrosspartition", "True")
             .with_header("x-ms-documentdb-partitionkeyrangeid", &range.id)
             .with_header("x-ms-max-item-count", max_items.to_string())

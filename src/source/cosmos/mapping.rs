@@ -5,8 +5,8 @@ use time::OffsetDateTime;
 
 use super::{OutboxOptions, PatchOperation};
 use crate::model::{
-    Clock, Condition, DocumentOptions, DocumentStates, MappingOptions, Operand, PropertyAssignment,
-    PropertyPath,
+    Clock, DocumentCondition, DocumentOptions, DocumentStates, MappingOptions, Operand,
+    PropertyAssignment, PropertyPath,
 };
 use crate::source::poll::{NewRow, Rehearsal, Requirement};
 use crate::source::table::{DeliveredRows, RowCondition};
@@ -29,12 +29,12 @@ const LEASE_ID_PREFIX: &str = "outboxd-lease-";
 /// The configured options, completed with the conventional names.
 #[derive(Debug, Clone)]
 pub(super) struct DocumentMapping {
-    pub(super) events: Condition,
+    pub(super) events: DocumentCondition,
     pub(super) states: DocumentStates,
     /// Whether the states are configured, rather than those of the conventional flag.
     pub(super) has_configured_states: bool,
-    due: Option<Condition>,
-    ignored: Option<Condition>,
+    due: Option<DocumentCondition>,
+    ignored: Option<DocumentCondition>,
     pub(super) created: PropertyPath,
     /// The property that orders events, or `None` if they are in the order of insertion.
     pub(super) order: Option<PropertyPath>,
@@ -56,14 +56,14 @@ pub(super) struct PatchTarget {
 }
 
 /// Returns the condition that leaves out outboxd's own documents.
-pub(super) fn exclude_leases() -> Condition {
-    Condition::StartsWith(PropertyPath::new("id"), LEASE_ID_PREFIX.to_owned()).negate()
+pub(super) fn exclude_leases() -> DocumentCondition {
+    DocumentCondition::StartsWith(PropertyPath::new("id"), LEASE_ID_PREFIX.to_owned()).negate()
 }
 
 impl DocumentMapping {
     pub(super) fn new(options: &OutboxOptions, documents: &DocumentOptions) -> Self {
         let (names, path) = (&options.names, PropertyPath::new);
-        let flag = |value: bool| Condition::equals(path(&names.published), json!(value));
+        let flag = |value: bool| DocumentCondition::equals(path(&names.published), json!(value));
         let assign = |name, operand| PropertyAssignment {
             property: path(name),
             operand,
@@ -80,8 +80,8 @@ impl DocumentMapping {
         let order = order.unwrap_or_else(|| path(&names.created));
         Self {
             events: match documents.events.clone() {
-                Some(events) => Condition::All(vec![events, exclude_leases()]),
-                None => Condition::equals(path(&names.kind), json!(names.events)),
+                Some(events) => DocumentCondition::All(vec![events, exclude_leases()]),
+                None => DocumentCondition::equals(path(&names.kind), json!(names.events)),
             },
             states: documents.states.clone().unwrap_or_else(conventional),
             has_configured_states: documents.states.is_some(),
@@ -114,7 +114,7 @@ impl DocumentMapping {
     pub(super) fn stranded_sql(&self) -> String {
         let states = [&self.states.pending, &self.states.delivered];
         let states = states.into_iter().chain(&self.ignored);
-        let terms: Vec<_> = states.map(Condition::complement_sql).collect();
+        let terms: Vec<_> = states.map(DocumentCondition::complement_sql).collect();
         format!("{} AND {}", self.events.sql(), terms.join(" AND "))
     }
 
@@ -142,7 +142,7 @@ impl DocumentMapping {
     /// Describes the mapping for `adopt`. The worker's events must have the constants of the mark.
     pub(super) fn rehearse(&self) -> Rehearsal {
         let rows = |sql: String| RowCondition::Delivered(DeliveredRows(format!("({sql})")));
-        let scheduled = |due: &Condition| {
+        let scheduled = |due: &DocumentCondition| {
             rows(format!(
                 "{} AND {}",
                 self.pending_sql(),
@@ -157,7 +157,7 @@ impl DocumentMapping {
                 && !value.is_null()
                 && *property != self.ttl
             {
-                let is_marked = Condition::equals(property.clone(), value.clone());
+                let is_marked = DocumentCondition::equals(property.clone(), value.clone());
                 requirements.push(Requirement {
                     option: MappingOptions::ON_DELIVERED,
                     sql: is_marked.sql(),

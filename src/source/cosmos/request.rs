@@ -7,7 +7,7 @@ use super::key::PartitionKey;
 
 /// A request that can be retried unchanged.
 #[derive(Debug, Clone)]
-pub(super) struct Request {
+pub(super) struct CosmosRequest {
     pub(super) method: &'static str,
     /// The resource type, as used in the signature.
     pub(super) resource_type: &'static str,
@@ -20,7 +20,7 @@ pub(super) struct Request {
     pub(super) range: Option<String>,
 }
 
-impl Request {
+impl CosmosRequest {
     /// Creates a request for the account metadata.
     pub(super) fn account() -> Self {
         Self {
@@ -118,7 +118,7 @@ mod tests {
 
     #[test]
     fn path_is_percent_encoded_and_link_is_unchanged() {
-        let request = Request::new("GET", "docs", "dbs/shop/colls/orders/docs/ä 1+2");
+        let request = CosmosRequest::new("GET", "docs", "dbs/shop/colls/orders/docs/ä 1+2");
         assert_eq!(request.path, "/dbs/shop/colls/orders/docs/%C3%A4%201%2B2");
         assert_eq!(request.link, "dbs/shop/colls/orders/docs/ä 1+2");
         assert_eq!(request.container_link(), "dbs/shop/colls/orders");

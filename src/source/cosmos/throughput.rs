@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::{Value, json};
 
-use super::request::Request;
+use super::request::CosmosRequest;
 use super::{Container, CosmosError, Query, ThroughputControl};
 use crate::model::advice;
 use crate::model::finding::Finding;
@@ -109,7 +109,8 @@ async fn read_provisioned(container: &Container) -> Result<Option<f64>, CosmosEr
     let database_link = link.rsplit_once("colls/").map(|(database, _)| database);
     for link in [link].into_iter().chain(database_link) {
         let sql = "SELECT * FROM root r WHERE r.resource = @link";
-        let request = Request::offers().with_query(&Query::new(sql, [("@link", json!(link))]).0);
+        let request =
+            CosmosRequest::offers().with_query(&Query::new(sql, [("@link", json!(link))]).0);
         let (_, response) = container.account().send(OPERATION, &request).await?;
         if let Some(throughput) = parse_offers(&response.json(OPERATION)?) {
             return Ok(Some(throughput));

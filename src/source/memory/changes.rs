@@ -15,9 +15,9 @@ use super::snapshot::MemorySnapshot;
 use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorClass, TableSelection, Timestamp, advice};
 use crate::source::changes::{
-    Batch, Change, ChangeContext, ChangeSession, ChangeSource, Continuity, EarlierRows, Inspection,
-    LogGap, LogOrder, Obstacle, PositionStore, Result, SideRecord, SnapshotRows, SourcePosition,
-    Suspicion,
+    Change, ChangeBatch, ChangeContext, ChangeSession, ChangeSource, Continuity, EarlierRows,
+    LogGap, LogInspection, LogOrder, Obstacle, PositionStore, Result, SideRecord, SnapshotRows,
+    SourcePosition, Suspicion,
 };
 use crate::source::table::StoredRow;
 use crate::source::{DatabaseError, SourceOrigin};
@@ -89,7 +89,7 @@ fn obstacle(number: usize, kind: &'static str) -> Obstacle {
 
 /// The server's state, which a test reads, changes and waits for.
 #[derive(Default)]
-pub(crate) struct LogState {
+pub(crate) struct MemoryLogState {
     /// The ID, route, key and payload of each transaction's events.
     pub(crate) transactions: Vec<Vec<[String; 4]>>,
     /// The number of entries that a read returns after its first.
@@ -129,7 +129,7 @@ pub(crate) struct LogState {
     pub(crate) drops_claim: bool,
 }
 
-impl LogState {
+impl MemoryLogState {
     pub(crate) fn offset(&self) -> Option<Offset> {
         self.stored.map(|it| Offset(it, self.is_snapshot_due))
     }
@@ -200,7 +200,7 @@ impl LogState {
 #[derive(Clone)]
 pub(crate) struct MemoryLog {
     pub(crate) tables: TableSelection,
-    pub(crate) state: watch::Sender<LogState>,
+    pub(crate) state: watch::Sender<MemoryLogState>,
 }
 
 impl MemoryLog {
@@ -285,7 +285,7 @@ struct MemoryLogSession {
 
 impl MemoryLogSession {
     /// Runs a statement on the server.
-    fn execute<T>(&self, statement: impl FnOnce(&mut LogState) -> T) -> Result<T> {
+    fn execute<T>(&self, statement: impl FnOnce(&mut MemoryLogState) -> T) -> Result<T> {
         let mut result = None;
         if !self.is_lost {
             (self.log.state).send_modify(|state| result = Some(statement(state)));
@@ -314,8 +314,8 @@ impl Drop for MemoryLogSession {
 
 #[async_trait]
 impl ChangeSession for MemoryLogSession {
-    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection> {
-        let mut inspection = Inspection::default();
+    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<LogInspection> {
+        let mut inspection = LogInspection::default();
         for table in self.outboxes.iter().copied().map(table) {
             if context.register(&table)?.is_some() {
                 inspection.tables.push(table);
@@ -425,7 +425,7 @@ impl ChangeSession for MemoryLogSession {
     }
 
     /// Returns few entries at a time, so that batches end inside transactions.
-    async fn read(&mut self, _: &mut dyn ChangeContext) -> Result<Batch> {
+    async fn read(&mut self, _: &mut dyn ChangeContext) -> Result<ChangeBatch> {
         if *self.is_stream_closed.get_mut() {
             return Err(DatabaseError::new(
                 ErrorClass::Retry,
@@ -450,7 +450,7 @@ impl ChangeSession for MemoryLogSession {
             state.events_read += events.count() * usize::from(self.has_claim);
             changes
         })?;
-        Ok(Batch {
+        Ok(ChangeBatch {
             has_more: std::mem::replace(&mut self.next, next) != next,
             changes,
             findings,

@@ -52,7 +52,7 @@ pub(crate) struct ColumnDefinition {
     #[serde(rename = "key", default, skip_serializing_if = "Option::is_none")]
     pub(crate) key_position: Option<u16>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) default: Option<ColumnDefault>,
+    pub(crate) default: Option<CatalogDefault>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) generated: Option<Generation>,
     #[serde(rename = "auto_increment", default, skip_serializing_if = "is_false")]
@@ -65,7 +65,7 @@ pub(crate) struct ColumnDefinition {
 /// A default other than NULL.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum ColumnDefault {
+pub(crate) enum CatalogDefault {
     /// A literal without its quotes. That of a `BIT` column has the form `b'101'`.
     Constant(String),
     CurrentTime,

@@ -38,14 +38,14 @@ pub(crate) struct Connection {
     /// `None` while a statement is running and after the connection has been closed.
     client: Mutex<Option<Conn>>,
     id: u32,
-    server: Server,
+    server: ServerInfo,
     /// The longest time without a response, or zero for no limit.
     timeout: Duration,
 }
 
 /// The server of a connection.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Server {
+pub(crate) struct ServerInfo {
     /// `host:port`.
     pub(crate) address: String,
     pub(crate) is_mariadb: bool,
@@ -74,9 +74,9 @@ impl Connection {
         let mut connection = Self {
             id: client.id(),
             client: Mutex::new(Some(client)),
-            server: Server {
+            server: ServerInfo {
                 address: login::address(options),
-                ..Server::default()
+                ..ServerInfo::default()
             },
             timeout: Duration::ZERO,
         };
@@ -104,7 +104,7 @@ impl Connection {
         self.id
     }
 
-    pub(crate) const fn server(&self) -> &Server {
+    pub(crate) const fn server(&self) -> &ServerInfo {
         &self.server
     }
 
@@ -294,7 +294,7 @@ impl From<mysql_async::Row> for TextRow {
 }
 
 /// The product and its version, such as "MySQL 8.4.2".
-impl fmt::Display for Server {
+impl fmt::Display for ServerInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let product = if self.is_mariadb { "MariaDB" } else { "MySQL" };
         let (major, minor, patch) = self.version;

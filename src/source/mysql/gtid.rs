@@ -12,7 +12,7 @@ const MAX_NUMBER: u64 = i64::MAX as u64 - 1;
 
 /// The server on which a transaction was first committed, and the transaction's tag.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Origin {
+pub(crate) struct GtidOrigin {
     pub(crate) server: Uuid,
     /// In lower case and padded with zeros, so that tags sort as the server sorts them.
     tag: [u8; MAX_TAG_LENGTH],
@@ -21,14 +21,14 @@ pub(crate) struct Origin {
 /// The identifier of one transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Gtid {
-    pub(crate) origin: Origin,
+    pub(crate) origin: GtidOrigin,
     pub(crate) number: u64,
 }
 
 /// The consecutive transactions `first..=last` of one origin.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Run {
-    pub(crate) origin: Origin,
+    pub(crate) origin: GtidOrigin,
     pub(crate) first: u64,
     pub(crate) last: u64,
 }
@@ -48,7 +48,7 @@ pub(crate) struct GtidSet {
 #[error("expected GTIDs such as 3e11fa47-71ca-11e1-9e33-c80aa9429562:1-5")]
 pub(crate) struct InvalidGtid;
 
-impl Origin {
+impl GtidOrigin {
     /// Returns `None` for an invalid tag. An empty one means that there is none.
     pub(crate) fn new(server: Uuid, text: &[u8]) -> Option<Self> {
         let mut tag = [0; MAX_TAG_LENGTH];
@@ -69,14 +69,14 @@ impl Origin {
 
 impl Gtid {
     /// Returns `None` for a number that no transaction can have.
-    pub(crate) fn new(origin: Origin, number: u64) -> Option<Self> {
+    pub(crate) fn new(origin: GtidOrigin, number: u64) -> Option<Self> {
         Run::new(origin, number, number).map(|_| Self { origin, number })
     }
 }
 
 impl Run {
     /// Returns `None` for an empty range, or numbers that no transaction can have.
-    pub(crate) fn new(origin: Origin, first: u64, last: u64) -> Option<Self> {
+    pub(crate) fn new(origin: GtidOrigin, first: u64, last: u64) -> Option<Self> {
         (0 < first && first <= last && last <= MAX_NUMBER).then_some(Self {
             origin,
             first,
@@ -201,7 +201,7 @@ impl FromStr for GtidSet {
 fn parse_entry(entry: &str, runs: &mut Vec<Run>) -> Option<()> {
     let mut parts = entry.split(':').map(str::trim);
     let server = Uuid::try_parse(parts.next()?).ok()?;
-    let mut origin = Origin::new(server, b"")?;
+    let mut origin = GtidOrigin::new(server, b"")?;
     let mut ends_with_range = false;
     for part in parts {
         ends_with_range = part.as_bytes().first()?.is_ascii_digit();
@@ -209,7 +209,7 @@ fn parse_entry(entry: &str, runs: &mut Vec<Run>) -> Option<()> {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
             runs.push(Run::new(origin, first.parse().ok()?, last.parse().ok()?)?);
         } else {
-            origin = Origin::new(server, part.as_bytes())?;
+            origin = GtidOrigin::new(server, part.as_bytes())?;
         }
     }
     ends_with_range.then_some(())
@@ -229,7 +229,7 @@ impl FromStr for Gtid {
 /// The server's form, without its line breaks.
 impl fmt::Display for GtidSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut previous: Option<Origin> = None;
+        let mut previous: Option<GtidOrigin> = None;
         for run in self.runs() {
             match previous {
                 Some(origin) if origin == run.origin => {}
@@ -249,7 +249,7 @@ impl fmt::Display for GtidSet {
     }
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for GtidOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.tag() {
             "" => write!(f, "{}", self.server),

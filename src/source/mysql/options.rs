@@ -18,7 +18,7 @@ pub(crate) struct MySqlOptions {
     pub(crate) user: String,
     /// The account's password, which can be empty (`database.password`).
     pub(crate) password: SecretString,
-    pub(crate) tls: TlsOptions,
+    pub(crate) tls: MySqlTlsOptions,
     /// Reloads the options above if they are read from files.
     pub(crate) renewal: Option<Renewal<MySqlOptions>>,
     /// Timeout for connecting and authenticating (`connect.timeout.ms`).
@@ -49,7 +49,7 @@ impl MySqlOptions {
 
 /// The certificates and checks for TLS.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct TlsOptions {
+pub(crate) struct MySqlTlsOptions {
     pub(crate) mode: TlsMode,
     /// The CAs to trust instead of the system's.
     pub(crate) ca: Option<Pem>,
@@ -82,7 +82,7 @@ impl MySqlOptions {
             port: Self::DEFAULT_PORT,
             user: "outboxd".to_owned(),
             password: "".into(),
-            tls: TlsOptions::default(),
+            tls: MySqlTlsOptions::default(),
             renewal: None,
             connect_timeout: Duration::from_secs(30),
             query_timeout: Duration::from_secs(60),

@@ -31,7 +31,7 @@ use super::options::MySqlOptions;
 use crate::model::{ErrorClass, RelationId};
 use crate::source::RowFailure;
 use crate::source::poll::{RowId, TableMapping};
-use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow};
+use crate::source::sql::{Dialect, RowChange, SqlDatabase, TextRow};
 use crate::source::table::Table;
 
 pub(super) use dialect::{MySql, has_value};
@@ -126,7 +126,7 @@ impl SqlDatabase for Database {
         &self,
         _operation: &'static str,
         table: &TableMapping,
-        change: &Change,
+        change: &RowChange,
         columns: &str,
     ) -> Result<Option<Vec<TextRow>>> {
         self.change_selected(table, change, columns).await

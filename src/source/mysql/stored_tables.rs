@@ -11,7 +11,7 @@ use super::error::MySqlError;
 use super::options::MySqlOptions;
 use super::queue::{Bound, Layout, list_outboxes};
 use crate::model::{MappingOptions, TableName, Zone};
-use crate::source::changes::{Deletions, Result, RowOrder, StoredTables};
+use crate::source::changes::{Deletions, OrderColumns, Result, StoredTables};
 use crate::source::poll::{ColumnProperties, Keep, QueueColumns, QueueOptions, TableMapping};
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
 
@@ -38,7 +38,7 @@ pub(super) async fn row_order(
     connection: &Connection,
     outbox: &OutboxFacts,
     key: &str,
-) -> Result<Option<RowOrder>> {
+) -> Result<Option<OrderColumns>> {
     let layout = Layout::load(connection, &outbox.table.name).await?;
     let properties = ColumnProperties {
         unique_keys: layout.unique_keys(),
@@ -53,7 +53,7 @@ pub(super) async fn row_order(
     let (table, configured) = (outbox.to_table(), MappingOptions::default());
     let mapping = TableMapping::resolve(&table, &properties, key, &options, &configured);
     let mapping = mapping.ok().filter(|it| !it.keys.is_unordered);
-    Ok(mapping.map(|mapping| RowOrder {
+    Ok(mapping.map(|mapping| OrderColumns {
         order_column: mapping.order_column().to_owned(),
         created_column: mapping.created_column().map(str::to_owned),
     }))
@@ -74,7 +74,7 @@ impl StoredTables for SourceTables {
         Ok(statistics::read_deletions(&self.connection, table).await?)
     }
 
-    async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<RowOrder>> {
+    async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<OrderColumns>> {
         row_order(&self.connection, outbox, key).await
     }
 

@@ -2,12 +2,12 @@
 
 use async_trait::async_trait;
 
-use super::catalog::{self, ColumnDefault, ColumnDefinition, DataType};
+use super::catalog::{self, CatalogDefault, ColumnDefinition, DataType};
 use super::connection::{Connection, TextRow, literal, quote, quote_table};
 use super::error::MySqlError;
 use super::options::MySqlOptions;
 use super::queue::{Layout, SessionZone};
-use super::values::RowReader;
+use super::values::ResultDecoder;
 use crate::model::{ColumnType, Relation, RelationId, TableName};
 use crate::source::DatabaseError;
 use crate::source::table::survey::{
@@ -214,7 +214,7 @@ impl MySqlSurveyor {
                 _ => name,
             }
         });
-        let reader = RowReader::new(&definition.columns);
+        let reader = ResultDecoder::new(&definition.columns);
         let sql = format!(
             "SELECT {} FROM (SELECT {} FROM {} AS surveyed {clause} LIMIT {SAMPLE_ROWS}) AS sampled",
             reader.select_list(),
@@ -238,7 +238,7 @@ impl MySqlSurveyor {
 /// A query for sampled rows.
 struct Sample {
     sql: String,
-    reader: RowReader,
+    reader: ResultDecoder,
     width: usize,
 }
 
@@ -256,7 +256,7 @@ impl Sample {
 /// Returns a default as an expression. MySQL prints a constant without its quotes.
 fn default_sql(column: &ColumnDefinition, layout: &Layout) -> Option<String> {
     Some(match column.default.as_ref()? {
-        ColumnDefault::Constant(text) => {
+        CatalogDefault::Constant(text) => {
             let bits = text.strip_prefix("b'").and_then(|it| it.strip_suffix('\''));
             let bits = bits.filter(|_| matches!(column.data_type(), DataType::Bit(_)));
             format!("'{}'", bits.unwrap_or(text).replace('\'', "''"))

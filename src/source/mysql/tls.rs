@@ -12,13 +12,13 @@ use tokio_openssl::SslStream;
 use super::error::{CONNECTING, MySqlError};
 use super::login::{address, host};
 use super::options::{MySqlOptions, TlsMode};
-use crate::tls::{Handshake, TlsOptions};
+use crate::tls::{ClientTlsOptions, Handshake};
 
 /// Returns the certificates and checks, or `None` if TLS is disabled.
-pub(super) fn policy(options: &MySqlOptions) -> Option<TlsOptions> {
+pub(super) fn policy(options: &MySqlOptions) -> Option<ClientTlsOptions> {
     let mode = options.tls.mode;
     let verifies_certificate = matches!(mode, TlsMode::VerifyCa | TlsMode::VerifyIdentity);
-    (mode != TlsMode::Disabled).then(|| TlsOptions {
+    (mode != TlsMode::Disabled).then(|| ClientTlsOptions {
         ca: options.tls.ca.clone().filter(|_| verifies_certificate),
         identity: options.tls.identity.clone(),
         key_password: None,
@@ -38,7 +38,7 @@ pub(super) fn allow_plain_text(options: &MySqlOptions) -> Result<(), MySqlError>
 /// Reads the certificates, and expresses the policy in the SQL library's terms.
 pub(super) fn library_settings(
     options: &MySqlOptions,
-    policy: &TlsOptions,
+    policy: &ClientTlsOptions,
 ) -> Result<SslOpts, MySqlError> {
     let roots = policy.read_roots().map_err(|it| failure(options, it))?;
     let identity = policy.read_identity().map_err(|it| failure(options, it))?;
@@ -66,7 +66,7 @@ pub(super) fn library_settings(
 /// Reads the certificates, and performs the handshake on a socket.
 pub(super) async fn secure<S: AsyncRead + AsyncWrite + Unpin>(
     options: &MySqlOptions,
-    policy: &TlsOptions,
+    policy: &ClientTlsOptions,
     socket: S,
 ) -> Result<SslStream<S>, MySqlError> {
     let handshake = Handshake::prepare(policy).map_err(|it| failure(options, it))?;

@@ -110,12 +110,12 @@ impl ColumnFormat {
 }
 
 /// Selects columns, and converts the results to rows.
-pub(crate) struct RowReader {
+pub(crate) struct ResultDecoder {
     columns: Vec<ColumnFormat>,
     select_list: String,
 }
 
-impl RowReader {
+impl ResultDecoder {
     pub(crate) fn new<'c>(columns: impl IntoIterator<Item = &'c ColumnDefinition>) -> Self {
         let describe = |column| (ColumnFormat::new(column), select_expression(column));
         let (columns, expressions): (_, Vec<_>) = columns.into_iter().map(describe).unzip();

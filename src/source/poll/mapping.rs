@@ -14,14 +14,14 @@ pub(in crate::source) mod tests;
 mod transition;
 mod zones;
 
-pub(in crate::source) use condition::Condition;
+pub(in crate::source) use condition::SqlCondition;
 pub(crate) use guards::DoubtfulRow;
 pub(crate) use rehearsal::{
     ColumnRole, ColumnUse, Evaluated, NewRow, Rehearsal, Requirement, TimeFault, TimeTest,
     is_claimed_status,
 };
 pub(in crate::source) use state_columns::state_columns;
-pub(in crate::source) use transition::{Transition, Value, fit_reason};
+pub(in crate::source) use transition::{AssignedValue, Transition, fit_reason};
 pub(in crate::source) use zones::{ColumnZone, ZoneBasis};
 
 use super::{DefaultRow, FailingRows, Keep, PolledRow};

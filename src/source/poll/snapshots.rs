@@ -138,12 +138,12 @@ pub(in crate::source) fn record(statement: String) {
 
 /// The text of a snapshot. A line that an earlier mapping has produced is omitted.
 #[derive(Default)]
-pub(in crate::source) struct Snapshot {
+pub(in crate::source) struct StatementSnapshot {
     text: String,
     lines: HashSet<String>,
 }
 
-impl Snapshot {
+impl StatementSnapshot {
     pub(in crate::source) fn start_section(&mut self, name: &str) {
         self.text += &format!("\n== {name}\n");
     }

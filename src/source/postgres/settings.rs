@@ -57,7 +57,7 @@ pub(super) const FAST_KEEPALIVE: &[Setting<'_>] = &[
 
 /// The time for which a setting applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum SettingScope {
     Session,
     Transaction,
 }
@@ -65,7 +65,7 @@ pub(super) enum Scope {
 /// Returns a statement that applies the settings that the server knows, and returns no rows.
 pub(super) fn apply_statement<'v>(
     settings: impl IntoIterator<Item = Setting<'v>>,
-    scope: Scope,
+    scope: SettingScope,
 ) -> String {
     let rows = settings.into_iter().map(|(name, value)| {
         format!(
@@ -78,6 +78,6 @@ pub(super) fn apply_statement<'v>(
          WHERE CASE WHEN pg_catalog.current_setting(name, true) IS NOT NULL
                     THEN pg_catalog.set_config(name, value, {}) IS NULL END;",
         rows.collect::<Vec<_>>().join(", "),
-        scope == Scope::Transaction
+        scope == SettingScope::Transaction
     )
 }

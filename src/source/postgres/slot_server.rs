@@ -12,9 +12,9 @@ use futures_util::stream::{BoxStream, StreamExt};
 
 use super::{
     Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, Observation,
-    OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader, RowVersion,
-    Server, SlotFacts, SlotHistory, SlotOwner, SlotReader, SnapshotSession, SourceError,
-    SourceOptions, Standbys, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch,
+    OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader, Server,
+    SlotFacts, SlotHistory, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions,
+    Standbys, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, TupleVersion,
     VersionVisitor, lock_wait,
 };
 use crate::model::{
@@ -270,7 +270,7 @@ slot_session! {
             routes: Option<(&Column, &[String])>,
             on_row: &mut VersionVisitor<'_>
         ) -> ();
-        fn delete_versions(outbox: &OutboxFacts, id: &Column, versions: &[&RowVersion]) -> u64;
+        fn delete_versions(outbox: &OutboxFacts, id: &Column, versions: &[&TupleVersion]) -> u64;
     }
     functions {
         fn create_publication(options: &SourceOptions, tables: &[OutboxFacts]);

@@ -2,7 +2,7 @@
 
 use super::Dialect;
 use crate::model::{KeySource, MappingOptions, Zone};
-use crate::source::poll::{Condition, KEY_OPTION, Keep, TableMapping};
+use crate::source::poll::{KEY_OPTION, Keep, SqlCondition, TableMapping};
 use crate::source::table::{DeliveredRows, RowCondition};
 
 /// The SQL fragments of a mapped table in one dialect.
@@ -129,36 +129,38 @@ impl<'t> QueueSql<'t> {
         self.mapping.zone_of(name).map(|it| &it.zone)
     }
 
-    pub(in crate::source) fn render(&self, condition: &Condition) -> String {
+    pub(in crate::source) fn render(&self, condition: &SqlCondition) -> String {
         let dialect = self.dialect;
         let quote = |name: &str| dialect.quote(name);
         match condition {
-            Condition::Sql(sql) => sql.clone(),
-            Condition::Test(column, test) => format!("{} {test}", quote(column)),
-            Condition::Unset {
+            SqlCondition::Sql(sql) => sql.clone(),
+            SqlCondition::Test(column, test) => format!("{} {test}", quote(column)),
+            SqlCondition::Unset {
                 column,
                 is_nullable,
             } => dialect.is_unset(&quote(column), *is_nullable),
-            Condition::Below(column, limit) => format!("COALESCE({}, 0) < {limit}", quote(column)),
-            Condition::Clock(column, operator) => {
+            SqlCondition::Below(column, limit) => {
+                format!("COALESCE({}, 0) < {limit}", quote(column))
+            }
+            SqlCondition::Clock(column, operator) => {
                 format!(
                     "{} {operator} {}",
                     quote(column),
                     dialect.now(self.zone_of(column))
                 )
             }
-            Condition::Text(column, operator, values) => {
+            SqlCondition::Text(column, operator, values) => {
                 let values = join(values.iter().map(|it| dialect.literal(it)), ", ");
                 format!(
                     "{} {operator} ({values})",
                     dialect.lower_text(&quote(column))
                 )
             }
-            Condition::All(terms) => join(terms.iter().map(|it| self.render(it)), " AND "),
-            Condition::Any(terms) => join(terms.iter().map(|it| self.render(it)), " OR "),
-            Condition::Group(inner) => format!("({})", self.render(inner)),
-            Condition::Not(inner) => format!("NOT ({})", self.render(inner)),
-            Condition::NotTrue(inner) => dialect.is_not_true(&self.render(inner)),
+            SqlCondition::All(terms) => join(terms.iter().map(|it| self.render(it)), " AND "),
+            SqlCondition::Any(terms) => join(terms.iter().map(|it| self.render(it)), " OR "),
+            SqlCondition::Group(inner) => format!("({})", self.render(inner)),
+            SqlCondition::Not(inner) => format!("NOT ({})", self.render(inner)),
+            SqlCondition::NotTrue(inner) => dialect.is_not_true(&self.render(inner)),
         }
     }
 

@@ -8,7 +8,7 @@ use crate::source::{DatabaseError, RowFailure};
 pub(in crate::source) type TextRow = Vec<Option<String>>;
 
 /// An update or deletion that must take rows out of a state.
-pub(in crate::source) struct Change {
+pub(in crate::source) struct RowChange {
     /// The SET list, or `None` to delete the rows.
     pub(in crate::source) assignments: Option<String>,
     /// The condition for the rows that are changed.
@@ -47,7 +47,7 @@ pub(in crate::source) trait SqlDatabase: Sync {
         &self,
         operation: &'static str,
         table: &TableMapping,
-        change: &Change,
+        change: &RowChange,
         columns: &str,
     ) -> Result<Option<Vec<TextRow>>, Self::Error>;
 

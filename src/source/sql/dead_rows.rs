@@ -1,7 +1,7 @@
 //! Lists, retries and discards dead rows. `id` is always the event ID column.
 
 use super::conditions::join;
-use super::{Change, QueueSql, SqlDatabase, TextRow};
+use super::{QueueSql, RowChange, SqlDatabase, TextRow};
 use crate::model::MappingOptions;
 use crate::source::RowFailure;
 use crate::source::poll::{DeadRow, DeadSelection, TableMapping};
@@ -41,7 +41,7 @@ async fn change_rows<D: SqlDatabase>(
     operation: &'static str,
     table: &TableMapping,
     id: &str,
-    change: &Change,
+    change: &RowChange,
 ) -> Result<Option<Vec<DeadRow>>, D::Error> {
     let sql = D::sql(table);
     let columns = select_list(&sql, id, sql.key_expression());
@@ -85,7 +85,7 @@ pub(in crate::source) async fn retry<D: SqlDatabase>(
     let change = match sql.set_list(&table.states.on_retry) {
         None if table.states.dead.is_some() => return Err(refuse("is not set")),
         None => return Ok(Vec::new()),
-        assignments => Change {
+        assignments => RowChange {
             assignments,
             condition: selection_condition(&sql, id, selection),
             old_state: sql.dialect.is_not_true(&sql.deliverable_condition()),
@@ -108,7 +108,7 @@ pub(in crate::source) async fn discard<D: SqlDatabase>(
     max_rows: Option<usize>,
 ) -> Result<Vec<DeadRow>, D::Error> {
     let sql = D::sql(table);
-    let change = Change {
+    let change = RowChange {
         assignments: sql.discard_assignments(reason),
         condition: selection_condition(&sql, id, selection),
         old_state: sql.render(&table.states.undelivered),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{QueueSql, TextRow};
-use crate::source::poll::{Condition, StrandedRows};
+use crate::source::poll::{SqlCondition, StrandedRows};
 
 /// With this many unmarked rows or states, the table is read in pages instead.
 const MAX_ROWS: usize = 500_000;
@@ -93,12 +93,12 @@ fn read_groups(column: Option<&str>, groups: &[TextRow]) -> Option<StrandedRows>
 }
 
 /// Finds a column and its mark that alone make the condition true.
-fn find_mark(condition: &Condition) -> Option<(&str, Option<&str>)> {
+fn find_mark(condition: &SqlCondition) -> Option<(&str, Option<&str>)> {
     match condition {
-        Condition::Test(column, test) if test == "IS NOT NULL" => Some((column, None)),
-        Condition::Test(column, test) => Some((column, Some(test.strip_prefix("= ")?))),
-        Condition::Any(terms) => terms.iter().find_map(find_mark),
-        Condition::All(terms) if terms.len() == 1 => find_mark(terms.first()?),
+        SqlCondition::Test(column, test) if test == "IS NOT NULL" => Some((column, None)),
+        SqlCondition::Test(column, test) => Some((column, Some(test.strip_prefix("= ")?))),
+        SqlCondition::Any(terms) => terms.iter().find_map(find_mark),
+        SqlCondition::All(terms) if terms.len() == 1 => find_mark(terms.first()?),
         _ => None,
     }
 }

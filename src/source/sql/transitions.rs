@@ -3,7 +3,7 @@
 use super::QueueSql;
 use super::conditions::join;
 use crate::model::{Column, ValueKind};
-use crate::source::poll::{Rejection, TableMapping, Transition, Value, fit_reason};
+use crate::source::poll::{AssignedValue, Rejection, TableMapping, Transition, fit_reason};
 
 /// The steps that record a rejection, which a database applies to one row in one transaction.
 pub(in crate::source) struct RejectionSql {
@@ -37,15 +37,22 @@ impl QueueSql<'_> {
         Some(join(assignments, ", ")).filter(|list| !list.is_empty())
     }
 
-    fn value_sql(&self, column: &Column, value: &Value, reason: impl FnOnce() -> String) -> String {
+    fn value_sql(
+        &self,
+        column: &Column,
+        value: &AssignedValue,
+        reason: impl FnOnce() -> String,
+    ) -> String {
         match value {
-            Value::Configured(sql) if sql.kind == ValueKind::Error => sql.value(&reason()),
-            Value::Configured(sql) => sql.value(""),
-            Value::Now => self.dialect.now(self.zone_of(&column.name)),
-            Value::True => self.dialect.true_value().to_owned(),
-            Value::Zero => "0".to_owned(),
-            Value::Increment => format!("COALESCE({}, 0) + 1", self.dialect.quote(&column.name)),
-            Value::Reason => reason(),
+            AssignedValue::Configured(sql) if sql.kind == ValueKind::Error => sql.value(&reason()),
+            AssignedValue::Configured(sql) => sql.value(""),
+            AssignedValue::Now => self.dialect.now(self.zone_of(&column.name)),
+            AssignedValue::True => self.dialect.true_value().to_owned(),
+            AssignedValue::Zero => "0".to_owned(),
+            AssignedValue::Increment => {
+                format!("COALESCE({}, 0) + 1", self.dialect.quote(&column.name))
+            }
+            AssignedValue::Reason => reason(),
         }
     }
 

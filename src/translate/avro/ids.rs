@@ -106,10 +106,10 @@ impl SchemaIds {
 mod tests {
     use super::*;
     use crate::convert::Schema;
-    use crate::convert::avro::{Flavour, Options};
+    use crate::convert::avro::{AvroEncodingOptions, Flavour};
 
     fn key(number: i64) -> Key {
-        let options = Options::from_properties(Flavour::Confluent, &|_| None).unwrap();
+        let options = AvroEncodingOptions::from_properties(Flavour::Confluent, &|_| None).unwrap();
         let schema = AvroSchema::derive(&Schema::text(), &options).unwrap();
         let topic = TopicName::new(format!("t{number}")).unwrap();
         (Arc::new(topic), Arc::new(schema))

@@ -158,7 +158,7 @@ fn message_id_digest_does_not_depend_on_the_context() {
         let record = translator.translate(&event, Position::outside_wal());
         record.unwrap().unwrap().properties.clone()
     });
-    assert!(untraced.get(Property::MessageId).is_some());
+    assert!(untraced.get(MessageProperty::MessageId).is_some());
     assert_eq!(traced, untraced);
 }
 

@@ -12,7 +12,7 @@ use super::peers::load_connector;
 use super::view::{Entry, FILE, View, has_same_slot, slot};
 use crate::config::{Connector, DeliveryOptions};
 use crate::model::{Lsn, SubmittedConfig, TargetState};
-use crate::ops::{Change, ConnectorStatus, Outcome, Refusal};
+use crate::ops::{ChangeOutcome, ConnectorChange, ConnectorStatus, Refusal};
 use crate::relay::ack::{AckWindow, Limits};
 use crate::sink::{ConfigRecord, ConfigTail};
 
@@ -50,14 +50,14 @@ impl Run {
 
 /// A request that has not been answered.
 struct Request {
-    change: Change,
+    change: ConnectorChange,
     sent_at: Instant,
     /// The refusals that the views since then have justified.
     refusals: Vec<Refusal>,
     /// The offset of the request's last record, once the broker has acknowledged it.
     acknowledged: Option<i64>,
     /// What the request has tried to write, and the outcome that it then has.
-    written: Option<(Option<Entry>, Outcome)>,
+    written: Option<(Option<Entry>, ChangeOutcome)>,
 }
 
 #[derive(Default)]
@@ -129,11 +129,11 @@ impl Oracle {
             ensure!([&old, &new].contains(&&view.entry(name)), "{records:?}");
         }
         ensure!(view.entry(name) == new, "{records:?} do not give {new:?}");
-        if let Change::Restart { only_failed } = request.change {
+        if let ConnectorChange::Restart { only_failed } = request.change {
             ensure!(view.has_restart(name, only_failed, view.end));
         }
 
-        let outcome = old.map_or(Outcome::Created, |_| Outcome::Changed);
+        let outcome = old.map_or(ChangeOutcome::Created, |_| ChangeOutcome::Changed);
         request.written = Some((new, outcome));
         Ok(())
     }
@@ -150,7 +150,7 @@ impl Oracle {
         self.requests.contains_key(name)
     }
 
-    pub(super) fn record_request(&mut self, name: &str, change: Change) {
+    pub(super) fn record_request(&mut self, name: &str, change: ConnectorChange) {
         let request = Request {
             change,
             sent_at: Instant::now(),
@@ -164,7 +164,7 @@ impl Oracle {
     pub(super) fn check_answer(
         &mut self,
         name: &str,
-        answer: &Result<Outcome, Refusal>,
+        answer: &Result<ChangeOutcome, Refusal>,
     ) -> Result<()> {
         let request = self.requests.remove(name).unwrap();
         let stored = self.view.entry(name);
@@ -173,7 +173,7 @@ impl Oracle {
         };
         let has_config = matches!(
             request.change,
-            Change::Create(..) | Change::Replace(_) | Change::Patch(_)
+            ConnectorChange::Create(..) | ConnectorChange::Replace(_) | ConnectorChange::Patch(_)
         );
 
         let is_right = match (answer, request.written) {

@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 use super::peers::{Fault, Peers, load_connector, load_worker};
 use super::view::{FILE, config};
 use crate::model::{Cause, Problem};
-use crate::ops::{Change, ConnectorInfo, Outcome, Refusal, Registrar};
+use crate::ops::{ChangeOutcome, ConnectorChange, ConnectorInfo, Refusal, Registrar};
 use crate::relay::RunFailure;
 use crate::worker::{StatusFactory, Worker};
 
@@ -49,7 +49,11 @@ impl Replica {
     }
 
     /// Sends a request, and has the oracle judge its answer.
-    pub(super) fn send(&self, name: &str, change: Change) -> JoinHandle<Result<Outcome, Refusal>> {
+    pub(super) fn send(
+        &self,
+        name: &str,
+        change: ConnectorChange,
+    ) -> JoinHandle<Result<ChangeOutcome, Refusal>> {
         let peers = Arc::clone(&self.peers);
         let registrar = Arc::clone(&self.registrar);
         let name = name.to_owned();
@@ -90,13 +94,15 @@ impl Replica {
     }
 }
 
-fn copy(change: &Change) -> Change {
+fn copy(change: &ConnectorChange) -> ConnectorChange {
     match *change {
-        Change::Create(ref config, target) => Change::Create(config.clone(), target),
-        Change::Replace(ref config) => Change::Replace(config.clone()),
-        Change::Patch(ref patch) => Change::Patch(patch.clone()),
-        Change::Delete => Change::Delete,
-        Change::SetTarget(target) => Change::SetTarget(target),
-        Change::Restart { only_failed } => Change::Restart { only_failed },
+        ConnectorChange::Create(ref config, target) => {
+            ConnectorChange::Create(config.clone(), target)
+        }
+        ConnectorChange::Replace(ref config) => ConnectorChange::Replace(config.clone()),
+        ConnectorChange::Patch(ref patch) => ConnectorChange::Patch(patch.clone()),
+        ConnectorChange::Delete => ConnectorChange::Delete,
+        ConnectorChange::SetTarget(target) => ConnectorChange::SetTarget(target),
+        ConnectorChange::Restart { only_failed } => ConnectorChange::Restart { only_failed },
     }
 }

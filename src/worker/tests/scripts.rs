@@ -11,7 +11,7 @@ use super::peers::{Cluster, Fault, LATENCY, Peers};
 use super::replica::Replica;
 use super::view::{FILE, config};
 use crate::model::TargetState;
-use crate::ops::{Change, ConnectorInfo, Outcome, Refusal, Server};
+use crate::ops::{ChangeOutcome, ConnectorChange, ConnectorInfo, Refusal, Server};
 use crate::worker::plan::MAX_CONNECTORS;
 use crate::worker::records::Update;
 
@@ -23,20 +23,20 @@ const INTERVAL: Duration = Duration::from_secs(35);
 async fn start_with(names: &[&str]) -> Replica {
     let replica = Replica::start(Peers::new("replica", &Cluster::new()));
     for name in names {
-        assert_eq!(replica.put(name, name).await, Ok(Outcome::Created));
+        assert_eq!(replica.put(name, name).await, Ok(ChangeOutcome::Created));
     }
     replica
 }
 
 impl Replica {
-    async fn request(&self, name: &str, change: Change) -> Result<Outcome, Refusal> {
+    async fn request(&self, name: &str, change: ConnectorChange) -> Result<ChangeOutcome, Refusal> {
         let answer = self.send(name, change).await.unwrap();
         sleep(LATENCY).await;
         answer
     }
 
-    async fn put(&self, name: &str, slot: &str) -> Result<Outcome, Refusal> {
-        let change = Change::Replace(config(name, slot));
+    async fn put(&self, name: &str, slot: &str) -> Result<ChangeOutcome, Refusal> {
+        let change = ConnectorChange::Replace(config(name, slot));
         self.request(name, change).await
     }
 
@@ -84,7 +84,7 @@ async fn fifth_connector_changes_the_shares_without_a_restart() {
     let limit = replica.metric("outboxd_in_flight_bytes_limit");
     assert_eq!(limit, Some((8 << 20).to_string()));
 
-    replica.request("b", Change::Delete).await.unwrap();
+    replica.request("b", ConnectorChange::Delete).await.unwrap();
     replica.wait_with(None).await;
     assert_eq!(share(), 18);
 
@@ -98,7 +98,7 @@ async fn fifth_connector_changes_the_shares_without_a_restart() {
 #[tokio::test(start_paused = true)]
 async fn former_slot_of_an_updated_connector_is_reported() {
     let replica = start_with(&["a"]).await;
-    assert_eq!(replica.put("a", "new").await, Ok(Outcome::Changed));
+    assert_eq!(replica.put("a", "new").await, Ok(ChangeOutcome::Changed));
 
     assert_eq!(replica.count_starts("a"), 2);
     assert_eq!(replica.metric(ABANDONED_WAL).unwrap(), "500");
@@ -109,8 +109,8 @@ async fn former_slot_of_an_updated_connector_is_reported() {
 #[tokio::test(start_paused = true)]
 async fn deleted_connectors_slot_is_reported_until_used_or_dropped() {
     let replica = start_with(&["a", "b"]).await;
-    replica.request("a", Change::Delete).await.unwrap();
-    replica.request("b", Change::Delete).await.unwrap();
+    replica.request("a", ConnectorChange::Delete).await.unwrap();
+    replica.request("b", ConnectorChange::Delete).await.unwrap();
     replica.wait_with(Some(Fault::DatabaseStarting)).await;
     assert_eq!(replica.metric(ABANDONED_WAL).unwrap(), "NaN");
     replica.wait_with(None).await;
@@ -119,7 +119,7 @@ async fn deleted_connectors_slot_is_reported_until_used_or_dropped() {
     replica.put("a", "a").await.unwrap();
     assert_eq!(replica.metric(ABANDONED_WAL), None);
 
-    replica.request("a", Change::Delete).await.unwrap();
+    replica.request("a", ConnectorChange::Delete).await.unwrap();
     replica.wait_with(Some(Fault::DroppedSlot)).await;
     assert_eq!(replica.metric(ABANDONED_WAL), None);
     replica.finish().await;
@@ -129,7 +129,7 @@ async fn deleted_connectors_slot_is_reported_until_used_or_dropped() {
 async fn abandoned_slot_is_forgotten_only_if_its_reader_stays() {
     let replica = start_with(&["a"]).await;
     replica.set_fault(Some(Fault::ActiveSlot));
-    replica.request("a", Change::Delete).await.unwrap();
+    replica.request("a", ConnectorChange::Delete).await.unwrap();
     assert!(replica.metric(ABANDONED_WAL).is_some());
 
     sleep(INTERVAL).await;
@@ -141,7 +141,7 @@ async fn abandoned_slot_is_forgotten_only_if_its_reader_stays() {
 async fn update_and_stop_withdraw_connects_tasks() {
     let replica = start_with(&["a"]).await;
     replica.put("a", "new").await.unwrap();
-    let stop = Change::SetTarget(TargetState::Stopped);
+    let stop = ConnectorChange::SetTarget(TargetState::Stopped);
     replica.request("a", stop).await.unwrap();
 
     let records = replica.peers.cluster.lock().topic.read(1).records;
@@ -176,7 +176,7 @@ async fn connectors_are_not_listed_before_the_topic_is_read() {
 #[tokio::test(start_paused = true)]
 async fn stopped_connectors_slot_is_watched() {
     let replica = start_with(&["a"]).await;
-    let stop = Change::SetTarget(TargetState::Stopped);
+    let stop = ConnectorChange::SetTarget(TargetState::Stopped);
     replica.request("a", stop).await.unwrap();
     assert_eq!(replica.metric("outboxd_slot_missing").unwrap(), "0");
     assert_eq!(replica.metric("outboxd_paused").unwrap(), "1");
@@ -203,7 +203,7 @@ async fn patch_never_overwrites_a_change_that_it_has_seen() {
     let replica = start_with(&["a"]).await;
     for calls in 0..8 {
         let patch = [("topic.prefix".to_owned(), Some(format!("p{calls}")))];
-        let answer = replica.send("a", Change::Patch(patch.into()));
+        let answer = replica.send("a", ConnectorChange::Patch(patch.into()));
         sleep(LATENCY * calls + LATENCY / 2).await;
 
         let other = config("a", &format!("s{calls}"));
@@ -221,7 +221,7 @@ async fn patch_never_overwrites_a_change_that_it_has_seen() {
 async fn creation_is_overtaken_during_its_validation() {
     let replica = start_with(&[]).await;
     replica.set_fault(Some(Fault::SlowLogin));
-    let answer = replica.send("a", Change::Create(config("a", "new"), None));
+    let answer = replica.send("a", ConnectorChange::Create(config("a", "new"), None));
     sleep(Duration::from_secs(1)).await;
 
     replica.store("a");
@@ -233,7 +233,7 @@ async fn creation_is_overtaken_during_its_validation() {
 async fn change_succeeds_only_once_it_is_read_back() {
     let replica = start_with(&["a"]).await;
     replica.set_fault(Some(Fault::StaleRead));
-    let answer = replica.request("a", Change::Delete).await;
+    let answer = replica.request("a", ConnectorChange::Delete).await;
     assert!(matches!(answer, Err(Refusal::Unavailable(_))));
     replica.finish().await;
 }
@@ -250,14 +250,14 @@ async fn new_connector_does_not_inherit_a_leftover_target_state() {
 #[tokio::test(start_paused = true)]
 async fn stopped_connector_gives_up_its_slot() {
     let replica = start_with(&["a"]).await;
-    let set_target = |target| replica.request("a", Change::SetTarget(target));
+    let set_target = |target| replica.request("a", ConnectorChange::SetTarget(target));
     set_target(TargetState::Stopped).await.unwrap();
     replica.put("b", "a").await.unwrap();
 
     for target in [TargetState::Started, TargetState::Paused] {
         assert!(matches!(set_target(target).await, Err(Refusal::Invalid(_))));
 
-        let create = Change::Create(config("c", "a"), Some(target));
+        let create = ConnectorChange::Create(config("c", "a"), Some(target));
         let answer = replica.request("c", create).await;
         assert!(matches!(answer, Err(Refusal::Invalid(_))));
     }
@@ -272,7 +272,7 @@ async fn stopped_connector_gives_up_its_slot() {
 #[tokio::test(start_paused = true)]
 async fn nothing_starts_or_resumes_beside_a_connect_worker() {
     let replica = start_with(&[]).await;
-    let create = Change::Create(config("a", "a"), Some(TargetState::Paused));
+    let create = ConnectorChange::Create(config("a", "a"), Some(TargetState::Paused));
     replica.request("a", create).await.unwrap();
 
     replica.write("a", &Update::Target(Some(TargetState::Started)));
@@ -318,7 +318,7 @@ async fn validation_finds_a_conflict_and_stores_nothing() {
 async fn shutdown_during_a_request_waits_for_every_connector() {
     for calls in 0..10 {
         let replica = start_with(&["a"]).await;
-        let answer = replica.send("b", Change::Replace(config("b", "b")));
+        let answer = replica.send("b", ConnectorChange::Replace(config("b", "b")));
         sleep(LATENCY * calls).await;
 
         replica.finish().await;
@@ -332,10 +332,10 @@ async fn shutdown_during_a_request_waits_for_every_connector() {
 async fn registration_waits_for_the_database_only_after_the_start() {
     let replica = start_with(&[]).await;
     replica.set_fault(Some(Fault::DatabaseStarting));
-    let answer = replica.send("a", Change::Replace(config("a", "a")));
+    let answer = replica.send("a", ConnectorChange::Replace(config("a", "a")));
     sleep(Duration::from_secs(15)).await;
     replica.set_fault(None);
-    assert_eq!(answer.await.unwrap(), Ok(Outcome::Created));
+    assert_eq!(answer.await.unwrap(), Ok(ChangeOutcome::Created));
 
     replica.wait_with(Some(Fault::DatabaseStarting)).await;
     let answer = tokio::time::timeout(INTERVAL, replica.put("b", "b")).await;
@@ -383,7 +383,7 @@ async fn connectors_past_the_limit_are_refused_and_do_not_run() {
         replica.store(&format!("c{number}"));
     }
 
-    let create = Change::Create(config("a", "a"), Some(TargetState::Stopped));
+    let create = ConnectorChange::Create(config("a", "a"), Some(TargetState::Stopped));
     let answer = replica.request("a", create).await;
     assert!(matches!(answer, Err(Refusal::Invalid(_))));
     assert_eq!(replica.peers.oracle.lock().runs.len(), MAX_CONNECTORS);

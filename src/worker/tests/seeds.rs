@@ -13,7 +13,7 @@ use super::peers::{Cluster, Fault, Peers};
 use super::replica::Replica;
 use super::view::{FILE, LOCKED_SERVER, config};
 use crate::model::{HIDDEN_VALUE, SubmittedConfig, TargetState};
-use crate::ops::{Change, Refusal};
+use crate::ops::{ConnectorChange, Refusal};
 use crate::worker::records::Update;
 
 const SEEDS: u64 = 20;
@@ -145,20 +145,20 @@ impl Scenario {
         config.remove("name");
 
         let change = match self.random.u8(..12) {
-            0..2 => Change::Create(config, self.random.bool().then_some(target)),
-            2..5 => Change::Replace(config),
+            0..2 => ConnectorChange::Create(config, self.random.bool().then_some(target)),
+            2..5 => ConnectorChange::Replace(config),
             5 => {
                 let patch = [
                     ("topic.prefix".to_owned(), Some("patched".to_owned())),
                     ("offsets.storage.topic".to_owned(), None),
                 ];
-                Change::Patch(patch.into())
+                ConnectorChange::Patch(patch.into())
             }
-            6..9 => Change::SetTarget(target),
-            9..11 => Change::Restart {
+            6..9 => ConnectorChange::SetTarget(target),
+            9..11 => ConnectorChange::Restart {
                 only_failed: self.random.bool(),
             },
-            _ => Change::Delete,
+            _ => ConnectorChange::Delete,
         };
 
         let replica = &self.replicas[index];

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use crate::model::{HIDDEN_VALUE, SubmittedConfig, TargetState};
-use crate::ops::{Change, Refusal};
+use crate::ops::{ConnectorChange, Refusal};
 use crate::sink::{ConfigRecord, ConfigTail};
 
 /// The name and the slot of the connector that each replica has from a file.
@@ -142,18 +142,26 @@ impl View {
     }
 
     /// Returns what a request asks the connector to become.
-    pub(super) fn requested(&self, name: &str, change: &Change) -> Result<Option<Entry>, Refusal> {
+    pub(super) fn requested(
+        &self,
+        name: &str,
+        change: &ConnectorChange,
+    ) -> Result<Option<Entry>, Refusal> {
         let old = self.entry(name);
         let (mut config, target) = match (change, old.clone()) {
-            (Change::Create(..), Some(_)) => return Err(Refusal::Exists),
-            (Change::Create(config, target), None) => (config.clone(), target.unwrap_or_default()),
-            (Change::Replace(config), None) => (config.clone(), TargetState::Started),
-            (Change::Replace(config), Some((_, target))) => (config.clone(), target),
+            (ConnectorChange::Create(..), Some(_)) => return Err(Refusal::Exists),
+            (ConnectorChange::Create(config, target), None) => {
+                (config.clone(), target.unwrap_or_default())
+            }
+            (ConnectorChange::Replace(config), None) => (config.clone(), TargetState::Started),
+            (ConnectorChange::Replace(config), Some((_, target))) => (config.clone(), target),
             (_, None) => return Err(Refusal::NotFound),
-            (Change::Delete, _) => return Ok(None),
-            (Change::Restart { .. }, old) => return Ok(old),
-            (Change::SetTarget(target), Some((config, _))) => return Ok(Some((config, *target))),
-            (Change::Patch(patch), Some((mut config, target))) => {
+            (ConnectorChange::Delete, _) => return Ok(None),
+            (ConnectorChange::Restart { .. }, old) => return Ok(old),
+            (ConnectorChange::SetTarget(target), Some((config, _))) => {
+                return Ok(Some((config, *target)));
+            }
+            (ConnectorChange::Patch(patch), Some((mut config, target))) => {
                 for (key, text) in patch {
                     match text {
                         Some(text) => config.insert(key.clone(), text.clone()),
@@ -176,15 +184,15 @@ impl View {
     }
 
     /// Returns the reason that a request must not be written.
-    pub(super) fn refusal(&self, name: &str, change: &Change) -> Option<Refusal> {
+    pub(super) fn refusal(&self, name: &str, change: &ConnectorChange) -> Option<Refusal> {
         let (config, target) = match self.requested(name, change) {
             Ok(entry) => entry?,
             Err(refusal) => return Some(refusal),
         };
 
         let claims_slot = match change {
-            Change::Restart { .. } => false,
-            Change::SetTarget(_) => self.target(name) == TargetState::Stopped,
+            ConnectorChange::Restart { .. } => false,
+            ConnectorChange::SetTarget(_) => self.target(name) == TargetState::Stopped,
             _ => true,
         };
         let mut others = self.candidates().filter(|(other, _)| *other != name);

@@ -24,9 +24,9 @@ fn reads_bare_configuration_with_line_numbers() {
         text("a", 2, "x"),
         text("b", 4, "5432"),
         text("c", 4, "true"),
-        property("d", 5, Value::Null),
-        property("e", 6, Value::Nested),
-        property("g", 7, Value::Nested),
+        property("d", 5, DocumentValue::Null),
+        property("e", 6, DocumentValue::Nested),
+        property("g", 7, DocumentValue::Nested),
     ];
     assert!(document.connectors == [expected], "{document:?}");
     assert!(document.warnings.is_empty());

@@ -1,13 +1,13 @@
 //! Reads Debezium Server's `application.yaml` the way Quarkus does (`YamlConfigSource`).
 
 use crate::config::dialect::Notation;
-use crate::config::forms::document::{Diagnostic, Document, RawProperty, Value};
-use crate::config::forms::yaml::{Content, Node, Pair, YamlSchema};
+use crate::config::forms::document::{Diagnostic, Document, DocumentValue, RawProperty};
+use crate::config::forms::yaml::{Content, Pair, YamlNode, YamlSchema};
 use crate::config::limits::MAX_KEY_BYTES;
 use crate::spelling::Syntax;
 
 /// Returns whether the document has Debezium Server keys at the top level.
-pub(super) fn is_server_config(root: &Node) -> bool {
+pub(super) fn is_server_config(root: &YamlNode) -> bool {
     let is_debezium_key = |key: &str| {
         let key = key.trim_matches('"');
         key == "debezium" || key.starts_with("debezium.")
@@ -19,7 +19,7 @@ pub(super) fn is_server_config(root: &Node) -> bool {
 }
 
 /// Reads the document and flattens its keys to `application.properties` form.
-pub(super) fn read(root: &Node) -> Document {
+pub(super) fn read(root: &YamlNode) -> Document {
     let mut output = Vec::new();
     flatten("", false, root.pairs(), &mut output);
     let mut document = Document {
@@ -65,14 +65,14 @@ fn flatten(path: &str, has_dots: bool, pairs: &[Pair], output: &mut Vec<(RawProp
         };
         let value = match &node.content {
             // The key is rejected later, so do not copy it to each child.
-            _ if key.len() > MAX_KEY_BYTES => Value::Nested,
+            _ if key.len() > MAX_KEY_BYTES => DocumentValue::Nested,
             Content::Map(pairs) => {
                 flatten(&key, has_dots, pairs, output);
                 continue;
             }
             Content::List(items) => join_list(items),
             Content::Scalar(scalar) => match scalar.read(YamlSchema::Quarkus) {
-                Some(text) => Value::Text(text.into_owned()),
+                Some(text) => DocumentValue::Text(text.into_owned()),
                 // Null values are omitted.
                 None => continue,
             },
@@ -88,18 +88,18 @@ fn flatten(path: &str, has_dots: bool, pairs: &[Pair], output: &mut Vec<(RawProp
 }
 
 /// Joins a list into one comma-separated string, escaping commas inside the values.
-fn join_list(items: &[Node]) -> Value {
+fn join_list(items: &[YamlNode]) -> DocumentValue {
     let mut values = Vec::new();
     for item in items {
         match item.scalar() {
             Some(scalar) => values.extend(scalar.read(YamlSchema::Quarkus)),
-            None => return Value::Nested,
+            None => return DocumentValue::Nested,
         }
     }
     let escaped = values
         .iter()
         .map(|text| text.replace('\\', r"\\").replace(',', r"\,"));
-    Value::Text(escaped.collect::<Vec<_>>().join(","))
+    DocumentValue::Text(escaped.collect::<Vec<_>>().join(","))
 }
 
 #[cfg(test)]

@@ -8,9 +8,9 @@ mod service;
 use std::path::Path;
 
 use crate::config::environment::file;
-use crate::config::forms::container::Container;
-use crate::config::forms::document::{Diagnostic, Document, Input};
-use crate::config::forms::yaml::Node;
+use crate::config::forms::container::ContainerDefinition;
+use crate::config::forms::document::{CandidateFile, Diagnostic, Document};
+use crate::config::forms::yaml::YamlNode;
 use crate::config::limits::Expansions;
 use environment::ServiceEnvironment;
 use interpolation::Interpolation;
@@ -19,8 +19,8 @@ use service::{Project, Service};
 
 /// Reads the services that run a Debezium Server or a Connect worker.
 pub(super) fn read(
-    root: &Node,
-    input: &Input<'_>,
+    root: &YamlNode,
+    input: &CandidateFile<'_>,
     expansions: &Expansions,
 ) -> Result<Document, Diagnostic> {
     let directory = input.path.parent().unwrap_or(Path::new(""));
@@ -63,16 +63,16 @@ pub(super) fn read(
 fn read_service(
     service: &Service,
     interpolation: &Interpolation<'_>,
-) -> (Container, Option<Diagnostic>) {
+) -> (ContainerDefinition, Option<Diagnostic>) {
     let environment = ServiceEnvironment::read(service, interpolation);
-    let mut container = Container {
+    let mut container = ContainerDefinition {
         kind: "service",
         name: service.name.clone(),
         line: service.line,
         variables: environment.variables.into_values().collect(),
         unread: service.unread.clone().or(environment.unread),
         warnings: environment.warnings,
-        ..Container::default()
+        ..ContainerDefinition::default()
     };
     container.variables.sort_by_key(|variable| variable.line);
     let launch = Launch {

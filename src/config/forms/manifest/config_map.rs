@@ -7,8 +7,10 @@ use std::path::Path;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
-use crate::config::forms::document::{Diagnostic, Document, EmbeddedReader, Input, RawProperty};
-use crate::config::forms::yaml::{Node, Pair, YamlScalar};
+use crate::config::forms::document::{
+    CandidateFile, Diagnostic, Document, EmbeddedReader, RawProperty,
+};
+use crate::config::forms::yaml::{Pair, YamlNode, YamlScalar};
 
 /// Key prefixes that identify a connector or Debezium Server configuration.
 const CONNECTOR_MARKERS: [&str; 2] = [CLASS, "debezium."];
@@ -18,12 +20,12 @@ const WORKER_MARKERS: [&str; 2] = ["key.converter", "config.storage.topic"];
 
 /// Reads and merges the embedded files.
 pub(super) fn read(
-    resource: &Node,
-    input: &Input<'_>,
+    resource: &YamlNode,
+    input: &CandidateFile<'_>,
     read_embedded: EmbeddedReader,
 ) -> Result<Document, Diagnostic> {
-    let is_secret = resource.get("kind").and_then(Node::text) == Some("Secret");
-    let pairs = |key: &str| resource.get(key).map(Node::pairs).unwrap_or_default();
+    let is_secret = resource.get("kind").and_then(YamlNode::text) == Some("Secret");
+    let pairs = |key: &str| resource.get(key).map(YamlNode::pairs).unwrap_or_default();
     let plaintext_files = pairs("stringData").iter();
     let plaintext_files = plaintext_files.chain(pairs("data").iter().filter(|_| !is_secret));
     let mut document = Document {
@@ -63,7 +65,7 @@ fn file(
     pair: &Pair,
     text: &str,
     first_line: usize,
-    input: &Input<'_>,
+    input: &CandidateFile<'_>,
     read_embedded: EmbeddedReader,
 ) -> Result<Document, Diagnostic> {
     // A nested resource is never mounted as a configuration, and could recurse without a bound.
@@ -72,7 +74,7 @@ fn file(
         return Ok(Document::default());
     }
     let line_offset = first_line.saturating_sub(1);
-    let file = Input {
+    let file = CandidateFile {
         text,
         first_non_utf8_line: None,
         path: Path::new(pair.key.text()),
@@ -114,7 +116,7 @@ mod tests {
         let text = "kind: ConfigMap\ndata:\n  metrics.yaml: |\n    rules:\n      - pattern: debezium.([^:]+)\n";
         let documents = yaml::documents(text).unwrap();
         let environment = Default::default();
-        let input = Input {
+        let input = CandidateFile {
             text,
             first_non_utf8_line: None,
             path: Path::new("all.yaml"),

@@ -2,11 +2,11 @@
 
 use std::collections::HashMap;
 
-use crate::config::forms::container::{Container, ContainerVariable};
-use crate::config::forms::document::{Diagnostic, Document, Input, Value};
+use crate::config::forms::container::{ContainerDefinition, ContainerVariable};
+use crate::config::forms::document::{CandidateFile, Diagnostic, Document, DocumentValue};
 use crate::config::forms::expression;
 use crate::config::forms::variables;
-use crate::config::forms::yaml::{Node, YamlSchema};
+use crate::config::forms::yaml::{YamlNode, YamlSchema};
 use crate::config::limits::{Expansions, Limit};
 
 /// The paths at which a resource can list its containers.
@@ -25,8 +25,8 @@ const CONTAINER_PATHS: [&[&str]; 3] = [
 
 /// Reads the containers that run a Debezium Server or a Connect worker.
 pub(super) fn read(
-    resource: &Node,
-    input: &Input<'_>,
+    resource: &YamlNode,
+    input: &CandidateFile<'_>,
     expansions: &Expansions,
 ) -> Result<Document, Diagnostic> {
     let containers = CONTAINER_PATHS.iter().find_map(|path| resource.at(path));
@@ -34,11 +34,15 @@ pub(super) fn read(
         form: "a Kubernetes container environment",
         ..Document::default()
     };
-    for container in containers.map(Node::items).unwrap_or_default() {
+    for container in containers.map(YamlNode::items).unwrap_or_default() {
         let mut warnings = Vec::new();
         let mut variables: HashMap<&str, ContainerVariable> = HashMap::new();
-        for item in container.get("env").map(Node::items).unwrap_or_default() {
-            let Some(name) = item.get("name").and_then(Node::text) else {
+        for item in container
+            .get("env")
+            .map(YamlNode::items)
+            .unwrap_or_default()
+        {
+            let Some(name) = item.get("name").and_then(YamlNode::text) else {
                 continue;
             };
             let value = item.get("value");
@@ -48,18 +52,18 @@ pub(super) fn read(
                         .scalar()
                         .and_then(|text| text.read(YamlSchema::Kubernetes));
                     let text = expand_references(&text.unwrap_or_default(), &variables, expansions);
-                    Value::Text(text.map_err(|limit| Diagnostic::limit(value.line, limit))?)
+                    DocumentValue::Text(text.map_err(|limit| Diagnostic::limit(value.line, limit))?)
                 }
-                (_, Some(_), Some(text)) => Value::External(text.to_owned()),
+                (_, Some(_), Some(text)) => DocumentValue::External(text.to_owned()),
                 (_, Some(from), None) => {
                     let warning = unreadable_value_warning(name, from);
                     if !variables::shapes_records(name) {
                         warnings.extend(variables::is_config_variable(name).then_some(warning));
                         continue;
                     }
-                    Value::unknown(warning.message, warning.fix)
+                    DocumentValue::unknown(warning.message, warning.fix)
                 }
-                (None, None, _) => Value::Text(String::new()),
+                (None, None, _) => DocumentValue::Text(String::new()),
             };
             variables.insert(
                 name,
@@ -73,27 +77,32 @@ pub(super) fn read(
         }
         let mut variables = Vec::from_iter(variables.into_values());
         variables.sort_by(|a, b| (a.line, &a.name).cmp(&(b.line, &b.name)));
-        let text = |key| container.get(key).and_then(Node::text).map(str::to_owned);
-        let container = Container {
+        let text = |key| {
+            container
+                .get(key)
+                .and_then(YamlNode::text)
+                .map(str::to_owned)
+        };
+        let container = ContainerDefinition {
             kind: "container",
             name: text("name").unwrap_or_default(),
             line: container.line,
             image: text("image"),
             unread: find_config_map(container),
             warnings,
-            ..Container::from_variables(variables)
+            ..ContainerDefinition::from_variables(variables)
         };
         document.add(container.into_document());
     }
     Ok(document)
 }
 
-fn value_line(item: &Node) -> usize {
+fn value_line(item: &YamlNode) -> usize {
     item.get("value").map_or(item.line, |value| value.line)
 }
 
 /// Returns the reason that variables are missing if `envFrom` refers to a `ConfigMap`.
-fn find_config_map(container: &Node) -> Option<Diagnostic> {
+fn find_config_map(container: &YamlNode) -> Option<Diagnostic> {
     let mut sources = container.get("envFrom")?.items().iter();
     let name = sources.find_map(|source| source.at(&["configMapRef", "name"]))?;
     let message = format!(
@@ -105,7 +114,7 @@ fn find_config_map(container: &Node) -> Option<Diagnostic> {
 }
 
 /// Returns the warning for a variable whose value is stored in a Secret or a ConfigMap.
-fn unreadable_value_warning(name: &str, from: &Node) -> Diagnostic {
+fn unreadable_value_warning(name: &str, from: &YamlNode) -> Diagnostic {
     let kinds = [("secretKeyRef", "Secret"), ("configMapKeyRef", "ConfigMap")];
     let source = kinds.iter().find_map(|(key, kind)| {
         let reference = from.get(key)?.get("name")?.text()?;

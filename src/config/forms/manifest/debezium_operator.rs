@@ -4,12 +4,12 @@
 //! (`DebeziumServerSpec.asConfiguration`).
 
 use crate::config::dialect::Notation;
-use crate::config::forms::document::{Diagnostic, Document, RawProperty, Value};
+use crate::config::forms::document::{Diagnostic, Document, DocumentValue, RawProperty};
 use crate::config::forms::properties;
-use crate::config::forms::yaml::{Node, YamlSchema};
+use crate::config::forms::yaml::{YamlNode, YamlSchema};
 
 /// Converts a `DebeziumServer` resource to Debezium Server properties.
-pub(super) fn read(resource: &Node) -> Result<Document, Diagnostic> {
+pub(super) fn read(resource: &YamlNode) -> Result<Document, Diagnostic> {
     let mut builder = PropertiesBuilder::default();
     let spec = |path: &[&str]| resource.get("spec").and_then(|spec| spec.at(path));
     builder.add_map("quarkus", spec(&["quarkus", "config"]));
@@ -29,10 +29,14 @@ pub(super) fn read(resource: &Node) -> Result<Document, Diagnostic> {
         builder.add(&key, spec(&["format", role, "type"]));
         builder.add_map(&key, spec(&["format", role, "config"]));
     }
-    let transforms = spec(&["transforms"]).map(Node::items).unwrap_or_default();
+    let transforms = spec(&["transforms"])
+        .map(YamlNode::items)
+        .unwrap_or_default();
     let names = (0..transforms.len()).map(|index| format!("t{index}"));
     builder.add_steps("transforms", names.zip(transforms));
-    let predicates = spec(&["predicates"]).map(Node::pairs).unwrap_or_default();
+    let predicates = spec(&["predicates"])
+        .map(YamlNode::pairs)
+        .unwrap_or_default();
     let named_predicates = predicates.iter();
     let named_predicates = named_predicates.map(|pair| (pair.key.text().to_owned(), &pair.node));
     builder.add_steps("predicates", named_predicates);
@@ -53,13 +57,13 @@ struct PropertiesBuilder {
 }
 
 impl PropertiesBuilder {
-    fn add(&mut self, key: &str, node: Option<&Node>) {
+    fn add(&mut self, key: &str, node: Option<&YamlNode>) {
         let property = node.map(|node| node.to_property(key, YamlSchema::Kubernetes));
         self.properties.extend(property);
     }
 
-    fn add_map(&mut self, prefix: &str, node: Option<&Node>) {
-        for pair in node.map(Node::pairs).unwrap_or_default() {
+    fn add_map(&mut self, prefix: &str, node: Option<&YamlNode>) {
+        for pair in node.map(YamlNode::pairs).unwrap_or_default() {
             let mut property = pair.to_property(YamlSchema::Kubernetes);
             property.key = format!("{prefix}.{}", property.key);
             self.properties.push(property);
@@ -67,7 +71,7 @@ impl PropertiesBuilder {
     }
 
     /// Adds transforms or predicates, each with its type and options.
-    fn add_steps<'n>(&mut self, family: &str, steps: impl Iterator<Item = (String, &'n Node)>) {
+    fn add_steps<'n>(&mut self, family: &str, steps: impl Iterator<Item = (String, &'n YamlNode)>) {
         let mut names = Vec::new();
         let mut first_line = None;
         for (name, step) in steps {
@@ -86,7 +90,7 @@ impl PropertiesBuilder {
         }
     }
 
-    fn add_offset_storage(&mut self, offset: Option<&Node>) {
+    fn add_offset_storage(&mut self, offset: Option<&YamlNode>) {
         const STORAGE: &str = "debezium.source.offset.storage";
         let Some(offset) = offset else { return };
         let class =
@@ -94,7 +98,7 @@ impl PropertiesBuilder {
         if let Some(file) = offset.get("file") {
             self.properties
                 .push(RawProperty::text(STORAGE, class("File"), file.line));
-            let name = file.get("fileName").and_then(Node::text);
+            let name = file.get("fileName").and_then(YamlNode::text);
             let name = format!("/debezium/data/{}", name.unwrap_or("offsets.dat"));
             let key = format!("{STORAGE}.file.filename");
             self.properties
@@ -117,7 +121,7 @@ impl PropertiesBuilder {
     /// variables.
     fn build(self) -> Result<Vec<RawProperty>, Diagnostic> {
         let read = |mut raw_property: RawProperty| {
-            if let Value::Text(text) = &raw_property.value {
+            if let DocumentValue::Text(text) = &raw_property.value {
                 let line = format!("k={}", text.lines().next().unwrap_or_default());
                 let line = line.replace("$${", "${");
                 let properties = properties::parse(&line).map_err(|error| {
@@ -129,7 +133,7 @@ impl PropertiesBuilder {
                     )
                 })?;
                 let value = properties.into_iter().next().map(|property| property.value);
-                raw_property.value = Value::Text(value.unwrap_or_default());
+                raw_property.value = DocumentValue::Text(value.unwrap_or_default());
             }
             Ok(raw_property)
         };

@@ -4,13 +4,13 @@ use std::collections::HashMap;
 
 use crate::config::dialect::Notation;
 use crate::config::forms::container::fact;
-use crate::config::forms::document::{Diagnostic, Document, RawProperty, Worker};
+use crate::config::forms::document::{Diagnostic, Document, RawProperty, WorkerCandidate};
 use crate::config::forms::worker::{self, CONVERTERS, JSON_CONVERTER};
-use crate::config::forms::yaml::{Node, YamlSchema};
+use crate::config::forms::yaml::{YamlNode, YamlSchema};
 use crate::spelling::Syntax;
 
 /// Reads a `KafkaConnector` resource (`AbstractConnectOperator.asJson`).
-pub(super) fn read_connector(resource: &Node) -> Document {
+pub(super) fn read_connector(resource: &YamlNode) -> Document {
     let mut properties = Vec::new();
     let mut warnings = Vec::new();
     if let Some(name) = resource.at(&["metadata", "name"]) {
@@ -23,7 +23,7 @@ pub(super) fn read_connector(resource: &Node) -> Document {
     }
     let keys = properties.iter().map(|property| property.key.clone());
     let mut indexes: HashMap<String, usize> = keys.zip(0..).collect();
-    for pair in spec("config").map(Node::pairs).unwrap_or_default() {
+    for pair in spec("config").map(YamlNode::pairs).unwrap_or_default() {
         let property = pair.to_property(YamlSchema::Kubernetes);
         let index = indexes.entry(property.key.clone());
         match properties.get(*index.or_insert(properties.len())) {
@@ -52,8 +52,8 @@ pub(super) fn read_connector(resource: &Node) -> Document {
 
 /// Returns a warning if the connector is paused or stopped in the cluster, which is its expected
 /// state while outboxd reads from the replication slot.
-fn suspension_warning(state: Option<&Node>, pause: Option<&Node>) -> Option<Diagnostic> {
-    let has_value = |node: &Node, text: &str| {
+fn suspension_warning(state: Option<&YamlNode>, pause: Option<&YamlNode>) -> Option<Diagnostic> {
+    let has_value = |node: &YamlNode, text: &str| {
         node.text()
             .is_some_and(|value| value.eq_ignore_ascii_case(text))
     };
@@ -66,7 +66,7 @@ fn suspension_warning(state: Option<&Node>, pause: Option<&Node>) -> Option<Diag
 }
 
 /// Reads the worker properties from a `KafkaConnect` resource.
-pub(super) fn read_worker(resource: &Node) -> Document {
+pub(super) fn read_worker(resource: &YamlNode) -> Document {
     let mut document = Document {
         form: "a Strimzi KafkaConnect resource",
         ..Document::default()
@@ -78,7 +78,7 @@ pub(super) fn read_worker(resource: &Node) -> Document {
     if let Some(brokers) = spec.get("bootstrapServers") {
         properties.push(brokers.to_property("bootstrap.servers", YamlSchema::Kubernetes));
     }
-    for pair in spec.get("config").map(Node::pairs).unwrap_or_default() {
+    for pair in spec.get("config").map(YamlNode::pairs).unwrap_or_default() {
         properties.push(pair.to_property(YamlSchema::Kubernetes));
     }
     for key in CONVERTERS {
@@ -101,25 +101,25 @@ pub(super) fn read_worker(resource: &Node) -> Document {
             properties.push(RawProperty::text(key, default, spec.line));
         }
     }
-    if let Some(kind) = spec.at(&["tracing", "type"]).and_then(Node::text) {
+    if let Some(kind) = spec.at(&["tracing", "type"]).and_then(YamlNode::text) {
         properties.push(fact("tracing", kind, spec.line));
     }
     let (security_properties, warnings) = security_settings(spec);
     properties.extend(security_properties);
-    let name = resource.at(&["metadata", "name"]).and_then(Node::text);
-    document.workers.push(Worker {
+    let name = resource.at(&["metadata", "name"]).and_then(YamlNode::text);
+    document.workers.push(WorkerCandidate {
         kind: "KafkaConnect resource",
         name: name.unwrap_or_default().to_owned(),
         line: resource.line,
         settings: worker::by_key(properties),
         warnings,
-        ..Worker::default()
+        ..WorkerCandidate::default()
     });
     document
 }
 
 /// Returns the worker's broker security settings, except for those stored in Secrets.
-fn security_settings(spec: &Node) -> (Vec<RawProperty>, Vec<Diagnostic>) {
+fn security_settings(spec: &YamlNode) -> (Vec<RawProperty>, Vec<Diagnostic>) {
     let (tls, auth) = (spec.get("tls"), spec.get("authentication"));
     let kind = auth.and_then(|auth| auth.get("type")?.text());
     let is_sasl = kind.is_some_and(|kind| kind != "tls");
@@ -145,7 +145,10 @@ fn security_settings(spec: &Node) -> (Vec<RawProperty>, Vec<Diagnostic>) {
     let Some((auth, kind)) = auth.zip(kind) else {
         return (properties, warnings);
     };
-    let user = auth.get("username").and_then(Node::text).unwrap_or("USER");
+    let user = auth
+        .get("username")
+        .and_then(YamlNode::text)
+        .unwrap_or("USER");
     let module = match kind {
         "plain" => Some(("PLAIN", "plain.PlainLoginModule")),
         "scram-sha-256" => Some(("SCRAM-SHA-256", "scram.ScramLoginModule")),
@@ -183,8 +186,8 @@ fn security_settings(spec: &Node) -> (Vec<RawProperty>, Vec<Diagnostic>) {
     (properties, warnings)
 }
 
-fn describe_secret(reference: &Node) -> String {
-    match reference.get("secretName").and_then(Node::text) {
+fn describe_secret(reference: &YamlNode) -> String {
+    match reference.get("secretName").and_then(YamlNode::text) {
         Some(name) => format!("the Secret {name}, which outboxd cannot read"),
         None => "a Secret, which outboxd cannot read".to_owned(),
     }

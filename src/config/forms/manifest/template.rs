@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 
 use crate::config::environment::Environment;
 use crate::config::forms::document::Diagnostic;
-use crate::config::forms::yaml::{Node, YamlScalar};
+use crate::config::forms::yaml::{YamlNode, YamlScalar};
 use crate::config::limits::Expansions;
 
 /// Returns the template's resources with parameters substituted. The template's value takes
 /// precedence over the environment variable of the same name. References to a required parameter
 /// that has no value in either place are left unchanged.
 pub(super) fn objects(
-    template: &Node,
+    template: &YamlNode,
     environment: &Environment,
     expansions: &Expansions,
-) -> Result<Vec<Node>, Diagnostic> {
-    let items = |key: &str| template.get(key).map(Node::items).unwrap_or_default();
+) -> Result<Vec<YamlNode>, Diagnostic> {
+    let items = |key: &str| template.get(key).map(YamlNode::items).unwrap_or_default();
     let mut values = BTreeMap::new();
     for parameter in items("parameters") {
-        let name = parameter.get("name").and_then(Node::text);
-        let is_required = parameter.get("required").and_then(Node::text) == Some("true");
+        let name = parameter.get("name").and_then(YamlNode::text);
+        let is_required = parameter.get("required").and_then(YamlNode::text) == Some("true");
         let declared_value = parameter
             .get("value")
-            .and_then(Node::scalar)
+            .and_then(YamlNode::scalar)
             .map(YamlScalar::text);
         let value = |name: &str| match (declared_value, environment.get(name)) {
             (Some(value), _) | (None, Some(value)) => Some(value.to_owned()),

@@ -4,7 +4,7 @@
 
 use crate::config::dialect::Notation;
 use crate::config::forms::document::{Document, RawProperty};
-use crate::config::forms::yaml::{Content, Node, YamlScalar, YamlSchema};
+use crate::config::forms::yaml::{Content, YamlNode, YamlScalar, YamlSchema};
 use crate::spelling::Syntax;
 
 /// The only key that reliably identifies a connector.
@@ -16,7 +16,7 @@ const CLASS_KEYS: [&str; 3] = ["class", "className", "connectorClass"];
 const GENERIC_KEYS: [&str; 5] = ["config", "connector", "debezium", "spec", "values"];
 
 /// Reads all connectors in the document.
-pub(super) fn read(root: &Node) -> Document {
+pub(super) fn read(root: &YamlNode) -> Document {
     let mut connectors = Vec::new();
     collect(root, None, &mut connectors);
     Document {
@@ -28,13 +28,13 @@ pub(super) fn read(root: &Node) -> Document {
 }
 
 /// Searches `node` for connectors. `name` is the name inherited from the enclosing keys.
-fn collect(node: &Node, name: Option<&YamlScalar>, connectors: &mut Vec<Vec<RawProperty>>) {
+fn collect(node: &YamlNode, name: Option<&YamlScalar>, connectors: &mut Vec<Vec<RawProperty>>) {
     if let Content::List(items) = &node.content {
         for item in items {
             collect(item, None, connectors);
         }
     }
-    let name = node.get("name").and_then(Node::scalar).or(name);
+    let name = node.get("name").and_then(YamlNode::scalar).or(name);
     if node.get(CLASS).is_some_and(|class| !class.is_nested()) {
         connectors.push(connector(node, None, name));
         return;
@@ -55,7 +55,11 @@ fn collect(node: &Node, name: Option<&YamlScalar>, connectors: &mut Vec<Vec<RawP
     }
 }
 
-fn connector(config: &Node, class: Option<&Node>, name: Option<&YamlScalar>) -> Vec<RawProperty> {
+fn connector(
+    config: &YamlNode,
+    class: Option<&YamlNode>,
+    name: Option<&YamlScalar>,
+) -> Vec<RawProperty> {
     let mut properties: Vec<RawProperty> = Vec::new();
     if let Some(name) = name.filter(|_| config.get("name").is_none()) {
         properties.push(RawProperty::text("name", name.text(), config.line));

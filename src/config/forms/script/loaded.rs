@@ -9,7 +9,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
 
-use crate::config::forms::document::Input;
+use crate::config::forms::document::CandidateFile;
 use crate::config::forms::excerpt::Assumption;
 use crate::config::forms::text;
 
@@ -22,7 +22,7 @@ pub(super) struct LoadedVariables(HashMap<String, Option<String>>);
 
 impl LoadedVariables {
     /// Reads the files that a loading command names, by their path or beside the script.
-    pub(super) fn read(input: &Input<'_>) -> Self {
+    pub(super) fn read(input: &CandidateFile<'_>) -> Self {
         let directory = input.path.parent().unwrap_or(Path::new(""));
         let commands = input.text.lines().flat_map(|line| {
             let words = line.split(|c: char| c.is_whitespace() || "\"'();<`".contains(c));

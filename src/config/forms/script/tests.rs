@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use super::super::document::Value;
+use super::super::document::DocumentValue;
 use super::*;
 
 const JSON: &str = "{\n  \"connector.class\": \"P\",\n  \"user\": \"u\"\n}";
 
 fn read(text: &str) -> Option<Result<Document, Diagnostic>> {
-    super::read(&Input {
+    super::read(&CandidateFile {
         text,
         first_non_utf8_line: None,
         path: Path::new("x"),
@@ -70,8 +70,8 @@ fn body_is_found_in_scripts_guides_and_requests() {
         let value = &properties[1].value;
         let (user, is_external) = ("u".to_owned(), text.contains("DB_USER"));
         let expected = match is_external {
-            true => Value::External(user),
-            false => Value::Text(user),
+            true => DocumentValue::External(user),
+            false => DocumentValue::Text(user),
         };
         assert!(*value == expected, "{text}: {document:?}");
     }
@@ -106,7 +106,7 @@ fn finds_multiple_bodies_and_reports_errors() {
     let text = script.replace("\"u\"", "\"$(whoami)\"");
     let properties = &read(&text).unwrap().unwrap().connectors[0];
     assert!(
-        matches!(properties[1].value, Value::Unknown { .. }),
+        matches!(properties[1].value, DocumentValue::Unknown { .. }),
         "{properties:?}"
     );
     let text = script.replace("\"u\"", "$(id -u)");
@@ -123,7 +123,7 @@ fn finds_multiple_bodies_and_reports_errors() {
 #[test]
 fn reads_debezium_server_variables_from_script() {
     let text = "#!/bin/sh\nset -eu\nUSER=u\nexport DEBEZIUM_SINK_TYPE=kafka\nexport DEBEZIUM_SOURCE_DATABASE_USER=\"$USER\"\nexport DEBEZIUM_SOURCE_DATABASE_PASSWORD=\"$(cat p)\"\nexec run.sh\n";
-    let input = Input {
+    let input = CandidateFile {
         text,
         first_non_utf8_line: None,
         path: Path::new("run.sh"),
@@ -140,16 +140,22 @@ fn reads_debezium_server_variables_from_script() {
             .unwrap()
     };
     let user = find_property("debezium.source.database.user");
-    assert!(user.value == Value::Text("u".to_owned()), "{document:?}");
+    assert!(
+        user.value == DocumentValue::Text("u".to_owned()),
+        "{document:?}"
+    );
     assert_eq!(find_property("debezium.sink.type").line, 4);
     let password = &find_property("debezium.source.database.password").value;
-    assert!(matches!(password, Value::Unknown { .. }), "{document:?}");
+    assert!(
+        matches!(password, DocumentValue::Unknown { .. }),
+        "{document:?}"
+    );
 }
 
 #[test]
 fn markdown_may_start_with_yaml_front_matter() {
     let text = format!("---\ntitle: x\n---\nIt's: so\n```json\n{JSON}\n```\n");
-    let input = Input {
+    let input = CandidateFile {
         text: &text,
         first_non_utf8_line: None,
         path: Path::new("x.md"),

@@ -16,7 +16,7 @@ pub(super) struct Lookup<'a> {
 
 /// The reason an expression cannot be resolved.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum ExpressionError {
+pub(super) enum PropertyExpressionError {
     #[error("${{{0}}} is not defined as an environment variable or a configuration key")]
     Missing(String),
     #[error("${{{0}}} is a circular reference")]
@@ -34,7 +34,7 @@ impl Lookup<'_> {
         &self,
         text: &str,
         depth: usize,
-    ) -> Result<(String, bool), ExpressionError> {
+    ) -> Result<(String, bool), PropertyExpressionError> {
         let mut result = String::new();
         let mut is_external = false;
         let mut rest = text;
@@ -67,7 +67,7 @@ impl Lookup<'_> {
                 .count(value.or(default).map_or(0, str::len))?;
             match (value, default) {
                 (Some(_), _) if depth == Self::MAX_DEPTH => {
-                    return Err(ExpressionError::Circular(name.to_owned()));
+                    return Err(PropertyExpressionError::Circular(name.to_owned()));
                 }
                 (Some(value), _) => {
                     result.push_str(&self.expand(value, depth + 1)?.0);
@@ -83,7 +83,7 @@ impl Lookup<'_> {
                     result.push_str(&default);
                     is_external |= is_default_external;
                 }
-                (None, None) => return Err(ExpressionError::Missing(name.to_owned())),
+                (None, None) => return Err(PropertyExpressionError::Missing(name.to_owned())),
             }
             rest = tail;
         }
@@ -138,7 +138,7 @@ mod tests {
             ("${NO:${NO:y}}.", Ok(("y.", false))),
             (
                 "${itself}",
-                Err(ExpressionError::Circular("itself".to_owned())),
+                Err(PropertyExpressionError::Circular("itself".to_owned())),
             ),
             (
                 "claims.$${routedByValue}.events",
@@ -154,7 +154,10 @@ mod tests {
             ),
             ("${file:/a:b}", Ok(("${file:/a:b}", false))),
             ("p$1 $", Ok(("p$1 $", false))),
-            ("${NO}", Err(ExpressionError::Missing("NO".to_owned()))),
+            (
+                "${NO}",
+                Err(PropertyExpressionError::Missing("NO".to_owned())),
+            ),
         ] {
             let actual = lookup.expand(text, 0);
             let expected = expected.map(|(text, is_external)| (text.to_owned(), is_external));

@@ -88,7 +88,7 @@ struct Function {
 /// Facts about a whole script. A loop or function can run after the lines that follow it, so a
 /// first pass collects these for the second.
 #[derive(Clone, Default)]
-pub(super) struct Outline {
+pub(super) struct ScriptOutline {
     /// The assignments of each variable, in order.
     assignments: HashMap<String, Vec<Event>>,
     /// The commands that run code from elsewhere, in order.
@@ -108,8 +108,8 @@ pub(super) struct Flow {
     unset: HashSet<String>,
     blocks: Vec<Block>,
     /// The result of the first pass.
-    ahead: Outline,
-    seen: Outline,
+    ahead: ScriptOutline,
+    seen: ScriptOutline,
     updates: usize,
 }
 

@@ -1,7 +1,7 @@
 //! Derives a Connect worker's settings from its variables, as the image's entry point does.
 
-use crate::config::forms::container::{Container, ContainerVariable};
-use crate::config::forms::document::{Diagnostic, RawProperty, Settings, Value};
+use crate::config::forms::container::{ContainerDefinition, ContainerVariable};
+use crate::config::forms::document::{Diagnostic, DocumentValue, RawProperty, Settings};
 use crate::config::forms::properties;
 use crate::config::forms::worker::{self, BROKERS, CONVERTERS, JSON_CONVERTER};
 use crate::config::options::exactly_once::{GROUP_ID, WORKER_SWITCH};
@@ -71,7 +71,7 @@ impl Family {
 
     /// Returns the families that the container may belong to, judging by its image or else by the
     /// variables without which each family does not start.
-    pub(in crate::config::forms) fn of_container(container: &Container) -> Vec<Self> {
+    pub(in crate::config::forms) fn of_container(container: &ContainerDefinition) -> Vec<Self> {
         if let Some(family) = container.image.as_deref().and_then(Self::of_image) {
             return vec![family];
         }
@@ -95,7 +95,11 @@ impl Family {
     }
 
     /// Returns the settings that the variables define, and warns about those without effect.
-    pub(super) fn read(self, container: &Container, warnings: &mut Vec<Diagnostic>) -> Settings {
+    pub(super) fn read(
+        self,
+        container: &ContainerDefinition,
+        warnings: &mut Vec<Diagnostic>,
+    ) -> Settings {
         match self {
             Self::Debezium => read_debezium(container, warnings),
             Self::Confluent => read_confluent(container),
@@ -123,13 +127,13 @@ fn worker_key(name: &str) -> Option<String> {
     (!key.starts_with("log4j")).then_some(key)
 }
 
-fn prefixed_properties(container: &Container) -> impl Iterator<Item = RawProperty> {
+fn prefixed_properties(container: &ContainerDefinition) -> impl Iterator<Item = RawProperty> {
     let variables = container.variables.iter();
     variables.filter_map(|variable| Some(variable.to_property(worker_key(&variable.name)?)))
 }
 
 /// Returns the unprefixed variables. An empty one counts as unset.
-fn unprefixed_properties(container: &Container) -> impl Iterator<Item = RawProperty> {
+fn unprefixed_properties(container: &ContainerDefinition) -> impl Iterator<Item = RawProperty> {
     UNPREFIXED_VARIABLES.iter().filter_map(|(name, key)| {
         let variable = container.find(name)?;
         (variable.value.text() != Some("")).then(|| variable.to_property((*key).to_owned()))
@@ -137,11 +141,11 @@ fn unprefixed_properties(container: &Container) -> impl Iterator<Item = RawPrope
 }
 
 /// Reads the `CONNECT_` variables. An image modelled on Confluent's may also accept unprefixed ones.
-fn read_confluent(container: &Container) -> Settings {
+fn read_confluent(container: &ContainerDefinition) -> Settings {
     worker::by_key(unprefixed_properties(container).chain(prefixed_properties(container)))
 }
 
-fn read_debezium(container: &Container, warnings: &mut Vec<Diagnostic>) -> Settings {
+fn read_debezium(container: &ContainerDefinition, warnings: &mut Vec<Diagnostic>) -> Settings {
     let mut settings = worker::by_key(prefixed_properties(container));
     // The entry point overwrites these, with its own defaults if necessary.
     for (name, key) in UNPREFIXED_VARIABLES {
@@ -176,7 +180,7 @@ fn read_debezium(container: &Container, warnings: &mut Vec<Diagnostic>) -> Setti
                 (".apicurio.registry.find-latest", "true"),
             ];
             let fixed = fixed.map(|(name, text)| RawProperty {
-                value: Value::Text(text.to_owned()),
+                value: DocumentValue::Text(text.to_owned()),
                 ..registry.to_property(format!("{key}{name}"))
             });
             settings.extend(worker::by_key(fixed.into_iter().chain([url])));
@@ -187,7 +191,10 @@ fn read_debezium(container: &Container, warnings: &mut Vec<Diagnostic>) -> Setti
 
 /// Adds the converters that Debezium's image sets when its variables specify none. Returns whether
 /// any was added.
-pub(super) fn add_default_converters(settings: &mut Settings, container: &Container) -> bool {
+pub(super) fn add_default_converters(
+    settings: &mut Settings,
+    container: &ContainerDefinition,
+) -> bool {
     let count = settings.len();
     for key in CONVERTERS {
         let mut default = RawProperty::text(key, JSON_CONVERTER, container.line);
@@ -200,7 +207,7 @@ pub(super) fn add_default_converters(settings: &mut Settings, container: &Contai
 }
 
 /// Reads the variables of Strimzi's `kafka_connect_run.sh`.
-fn read_strimzi(container: &Container) -> Settings {
+fn read_strimzi(container: &ContainerDefinition) -> Settings {
     let brokers = container.find("KAFKA_CONNECT_BOOTSTRAP_SERVERS");
     let mut settings = worker::by_key(brokers.map(|it| it.to_property(BROKERS.to_owned())));
     let Some(variable) = container.find(STRIMZI_PROPERTIES) else {
@@ -214,7 +221,7 @@ fn read_strimzi(container: &Container) -> Settings {
         };
         settings.insert(property.key.clone(), property);
     }
-    if let Value::Unknown { message, fix } = &variable.value {
+    if let DocumentValue::Unknown { message, fix } = &variable.value {
         worker::mark_absent(&mut settings, &Diagnostic::new(variable.line, message, fix));
     }
     let mut security = ["KAFKA_CONNECT_TLS", "KAFKA_CONNECT_SASL_MECHANISM"]

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn parse_one(text: &str) -> Node {
+fn parse_one(text: &str) -> YamlNode {
     let documents = documents(text).unwrap();
     let [document] = documents.as_slice() else {
         panic!("{documents:?}")
@@ -42,7 +42,7 @@ fn documents_are_split_and_empty_ones_skipped() {
 #[test]
 fn aliases_and_merge_keys_are_resolved() {
     let document = parse_one("x: &x {a: 1, b: 2}\ny: {<<: *x, b: 3}\nz: {<<: [*x, {c: 4}]}\nv: *x");
-    let text = |path: &[&str]| document.at(path).and_then(Node::text);
+    let text = |path: &[&str]| document.at(path).and_then(YamlNode::text);
     assert_eq!(
         (text(&["y", "a"]), text(&["y", "b"])),
         (Some("1"), Some("3"))
@@ -127,7 +127,7 @@ fn scalar_conversion_matches_each_tool() {
         ),
     ] {
         let document = parse_one(&format!("k: {literal}"));
-        let scalar = document.get("k").and_then(Node::scalar).unwrap();
+        let scalar = document.get("k").and_then(YamlNode::scalar).unwrap();
         let read = |schema| scalar.read(schema).unwrap().into_owned();
         let actual = [
             YamlSchema::Kubernetes,
@@ -139,7 +139,7 @@ fn scalar_conversion_matches_each_tool() {
     }
     for null in ["", "~", "null"] {
         let document = parse_one(&format!("k: {null}"));
-        let scalar = document.get("k").and_then(Node::scalar).unwrap();
+        let scalar = document.get("k").and_then(YamlNode::scalar).unwrap();
         assert_eq!(scalar.read(YamlSchema::Kubernetes), None);
     }
 }

@@ -9,7 +9,7 @@ use secrecy::{ExposeSecret, SecretString};
 use ureq::http::{HeaderName, HeaderValue, Uri};
 
 use super::reader::ConverterReader;
-use crate::config::resolve::kafka::stores::{self, Store, StoreError};
+use crate::config::resolve::kafka::stores::{self, PemStore, StoreError};
 use crate::model::ClientIdentity;
 
 pub(super) const AUTHORIZATION: &str = "Authorization";
@@ -22,7 +22,7 @@ pub(super) struct RegistryUrl {
 }
 
 /// The names of a converter's TLS options.
-pub(super) struct TlsOptions {
+pub(super) struct TlsOptionNames {
     /// The prefixes of `truststore.location`, `keystore.location` and their passwords.
     pub(super) stores: &'static [&'static str],
     /// The options that take PEM text or files instead.
@@ -110,7 +110,7 @@ impl ConverterReader<'_, '_> {
     /// Returns the trusted CAs and the client's identity.
     pub(super) fn tls(
         &mut self,
-        options: &TlsOptions,
+        options: &TlsOptionNames,
     ) -> Option<(Option<String>, Option<ClientIdentity>)> {
         let trusted = self.stores(options, "truststore", &[options.trusted]);
         let own = self.stores(options, "keystore", &[options.certificates, options.key]);
@@ -140,16 +140,16 @@ impl ConverterReader<'_, '_> {
     /// last option, or `Some(None)` if none is set.
     fn stores(
         &mut self,
-        options: &TlsOptions,
+        options: &TlsOptionNames,
         kind: &str,
         pem_options: &[&str],
-    ) -> Option<Option<(String, Store)>> {
+    ) -> Option<Option<(String, PemStore)>> {
         let stores = options.stores.iter().map(|prefix| {
             let password = self.get(&format!("{prefix}.{kind}.password"));
             (format!("{prefix}.{kind}.location"), password)
         });
         let others = pem_options.iter().map(|name| ((*name).to_owned(), None));
-        let mut merged: Option<(String, Store)> = None;
+        let mut merged: Option<(String, PemStore)> = None;
         for (name, password) in stores.chain(others).collect::<Vec<_>>() {
             let Some(value) = self.get(&name) else {
                 continue;
@@ -215,7 +215,7 @@ fn restore_line_breaks(text: &str) -> String {
 }
 
 /// Converts the key to unencrypted PKCS#8, the only form that the TLS library takes.
-fn to_identity(store: Store, password: &str) -> Option<ClientIdentity> {
+fn to_identity(store: PemStore, password: &str) -> Option<ClientIdentity> {
     let password = Some(password.as_bytes()).filter(|bytes| !bytes.contains(&0))?;
     let key = PKey::private_key_from_pem_passphrase(store.key?.as_bytes(), password).ok()?;
     let key = String::from_utf8(key.private_key_to_pem_pkcs8().ok()?).ok()?;

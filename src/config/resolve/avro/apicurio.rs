@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
-use super::access::{AUTHORIZATION, TlsOptions, basic_authorization};
+use super::access::{AUTHORIZATION, TlsOptionNames, basic_authorization};
 use super::reader::ConverterReader;
 use crate::config::resolve::runtime;
 use crate::model::{
@@ -20,7 +20,7 @@ const PACKAGE: &str = "io.apicurio.registry.serde.";
 const API_PATH: &str = "/apis/registry/v";
 /// The shortest time for which the latest schema is cached.
 const MIN_CHECK_PERIOD: Duration = Duration::from_secs(1);
-const TLS: TlsOptions = TlsOptions {
+const TLS: TlsOptionNames = TlsOptionNames {
     stores: &["apicurio.registry.tls", "apicurio.registry.request.ssl"],
     trusted: "apicurio.registry.tls.certificates",
     certificates: "apicurio.registry.tls.client-certificate",

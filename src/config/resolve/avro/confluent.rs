@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
-use super::access::{AUTHORIZATION, RegistryUrl, TlsOptions, basic_authorization};
+use super::access::{AUTHORIZATION, RegistryUrl, TlsOptionNames, basic_authorization};
 use super::reader::ConverterReader;
 use crate::model::{
     AvroConverter, Framing, RegistryApi, RegistryOptions, SchemaSelection, SubjectNaming,
     SubjectStrategy,
 };
 
-const TLS: TlsOptions = TlsOptions {
+const TLS: TlsOptionNames = TlsOptionNames {
     stores: &["schema.registry.ssl"],
     trusted: "schema.registry.ssl.truststore.certificates",
     certificates: "schema.registry.ssl.keystore.certificate.chain",

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::settings::{ClientSetting, ClientSettingMap};
-use super::stores::{self, Store, StoreError};
+use super::stores::{self, PemStore, StoreError};
 use super::{ConfigReader, auth, oauth, values};
 use crate::sink::{self, SettingValidity};
 
@@ -134,7 +134,7 @@ fn store(
     reader: &mut ConfigReader<'_>,
     settings: &mut ClientSettingMap<'_>,
     prefix: &str,
-) -> Option<Option<Store>> {
+) -> Option<Option<PemStore>> {
     let mut take = |name: &str| settings.remove(format!("{prefix}.{name}").as_str());
     let (location, password) = (take("location"), take("password"));
     let Some(location) = location else {

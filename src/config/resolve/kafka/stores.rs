@@ -7,7 +7,7 @@ use openssl::pkcs12::{ParsedPkcs12_2, Pkcs12};
 
 /// The contents of a key store or trust store, in PEM format.
 #[derive(Default)]
-pub(in crate::config::resolve) struct Store {
+pub(in crate::config::resolve) struct PemStore {
     pub(in crate::config::resolve) certificates: String,
     /// The private key. Its certificate chain comes first in `certificates`.
     pub(in crate::config::resolve) key: Option<String>,
@@ -43,7 +43,10 @@ impl StoreError {
 }
 
 /// Reads a store, detecting its format from the contents.
-pub(in crate::config::resolve) fn read(file: &Path, password: &str) -> Result<Store, StoreError> {
+pub(in crate::config::resolve) fn read(
+    file: &Path,
+    password: &str,
+) -> Result<PemStore, StoreError> {
     let store = read_any(file, password)?;
     match store.certificates.is_empty() {
         true => Err(StoreError::Empty),
@@ -55,7 +58,7 @@ pub(in crate::config::resolve) fn read(file: &Path, password: &str) -> Result<St
 pub(in crate::config::resolve) fn read_any(
     file: &Path,
     password: &str,
-) -> Result<Store, StoreError> {
+) -> Result<PemStore, StoreError> {
     let content = crate::config::limits::read_file(file)
         .map_err(|error| StoreError::Unreadable(error.kind()))?;
     match content.as_slice() {
@@ -67,11 +70,11 @@ pub(in crate::config::resolve) fn read_any(
 }
 
 /// Parses a PEM file, which may contain a key and certificates in any order.
-pub(in crate::config::resolve) fn parse_pem(text: &str) -> Result<Store, StoreError> {
+pub(in crate::config::resolve) fn parse_pem(text: &str) -> Result<PemStore, StoreError> {
     if !text.contains("-----BEGIN ") {
         return Err(StoreError::Unknown);
     }
-    let mut store = Store::default();
+    let mut store = PemStore::default();
     for part in text.split_inclusive("-----END ") {
         let Some(start) = part.find("-----BEGIN ") else {
             continue;
@@ -91,7 +94,7 @@ pub(in crate::config::resolve) fn parse_pem(text: &str) -> Result<Store, StoreEr
     Ok(store)
 }
 
-fn parse_pkcs12(content: &[u8], password: &str) -> Result<Store, StoreError> {
+fn parse_pkcs12(content: &[u8], password: &str) -> Result<PemStore, StoreError> {
     // OpenSSL takes the password as a C string, and its bindings panic at a NUL.
     if password.contains('\0') {
         return Err(StoreError::Undecryptable);
@@ -111,9 +114,9 @@ fn decrypt(content: &[u8], password: &str) -> Result<ParsedPkcs12_2, ErrorStack>
     store.parse2(password).or_else(|_| store.parse2(""))
 }
 
-fn encode_as_pem(contents: ParsedPkcs12_2) -> Result<Store, ErrorStack> {
+fn encode_as_pem(contents: ParsedPkcs12_2) -> Result<PemStore, ErrorStack> {
     let to_text = |pem: Vec<u8>| String::from_utf8_lossy(&pem).into_owned();
-    let mut store = Store::default();
+    let mut store = PemStore::default();
 
     let others = contents.ca.into_iter().flatten();
     for certificate in contents.cert.into_iter().chain(others) {
@@ -152,7 +155,7 @@ mod tests {
     }
 
     /// `tests/config/stores/README.md` has the commands that created the stores.
-    fn read_example(name: &str, password: &str) -> Result<Store, StoreError> {
+    fn read_example(name: &str, password: &str) -> Result<PemStore, StoreError> {
         let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/stores");
         read(&dir.join(name), password)
     }

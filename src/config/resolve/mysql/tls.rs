@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use crate::config::reader::ConfigReader;
-use crate::config::resolve::kafka::stores::{self, Store};
-use crate::source::mysql::options::{Pem, TlsMode, TlsOptions};
+use crate::config::resolve::kafka::stores::{self, PemStore};
+use crate::source::mysql::options::{MySqlTlsOptions, Pem, TlsMode};
 
 pub(super) const MODE: &str = "database.ssl.mode";
 const TRUST_STORE: &str = "database.ssl.truststore";
@@ -22,7 +22,7 @@ pub(super) const MODES: [(&str, TlsMode); 5] = [
 pub(super) fn options(
     reader: &mut ConfigReader<'_>,
     url_mode: Option<TlsMode>,
-) -> Option<TlsOptions> {
+) -> Option<MySqlTlsOptions> {
     let mode = match url_mode.filter(|_| !reader.is_set(MODE)) {
         Some(mode) => mode,
         None => reader.choice(MODE, &MODES.map(|(name, mode)| (name, Ok(mode))))?,
@@ -41,10 +41,10 @@ pub(super) fn options(
         None => None,
     };
     let ca = trust_store.map(|store| Pem::Text(store.certificates.into()));
-    Some(TlsOptions { mode, ca, identity })
+    Some(MySqlTlsOptions { mode, ca, identity })
 }
 
-fn identity(reader: &mut ConfigReader<'_>, store: Store) -> Option<(Pem, Pem)> {
+fn identity(reader: &mut ConfigReader<'_>, store: PemStore) -> Option<(Pem, Pem)> {
     let Some(key) = store.key.filter(|key| !key.contains("ENCRYPTED")) else {
         let message = "the store contains no private key, or an encrypted one in PEM format";
         let fix = "specify a PKCS#12 file, or a PEM file with the certificate and its plain key";
@@ -55,7 +55,7 @@ fn identity(reader: &mut ConfigReader<'_>, store: Store) -> Option<(Pem, Pem)> {
 }
 
 /// Reads the store that `key` names. Returns `None` on error and `Some(None)` if there is none.
-fn store(reader: &mut ConfigReader<'_>, key: &str, is_used: bool) -> Option<Option<Store>> {
+fn store(reader: &mut ConfigReader<'_>, key: &str, is_used: bool) -> Option<Option<PemStore>> {
     let password = reader.untrimmed(&format!("{key}.password"));
     let Some(path) = reader.text(key) else {
         return reader.has_no_error(key).then_some(None);

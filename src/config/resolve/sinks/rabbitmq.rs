@@ -6,7 +6,7 @@ mod tls;
 
 use std::time::Duration;
 
-use crate::config::dialect::Dialect;
+use crate::config::dialect::KeyConvention;
 use crate::config::reader::ConfigReader;
 use crate::config::reload::ReloadableConfig;
 use crate::config::resolve::sink_type::{ResolvedSink, SinkType, dead_letter_topic};
@@ -154,7 +154,7 @@ fn check_server_key(reader: &mut ConfigReader<'_>) {
 }
 
 fn format(reader: &mut ConfigReader<'_>) -> Option<Format> {
-    if reader.raw().dialect() != Dialect::Server {
+    if reader.raw().dialect() != KeyConvention::Server {
         return Some(Format::Plain);
     }
     let delivery_mode = reader.choice(DELIVERY_MODE, &[("1", Ok(1)), ("2", Ok(2))]);

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use num_bigint::BigInt;
 use serde_json::Value as Json;
 
-use crate::convert::avro::Options;
+use crate::convert::avro::AvroEncodingOptions;
 use crate::convert::avro::binary::or_default;
 use crate::convert::avro::decode::{float_to_json, number_to_json};
 use crate::convert::avro::logical::Temporal;
@@ -86,7 +86,7 @@ impl<'d> Member<'d> {
         name: Cow<'d, str>,
         value: Datum<'d>,
         names: FieldNames,
-        options: &Options,
+        options: &AvroEncodingOptions,
     ) -> Self {
         let adjusted_name = {
             let adjusted = names.adjust(&name);
@@ -103,7 +103,7 @@ impl<'d> Member<'d> {
 
 impl<'d> Document<'d> {
     /// Parses the text, or returns the reason that it cannot be parsed.
-    pub(super) fn parse(&self, options: &Options) -> Result<Datum<'d>, &'static str> {
+    pub(super) fn parse(&self, options: &AvroEncodingOptions) -> Result<Datum<'d>, &'static str> {
         let root = JsonPath::default().find(self.text.as_bytes());
         let root = root.ok().flatten().ok_or(NOT_JSON)?;
         self.parse_value(root, &Cow::Borrowed(self.name), options, 0)
@@ -115,7 +115,7 @@ impl<'d> Document<'d> {
         &self,
         json: JsonValue<'d>,
         name: &Cow<'d, str>,
-        options: &Options,
+        options: &AvroEncodingOptions,
         depth: usize,
     ) -> Result<Datum<'d>, &'static str> {
         if depth > MAX_DEPTH {
@@ -263,7 +263,7 @@ impl<'d> Datum<'d> {
     }
 
     /// Returns the value as it would be decoded if it were written with its own schema.
-    pub(super) fn to_json(&self, options: &Options) -> Json {
+    pub(super) fn to_json(&self, options: &AvroEncodingOptions) -> Json {
         match self {
             Self::Null => Json::Null,
             Self::Boolean(value) => (*value).into(),

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::datum::{Datum, Document, Member, Object, ObjectKind};
 use crate::convert::avro::binary::or_default;
 use crate::convert::avro::payload::PAYLOAD_FIELD;
-use crate::convert::avro::{AvroError, Options};
+use crate::convert::avro::{AvroEncodingOptions, AvroError};
 use crate::convert::{Column, ConvertError, Data, Expansion, Field, FieldNames, Kind, Schema};
 use crate::model::{SchemaMetadata, Value};
 
@@ -150,7 +150,7 @@ impl Input {
     }
 
     /// Returns the value as JSON, without regard to any selected schema.
-    pub(crate) fn to_json(&self, options: &Options) -> Json {
+    pub(crate) fn to_json(&self, options: &AvroEncodingOptions) -> Json {
         self.to_datum(options).to_json(options)
     }
 
@@ -169,7 +169,7 @@ impl Input {
         }
     }
 
-    pub(super) fn to_datum(&self, options: &Options) -> Datum<'_> {
+    pub(super) fn to_datum(&self, options: &AvroEncodingOptions) -> Datum<'_> {
         let document = |text, names, is_expanded| Document {
             text,
             name: self.schema.name.as_deref().unwrap_or_default(),

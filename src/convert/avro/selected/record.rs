@@ -3,16 +3,16 @@
 use smallvec::{SmallVec, smallvec};
 
 use super::datum::{Datum, Member, Object, ObjectKind};
-use super::writer::{Step, Writer};
+use super::writer::{DatumWriter, PathStep};
 use crate::convert::avro::AvroError;
 use crate::convert::avro::default::encode_default;
-use crate::convert::avro::parsed::{Field, Record, Type};
+use crate::convert::avro::parsed::{ParsedField, ParsedRecord, ParsedType};
 
 /// For each field of a record, the position of its member.
 type Positions = SmallVec<[Option<usize>; 16]>;
 
 /// Matches members by name or alias. Of several members with one name, the last counts.
-pub(super) fn match_by_name(record: &Record, object: &Object<'_>) -> Positions {
+pub(super) fn match_by_name(record: &ParsedRecord, object: &Object<'_>) -> Positions {
     let members = || object.members.iter();
     let find = |name: &String| {
         let exact = members().rposition(|it| it.name == **name);
@@ -24,10 +24,10 @@ pub(super) fn match_by_name(record: &Record, object: &Object<'_>) -> Positions {
     fields.map(|field| field.names().find_map(find)).collect()
 }
 
-impl<'w> Writer<'w> {
+impl<'w> DatumWriter<'w> {
     pub(super) fn write_record(
         &mut self,
-        record: &'w Record,
+        record: &'w ParsedRecord,
         object: &Object<'_>,
         allows_renaming: bool,
     ) -> Result<(), AvroError> {
@@ -39,7 +39,7 @@ impl<'w> Writer<'w> {
         self.check_unmatched(object, &positions)?;
         for ((field, position), named) in record.fields.iter().zip(positions).zip(by_name) {
             let member = position.and_then(|position| object.members.get(position));
-            self.at(Step::Field(&field.name), |it| {
+            self.at(PathStep::Field(&field.name), |it| {
                 if position != named {
                     it.note_renamed();
                 }
@@ -54,12 +54,17 @@ impl<'w> Writer<'w> {
 
     /// Matches renamed fields as the converters do, but only if there are as many members as
     /// fields, and neither name exists on the other side.
-    fn match_by_position(&self, record: &Record, object: &Object<'_>, positions: &mut Positions) {
+    fn match_by_position(
+        &self,
+        record: &ParsedRecord,
+        object: &Object<'_>,
+        positions: &mut Positions,
+    ) {
         if object.kind == ObjectKind::Map || object.members.len() != record.fields.len() {
             return;
         }
         let is_known = |member: &Member<'_>| {
-            let mut names = record.fields.iter().flat_map(Field::names);
+            let mut names = record.fields.iter().flat_map(ParsedField::names);
             names.any(|it| {
                 member.name == **it || member.adjusted_name.as_deref() == Some(it.as_str())
             })
@@ -74,11 +79,11 @@ impl<'w> Writer<'w> {
 
     /// Returns whether a member is a null or an empty array that the field cannot hold. Expansion
     /// omits those, so the converters never take one for a renamed field.
-    fn is_blank_surplus(&self, field: &Field, member: &Member<'_>) -> bool {
+    fn is_blank_surplus(&self, field: &ParsedField, member: &Member<'_>) -> bool {
         match &member.value {
             Datum::Null => !self.schema.is_nullable(field.type_id),
             Datum::Array(items) if items.is_empty() => {
-                !(self.schema).allows(field.type_id, |it| matches!(it, Type::Array(_)))
+                !(self.schema).allows(field.type_id, |it| matches!(it, ParsedType::Array(_)))
             }
             _ => false,
         }
@@ -109,7 +114,7 @@ impl<'w> Writer<'w> {
         Ok(())
     }
 
-    fn write_default(&mut self, field: &Field) -> Result<(), AvroError> {
+    fn write_default(&mut self, field: &ParsedField) -> Result<(), AvroError> {
         let Some(default) = encode_default(self.schema, field) else {
             return Err(self.mismatch("the event lacks this field, which has no valid default"));
         };

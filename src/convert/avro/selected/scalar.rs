@@ -12,7 +12,7 @@ use super::temporal;
 use crate::convert::avro::binary::{push_bytes, push_length, push_long};
 use crate::convert::avro::logical::Logical;
 use crate::convert::avro::number::{Number, parse_float};
-use crate::convert::avro::parsed::Type;
+use crate::convert::avro::parsed::ParsedType;
 
 /// The limit on the size of a decimal's `fixed` type, which is filled whatever the value.
 const MAX_FIXED_DECIMAL_BYTES: usize = 64 * 1024;
@@ -20,7 +20,7 @@ const MAX_FIXED_DECIMAL_BYTES: usize = 64 * 1024;
 /// Appends a value, or returns the reason that it does not fit, which never quotes the value.
 pub(super) fn push(
     out: &mut Vec<u8>,
-    (target, logical): (&Type, Option<Logical>),
+    (target, logical): (&ParsedType, Option<Logical>),
     datum: &Datum<'_>,
 ) -> Result<(), String> {
     let wrong_kind = || format!("it expects {}, not {}", target.name(), datum.kind_name());
@@ -29,23 +29,23 @@ pub(super) fn push(
         None => wrong_kind(),
     };
     match (target, logical, datum) {
-        (Type::Null, _, Datum::Null) => {}
+        (ParsedType::Null, _, Datum::Null) => {}
         (_, _, Datum::Null) => return Err(wrong_kind()),
-        (Type::Boolean, _, Datum::Boolean(value)) => out.push(u8::from(*value)),
-        (Type::Int | Type::Long, ..) => {
+        (ParsedType::Boolean, _, Datum::Boolean(value)) => out.push(u8::from(*value)),
+        (ParsedType::Int | ParsedType::Long, ..) => {
             let value = match logical {
                 Some(Logical::Temporal(target)) => {
                     temporal::convert(datum, to_integer(datum), target)?
                 }
                 _ => to_integer(datum).ok_or_else(inexact)?,
             };
-            if matches!(target, Type::Int) && i32::try_from(value).is_err() {
+            if matches!(target, ParsedType::Int) && i32::try_from(value).is_err() {
                 return Err("the value is outside the range of an int".to_owned());
             }
             push_long(out, value);
         }
-        (Type::Float, ..) => out.extend(to_float(datum).ok_or_else(inexact)?.to_le_bytes()),
-        (Type::Double, ..) => out.extend(to_double(datum).ok_or_else(inexact)?.to_le_bytes()),
+        (ParsedType::Float, ..) => out.extend(to_float(datum).ok_or_else(inexact)?.to_le_bytes()),
+        (ParsedType::Double, ..) => out.extend(to_double(datum).ok_or_else(inexact)?.to_le_bytes()),
         (_, Some(Logical::Decimal { precision, scale }), _) => {
             push_decimal(out, target, (precision, scale), datum)?;
         }
@@ -54,21 +54,23 @@ pub(super) fn push(
             let uuid = uuid.and_then(|text| Uuid::try_parse(text).ok());
             let uuid = uuid.ok_or("it expects a UUID with hyphens")?;
             match target {
-                Type::String => push_bytes(out, text.as_bytes()),
+                ParsedType::String => push_bytes(out, text.as_bytes()),
                 _ => out.extend(uuid.as_bytes()),
             }
         }
-        (Type::Enum(symbols), _, Datum::Text(text)) => {
+        (ParsedType::Enum(symbols), _, Datum::Text(text)) => {
             let index = symbols.iter().position(|symbol| symbol == text);
             push_length(out, index.ok_or("the string is not a symbol of its enum")?);
         }
-        (Type::String, _, Datum::Text(text)) => push_bytes(out, text.as_bytes()),
-        (Type::Bytes | Type::Fixed(_), _, Datum::Bytes(bytes)) => push_binary(out, target, bytes)?,
-        (Type::Bytes | Type::Fixed(_), None, Datum::Text(text)) => {
+        (ParsedType::String, _, Datum::Text(text)) => push_bytes(out, text.as_bytes()),
+        (ParsedType::Bytes | ParsedType::Fixed(_), _, Datum::Bytes(bytes)) => {
+            push_binary(out, target, bytes)?
+        }
+        (ParsedType::Bytes | ParsedType::Fixed(_), None, Datum::Text(text)) => {
             push_binary(out, target, text.as_bytes())?;
         }
         // As with the converters, consumers must know the column's scale.
-        (Type::Bytes, None, Datum::Decimal(value)) => {
+        (ParsedType::Bytes, None, Datum::Decimal(value)) => {
             push_bytes(out, &value.unscaled.to_signed_bytes_be());
         }
         (_, Some(Logical::Opaque), _) => {
@@ -79,10 +81,10 @@ pub(super) fn push(
     Ok(())
 }
 
-fn push_binary(out: &mut Vec<u8>, target: &Type, bytes: &[u8]) -> Result<(), String> {
+fn push_binary(out: &mut Vec<u8>, target: &ParsedType, bytes: &[u8]) -> Result<(), String> {
     match target {
-        Type::Fixed(size) if *size == bytes.len() => out.extend_from_slice(bytes),
-        Type::Fixed(size) => return Err(format!("it expects exactly {size} bytes")),
+        ParsedType::Fixed(size) if *size == bytes.len() => out.extend_from_slice(bytes),
+        ParsedType::Fixed(size) => return Err(format!("it expects exactly {size} bytes")),
         _ => push_bytes(out, bytes),
     }
     Ok(())
@@ -90,7 +92,7 @@ fn push_binary(out: &mut Vec<u8>, target: &Type, bytes: &[u8]) -> Result<(), Str
 
 fn push_decimal(
     out: &mut Vec<u8>,
-    target: &Type,
+    target: &ParsedType,
     (precision, scale): (Option<usize>, u16),
     datum: &Datum<'_>,
 ) -> Result<(), String> {
@@ -107,7 +109,7 @@ fn push_decimal(
         None => format!("a decimal of scale {scale} cannot hold the number"),
     })?;
     let mut bytes = unscaled.to_signed_bytes_be();
-    if let Type::Fixed(size @ ..=MAX_FIXED_DECIMAL_BYTES) = *target {
+    if let ParsedType::Fixed(size @ ..=MAX_FIXED_DECIMAL_BYTES) = *target {
         let sign = if unscaled.sign() == Sign::Minus {
             0xff
         } else {

@@ -8,10 +8,10 @@ use smallvec::SmallVec;
 use super::Deviations;
 use super::datum::{Datum, Object, ObjectKind};
 use super::record::match_by_name;
-use super::writer::Writer;
+use super::writer::DatumWriter;
 use crate::convert::avro::AvroError;
 use crate::convert::avro::binary::push_length;
-use crate::convert::avro::parsed::{Record, Type, TypeId};
+use crate::convert::avro::parsed::{ParsedRecord, ParsedType, TypeId};
 
 /// The index and type of some of a union's branches.
 type Branches = SmallVec<[(usize, TypeId); 4]>;
@@ -35,19 +35,19 @@ struct Trial {
     deviations: Deviations,
 }
 
-impl<'w> Writer<'w> {
+impl<'w> DatumWriter<'w> {
     pub(super) fn write_union(
         &mut self,
         branches: &[TypeId],
         datum: &Datum<'_>,
     ) -> Result<(), AvroError> {
         let schema = self.schema;
-        let select = |test: &dyn Fn(&Type) -> bool| -> Branches {
+        let select = |test: &dyn Fn(&ParsedType) -> bool| -> Branches {
             let branches = branches.iter().copied().enumerate();
             branches.filter(|(_, id)| test(schema.get(*id))).collect()
         };
         if let Datum::Object(object) = datum {
-            let candidates = select(&|it| matches!(it, Type::Record(_) | Type::Map(_)));
+            let candidates = select(&|it| matches!(it, ParsedType::Record(_) | ParsedType::Map(_)));
             match candidates.as_slice() {
                 [] => {}
                 [only] => return self.write_branch(*only, datum),
@@ -55,7 +55,7 @@ impl<'w> Writer<'w> {
             }
         }
         let is_null = matches!(datum, Datum::Null);
-        let mut candidates = select(&|it| matches!(it, Type::Null) == is_null);
+        let mut candidates = select(&|it| matches!(it, ParsedType::Null) == is_null);
         candidates.sort_by_key(|(_, id)| self.distance(datum, *id));
         let (start, mut error) = (self.out.len(), None);
         for &branch in &candidates {
@@ -89,7 +89,7 @@ impl<'w> Writer<'w> {
     ) -> Result<(), AvroError> {
         let schema = self.schema;
         let record_of = |id: TypeId| match schema.get(id) {
-            Type::Record(record) => Some(record),
+            ParsedType::Record(record) => Some(record),
             _ => None,
         };
         let record_count = (candidates.iter().filter_map(|(_, id)| record_of(*id))).count();
@@ -159,22 +159,26 @@ impl<'w> Writer<'w> {
         match (datum, self.schema.get(id)) {
             (Datum::Integer { is_long, .. } | Datum::Temporal { is_long, .. }, target) => {
                 match (is_long, target) {
-                    (false, Type::Int) | (true, Type::Long) => Distance::Same,
-                    (_, Type::Long | Type::Double) => Distance::Near,
-                    (_, Type::Float) => Distance::Far,
+                    (false, ParsedType::Int) | (true, ParsedType::Long) => Distance::Same,
+                    (_, ParsedType::Long | ParsedType::Double) => Distance::Near,
+                    (_, ParsedType::Float) => Distance::Far,
                     _ => Distance::Other,
                 }
             }
-            (Datum::Float(_), Type::Float)
-            | (Datum::Double(_) | Datum::Number(_), Type::Double)
-            | (Datum::Text(_), Type::String)
-            | (Datum::Bytes(_) | Datum::Decimal(_), Type::Bytes)
-            | (Datum::Array(_), Type::Array(_)) => Distance::Same,
-            (Datum::Float(_), Type::Double) | (Datum::Text(_), Type::Bytes) => Distance::Near,
-            (Datum::Object(object), Type::Map(_)) if object.kind == ObjectKind::Map => {
+            (Datum::Float(_), ParsedType::Float)
+            | (Datum::Double(_) | Datum::Number(_), ParsedType::Double)
+            | (Datum::Text(_), ParsedType::String)
+            | (Datum::Bytes(_) | Datum::Decimal(_), ParsedType::Bytes)
+            | (Datum::Array(_), ParsedType::Array(_)) => Distance::Same,
+            (Datum::Float(_), ParsedType::Double) | (Datum::Text(_), ParsedType::Bytes) => {
+                Distance::Near
+            }
+            (Datum::Object(object), ParsedType::Map(_)) if object.kind == ObjectKind::Map => {
                 Distance::Same
             }
-            (Datum::Object(object), Type::Record(record)) => name_distance(&object.name, record),
+            (Datum::Object(object), ParsedType::Record(record)) => {
+                name_distance(&object.name, record)
+            }
             _ => Distance::Other,
         }
     }
@@ -187,7 +191,7 @@ impl<'w> Writer<'w> {
     }
 }
 
-fn name_distance(name: &str, record: &Record) -> Distance {
+fn name_distance(name: &str, record: &ParsedRecord) -> Distance {
     let mut names = std::iter::once(&record.full_name).chain(&record.aliases);
     if record.full_name == name {
         Distance::Same

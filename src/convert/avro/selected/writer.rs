@@ -6,8 +6,8 @@ use super::datum::{Datum, Document};
 use super::{Deviations, Input, scalar};
 use crate::convert::avro::binary::{END_OF_BLOCKS, push_block_count, push_bytes};
 use crate::convert::avro::compatibility::ROOT_PATH;
-use crate::convert::avro::parsed::{Type, TypeId};
-use crate::convert::avro::{AvroError, Options, ParsedSchema};
+use crate::convert::avro::parsed::{ParsedType, TypeId};
+use crate::convert::avro::{AvroEncodingOptions, AvroError, ParsedSchema};
 
 /// The number of values that may be written on trial per byte of input, and in addition. Trying the
 /// branches of nested unions can otherwise take exponential time.
@@ -15,17 +15,17 @@ const MAX_TRIAL_VALUES_PER_BYTE: usize = 16;
 const MAX_EXTRA_TRIAL_VALUES: usize = 100_000;
 
 /// A step from a value to one that it contains. It never holds the event's content.
-pub(super) enum Step<'s> {
+pub(super) enum PathStep<'s> {
     Field(&'s str),
     Index(usize),
     MapValue,
 }
 
-pub(super) struct Writer<'w> {
+pub(super) struct DatumWriter<'w> {
     pub(super) schema: &'w ParsedSchema,
-    options: &'w Options,
+    options: &'w AvroEncodingOptions,
     pub(super) out: &'w mut Vec<u8>,
-    path: Vec<Step<'w>>,
+    path: Vec<PathStep<'w>>,
     pub(super) deviations: Deviations,
     /// The number of fields that have been given their default.
     pub(super) default_count: usize,
@@ -34,11 +34,11 @@ pub(super) struct Writer<'w> {
     trial_budget: usize,
 }
 
-impl<'w> Writer<'w> {
+impl<'w> DatumWriter<'w> {
     /// Appends `input` as a value of `schema`.
     pub(super) fn run(
         schema: &'w ParsedSchema,
-        options: &'w Options,
+        options: &'w AvroEncodingOptions,
         input: &Input,
         out: &'w mut Vec<u8>,
     ) -> Result<Deviations, AvroError> {
@@ -64,23 +64,23 @@ impl<'w> Writer<'w> {
         let schema = self.schema;
         match (schema.get(id), datum) {
             (_, Datum::Document(document)) => self.write_document(id, document),
-            (Type::Union(branches), _) => self.write_union(branches, datum),
-            (Type::Record(record), Datum::Object(object)) => {
+            (ParsedType::Union(branches), _) => self.write_union(branches, datum),
+            (ParsedType::Record(record), Datum::Object(object)) => {
                 self.write_record(record, object, true)
             }
-            (Type::Map(values), Datum::Object(object)) => {
+            (ParsedType::Map(values), Datum::Object(object)) => {
                 push_block_count(self.out, object.members.len());
                 for member in &object.members {
                     push_bytes(self.out, member.name.as_bytes());
-                    self.at(Step::MapValue, |it| it.write(*values, &member.value))?;
+                    self.at(PathStep::MapValue, |it| it.write(*values, &member.value))?;
                 }
                 self.out.push(END_OF_BLOCKS);
                 Ok(())
             }
-            (Type::Array(element), Datum::Array(items)) => {
+            (ParsedType::Array(element), Datum::Array(items)) => {
                 push_block_count(self.out, items.len());
                 for (index, item) in items.iter().enumerate() {
-                    self.at(Step::Index(index), |it| it.write(*element, item))?;
+                    self.at(PathStep::Index(index), |it| it.write(*element, item))?;
                 }
                 self.out.push(END_OF_BLOCKS);
                 Ok(())
@@ -95,11 +95,15 @@ impl<'w> Writer<'w> {
     fn write_document(&mut self, id: TypeId, document: &Document<'_>) -> Result<(), AvroError> {
         let (schema, text) = (self.schema, document.text);
         let has_structure = match text.trim_start().as_bytes().first() {
-            Some(b'{') => schema.allows(id, |it| matches!(it, Type::Record(_) | Type::Map(_))),
-            Some(b'[') => schema.allows(id, |it| matches!(it, Type::Array(_))),
+            Some(b'{') => schema.allows(id, |it| {
+                matches!(it, ParsedType::Record(_) | ParsedType::Map(_))
+            }),
+            Some(b'[') => schema.allows(id, |it| matches!(it, ParsedType::Array(_))),
             _ => false,
         };
-        let has_text = schema.allows(id, |it| matches!(it, Type::String | Type::Bytes));
+        let has_text = schema.allows(id, |it| {
+            matches!(it, ParsedType::String | ParsedType::Bytes)
+        });
         if has_structure && (document.is_expanded || !has_text) {
             match document.parse(self.options) {
                 Ok(parsed) => return self.write(id, &parsed),
@@ -111,7 +115,7 @@ impl<'w> Writer<'w> {
     }
 
     /// Runs `action` with the path extended by `step`.
-    pub(super) fn at<T>(&mut self, step: Step<'w>, action: impl FnOnce(&mut Self) -> T) -> T {
+    pub(super) fn at<T>(&mut self, step: PathStep<'w>, action: impl FnOnce(&mut Self) -> T) -> T {
         self.path.push(step);
         let result = action(self);
         self.path.pop();
@@ -141,14 +145,14 @@ impl<'w> Writer<'w> {
     }
 }
 
-fn format_path(steps: &[Step<'_>]) -> String {
+fn format_path(steps: &[PathStep<'_>]) -> String {
     let mut path = ROOT_PATH.to_owned();
     for step in steps {
         // Writing to a String cannot fail.
         let _ = match step {
-            Step::Field(name) => write!(path, ".{name}"),
-            Step::Index(index) => write!(path, "[{index}]"),
-            Step::MapValue => write!(path, ".*"),
+            PathStep::Field(name) => write!(path, ".{name}"),
+            PathStep::Index(index) => write!(path, "[{index}]"),
+            PathStep::MapValue => write!(path, ".*"),
         };
     }
     path

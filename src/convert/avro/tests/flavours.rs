@@ -22,7 +22,7 @@ fn encode_column(
     Ok(out)
 }
 
-fn schema_text(column: &Column, options: &Options) -> String {
+fn schema_text(column: &Column, options: &AvroEncodingOptions) -> String {
     let schema = AvroSchema::derive(column.schema(), options).unwrap();
     schema.text().to_owned()
 }
@@ -141,7 +141,7 @@ fn invalid_column_names_are_reported_by_name() {
     let (text, options) = (Column::text(), options(Flavour::Confluent, &[]));
     for name in ["event-data", "string"] {
         let encoder =
-            PayloadEncoder::new((&text, name), Some(Expansion::default()), None, &options);
+            AvroPayloadEncoder::new((&text, name), Some(Expansion::default()), None, &options);
         let result = encode(&mut encoder.unwrap(), Some("{}"));
         assert_eq!(result, Err(AvroError::RecordName(name.to_owned())));
     }
@@ -150,7 +150,7 @@ fn invalid_column_names_are_reported_by_name() {
         index: 0,
         column: text.clone(),
     };
-    let result = PayloadEncoder::new((&text, "payload"), None, Some(vec![field]), &options);
+    let result = AvroPayloadEncoder::new((&text, "payload"), None, Some(vec![field]), &options);
     let expected = AvroError::EnvelopeFieldName("event-type".to_owned());
     assert_eq!(result.unwrap_err(), expected);
 }

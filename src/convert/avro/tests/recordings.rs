@@ -33,7 +33,7 @@ fn recorded(record: &Json, part: &str) -> Option<(String, Vec<u8>)> {
     ))
 }
 
-fn encoder(recording: &Json) -> PayloadEncoder {
+fn encoder(recording: &Json) -> AvroPayloadEncoder {
     let setting = |name: &str| recording["connector"][name].as_str();
     let router = |name: &str| setting(&format!("transforms.outbox.{name}"));
     let expansion = Expansion {
@@ -59,18 +59,18 @@ fn encoder(recording: &Json) -> PayloadEncoder {
     );
     let column = Column::new(&column_type, described["not_null"] == true, None, &modes).unwrap();
     let property = |name: &str| setting(&format!("value.converter.{name}")).map(str::to_owned);
-    PayloadEncoder::new(
+    AvroPayloadEncoder::new(
         (&column, described["name"].as_str().unwrap()),
         (router("table.expand.json.payload") == Some("true")).then_some(expansion),
         None,
-        &Options::from_properties(Flavour::Apicurio2, &property).unwrap(),
+        &AvroEncodingOptions::from_properties(Flavour::Apicurio2, &property).unwrap(),
     )
     .unwrap()
 }
 
 /// Returns the schema and body of a payload, written with the registry's latest schema if any.
 fn replay(
-    encoder: &mut PayloadEncoder,
+    encoder: &mut AvroPayloadEncoder,
     text: Option<&str>,
     latest: Option<&str>,
 ) -> Result<Option<(String, Vec<u8>)>, AvroError> {

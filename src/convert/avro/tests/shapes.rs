@@ -70,7 +70,7 @@ fn expansion() -> impl Strategy<Value = Expansion> {
 fn encode_generally(
     json: &str,
     expansion: Expansion,
-    options: &Options,
+    options: &AvroEncodingOptions,
 ) -> Result<Encoded, AvroError> {
     let unexpanded = (Column::text().schema().clone(), json.into());
     let (schema, data) = expansion.expand(json).unwrap_or(unexpanded);
@@ -147,7 +147,8 @@ fn envelope_is_named_once_for_each_version_and_payload_schema() {
     };
     let options = options(Flavour::Confluent, &[]);
     let (column, expansion) = (Column::text(), Some(Expansion::default()));
-    let encoder = PayloadEncoder::new((&column, "payload"), expansion, Some(vec![field]), &options);
+    let encoder =
+        AvroPayloadEncoder::new((&column, "payload"), expansion, Some(vec![field]), &options);
     let mut encoder = encoder.unwrap();
     let mut count = 0;
     for (payload, version, expected_name, expected_body) in [

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 
 use super::{Json, member};
 use crate::convert::comparison::json;
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::infer::records::reference::Reference;
-use crate::infer::records::sample::Sample;
+use crate::infer::records::sample::RecordSample;
 use crate::infer::records::search::Remarks;
 use crate::infer::records::sql;
-use crate::infer::records::target::{Place, Target};
+use crate::infer::records::target::{ExpressionUse, Target};
 use crate::model::JsonPath;
 
 /// The most members that `jsonb_build_object` takes. An envelope has far fewer.
@@ -75,7 +75,7 @@ impl<'j> Container<'j> {
 
 /// Derives a target whose values are objects, or arrays of one length.
 pub(super) fn derive(
-    sample: &Sample<'_>,
+    sample: &RecordSample<'_>,
     target: &Target<'_>,
     depth: usize,
     remarks: &mut Remarks,
@@ -85,7 +85,7 @@ pub(super) fn derive(
     let model = containers
         .iter()
         .min_by_key(|it| std::cmp::Reverse(it.members.len()))?;
-    let has_sql = sample.dialect == Dialect::Postgres;
+    let has_sql = sample.dialect == SqlFlavour::Postgres;
     let base = (has_sql && !model.is_array()).then(|| find_base(sample, &containers));
     let (base, names) = match base.flatten() {
         Some((base, names)) => (Some(base), names),
@@ -106,7 +106,7 @@ pub(super) fn derive(
         };
         let json = member(
             sample,
-            &Target::new(Place::Member, subject, values),
+            &Target::new(ExpressionUse::Member, subject, values),
             depth + 1,
             remarks,
         );
@@ -159,12 +159,12 @@ fn common_names<'c>(model: &'c Container<'_>, all: &[Container<'_>]) -> Option<V
 /// Finds a document to whose members the worker adds its own, and the names of those. Copying the
 /// sampled members instead would lose those of other events.
 fn find_base<'s, 'c>(
-    sample: &'s Sample<'_>,
+    sample: &'s RecordSample<'_>,
     containers: &'c [Container<'_>],
 ) -> Option<(&'s Reference, Vec<&'c str>)> {
     let mut documents = sample.references.iter().filter(|it| it.is_document);
     documents.find_map(|reference| {
-        let candidate = sample.candidate(Place::Text, reference.with(""))?;
+        let candidate = sample.candidate(ExpressionUse::Text, reference.with(""))?;
         let (mut added, mut is_used) = (Vec::new(), false);
         for (index, container) in containers.iter().enumerate() {
             let document = candidate.evaluate(index)??;
@@ -197,7 +197,7 @@ fn object_sql(base: Option<&Reference>, members: &[Derived<'_>]) -> String {
     let build = |is_optional: bool| {
         let members = members.iter().filter(|it| it.is_optional == is_optional);
         let pairs =
-            members.map(|it| format!("{}, {}", Dialect::Postgres.literal(it.name), it.json.sql));
+            members.map(|it| format!("{}, {}", SqlFlavour::Postgres.literal(it.name), it.json.sql));
         format!("jsonb_build_object({})", Vec::from_iter(pairs).join(", "))
     };
     let mut parts = Vec::from_iter(base.map(|it| sql::json(it.with("json"))));

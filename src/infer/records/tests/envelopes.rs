@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Derived, Event, assert_derived};
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 
 #[test]
 fn value_is_a_column_in_the_closest_spelling() {
@@ -85,7 +85,7 @@ fn members_added_to_the_payload_keep_its_unseen_members() {
         "((body::text)::jsonb || jsonb_build_object('eventId', id, 'v', '2'::jsonb))"
     );
     assert_eq!(
-        Derived::in_dialect(Dialect::SqlServer, 3, worker).get("value"),
+        Derived::in_dialect(SqlFlavour::SqlServer, 3, worker).get("value"),
         r#"{"n":{body->n},"eventId":{id},"v":2}"#
     );
 }

@@ -1,7 +1,7 @@
 //! Tests for topics, keys, headers and partitions.
 
 use super::{Derived, Event, assert_derived};
-use crate::infer::dialect::Dialect;
+use crate::infer::dialect::SqlFlavour;
 use crate::model::Partitioner;
 
 #[test]
@@ -58,7 +58,7 @@ fn lookup_is_limited_to_the_sampled_types() {
     derived.assert_says("only for the 3 values of event_type");
     let by_aggregate = |event: &mut Event| event.topic(["sales", "sales", "post"][event.index % 3]);
     assert_eq!(
-        Derived::in_dialect(Dialect::SqlServer, 3, by_aggregate).get("topic"),
+        Derived::in_dialect(SqlFlavour::SqlServer, 3, by_aggregate).get("topic"),
         "CASE CAST([aggregate_type] AS nvarchar(4000)) WHEN 'Order' THEN 'sales' WHEN 'Parcel' THEN 'post' END"
     );
 }

@@ -5,14 +5,14 @@ use serde::{Deserialize, Serialize};
 use crate::clock;
 use crate::model::{RelationId, TableName, Timestamp};
 use crate::relay::ledger::{
-    Backfill, BackfillState, Dismissal, Gap, GapKind, GapLedger, KnownTables, MAX_GAPS, Mark,
+    Backfill, BackfillState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables, MAX_GAPS,
 };
 use crate::source::changes::{EarlierRows, Obstacle, Suspicion};
 
 /// The content of [`SideRecord::Ledger`](crate::source::changes::SideRecord::Ledger).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(in crate::relay::changes) struct Record {
+pub(in crate::relay::changes) struct LedgerRecord {
     #[serde(flatten)]
     pub(in crate::relay::changes) gaps: GapLedger,
     /// The highest id so far. A closure must never apply to a later gap.
@@ -33,7 +33,7 @@ pub(in crate::relay::changes) struct Closures {
 }
 
 /// The outboxes with which an instance starts to read.
-pub(in crate::relay::changes) struct Listing<'l> {
+pub(in crate::relay::changes) struct ListedOutboxes<'l> {
     pub(in crate::relay::changes) outboxes: &'l [(RelationId, TableName)],
     /// The [`selection_hash`](crate::relay::ledger::selection_hash) of the settings.
     pub(in crate::relay::changes) selection: u32,
@@ -42,7 +42,7 @@ pub(in crate::relay::changes) struct Listing<'l> {
     pub(in crate::relay::changes) time: Option<Timestamp>,
 }
 
-impl Record {
+impl LedgerRecord {
     /// Parses the stored text. A damaged record becomes a gap itself.
     pub(super) fn parse(text: &str) -> Self {
         serde_json::from_str(text).unwrap_or_else(|_| Self {
@@ -99,7 +99,7 @@ impl Record {
         }
         self.open(Gap {
             cause,
-            since: Mark::from_time(since),
+            since: GapBoundary::from_time(since),
             ..Gap::default()
         })
     }
@@ -110,7 +110,7 @@ impl Record {
         let gap = Gap {
             cause: suspicion.cause.clone(),
             tables: Vec::from_iter(suspicion.table.iter().map(TableName::to_string)),
-            since: Mark::from_time(suspicion.since),
+            since: GapBoundary::from_time(suspicion.since),
             is_tentative: true,
             ..Gap::default()
         };
@@ -133,7 +133,7 @@ impl Record {
             (Some(gap), None) => gap.ongoing = None,
             (None, Some(cause)) => drop(self.open(Gap {
                 cause: cause.to_owned(),
-                since: Mark::from_time(since),
+                since: GapBoundary::from_time(since),
                 ongoing: Some(format!(
                     "It began when {cause}; `outboxd check` has the fix"
                 )),
@@ -144,14 +144,14 @@ impl Record {
     }
 
     /// Records that the connector has just taken its first position, which covers these outboxes.
-    pub(in crate::relay::changes) fn on_first_start(&mut self, listing: &Listing<'_>) {
+    pub(in crate::relay::changes) fn on_first_start(&mut self, listing: &ListedOutboxes<'_>) {
         self.outboxes = KnownTables::default();
         self.holds_position = true;
         self.on_start(listing);
     }
 
     /// Compares the outboxes with those that the position covers, and opens gaps for the others.
-    pub(in crate::relay::changes) fn on_start(&mut self, listing: &Listing<'_>) {
+    pub(in crate::relay::changes) fn on_start(&mut self, listing: &ListedOutboxes<'_>) {
         let names = listing.outboxes.iter().map(|(_, name)| name);
         let mut uncovered = self.outboxes.find_uncovered(listing.selection, names);
 
@@ -175,7 +175,7 @@ impl Record {
         }
 
         if !self.outboxes.has_selection(listing.selection) {
-            let since = Mark::from_time(listing.time);
+            let since = GapBoundary::from_time(listing.time);
             self.outboxes
                 .update(listing.outboxes, |_| true, listing.selection, since);
         }

@@ -9,10 +9,10 @@ use std::future::ready;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::record::{Closures, Record};
+use super::record::{Closures, LedgerRecord};
 use crate::config::{OffsetStore, Settings};
 use crate::relay::changes::ChangeConfig;
-use crate::relay::changes::planner::Planner;
+use crate::relay::changes::planner::ChangePlanner;
 use crate::relay::changes::topic::{
     TopicRequest, missing_topic, open_topic, read_former, source_partition,
 };
@@ -25,7 +25,7 @@ use crate::source::changes::{ChangeSession, ChangeSource, SideRecord};
 /// What a store has.
 #[derive(Default)]
 pub(in crate::relay::changes) struct Loaded {
-    pub(super) record: Option<Record>,
+    pub(super) record: Option<LedgerRecord>,
     pub(super) closures: Closures,
     /// Whether this is from a store that the settings no longer select.
     pub(super) is_from_former_store: bool,
@@ -59,7 +59,7 @@ impl Loaded {
     fn parse(record: Option<&str>, closures: Option<&str>) -> Self {
         let closures = closures.and_then(|text| serde_json::from_str(text).ok());
         Self {
-            record: record.map(Record::parse),
+            record: record.map(LedgerRecord::parse),
             closures: closures.unwrap_or_default(),
             is_from_former_store: false,
         }
@@ -237,7 +237,7 @@ impl<'c> LedgerAccess<'c> {
         let mut session = source.connect().await?;
 
         // The inspection selects the store.
-        let mut planner = Planner::new(config.settings(), &*source, "")?;
+        let mut planner = ChangePlanner::new(config.settings(), &*source, "")?;
         planner.inspect(&mut *session).await?;
         Ok(Self {
             store: LedgerStore::new(config.settings(), &*source, false),
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn gaps_of_a_connector_and_of_its_predecessor_remain() {
         let with_gap = |cause| {
-            let mut record = Record::default();
+            let mut record = LedgerRecord::default();
             record.set_bypass(Some(cause), None);
             Loaded {
                 record: Some(record),

@@ -5,8 +5,8 @@ use tokio::time::sleep;
 use super::ChangeRelay;
 use crate::model::{ErrorClass, list_names, scale_interval};
 use crate::relay::changes::change_loop::PING_INTERVAL;
-use crate::relay::changes::planner::Planner;
-use crate::relay::changes::preflight::Preflight;
+use crate::relay::changes::planner::ChangePlanner;
+use crate::relay::changes::preflight::ChangePreflight;
 use crate::relay::changes::progress::Progress;
 use crate::relay::changes::snapshot;
 use crate::relay::error::Failure;
@@ -20,7 +20,7 @@ impl ChangeRelay<'_> {
     async fn send_rows(
         &mut self,
         session: &mut dyn ChangeSession,
-        planner: &mut Planner<'_>,
+        planner: &mut ChangePlanner<'_>,
         (position, backfill): (&SourcePosition, Option<&Gap>),
         stop: &Stop,
     ) -> Result<(), Failure> {
@@ -54,7 +54,7 @@ impl ChangeRelay<'_> {
     pub(super) async fn send_backfills(
         &mut self,
         session: &mut dyn ChangeSession,
-        preflight: &mut Preflight<'_>,
+        preflight: &mut ChangePreflight<'_>,
         position: &SourcePosition,
         stop: &Stop,
     ) -> Result<(), Failure> {
@@ -102,7 +102,7 @@ impl ChangeRelay<'_> {
     pub(super) async fn send_snapshot(
         &mut self,
         session: &mut dyn ChangeSession,
-        planner: &mut Planner<'_>,
+        planner: &mut ChangePlanner<'_>,
         (start, end): (&SourcePosition, &SourcePosition),
         stop: &Stop,
     ) -> Result<(), Failure> {

@@ -7,10 +7,10 @@ use tokio::time::sleep;
 use super::ChangeRelay;
 use crate::model::finding::Severity;
 use crate::model::{Cause, Problem};
-use crate::relay::changes::gaps::Listing;
+use crate::relay::changes::gaps::ListedOutboxes;
 use crate::relay::changes::obstacle::record_skip;
 use crate::relay::changes::predecessor;
-use crate::relay::changes::preflight::{Preflight, ensure_readable};
+use crate::relay::changes::preflight::{ChangePreflight, ensure_readable};
 use crate::relay::delivery::standby_check;
 use crate::relay::error::Failure;
 use crate::relay::ledger::selection_hash;
@@ -25,11 +25,12 @@ impl<'c> ChangeRelay<'c> {
     /// Claims and checks the log, and returns the stored position.
     pub(super) async fn open(
         &mut self,
-    ) -> Result<(Box<dyn ChangeSession>, Preflight<'c>, SourcePosition), Failure> {
+    ) -> Result<(Box<dyn ChangeSession>, ChangePreflight<'c>, SourcePosition), Failure> {
         let settings = self.context.config;
         let mut session = self.source.connect().await?;
         self.claim(&mut *session).await?;
-        let inspection = Preflight::inspect(settings, &*self.source, &mut *session, &self.run_id);
+        let inspection =
+            ChangePreflight::inspect(settings, &*self.source, &mut *session, &self.run_id);
         let mut preflight = inspection.await?;
         if !preflight.is_disabled || preflight.bypass.is_some() {
             let position = Box::pin(self.locate(&mut *session, &mut preflight)).await;
@@ -101,11 +102,11 @@ impl<'c> ChangeRelay<'c> {
     }
 
     /// Opens the gaps of the outboxes that the position does not cover.
-    fn check_coverage(&self, preflight: &mut Preflight<'_>, start: &SourcePosition) {
+    fn check_coverage(&self, preflight: &mut ChangePreflight<'_>, start: &SourcePosition) {
         let tables = preflight.tables.iter();
         let outboxes =
             Vec::from_iter(tables.map(|table| (table.relation.id, table.name().clone())));
-        let listing = Listing {
+        let listing = ListedOutboxes {
             outboxes: &outboxes,
             selection: selection_hash(self.context.config, self.source.origin().tables),
             earlier_rows: self.source.earlier_rows(),
@@ -123,7 +124,7 @@ impl<'c> ChangeRelay<'c> {
     async fn locate(
         &mut self,
         session: &mut dyn ChangeSession,
-        preflight: &mut Preflight<'_>,
+        preflight: &mut ChangePreflight<'_>,
     ) -> Result<(), Failure> {
         let mut store_findings = Vec::new();
         let mut stored = self
@@ -253,7 +254,7 @@ impl<'c> ChangeRelay<'c> {
     async fn pass_gap(
         &mut self,
         session: &mut dyn ChangeSession,
-        preflight: &Preflight<'_>,
+        preflight: &ChangePreflight<'_>,
     ) -> Result<Option<SourcePosition>, Failure> {
         let (Some(gap), Some(stored)) = (&preflight.gap, &preflight.stored) else {
             return Ok(None);

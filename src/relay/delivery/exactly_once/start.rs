@@ -11,7 +11,9 @@ use foldhash::HashSet;
 
 use super::limit::SizeLimit;
 use super::transactions::Transactions;
-use super::{ExactlyOnce, NoJournal, Writer, is_own_position, namesake_warning, refusal, restart};
+use super::{
+    ExactlyOnce, NoJournal, WriterIdentity, is_own_position, namesake_warning, refusal, restart,
+};
 use crate::config::{PollConfig, PostgresSettings, Settings, SourceSettings};
 use crate::relay::delivery::lifecycle::OpenSink;
 use crate::relay::error::Failure;
@@ -26,7 +28,7 @@ use crate::sink::{
 pub(crate) struct Guarantee {
     pub(crate) options: TransactionOptions,
     pub(crate) topic: PositionTopic,
-    pub(crate) writer: Writer,
+    pub(crate) writer: WriterIdentity,
     /// Whether a transactional producer has started in this process, which rules out a fallback.
     has_started: bool,
     /// Whether the source remembers that an earlier process has delivered exactly once.
@@ -41,16 +43,20 @@ impl Guarantee {
     /// Returns the request of a connector that reads the WAL, if it has one. The key is Debezium's.
     pub(crate) fn for_wal(config: &PostgresSettings) -> Option<Self> {
         let source = format!("{} {}", config.location(), config.source.slot);
-        Self::requested(config, "server", Writer::new(&config.identity(), &source))
+        Self::requested(
+            config,
+            "server",
+            WriterIdentity::new(&config.identity(), &source),
+        )
     }
 
     /// Returns the request of a polling connector, if it has one.
     pub(crate) fn for_polling(config: PollConfig<'_>) -> Option<Self> {
-        let writer = Writer::new(&config.identity(), &config.source.location());
+        let writer = WriterIdentity::new(&config.identity(), &config.source.location());
         Self::requested(config.common, "outboxd_poll", writer)
     }
 
-    fn requested(config: &Settings, field: &str, writer: Writer) -> Option<Self> {
+    fn requested(config: &Settings, field: &str, writer: WriterIdentity) -> Option<Self> {
         let options = config.transactions.clone()?;
         Some(Self {
             limit: SizeLimit::new(options.timeout),

@@ -35,7 +35,7 @@ const BACKLOG_RECORDS: usize = 1000;
 const BACKLOG_BYTES: usize = 1 << 20;
 
 /// The producer, as the state machine needs it.
-pub(super) trait Client {
+pub(super) trait TransactionClient {
     /// Adds a record to the open transaction.
     fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError>;
 
@@ -144,7 +144,7 @@ impl Transactions {
     /// Returns the client's errors, and [`SinkError::Full`] if the record must be offered again.
     pub(super) fn enqueue(
         &mut self,
-        client: &mut impl Client,
+        client: &mut impl TransactionClient,
         sequence: Sequence,
         record: &Record<'_>,
         is_suspect: bool,
@@ -194,7 +194,7 @@ impl Transactions {
     /// of a transaction that has been committed. Returns whether one has.
     pub(super) fn advance(
         &mut self,
-        client: &mut impl Client,
+        client: &mut impl TransactionClient,
         reports: &mut Vec<DeliveryReport>,
     ) -> bool {
         reports.retain(|report| self.on_report(report));
@@ -236,7 +236,7 @@ impl Transactions {
         false
     }
 
-    fn step(&mut self, client: &mut impl Client) {
+    fn step(&mut self, client: &mut impl TransactionClient) {
         if let Phase::Resting(until) = self.phase {
             let is_backlog =
                 self.queue.len() >= BACKLOG_RECORDS || self.uncovered_bytes >= BACKLOG_BYTES;
@@ -282,7 +282,7 @@ impl Transactions {
         (self.phase, self.is_hurried) = (Phase::Closed, false);
     }
 
-    fn release_queue(&mut self, client: &mut impl Client) {
+    fn release_queue(&mut self, client: &mut impl TransactionClient) {
         while let Some(queued) = self.queue.front() {
             let sequence = queued.sequence;
             let outcome = queued.with_record(|record| client.enqueue(sequence, record));
@@ -294,7 +294,7 @@ impl Transactions {
         }
     }
 
-    fn seal(&mut self, client: &mut impl Client) {
+    fn seal(&mut self, client: &mut impl TransactionClient) {
         failpoint::maybe_crash(CrashPoint::BeforePosition);
         let outcome = client.enqueue_position();
         if is_accepted(client, POSITION, outcome) {
@@ -349,7 +349,7 @@ impl Transactions {
 
 /// Returns whether the client has accepted a record. A refusal becomes the record's report.
 fn is_accepted(
-    client: &mut impl Client,
+    client: &mut impl TransactionClient,
     sequence: Sequence,
     outcome: Result<(), SinkError>,
 ) -> bool {

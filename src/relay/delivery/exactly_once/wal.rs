@@ -14,13 +14,13 @@ use std::ops::RangeInclusive;
 
 use openssl::sha::sha256;
 
-use super::wal_position::{self, DebeziumFields, MessageType, OwnFields, StoredPosition};
+use super::wal_position::{self, CommittedPosition, DebeziumFields, MessageType, OwnFields};
 use super::{Journal, restart};
 use crate::model::{Begin, Lsn, UnsentReason, Xid};
 use crate::relay::error::Failure;
 use crate::sink::SinkError;
 use crate::source::postgres::{SystemIdentity, TimelineSwitch};
-use skip::{Anchor, Skip};
+use skip::{LastDeliveredRow, Skip};
 
 /// The stream that a journal follows.
 #[derive(Debug, Clone)]
@@ -99,9 +99,11 @@ impl WalJournal {
         let mut delivered_from = origin.start;
         let skip = match stored.map(wal_position::parse).transpose()?.flatten() {
             None => Skip::Nothing,
-            Some(StoredPosition::Debezium(_)) if divergence.is_some() => Skip::Nothing,
-            Some(StoredPosition::Debezium(fields)) => Skip::until(Anchor::of_debezium(fields)),
-            Some(StoredPosition::Own(own)) => {
+            Some(CommittedPosition::Debezium(_)) if divergence.is_some() => Skip::Nothing,
+            Some(CommittedPosition::Debezium(fields)) => {
+                Skip::until(LastDeliveredRow::of_debezium(fields))
+            }
+            Some(CommittedPosition::Own(own)) => {
                 let skip = Skip::for_own_position(&own, &origin, &resumed_from, divergence)?;
                 // A database crash can move the slot back, to rows that the earlier stream never saw.
                 if !matches!(skip, Skip::Nothing) {
@@ -151,7 +153,7 @@ impl WalJournal {
         let transaction = Transaction { begin, checksum };
         match &self.skip {
             Skip::Until { anchor, .. } if anchor.is(transaction) => {
-                let Anchor { row, start_lsn, .. } = *anchor;
+                let LastDeliveredRow { row, start_lsn, .. } = *anchor;
                 self.skip = Skip::Through { row, start_lsn };
             }
             Skip::Before { lsn, time } => {

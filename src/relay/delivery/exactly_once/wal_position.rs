@@ -68,7 +68,7 @@ pub(super) struct OwnFields {
 
 /// A position that was read from the topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum StoredPosition {
+pub(super) enum CommittedPosition {
     Own(OwnFields),
     Debezium(DebeziumFields),
 }
@@ -95,16 +95,16 @@ pub(super) fn serialize(debezium: DebeziumFields, own: OwnFields) -> Option<Vec<
 ///
 /// # Errors
 /// Fails if the position is outboxd's, but its format is unknown.
-pub(super) fn parse(value: &[u8]) -> Result<Option<StoredPosition>, Failure> {
+pub(super) fn parse(value: &[u8]) -> Result<Option<CommittedPosition>, Failure> {
     #[derive(Deserialize)]
     struct SnapshotFields {
         snapshot: Option<serde::de::IgnoredAny>,
     }
     if is_own_position(value) {
-        return Ok(Some(StoredPosition::Own(parse_own_position(value)?)));
+        return Ok(Some(CommittedPosition::Own(parse_own_position(value)?)));
     }
     let snapshot = serde_json::from_slice::<SnapshotFields>(value);
     let is_streamed = snapshot.is_ok_and(|fields| fields.snapshot.is_none());
     let fields = serde_json::from_slice(value).ok().filter(|_| is_streamed);
-    Ok(fields.map(StoredPosition::Debezium))
+    Ok(fields.map(CommittedPosition::Debezium))
 }

@@ -9,9 +9,9 @@ const FIELD: &str = "outboxd_writer";
 
 /// A digest of a connector's identity and of where it reads. Kafka can be shared by many databases.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Writer(u32);
+pub(crate) struct WriterIdentity(u32);
 
-impl Writer {
+impl WriterIdentity {
     pub(super) fn new(identity: &ConnectorIdentity, source: &str) -> Self {
         Self(u32::from_be_bytes(short_digest(&format!(
             "{identity} {source}"

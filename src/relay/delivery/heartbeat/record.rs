@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 use crate::clock;
 use crate::config::{self, Settings};
 use crate::convert::{self, Data, Piece, Schema};
-use crate::model::{Header, Properties, Property, RecordMetadata, TopicName};
+use crate::model::{Header, MessageProperty, Properties, RecordMetadata, TopicName};
 use crate::relay::delivery::schemas::request_schema;
 use crate::relay::error::{Failure, HeartbeatError};
 use crate::router::{
@@ -77,7 +77,7 @@ impl HeartbeatRecord {
         Ok(Some(Self {
             topic: Arc::new(chain.destination(record.topic)?),
             partition: heartbeat.partition,
-            properties: Properties::only(Property::RoutingKey, routing_key),
+            properties: Properties::only(MessageProperty::RoutingKey, routing_key),
             key: convert::heartbeat::key_of(&config.topic_prefix),
             key_schema: convert::heartbeat::key().with_metadata(metadata.key.as_ref()),
             value_schema: convert::heartbeat::value().with_metadata(metadata.value.as_ref()),

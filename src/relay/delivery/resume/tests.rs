@@ -52,7 +52,10 @@ fn resent_transaction_is_skipped_but_next_is_not() {
     resume.on_connected(system(1, 0));
     assert_eq!(read(&mut resume, 1, 2, 99), [0, 1]);
     resume.on_disconnected();
-    assert_eq!(resume.on_connected(system(1, 500)), Continuity::Continues);
+    assert_eq!(
+        resume.on_connected(system(1, 500)),
+        StreamContinuity::Continues
+    );
     assert_eq!(read(&mut resume, 1, 2, 99), NO_ROWS);
     assert_eq!(read(&mut resume, 2, 1, 99), [0]);
 }

@@ -1,7 +1,7 @@
 //! Findings about an Avro converter that can send no event.
 
 use crate::config::Settings;
-use crate::convert::avro::{Options, Outline, ParsedSchema};
+use crate::convert::avro::{AvroEncodingOptions, Outline, ParsedSchema};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{
     AvroConverter, Cause, Column, KeySource, SchemaDefinition, SchemaSelection, TypeOid, advice,
@@ -66,7 +66,7 @@ impl EventForm {
         (source, definition): (&str, &SchemaDefinition),
         severity: Severity,
     ) -> Option<Finding> {
-        let (part, options) = (converter.part(), Options::of(converter).ok()?);
+        let (part, options) = (converter.part(), AvroEncodingOptions::of(converter).ok()?);
         let is_payload_column = |name: &str| self.may_be_payload_column(name);
         let placements = self.router.placements.iter();
         let placed = placements.filter(|it| it.place == Place::Envelope && !converter.is_key);

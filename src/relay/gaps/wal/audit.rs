@@ -8,12 +8,12 @@ use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, RelationId, Xid, scale_interval};
-use crate::relay::audit::{Assumptions, Limits, MissingEvent, exclude_skipped, id_column};
+use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
 use crate::relay::delivery::exactly_once::is_own_position;
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
 use crate::relay::gaps::audit::GapAudit;
-use crate::relay::ledger::{BackfillState, Gap, Scope, Skipped};
+use crate::relay::ledger::{BackfillState, Gap, GapScope, Skipped};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::relay::wal::gaps::{Gaps, Stored};
@@ -26,14 +26,14 @@ const STATISTICS_DELAY: Duration = Duration::from_secs(11);
 
 impl GapAudit {
     /// Audits a gap after [`wait_for_writers`]. `stream` is given if this process reads the
-    /// slot, and the audit then stays within its [`Limits`].
+    /// slot, and the audit then stays within its [`AuditLimits`].
     pub(super) async fn of_wal(
         config: &PostgresSettings,
         gap: &Gap,
         stream: Option<&Gaps>,
         on_missing: &mut dyn FnMut(MissingEvent),
     ) -> Result<Self, Failure> {
-        let limits = stream.map(|_| Limits::new(config));
+        let limits = stream.map(|_| AuditLimits::new(config));
         let source = &config.source;
         let database = Database::connect(source).await?;
         let mut outboxes = database.stream_facts(source).await?.tables;
@@ -140,13 +140,13 @@ impl GapAudit {
         (gap, skipped): (&Gap, &[Skipped]),
         range: (u32, Option<u32>),
         may_be_older: bool,
-    ) -> Result<Option<Scope>, Failure> {
+    ) -> Result<Option<GapScope>, Failure> {
         let mut rows = open_rows(config, skipped, false).await?;
         restrict(&mut rows, Some(range), gap);
         if !gap.recreated.is_empty() {
             omit_restored(&Database::connect(&config.source).await?, &mut rows, gap).await?;
         }
-        exclude_skipped(&mut rows, skipped, Some(Limits::new(config))).await?;
+        exclude_skipped(&mut rows, skipped, Some(AuditLimits::new(config))).await?;
 
         let (unresolved, start) = (self.audit.unresolved_ids(), range.0);
         // Transaction ids wrap around, so they are compared by their distance from the start.
@@ -182,7 +182,7 @@ impl GapAudit {
             count += rows.reader.count(&table.table, &table.selection).await?;
         }
         let counts = &self.audit.counts;
-        Ok(Some(Scope {
+        Ok(Some(GapScope {
             first_xid,
             last_xid,
             // A row that has disappeared since the audit must still count.
@@ -311,7 +311,7 @@ fn assume(
         unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
         tolerates_unreadable: true,
         waits_for_capture: false,
-        limits: stream.map(|_| Limits::new(config)),
+        limits: stream.map(|_| AuditLimits::new(config)),
         seeks_only_losses: stream.is_some() && gap.is_tentative,
     }
 }
@@ -320,7 +320,7 @@ fn assume(
 async fn was_read_by_debezium(
     config: &PostgresSettings,
     gap: &Gap,
-    limits: Option<Limits>,
+    limits: Option<AuditLimits>,
 ) -> bool {
     let Some(position) = gap.moved_to.filter(|_| gap.was_read && !gap.is_tentative) else {
         return false;

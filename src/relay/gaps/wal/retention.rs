@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use super::sample::find_tails;
 use crate::config::PostgresSettings;
 use crate::model::Xid;
-use crate::relay::audit::Limits;
+use crate::relay::audit::AuditLimits;
 use crate::relay::error::Failure;
 use crate::relay::ledger::{BackfillState, Gap};
 use crate::relay::replay::Replay;
@@ -71,7 +71,7 @@ pub(super) async fn find_doubt(
     (database, outboxes, rows): (&Database, &[OutboxFacts], &Replay),
     changes: &Changes,
     next_xid: Xid,
-    limits: Option<Limits>,
+    limits: Option<AuditLimits>,
 ) -> Result<Option<String>, Failure> {
     let source = &config.source;
     let tables: Vec<_> = outboxes
@@ -123,7 +123,7 @@ async fn find_deletions(
     (database, rows): (&Database, &Replay),
     changes: &Changes,
     next_xid: Xid,
-    limits: Option<Limits>,
+    limits: Option<AuditLimits>,
 ) -> Result<Option<String>, Failure> {
     if !changes.may_have_deleted {
         return Ok(None);

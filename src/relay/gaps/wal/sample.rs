@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
 
 use crate::model::{RelationId, TypeOid, Xid};
-use crate::relay::audit::{CLOCK_SKEW_MS, Limits, Omission, TIME_ZONE_MS};
+use crate::relay::audit::{AuditLimits, CLOCK_SKEW_MS, Omission, TIME_ZONE_MS};
 use crate::relay::error::Failure;
 use crate::relay::ledger::Gap;
 use crate::relay::replay::{Replay, SelectedRows};
@@ -21,7 +21,7 @@ pub(super) async fn find_tails(
     database: &Database,
     tables: &[&SelectedRows],
     gap: &Gap,
-    limits: Limits,
+    limits: AuditLimits,
 ) -> Result<HashMap<RelationId, RowCondition>, Failure> {
     let ids: Vec<_> = tables.iter().map(|it| it.table.relation.id).collect();
     let sizes = database.count_pages(&ids).await?;
@@ -83,7 +83,7 @@ pub(super) async fn restrict_to_limits(
     gap: &Gap,
     end: Xid,
     may_be_older: bool,
-    limits: Limits,
+    limits: AuditLimits,
 ) -> Result<Option<Omission>, Failure> {
     // The second session must not queue behind DDL that waits for the first.
     rows.reader.release_locks().await?;
@@ -159,7 +159,7 @@ struct Sample {
 }
 
 impl Sample {
-    fn add(&mut self, table: RelationId, page: PageSummary, limits: Limits) {
+    fn add(&mut self, table: RelationId, page: PageSummary, limits: AuditLimits) {
         self.has_older_rows |= page.other_rows > 0;
         if page.rows == 0 {
             return;
@@ -219,8 +219,9 @@ mod tests {
                 buffer_bytes: 0,
                 max_bytes: 0,
             };
-            let limits = Limits {
+            let limits = AuditLimits {
                 rows,
+                row_bytes: 0,
                 table_bytes,
                 topics,
             };

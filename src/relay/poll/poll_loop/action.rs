@@ -89,7 +89,7 @@ impl Timers {
 
 /// What the decision depends on.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct State {
+pub(super) struct LoopState {
     pub(super) marking: Marking,
     pub(super) timers: Timers,
     /// The index of a table that is due to be read.
@@ -101,7 +101,7 @@ pub(super) struct State {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Action {
+pub(super) enum LoopAction {
     /// Mark the delivered rows, and read the table with this index, if any.
     Mark {
         read: Option<usize>,
@@ -115,8 +115,8 @@ pub(super) enum Action {
     Wait(Instant),
 }
 
-pub(super) fn next_action(state: &State, now: Instant) -> Action {
-    let State {
+pub(super) fn next_action(state: &LoopState, now: Instant) -> LoopAction {
+    let LoopState {
         marking,
         timers,
         due_table,
@@ -126,22 +126,22 @@ pub(super) fn next_action(state: &State, now: Instant) -> Action {
     // Locked rows are marked together, once all are delivered.
     let can_mark = state.has_rows_to_mark && (all_delivered || !marking.holds_locks());
     match due_table {
-        _ if marking.holds_locks() && all_delivered && !can_mark => Action::Unlock,
-        _ if marking.has_expired_locks(state.oldest, now) => Action::AbandonLocks,
+        _ if marking.holds_locks() && all_delivered && !can_mark => LoopAction::Unlock,
+        _ if marking.has_expired_locks(state.oldest, now) => LoopAction::AbandonLocks,
         // A read that fails must not undo the marks in its transaction.
-        _ if can_mark && marking.holds_locks() => Action::Mark { read: None },
+        _ if can_mark && marking.holds_locks() => LoopAction::Mark { read: None },
         read if can_mark && (all_delivered || read.is_some() || now >= timers.mark) => {
-            Action::Mark { read }
+            LoopAction::Mark { read }
         }
-        Some(table) => Action::Read(table),
-        None if can_mark => Action::Wait(timers.mark),
-        None => Action::Wait(timers.metrics),
+        Some(table) => LoopAction::Read(table),
+        None if can_mark => LoopAction::Wait(timers.mark),
+        None => LoopAction::Wait(timers.metrics),
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Action::{AbandonLocks, Mark, Read, Unlock, Wait};
+    use super::LoopAction::{AbandonLocks, Mark, Read, Unlock, Wait};
     use super::Marking::{Locked, Overlapping, Unlocked, Unproven};
     use super::*;
 
@@ -168,7 +168,7 @@ mod tests {
             (Locked, Some(1), false, 0, 0, Unlock),
         ] {
             let oldest = (in_flight > 0).then_some(start);
-            let state = State {
+            let state = LoopState {
                 marking,
                 timers,
                 due_table,

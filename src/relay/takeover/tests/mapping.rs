@@ -3,8 +3,8 @@
 use super::{record, relation};
 use crate::model::finding::Finding;
 use crate::model::{Column, advice};
-use crate::relay::takeover::evidence::{DeliveredRow, Evidence};
-use crate::relay::takeover::pairing::Outcome;
+use crate::relay::takeover::evidence::{DeliveredRow, WorkerEvidence};
+use crate::relay::takeover::pairing::PairingOutcome;
 use crate::relay::takeover::rows::SampledRow;
 use crate::relay::takeover::{WorkerVerdict, mark, order, selection, zones};
 use crate::source::poll::{ColumnRole, ColumnUse, Evaluated, NewRow, Rehearsal};
@@ -71,7 +71,11 @@ impl Case {
         let deliver = |number| {
             let mut sent = record("orders|a|{}");
             sent.timestamp = Some(NOON);
-            DeliveredRow::new(&row(number, "SENT"), true, &Outcome::Found(sent, number))
+            DeliveredRow::new(
+                &row(number, "SENT"),
+                true,
+                &PairingOutcome::Found(sent, number),
+            )
         };
 
         let mut case = Self {
@@ -117,7 +121,7 @@ fn judge(change: fn(&mut Case)) -> Vec<String> {
         ..template.clone()
     };
     table.columns = case.rehearsal.columns.iter().map(to_column).collect();
-    let evidence = Evidence {
+    let evidence = WorkerEvidence {
         name: &table.table,
         rehearsal: &case.rehearsal,
         created: Some(CREATED),

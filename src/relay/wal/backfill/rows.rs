@@ -17,7 +17,7 @@ use crate::source::postgres::{
 use crate::source::table::Table;
 
 /// The result of sending a gap's rows.
-pub(super) struct Sent {
+pub(super) struct BackfillOutcome {
     pub(super) rows: u64,
     /// Whether every table was sent, and no event was rejected.
     pub(super) is_complete: bool,
@@ -25,7 +25,7 @@ pub(super) struct Sent {
 
 /// The rows that a reader sees.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extent {
+pub(super) enum VisibleRows {
     /// Exactly those that the stream does not contain.
     Unpublished,
     /// Also those that were written since the table was published.
@@ -44,19 +44,19 @@ impl Backfiller<'_> {
         gap: &Gap,
         stream: &StreamFacts,
         mut reader: Box<dyn SlotReader>,
-        extent: Extent,
+        extent: VisibleRows,
         health: &mut DeliveryHealth<'_>,
-    ) -> Result<Sent, Failure> {
+    ) -> Result<BackfillOutcome, Failure> {
         let mut tables = self.select_rows(gap, stream, &*reader).await?;
         let mut is_complete = tables.len() == gap.tables.len();
 
-        if extent == Extent::All {
+        if extent == VisibleRows::All {
             match self
                 .send_tables(&tables, stream, &*reader, health, None)
                 .await
             {
                 Err(Failure::Event(_)) => is_complete = false,
-                outcome => return outcome.map(|rows| Sent { rows, is_complete }),
+                outcome => return outcome.map(|rows| BackfillOutcome { rows, is_complete }),
             }
 
             // Its scan may still be open.
@@ -78,7 +78,7 @@ impl Backfiller<'_> {
         };
         let rows = self.send_tables(&tables, stream, &*reader, health, Some(&mut on_rejected));
 
-        Ok(Sent {
+        Ok(BackfillOutcome {
             rows: rows.await?,
             is_complete: is_complete && !has_rejected,
         })

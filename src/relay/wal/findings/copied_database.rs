@@ -4,7 +4,7 @@ use postgres_protocol::escape::escape_literal;
 
 use crate::model::finding::Finding;
 use crate::model::sql;
-use crate::relay::ledger::Origin;
+use crate::relay::ledger::OutboxOrigin;
 use crate::relay::wal::gaps::Stored;
 use crate::source::postgres::{SourceOptions, StreamFacts, wrap_in_do_block};
 
@@ -14,7 +14,7 @@ pub(super) fn check_copy(stream: &StreamFacts, source: &SourceOptions) -> Option
     let stored = Stored::from_facts(stream, &source.slot).gaps;
     let known = stored.known_tables()?;
     let mut tables = stream.tables.iter().map(|outbox| &outbox.table);
-    let is_copy = tables.any(|it| known.origin(it.id, &it.name) == Origin::Replaced);
+    let is_copy = tables.any(|it| known.origin(it.id, &it.name) == OutboxOrigin::Replaced);
     let message = format!(
         "Replication slot {} is missing, although it was in use (according to the comment on publication {}). This \
          database appears to have been built from a dump, which copies that comment but not the slot. If it replaces \

@@ -13,7 +13,7 @@ use crate::source::postgres::{OutboxFacts, StreamFacts};
 
 /// What an error affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(super) enum ErrorScope {
     Connector,
     /// One outbox, whose events do not reach the stream.
     ExcludedOutbox,
@@ -25,10 +25,10 @@ pub(super) enum Scope {
 
 /// Findings, each with its scope.
 #[derive(Default)]
-pub(super) struct ScopedFindings(pub(super) Vec<(Scope, Finding)>);
+pub(super) struct ScopedFindings(pub(super) Vec<(ErrorScope, Finding)>);
 
 impl ScopedFindings {
-    pub(super) fn add(&mut self, scope: Scope, findings: impl IntoIterator<Item = Finding>) {
+    pub(super) fn add(&mut self, scope: ErrorScope, findings: impl IntoIterator<Item = Finding>) {
         self.0.extend(findings.into_iter().map(|it| (scope, it)));
     }
 
@@ -92,10 +92,11 @@ pub(super) fn isolate(
     let errors = findings.0.iter_mut().filter(|(_, it)| is_error(it));
     for (scope, finding) in errors.filter(|_| !usable.is_empty()) {
         match scope {
-            Scope::Connector => {}
-            Scope::UnreadableTables if !other_tables::are_incomplete_outboxes(stream, &usable) => {}
-            Scope::ExcludedOutbox => finding.severity = Severity::Warning,
-            Scope::BlockedOutbox | Scope::UnreadableTables => {
+            ErrorScope::Connector => {}
+            ErrorScope::UnreadableTables
+                if !other_tables::are_incomplete_outboxes(stream, &usable) => {}
+            ErrorScope::ExcludedOutbox => finding.severity = Severity::Warning,
+            ErrorScope::BlockedOutbox | ErrorScope::UnreadableTables => {
                 finding.severity = Severity::Warning;
                 finding
                     .what

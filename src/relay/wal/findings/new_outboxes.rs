@@ -6,7 +6,7 @@ use super::{published, table};
 use crate::config::PostgresSettings;
 use crate::model::RelationId;
 use crate::model::finding::Severity;
-use crate::relay::ledger::Origin;
+use crate::relay::ledger::OutboxOrigin;
 use crate::relay::wal::gaps::Stored;
 use crate::source::postgres::{
     OutboxFacts, PublicationAutocreate, PublicationFacts, RowSecurity, StreamFacts,
@@ -39,11 +39,11 @@ impl NewOutboxes {
                 findings.chain(published::findings(outbox, stream, config))
             };
             let is_ready = match known.origin(outbox.table.id, &outbox.table.name) {
-                Origin::Streamed => false,
-                Origin::New => true,
-                Origin::Dropped => outbox.primary_key || !expects_key,
+                OutboxOrigin::Streamed => false,
+                OutboxOrigin::New => true,
+                OutboxOrigin::Dropped => outbox.primary_key || !expects_key,
                 // The replacement of a connector's only outbox is a migration, not a restore.
-                Origin::Replaced => outbox.primary_key && stream.tables.len() > 1,
+                OutboxOrigin::Replaced => outbox.primary_key && stream.tables.len() > 1,
             };
             is_ready
                 && can_add(outbox, publication)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::isolation::{Scope, ScopedFindings};
+use super::isolation::{ErrorScope, ScopedFindings};
 use super::table::describe_event_columns;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
@@ -13,7 +13,7 @@ use crate::source::postgres::{IgnoreReason, OtherTable, OutboxFacts, StreamFacts
 pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> ScopedFindings {
     let mut findings = ScopedFindings::default();
     let notes = describe_ignored_tables(stream).into_iter();
-    findings.add(Scope::Connector, notes.map(Finding::ok));
+    findings.add(ErrorScope::Connector, notes.map(Finding::ok));
     for (kind, others) in group_by_kind(stream) {
         match kind {
             TableKind::Outbox | TableKind::Foreign | TableKind::PassedOver(_) => {}
@@ -22,13 +22,16 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
                     .into_iter()
                     .partition(|table| resembles_outbox(table, config));
                 findings.add(
-                    Scope::Connector,
+                    ErrorScope::Connector,
                     unmatched_predicate_finding(&outboxes, config),
                 );
-                findings.add(Scope::Connector, unrouted_tables_finding(&others, config));
+                findings.add(
+                    ErrorScope::Connector,
+                    unrouted_tables_finding(&others, config),
+                );
             }
             TableKind::Unreadable => findings.add(
-                Scope::UnreadableTables,
+                ErrorScope::UnreadableTables,
                 [unreadable_tables_finding(&others, config)],
             ),
         }

@@ -1,7 +1,7 @@
 //! Findings about the publication.
 
 use super::alteration::{is_created_on_startup, publish_inserts};
-use super::isolation::{Scope, ScopedFindings};
+use super::isolation::{ErrorScope, ScopedFindings};
 use super::new_outboxes::NewOutboxes;
 use super::published;
 use crate::config::PostgresSettings;
@@ -28,11 +28,11 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
         // The table check reports the case where there is no outbox table.
         if !stream.tables.is_empty() || source.has_messages_only() {
             findings.add(
-                Scope::Connector,
+                ErrorScope::Connector,
                 [missing_publication_finding(stream, config)],
             );
             findings.add(
-                Scope::BlockedOutbox,
+                ErrorScope::BlockedOutbox,
                 stream.tables.iter().flat_map(check_published),
             );
         }
@@ -48,26 +48,26 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
                 &missed_events_advice(config),
             ),
         );
-        findings.add(Scope::Connector, [finding]);
+        findings.add(ErrorScope::Connector, [finding]);
     }
     let new_outboxes = NewOutboxes::find(stream, config);
     for outbox in &stream.tables {
         match new_outboxes.contains(outbox) {
-            true => findings.add(Scope::Connector, [new_table_finding(outbox, source)]),
+            true => findings.add(ErrorScope::Connector, [new_table_finding(outbox, source)]),
             false => findings.add(
-                Scope::ExcludedOutbox,
+                ErrorScope::ExcludedOutbox,
                 check_membership(outbox, stream, config),
             ),
         }
-        findings.add(Scope::BlockedOutbox, check_published(outbox));
+        findings.add(ErrorScope::BlockedOutbox, check_published(outbox));
     }
     // If the publication's comment records the slot, the publication predates the slot.
     if publication.older_than_slot == Some(false) && !publication.marks(&source.slot) {
-        findings.add(Scope::Connector, [newer_than_slot_finding(source)]);
+        findings.add(ErrorScope::Connector, [newer_than_slot_finding(source)]);
     }
     if findings.0.is_empty() {
         let message = format!("Publication {name} publishes inserts for every outbox table.");
-        findings.add(Scope::Connector, [Finding::ok(message)]);
+        findings.add(ErrorScope::Connector, [Finding::ok(message)]);
     }
     findings
 }

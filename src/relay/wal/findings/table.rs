@@ -2,7 +2,7 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use super::isolation::{Scope, ScopedFindings};
+use super::isolation::{ErrorScope, ScopedFindings};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Relation, TableName, advice, sql};
@@ -32,24 +32,24 @@ pub(super) fn findings(stream: &StreamFacts, config: &PostgresSettings) -> Scope
             ),
             false => no_outbox_finding(stream, config),
         };
-        findings.add(Scope::Connector, [finding]);
+        findings.add(ErrorScope::Connector, [finding]);
         return findings;
     }
     let entry = |entry| unmatched_entry_finding(entry, stream, config);
-    findings.add(Scope::Connector, stream.unmatched.iter().map(entry));
+    findings.add(ErrorScope::Connector, stream.unmatched.iter().map(entry));
     for outbox in &stream.tables {
         let initial_len = findings.0.len();
         findings.add(
-            Scope::ExcludedOutbox,
+            ErrorScope::ExcludedOutbox,
             check_wal_logging(outbox, stream, config),
         );
-        findings.add(Scope::BlockedOutbox, check_structure(outbox, config));
+        findings.add(ErrorScope::BlockedOutbox, check_structure(outbox, config));
         if findings.0.len() == initial_len {
             let message = format!(
                 "Table {} has every column that the router and the converters need.",
                 outbox.table.name
             );
-            findings.add(Scope::Connector, [Finding::ok(message)]);
+            findings.add(ErrorScope::Connector, [Finding::ok(message)]);
         }
     }
     findings

@@ -12,12 +12,12 @@
 use std::collections::HashSet;
 
 use crate::source::postgres::{
-    Fingerprint, Observation, ObservedPublication, ObservedSlot, SlotRecord,
+    Observation, ObservedPublication, ObservedSlot, PublicationFingerprint, SlotRecord,
 };
 
 /// How strongly a change suggests that events were missed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Suspicion {
+pub(super) enum SuspicionLevel {
     /// The change has an ordinary explanation that cannot be verified.
     Tentative,
     Definite,
@@ -28,7 +28,7 @@ pub(super) fn slot_change(
     known: &SlotRecord,
     slot: &ObservedSlot,
     now: &Observation,
-) -> Option<Suspicion> {
+) -> Option<SuspicionLevel> {
     let has_advanced = slot.confirmed > known.confirmed;
     let is_unread = now.reads.transactions == 0;
     let is_definite = if known.reads.system != now.reads.system {
@@ -43,15 +43,15 @@ pub(super) fn slot_change(
         slot.confirmed > recovery_end
     } else if is_unread && !slot.is_synced && !has_advanced {
         // After a failover, a new slot can be behind the old one.
-        return Some(Suspicion::Tentative);
+        return Some(SuspicionLevel::Tentative);
     } else {
         is_unread && !slot.is_synced
     };
     // A running process records its position rarely, so the slot is normally ahead after a crash.
     match has_advanced {
-        _ if is_definite => Some(Suspicion::Definite),
-        true if known.is_last => Some(Suspicion::Definite),
-        true => Some(Suspicion::Tentative),
+        _ if is_definite => Some(SuspicionLevel::Definite),
+        true if known.is_last => Some(SuspicionLevel::Definite),
+        true => Some(SuspicionLevel::Tentative),
         false => None,
     }
 }
@@ -63,11 +63,11 @@ pub(super) fn slot_change(
 /// A change is definite only if it shows a bypass. Any other may still have hidden one, because
 /// PostgreSQL keeps no trace of the states in between.
 pub(super) fn publication_change(
-    known: Option<&Fingerprint>,
+    known: Option<&PublicationFingerprint>,
     now: &ObservedPublication,
     removed: u32,
     is_recent: impl Fn(u32) -> bool,
-) -> Option<(Suspicion, Vec<u32>)> {
+) -> Option<(SuspicionLevel, Vec<u32>)> {
     let current = &now.fingerprint;
     let has_other_entries = known.is_none_or(|known| known.entries != current.entries);
     let entries = now.entries.iter();
@@ -108,8 +108,8 @@ pub(super) fn publication_change(
     });
     let is_interrupted = known.is_some_and(|known| known.is_interrupted);
     let suspicion = match is_interrupted || is_row_bypassed || is_entry_bypassed {
-        true => Suspicion::Definite,
-        false => Suspicion::Tentative,
+        true => SuspicionLevel::Definite,
+        false => SuspicionLevel::Tentative,
     };
     tables.retain(|_| !is_row_changed);
     tables.sort_unstable();

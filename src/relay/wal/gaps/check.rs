@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::store::Checkpoint;
+use super::store::PublicationCheckpoint;
 use super::{Gaps, Occasion, Stored, Tracker};
 use crate::model::{Cause, ErrorChain};
 use crate::relay::ledger::{Gap, GapKind, Skipped};
 use crate::source::postgres::{
-    Fingerprint, Observation, STATS_DELAY, SlotRecord, SlotSession, SourceError, SourceOptions,
-    TimelineSwitch, ignore_deferrable_error,
+    Observation, PublicationFingerprint, STATS_DELAY, SlotRecord, SlotSession, SourceError,
+    SourceOptions, TimelineSwitch, ignore_deferrable_error,
 };
 
 /// The timeout for storing the final position at shutdown.
@@ -183,7 +183,7 @@ impl Gaps {
     async fn save(
         &self,
         database: &dyn SlotSession,
-        (checkpoint, record): (Checkpoint, SlotRecord),
+        (checkpoint, record): (PublicationCheckpoint, SlotRecord),
     ) -> Result<(), SourceError> {
         let gaps = self.tracker().ledger.unstored.clone();
         let change = |stored: &mut Stored| {
@@ -205,7 +205,7 @@ impl Gaps {
     async fn save_interruption(
         &self,
         database: &dyn SlotSession,
-        fingerprint: Fingerprint,
+        fingerprint: PublicationFingerprint,
     ) -> Result<(), SourceError> {
         let change = |stored: &mut Stored| {
             let checkpoint = stored.gaps.checkpoint.as_mut();

@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 use super::mark::mark_at;
 use super::{Gaps, Stored};
 use crate::model::{Xid, list_names};
-use crate::relay::ledger::{Backfill, BackfillState, Gap, KnownTables, Mark};
-use crate::source::postgres::{Fingerprint, SlotSession, SourceError};
+use crate::relay::ledger::{Backfill, BackfillState, Gap, GapBoundary, KnownTables};
+use crate::source::postgres::{PublicationFingerprint, SlotSession, SourceError};
 
 /// The state of the database just before the holding slot was created.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::relay) struct FirstStartNote {
-    since: Mark,
-    fingerprint: Option<Fingerprint>,
+    since: GapBoundary,
+    fingerprint: Option<PublicationFingerprint>,
     /// Whether the connector has had an outbox, so that the slot may have events.
     pub(in crate::relay::wal) has_outbox: bool,
     /// The gap for a lost position, until a new position ends it.
@@ -113,15 +113,15 @@ impl Gaps {
             let may_be_newer = oldest_needed.is_some_and(|xid| changed_by.follows(xid));
             if is_comment_lost && may_be_newer {
                 // It was probably replaced. No publication has this fingerprint, so a gap opens.
-                Fingerprint::default()
+                PublicationFingerprint::default()
             } else {
                 publication.fingerprint
             }
         });
 
-        let since = Mark {
+        let since = GapBoundary {
             xid: oldest_needed.map(|xid| xid.0),
-            ..Mark::default()
+            ..GapBoundary::default()
         };
         Ok(FirstStartNote {
             since,

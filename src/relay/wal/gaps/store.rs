@@ -4,10 +4,10 @@
 //!
 //! - `outboxd slot=NAME`, the marker (format 1);
 //! - `outboxd slot=NAME at=...`, the [`SlotRecord`] (format 2);
-//! - `outboxd gaps of NAME: JSON`, the [`StoredGaps`] (format 3).
+//! - `outboxd gaps of NAME: JSON`, the [`CommentGaps`] (format 3).
 //!
 //! Every release preserves the parts that it does not know, so releases can run side by side. One
-//! that rewrites [`StoredGaps`] drops the fields that it does not know.
+//! that rewrites [`CommentGaps`] drops the fields that it does not know.
 //!
 //! The comment is written at startup, pause and shutdown, shortly after each connection, when a gap
 //! changes, and every ten minutes while events flow.
@@ -18,9 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::first_start::FirstStartNote;
 use crate::model::SlotName;
-use crate::relay::ledger::{GapLedger, KnownTables, Mark};
+use crate::relay::ledger::{GapBoundary, GapLedger, KnownTables};
 use crate::source::postgres::{
-    Fingerprint, PublicationFacts, SlotRecord, SlotSession, SourceError, SourceOptions,
+    PublicationFacts, PublicationFingerprint, SlotRecord, SlotSession, SourceError, SourceOptions,
     StreamFacts, slot_mark,
 };
 
@@ -32,13 +32,13 @@ const MAX_ATTEMPTS: usize = 200;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Stored {
     pub(super) record: Option<SlotRecord>,
-    pub(crate) gaps: StoredGaps,
+    pub(crate) gaps: CommentGaps,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct StoredGaps {
-    pub(super) checkpoint: Option<Checkpoint>,
+pub(crate) struct CommentGaps {
+    pub(super) checkpoint: Option<PublicationCheckpoint>,
     #[serde(flatten)]
     pub(crate) ledger: GapLedger,
     /// Whether the slot's events have been delivered exactly once, with a position in Kafka.
@@ -76,7 +76,7 @@ pub(in crate::relay::wal) struct KnownCluster {
 
 /// The state up to which the publication has been checked.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Checkpoint {
+pub(super) struct PublicationCheckpoint {
     /// A random number that identifies the process that wrote it.
     pub(super) writer: u32,
     /// A hash of the brokers and topics that this process sent to.
@@ -84,8 +84,8 @@ pub(super) struct Checkpoint {
     /// See [`routing_hash`](crate::relay::ledger::routing_hash). Earlier releases store only `destination`.
     #[serde(default)]
     pub(super) routing: Option<u32>,
-    pub(super) fingerprint: Option<Fingerprint>,
-    pub(super) mark: Mark,
+    pub(super) fingerprint: Option<PublicationFingerprint>,
+    pub(super) mark: GapBoundary,
     #[serde(default)]
     pub(super) tables: Option<KnownTables>,
     /// The timeline that the slot's recorded position belongs to. Earlier releases store none.
@@ -99,14 +99,14 @@ pub(super) struct Checkpoint {
     pub(super) final_position: Option<FinalPosition>,
 }
 
-impl StoredGaps {
+impl CommentGaps {
     /// Returns the outboxes that have been streamed, if a checkpoint lists them.
     pub(crate) fn known_tables(&self) -> Option<&KnownTables> {
         self.checkpoint.as_ref()?.tables.as_ref()
     }
 }
 
-impl Deref for StoredGaps {
+impl Deref for CommentGaps {
     type Target = GapLedger;
 
     fn deref(&self) -> &GapLedger {
@@ -114,7 +114,7 @@ impl Deref for StoredGaps {
     }
 }
 
-impl DerefMut for StoredGaps {
+impl DerefMut for CommentGaps {
     fn deref_mut(&mut self) -> &mut GapLedger {
         &mut self.ledger
     }
@@ -134,9 +134,9 @@ impl Stored {
         let prefix = gaps_prefix(slot);
         let mut parts = comment.unwrap_or_default().split([';', '\n']);
         let json = parts.find_map(|part| part.trim().strip_prefix(&prefix));
-        let damaged = |_| StoredGaps {
+        let damaged = |_| CommentGaps {
             ledger: GapLedger::damaged("the gaps in the publication's comment were damaged"),
-            ..StoredGaps::default()
+            ..CommentGaps::default()
         };
         Self {
             record: publication.slot_record(slot),
@@ -182,7 +182,10 @@ impl Stored {
     }
 
     /// Replaces the publication against which changes are detected.
-    pub(in crate::relay::wal) fn set_fingerprint(&mut self, fingerprint: Option<Fingerprint>) {
+    pub(in crate::relay::wal) fn set_fingerprint(
+        &mut self,
+        fingerprint: Option<PublicationFingerprint>,
+    ) {
         if let Some(checkpoint) = &mut self.gaps.checkpoint {
             checkpoint.fingerprint = fingerprint;
         }

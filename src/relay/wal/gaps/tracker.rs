@@ -5,18 +5,18 @@ mod outboxes;
 mod reader;
 
 pub(in crate::relay::wal) use outboxes::Exclusion;
-use outboxes::Outboxes;
-use reader::{Anchor, Phase};
+use outboxes::TrackedOutboxes;
+use reader::{KnownSlotPosition, Phase};
 
-use super::cause::{Suspicion, long_changes, publication_change, slot_change};
+use super::cause::{SuspicionLevel, long_changes, publication_change, slot_change};
 use super::mark::mark_at;
 use super::open_gaps::OpenGaps;
 use super::store::Stored;
 use super::streamed::Streamed;
 use crate::model::{Lsn, RelationId, TableName, Xid};
-use crate::relay::ledger::{Gap, GapKind, KnownTables, MAX_GAPS, MIXED_ROUTING, Mark};
+use crate::relay::ledger::{Gap, GapBoundary, GapKind, KnownTables, MAX_GAPS, MIXED_ROUTING};
 use crate::source::postgres::{
-    Fingerprint, Observation, ObservedPublication, ObservedSlot, SlotRecord,
+    Observation, ObservedPublication, ObservedSlot, PublicationFingerprint, SlotRecord,
 };
 
 /// The reason for an observation.
@@ -33,7 +33,7 @@ pub(in crate::relay::wal) enum Occasion {
 
 /// The settings that detection depends on.
 #[derive(Debug, Default)]
-pub(super) struct Settings {
+pub(super) struct TrackerSettings {
     pub(super) slot: String,
     pub(super) publication: String,
     /// A random number that identifies this process.
@@ -54,29 +54,29 @@ pub(super) struct Settings {
 
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
-    pub(super) settings: Settings,
+    pub(super) settings: TrackerSettings,
     pub(super) tables: Vec<(RelationId, TableName)>,
     /// Whether the last inspection found that no outbox's inserts are published.
     pub(super) is_unpublished: bool,
-    pub(super) outboxes: Outboxes,
+    pub(super) outboxes: TrackedOutboxes,
     pub(super) ledger: OpenGaps,
     pub(super) streamed: Streamed,
     /// The first transaction whose events were streamed since the slot last moved.
     pub(super) first_xid: Option<Xid>,
     phase: Phase,
-    anchor: Anchor,
+    anchor: KnownSlotPosition,
     /// The timeline of the anchor and the marks, if it is known.
     pub(super) timeline: Option<u32>,
     /// The position at which this process began to read, or its predecessor did after a clean stop.
     read_from: Option<u64>,
-    pub(super) fingerprint: Option<Fingerprint>,
+    pub(super) fingerprint: Option<PublicationFingerprint>,
     /// The number of the publication's members when it had that fingerprint, or 0 if unknown.
     members: u32,
     /// The position before which events may have been sent with other settings than this process's.
     rerouted_until: u64,
     /// The newest mark that the slot has passed, and one that it has yet to pass.
-    passed: Option<Mark>,
-    ahead: Option<Mark>,
+    passed: Option<GapBoundary>,
+    ahead: Option<GapBoundary>,
     /// A position that the stored mark should reach, so that the next audit does not start earlier.
     checkpoint_target: Option<u64>,
     /// The event that stopped the stream, which `outboxd skip` may then pass.
@@ -100,8 +100,8 @@ impl Tracker {
     /// Makes detection begin at this time, unless a relay has already accounted for a slot.
     pub(super) fn begin_at(
         &mut self,
-        mark: Mark,
-        fingerprint: Option<Fingerprint>,
+        mark: GapBoundary,
+        fingerprint: Option<PublicationFingerprint>,
         tables: Option<KnownTables>,
     ) {
         if self.anchor().is_none() {
@@ -169,11 +169,11 @@ impl Tracker {
             && (checkpoint.is_some() || previous.record.as_ref() != Some(record))
             && self.phase.is_idle()
         {
-            self.passed.get_or_insert_with(|| Mark {
+            self.passed.get_or_insert_with(|| GapBoundary {
                 xid: Some(record.oldest_running.0),
-                ..Mark::default()
+                ..GapBoundary::default()
             });
-            self.anchor = Anchor::Other(record.clone());
+            self.anchor = KnownSlotPosition::Other(record.clone());
             self.timeline = gaps.checkpoint.as_ref().and_then(|it| it.timeline);
             self.streamed.interrupt();
         }
@@ -213,9 +213,9 @@ impl Tracker {
             }
             return Vec::new();
         };
-        self.passed.get_or_insert_with(|| Mark {
+        self.passed.get_or_insert_with(|| GapBoundary {
             xid: slot.catalog_xmin.map(|xid| xid.0),
-            ..Mark::default()
+            ..GapBoundary::default()
         });
         if let Some(known) = &mut self.fingerprint {
             known.is_interrupted |= self.is_unpublished || now.publication.is_none();
@@ -274,7 +274,7 @@ impl Tracker {
         }
         if is_reader || is_other_relay {
             if is_vouched {
-                let has_passed = |mark: &mut Mark| mark.lsn <= slot.confirmed.offset();
+                let has_passed = |mark: &mut GapBoundary| mark.lsn <= slot.confirmed.offset();
                 self.passed = self.ahead.take_if(has_passed).or(self.passed.take());
                 self.ahead
                     .get_or_insert_with(|| mark_at(now, self.passed.as_ref()));
@@ -283,9 +283,9 @@ impl Tracker {
                 self.update_known_tables();
             }
             let relay = if is_reader {
-                Anchor::Own
+                KnownSlotPosition::Own
             } else {
-                Anchor::Other
+                KnownSlotPosition::Other
             };
             self.anchor = relay(SlotRecord {
                 confirmed: slot.confirmed,
@@ -316,7 +316,7 @@ impl Tracker {
     }
 
     /// Returns the routing of the events since this mark.
-    fn routing_since(&self, mark: &Mark) -> u32 {
+    fn routing_since(&self, mark: &GapBoundary) -> u32 {
         match mark.xid_lsn < self.rerouted_until {
             true => MIXED_ROUTING,
             false => self.settings.routing,
@@ -370,7 +370,7 @@ impl Tracker {
         let suspicion = if known.reads.system == SlotRecord::UPGRADE {
             // The upgrade has created the publication again.
             self.fingerprint = now.publication.as_ref().map(|it| it.fingerprint.clone());
-            Some(Suspicion::Tentative)
+            Some(SuspicionLevel::Tentative)
         } else {
             slot_change(&known, slot, now)
         };
@@ -383,7 +383,7 @@ impl Tracker {
         // Positions and transaction ids are reused after a failover, and differ between clusters.
         let is_other_system = known.reads.system != now.reads.system;
         let common_end = fork.or(now.recovery_end);
-        let is_lost = |mark: &Mark| common_end.is_some_and(|end| end.offset() < mark.lsn);
+        let is_lost = |mark: &GapBoundary| common_end.is_some_and(|end| end.offset() < mark.lsn);
         let is_rewound = known.reads.since != now.reads.since && is_lost(&since);
         let checkpoint = self
             .ledger
@@ -393,9 +393,9 @@ impl Tracker {
             Some(stored) if is_rewound && !is_other_system && !is_lost(&stored.mark) => {
                 stored.mark.clone()
             }
-            _ if is_rewound || is_other_system => Mark {
+            _ if is_rewound || is_other_system => GapBoundary {
                 time: since.time,
-                ..Mark::default()
+                ..GapBoundary::default()
             },
             _ => since,
         };
@@ -407,9 +407,9 @@ impl Tracker {
         // Without the comment, `outboxd skip` cannot record that it moved the slot.
         let skipped = poison_event.filter(|_| !self.ledger.can_store());
         let is_tentative = match suspicion? {
-            Suspicion::Tentative if is_takeover => return None,
-            Suspicion::Tentative => true,
-            Suspicion::Definite => skipped.is_some(),
+            SuspicionLevel::Tentative if is_takeover => return None,
+            SuspicionLevel::Tentative => true,
+            SuspicionLevel::Definite => skipped.is_some(),
         };
         self.first_xid = None;
         let (name, from, to) = (&self.settings.slot, known.confirmed, slot.confirmed);
@@ -440,7 +440,7 @@ impl Tracker {
         if known.is_none() && predates_slot {
             return None;
         }
-        let change_since = |mark: &Mark| {
+        let change_since = |mark: &GapBoundary| {
             let removed = members.saturating_sub(publication.members);
             publication_change(known.as_ref(), publication, removed, |xid| {
                 mark.may_precede(xid)
@@ -449,18 +449,19 @@ impl Tracker {
         let passed = self.passed.clone().unwrap_or_default();
         let change = change_since(&passed)?;
         // The later mark is better, unless its check missed a table that was just being created.
-        let is_better =
-            |mark: &Mark| mark.lsn > passed.lsn && change_since(mark).as_ref() == Some(&change);
+        let is_better = |mark: &GapBoundary| {
+            mark.lsn > passed.lsn && change_since(mark).as_ref() == Some(&change)
+        };
         let since = self.ahead.clone().filter(is_better).unwrap_or(passed);
         let (suspicion, changed) = change;
         let mut gap = self.publication_gap(&changed, since, now);
-        gap.is_tentative = suspicion == Suspicion::Tentative;
+        gap.is_tentative = suspicion == SuspicionLevel::Tentative;
         gap.holds_cleanup = true;
         Some(gap)
     }
 
     /// Describes a change to the publication that affects these tables, or all if none is given.
-    fn publication_gap(&self, changed: &[u32], since: Mark, now: &Observation) -> Gap {
+    fn publication_gap(&self, changed: &[u32], since: GapBoundary, now: &Observation) -> Gap {
         let period = match since.lsn {
             0 => format!("before {}", now.log_end),
             lsn => format!("between {} and {}", Lsn::new(lsn), now.log_end),
@@ -508,7 +509,7 @@ impl Tracker {
     }
 
     /// Returns the newest mark at or before this position.
-    fn mark_before(&self, position: Lsn) -> Mark {
+    fn mark_before(&self, position: Lsn) -> GapBoundary {
         let ahead = self.ahead.as_ref();
         let mark = ahead.filter(|mark| mark.lsn <= position.offset());
         mark.or(self.passed.as_ref()).cloned().unwrap_or_default()

@@ -14,7 +14,7 @@ use crate::relay::wal::backfill::Backfiller;
 use crate::relay::wal::cluster;
 use crate::relay::wal::findings::SlotUse;
 use crate::relay::wal::first_start::PendingSnapshot;
-use crate::relay::wal::prepare::{Preflight, PreparedStream};
+use crate::relay::wal::prepare::{PreparedStream, WalPreflight};
 use crate::relay::wal::resumption;
 use crate::relay::wal::snapshot::InitialSnapshot;
 use crate::relay::wal::upstream::{FeedbackTimeouts, Upstream};
@@ -31,7 +31,7 @@ impl WalRelay<'_> {
             false => SlotUse::Unknown,
         };
         let mut prepared = loop {
-            let preflight = Preflight {
+            let preflight = WalPreflight {
                 config: self.config,
                 status: self.status,
                 gaps: &self.gaps,

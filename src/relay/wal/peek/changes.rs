@@ -12,14 +12,14 @@ use crate::source::postgres::{KnownOutboxes, SourceError};
 use crate::translate::{Event, EventTranslator, Position};
 
 /// The state that carries over from one message of a stream to the next.
-pub(super) struct ChangeReader<'s> {
+pub(super) struct StreamDecoder<'s> {
     pub(super) tables: &'s TableSelection,
     pub(super) translator: EventTranslator,
     pub(super) outboxes: KnownOutboxes,
     pub(super) transaction: Option<Position>,
 }
 
-impl ChangeReader<'_> {
+impl StreamDecoder<'_> {
     /// Returns the event that the message contains, if any.
     pub(super) async fn read(
         &mut self,

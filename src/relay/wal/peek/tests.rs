@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use self::compare::{Actual, Expected, Outcome, WORKER, golden_dir};
 use self::record::Record;
-use super::changes::ChangeReader;
+use super::changes::StreamDecoder;
 use crate::config::{self, Connector, Environment};
 use crate::model::{
     ColumnFacts, ColumnType, Lsn, Relation, RelationId, TableFacts, TypeNames, TypeOid,
@@ -91,7 +91,7 @@ async fn translate(
     let Some(config) = config.wal() else {
         panic!("{}: expected a WAL connector", case.name)
     };
-    let mut reader = ChangeReader {
+    let mut reader = StreamDecoder {
         tables: &config.source.tables,
         translator: translation::translator(config, "run").unwrap(),
         outboxes: KnownOutboxes::default(),

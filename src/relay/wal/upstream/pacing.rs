@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 
 use super::backlog::BacklogDetector;
 use super::read_pause::ReadPause;
-use super::throttle::Throttle;
+use super::throttle::BacklogThrottle;
 use crate::clock;
 use crate::source::postgres::ReceiveBuffer;
 
 /// The pacing of one stream: a throttle during a backlog, and otherwise short pauses.
 pub(super) struct Pacing {
     backlog: BacklogDetector,
-    throttle: Option<Throttle>,
+    throttle: Option<BacklogThrottle>,
     read_pause: ReadPause,
 }
 
@@ -42,7 +42,7 @@ impl Pacing {
         self.backlog.is_backlog()
     }
 
-    /// See [`Throttle::allowance`].
+    /// See [`BacklogThrottle::allowance`].
     pub(super) fn allowance(&self) -> Option<usize> {
         self.throttle.as_ref()?.allowance()
     }
@@ -66,7 +66,9 @@ impl Pacing {
     /// Takes the throttle's next sample if it is due, and waits for it if nothing may be read.
     fn update_throttle(&mut self, buffer: &ReceiveBuffer) {
         let Some(throttle) = &mut self.throttle else {
-            self.throttle = buffer.arrivals().map(|it| Throttle::new(it, clock::now()));
+            self.throttle = buffer
+                .arrivals()
+                .map(|it| BacklogThrottle::new(it, clock::now()));
             if let Some(throttle) = &self.throttle {
                 buffer.reserve(throttle.buffer_bytes());
             }

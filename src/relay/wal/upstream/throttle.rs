@@ -33,7 +33,7 @@ const MIN_ALLOWANCE: usize = 16 * 1024;
 
 /// The pacing of one backlog. Performs no I/O.
 #[derive(Debug)]
-pub(super) struct Throttle {
+pub(super) struct BacklogThrottle {
     phase: Phase,
     phase_start: Instant,
     /// The average rate of arrivals in bytes per second, from the first sample on.
@@ -53,7 +53,7 @@ enum Phase {
     Metering { min_rate: f64, allowance: usize },
 }
 
-impl Throttle {
+impl BacklogThrottle {
     pub(super) const fn new(arrivals: Arrivals, now: Instant) -> Self {
         Self {
             phase: Phase::Free(Duration::ZERO),

@@ -8,9 +8,9 @@ use crate::relay::wal::findings::samples;
 use crate::simulation::options::{SESSION_TIMEOUT, TABLE_COUNT};
 use crate::source::memory;
 use crate::source::postgres::{
-    APPLICATION_NAME, Facts, Fingerprint, Horizon, Observation, ObservedPublication, ObservedSlot,
-    OtherTable, OutboxColumn, OutboxFacts, PublicationFacts, PublishedTable, SlotFacts, SlotHolder,
-    SlotReads, SourceOptions, TableActivity,
+    APPLICATION_NAME, Facts, Horizon, Observation, ObservedPublication, ObservedSlot, OtherTable,
+    OutboxColumn, OutboxFacts, PublicationFacts, PublicationFingerprint, PublishedTable, SlotFacts,
+    SlotHolder, SlotReads, SourceOptions, TableActivity,
 };
 
 /// A valid server and role.
@@ -177,10 +177,10 @@ impl State {
         Some(ObservedPublication {
             comment: Some(catalog.comment.clone()),
             may_alter: true,
-            fingerprint: Fingerprint {
+            fingerprint: PublicationFingerprint {
                 publication: (1, created_by),
                 entries: entries.iter().map(|(id, xid)| i64::from(id * xid)).sum(),
-                ..Fingerprint::default()
+                ..PublicationFingerprint::default()
             },
             changed_by: created_by,
             commands: entries.iter().map(|(_, xid)| (*xid, 0, 0)).collect(),

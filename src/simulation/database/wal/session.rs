@@ -21,9 +21,9 @@ use crate::simulation::milestone::Milestone;
 use crate::simulation::world::World;
 use crate::source::postgres::{
     Addition, CapturedTable, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Observation,
-    OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, RowVersion, Server, SlotFacts,
+    OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, Server, SlotFacts,
     SlotHistory, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
-    StreamFacts, TableHistories, VersionVisitor, WaitReporter,
+    StreamFacts, TableHistories, TupleVersion, VersionVisitor, WaitReporter,
 };
 use crate::source::table::Table;
 
@@ -412,7 +412,7 @@ impl SlotSession for CatalogSession {
     ) -> Result<()> {
         let rows = self.query(|state| state.rows_of(index_of(outbox.table.id)));
         for row in rows.await?.iter().filter(|row| ids.contains(&row.id)) {
-            on_row(RowVersion(row.number.to_string()), &to_stored(row));
+            on_row(TupleVersion(row.number.to_string()), &to_stored(row));
         }
         Ok(())
     }
@@ -421,7 +421,7 @@ impl SlotSession for CatalogSession {
         &self,
         _: &OutboxFacts,
         _: &Column,
-        versions: &[&RowVersion],
+        versions: &[&TupleVersion],
     ) -> Result<u64> {
         let delete = self.query(|state| {
             for version in versions {

@@ -9,7 +9,7 @@ pub(super) type Partition = (String, i32);
 
 /// The read position in one partition.
 #[derive(Debug)]
-pub(super) struct Cursor {
+pub(super) struct PartitionCursor {
     pub(super) partition: Partition,
     /// The offsets that have not been read yet.
     pub(super) unread: Range<i64>,
@@ -19,7 +19,7 @@ pub(super) struct Cursor {
     pub(super) state: PartitionState,
 }
 
-impl Cursor {
+impl PartitionCursor {
     /// Creates a cursor over the `wanted` offsets among those `stored`, or the `last` of them.
     pub(super) fn new(
         partition: Partition,
@@ -85,8 +85,8 @@ impl Cursor {
 mod tests {
     use super::*;
 
-    fn cursor(stored: Range<i64>, wanted: Range<i64>) -> Cursor {
-        Cursor::new(("topic".to_owned(), 0), stored, wanted, None)
+    fn cursor(stored: Range<i64>, wanted: Range<i64>) -> PartitionCursor {
+        PartitionCursor::new(("topic".to_owned(), 0), stored, wanted, None)
     }
 
     #[test]

@@ -17,7 +17,7 @@ use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::cursor::{Cursor, Partition};
+use super::cursor::{Partition, PartitionCursor};
 use super::error::ReadError;
 use super::lookup::{KafkaConsumer, Operation};
 use crate::sink::ConsumedRecord;
@@ -44,14 +44,14 @@ struct Lane {
 
 struct Fetch<'a> {
     consumer: &'a KafkaConsumer,
-    cursors: &'a mut [Cursor],
+    cursors: &'a mut [PartitionCursor],
     lanes: BTreeMap<i32, Lane>,
 }
 
 /// Passes the records in the cursors' ranges to `visit` until it returns `Break`.
 pub(super) fn fetch(
     operation: &Operation<'_>,
-    cursors: &mut [Cursor],
+    cursors: &mut [PartitionCursor],
     visit: &mut dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
     let consumer = &operation.consumers.committed;
@@ -245,7 +245,7 @@ impl Fetch<'_> {
         Ok(())
     }
 
-    fn assigned(&self) -> impl Iterator<Item = &Cursor> {
+    fn assigned(&self) -> impl Iterator<Item = &PartitionCursor> {
         let indexes = self.lanes.values().flat_map(|lane| &lane.assigned);
         indexes.filter_map(|index| self.cursors.get(*index))
     }
@@ -263,7 +263,7 @@ impl Fetch<'_> {
 
 /// Returns whether the client's position has left the cursor's range. It moves past transaction markers,
 /// but not past compacted offsets.
-fn is_at_end(cursor: &Cursor, positions: &TopicPartitionList) -> bool {
+fn is_at_end(cursor: &PartitionCursor, positions: &TopicPartitionList) -> bool {
     let (topic, number) = &cursor.partition;
     let position = positions
         .find_partition(topic, *number)
@@ -284,7 +284,7 @@ fn is_harmless(code: RDKafkaErrorCode) -> bool {
 
 /// Lists the cursors' partitions with their next offsets.
 fn partition_list<'c>(
-    cursors: impl Iterator<Item = &'c Cursor>,
+    cursors: impl Iterator<Item = &'c PartitionCursor>,
 ) -> Result<TopicPartitionList, KafkaError> {
     let mut list = TopicPartitionList::new();
     for cursor in cursors {

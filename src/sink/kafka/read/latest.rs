@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use super::cursor::Cursor;
+use super::cursor::PartitionCursor;
 use super::error::ReadError;
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
@@ -74,14 +74,19 @@ fn search(
     let stored = operation.committed_range(&partition)?;
     if stored.is_empty() {
         // A missing permission must show before there is anything to read.
-        let mut probe = [Cursor::probe(partition.clone(), stored.end)];
+        let mut probe = [PartitionCursor::probe(partition.clone(), stored.end)];
         fetch(operation, &mut probe, &mut |_| ControlFlow::Break(()))?;
     }
     let (mut end, mut length, mut latest) = (stored.end, RANGE_FACTOR, None);
     while latest.is_none() && end > stored.start {
         let wanted = end.saturating_sub(length)..end;
         (end, length) = (wanted.start, length.saturating_mul(RANGE_FACTOR));
-        let mut cursors = [Cursor::new(partition.clone(), stored.clone(), wanted, None)];
+        let mut cursors = [PartitionCursor::new(
+            partition.clone(),
+            stored.clone(),
+            wanted,
+            None,
+        )];
         fetch(operation, &mut cursors, &mut |record| {
             if record.key() == Some(key) {
                 latest = Some(record.value().map(<[u8]>::to_vec));

@@ -11,11 +11,11 @@ use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::metadata::MetadataTopic;
 use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
-use super::cursor::{Cursor, Partition};
+use super::cursor::{Partition, PartitionCursor};
 use super::error::ReadError;
 use crate::model::ExponentialBackoff;
 use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
-use crate::sink::{ReadLimits, Span, TimeWindow};
+use crate::sink::{ReadLimits, RecordRange, TimeWindow};
 
 /// The timeouts of a request's attempts. They grow, so that a partition's new leader is tried soon
 /// but a slow broker can still answer.
@@ -97,7 +97,10 @@ pub(super) struct Operation<'a> {
 
 impl Operation<'_> {
     /// Returns a cursor for each partition of the topics that exist.
-    pub(super) fn plan(&self, spans: &BTreeMap<String, Span>) -> Result<Vec<Cursor>, ReadError> {
+    pub(super) fn plan(
+        &self,
+        spans: &BTreeMap<String, RecordRange>,
+    ) -> Result<Vec<PartitionCursor>, ReadError> {
         let Consumers {
             committed,
             uncommitted,
@@ -108,7 +111,7 @@ impl Operation<'_> {
         self.wait_until_visible(&ends)?;
         let by_time = |bound: fn(&TimeWindow) -> Option<i64>| {
             let queries = partitions.iter().filter_map(|partition| {
-                let Span::Time(window) = spans.get(&partition.0)? else {
+                let RecordRange::Time(window) = spans.get(&partition.0)? else {
                     return None;
                 };
                 Some((partition, Offset::Offset(bound(window)?.max(0))))
@@ -123,25 +126,30 @@ impl Operation<'_> {
             let find = |offsets: &BTreeMap<Partition, i64>| offsets.get(partition).copied();
             let (low, end) = (find(&lows)?, find(&ends)?);
             let (wanted, last) = match spans.get(&partition.0)? {
-                Span::Time(window) => {
+                RecordRange::Time(window) => {
                     let start = find(&starts).unwrap_or(low).min(end);
                     (start..find(&stops).unwrap_or(end), window.last)
                 }
-                Span::Offsets { from, to } => {
+                RecordRange::Offsets { from, to } => {
                     let [from, to] = [from, to].map(|at| at.get(&partition.1).copied());
                     (from.unwrap_or(0)..to.unwrap_or(0), None)
                 }
             };
-            Some(Cursor::new(partition.clone(), low..end, wanted, last))
+            Some(PartitionCursor::new(
+                partition.clone(),
+                low..end,
+                wanted,
+                last,
+            ))
         });
         Ok(cursors.collect())
     }
 
     /// Returns a cursor that tests the permission to read a topic, even an empty one. It is at the
     /// start, because Event Hubs may never report the end to a fetch that is already there.
-    pub(super) fn plan_probe(&self, topic: &String) -> Result<Vec<Cursor>, ReadError> {
+    pub(super) fn plan_probe(&self, topic: &String) -> Result<Vec<PartitionCursor>, ReadError> {
         let starts = self.start_offsets(topic)?;
-        let probe = |(partition, start)| Cursor::probe(partition, start);
+        let probe = |(partition, start)| PartitionCursor::probe(partition, start);
         Ok(starts.into_iter().take(1).map(probe).collect())
     }
 

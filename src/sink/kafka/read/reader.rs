@@ -11,7 +11,7 @@ use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource};
 use rdkafka::admin::{OwnedResourceSpecifier, ResourceSpecifier};
 use rdkafka::consumer::Consumer;
 
-use super::cursor::Cursor;
+use super::cursor::PartitionCursor;
 use super::error::{ReadError, grant_command};
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
@@ -19,8 +19,8 @@ use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::{cancellable_metadata, wait_for_token};
 use crate::sink::{
-    BrokerError, BrokerErrorKind, ConfigRecord, ConfigTail, KafkaOptions, ReadLimits, RecordSource,
-    Span, TopicState, Visitor,
+    BrokerError, BrokerErrorKind, ConfigRecord, ConfigTail, KafkaOptions, ReadLimits, RecordRange,
+    RecordSource, TopicState, Visitor,
 };
 
 /// A reader of any number of topics. Concurrent reads take turns.
@@ -130,7 +130,12 @@ impl KafkaReader {
             let stored = operation.committed_range(&partition)?;
             tail.end = stored.end;
             if from < tail.end {
-                let mut cursors = [Cursor::new(partition, stored, from..tail.end, None)];
+                let mut cursors = [PartitionCursor::new(
+                    partition,
+                    stored,
+                    from..tail.end,
+                    None,
+                )];
                 fetch(operation, &mut cursors, &mut |record| {
                     let key = String::from_utf8_lossy(record.key().unwrap_or_default()).into();
                     let value = record.value().map(<[u8]>::to_vec);
@@ -202,7 +207,7 @@ impl KafkaReader {
 impl RecordSource for KafkaReader {
     async fn read(
         &self,
-        spans: Vec<(String, Span)>,
+        spans: Vec<(String, RecordRange)>,
         mut visit: Visitor,
     ) -> Result<BTreeMap<String, TopicState>, BrokerError> {
         let read = self.run(move |operation| {

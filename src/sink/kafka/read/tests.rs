@@ -12,7 +12,7 @@ use super::error::ReadError;
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
 use crate::sink::kafka::access::KafkaClientSettings;
-use crate::sink::{ConsumedRecord, KafkaOptions, Span, TimeWindow};
+use crate::sink::{ConsumedRecord, KafkaOptions, RecordRange, TimeWindow};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -43,7 +43,8 @@ fn topics_with_same_partition_numbers_are_read_completely() {
         timeout: TEST_TIMEOUT,
         is_cancelled: &AtomicBool::new(false),
     };
-    let spans = topics.map(|(topic, _)| (topic.to_owned(), Span::Time(TimeWindow::default())));
+    let spans =
+        topics.map(|(topic, _)| (topic.to_owned(), RecordRange::Time(TimeWindow::default())));
     let spans = BTreeMap::from(spans);
     // Ranges that extend past the last record end like those whose last offsets are empty.
     for empty_offsets in [0, 2, 0] {

@@ -22,9 +22,9 @@ mod setting;
 pub(super) mod tests;
 
 pub(super) use edits::KnownColumn;
-pub(crate) use known::KnownTables;
+pub(crate) use known::KnownDefinitions;
 pub(super) use known::describe_settled;
-pub(super) use lineage::Lineage;
-pub(super) use resolution::{Doubt, Evidence};
+pub(super) use lineage::ColumnLineage;
+pub(super) use resolution::{ColumnDoubt, ColumnEvidence};
 pub(super) use selection::Outboxes;
 pub(crate) use setting::ColumnNames;

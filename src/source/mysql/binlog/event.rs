@@ -21,7 +21,7 @@ const ARTIFICIAL: u16 = 0x20;
 const IGNORABLE: u16 = 0x80;
 
 /// An event of the binlog. It has no `Debug`, because it can contain rows and statements.
-pub(crate) struct Event<'a> {
+pub(crate) struct BinlogEvent<'a> {
     /// When the statement began, in seconds since 1970.
     pub(crate) timestamp: u32,
     /// The server on which the event was first written.
@@ -111,7 +111,7 @@ pub(crate) enum RowsKind {
 
 /// The part that all events have in common.
 #[derive(Clone, Copy)]
-pub(super) struct Header {
+pub(super) struct EventHeader {
     pub(super) timestamp: u32,
     pub(super) kind: u8,
     pub(super) server_id: u32,
@@ -122,7 +122,7 @@ pub(super) struct Header {
     flags: u16,
 }
 
-impl Header {
+impl EventHeader {
     /// Returns `None` if `bytes` is shorter than a header.
     pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields(bytes.first_chunk::<HEADER_BYTES>()?);
@@ -150,7 +150,7 @@ impl Header {
 
 impl<'a> Body<'a> {
     /// Parses what is between an event's header and its checksum. Returns `None` if it is invalid.
-    pub(super) fn parse(header: &Header, bytes: &'a [u8]) -> Option<Self> {
+    pub(super) fn parse(header: &EventHeader, bytes: &'a [u8]) -> Option<Self> {
         let mut fields = Fields(bytes);
         Some(match header.kind {
             2 => parse_query(fields, 0)?,

@@ -3,13 +3,14 @@
 use std::collections::HashSet;
 
 use super::server::{
-    ACCESS_DENIED, LogEnd, Role, Variables, replication_channels, try_replication_privilege,
+    ACCESS_DENIED, LogEnd, ReplicationRole, Variables, replication_channels,
+    try_replication_privilege,
 };
 use super::source::BinlogSource;
 use crate::model::finding::Finding;
 use crate::model::{Cause, TableName, UnmatchedEntry, advice, sql};
 use crate::source::changes::ChangeContext;
-use crate::source::mysql::connection::{Connection, Server, quote_table};
+use crate::source::mysql::connection::{Connection, ServerInfo, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::stored_tables::looks_emptied;
 
@@ -20,7 +21,7 @@ const NEWEST_TESTED_VERSION: u16 = 9;
 pub(super) struct Logging {
     pub(super) variables: Variables,
     pub(super) end: LogEnd,
-    pub(super) role: Role,
+    pub(super) role: ReplicationRole,
     /// Whether the server applies another's changes without logging them.
     is_silent_replica: bool,
 }
@@ -44,7 +45,7 @@ impl Logging {
         let variables = Variables::read(connection).await?;
         let channels = replication_channels(connection).await?;
         Ok(Self {
-            role: Role::of(&variables, &channels),
+            role: ReplicationRole::of(&variables, &channels),
             is_silent_replica: !variables.logs_replicated_changes() && !channels.is_empty(),
             end: LogEnd::read(connection).await?,
             variables,
@@ -188,7 +189,7 @@ pub(super) async fn check_access(connection: &Connection) -> Result<Option<Findi
     )))
 }
 
-fn check_product(server: &Server) -> Option<Finding> {
+fn check_product(server: &ServerInfo) -> Option<Finding> {
     let problem = match server.is_mariadb {
         true => "outboxd does not read MariaDB's binlog",
         false if server.version.0 < 8 => "outboxd reads the binlog only of MySQL 8.0 and later",
@@ -202,7 +203,7 @@ fn check_product(server: &Server) -> Option<Finding> {
 }
 
 /// Returns the findings that only `check` prints.
-pub(super) fn check_environment(server: &Server, variables: &Variables) -> Vec<Finding> {
+pub(super) fn check_environment(server: &ServerInfo, variables: &Variables) -> Vec<Finding> {
     let mut findings = Vec::new();
     if server.version.0 > NEWEST_TESTED_VERSION {
         findings.push(Finding::unknown(
@@ -369,8 +370,8 @@ pub(super) async fn check_unproven_rows(
 mod tests {
     use super::*;
 
-    fn server(is_mariadb: bool, major: u16) -> Server {
-        Server {
+    fn server(is_mariadb: bool, major: u16) -> ServerInfo {
+        ServerInfo {
             address: String::new(),
             is_mariadb,
             version: (major, 0, 0),

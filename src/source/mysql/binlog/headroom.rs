@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::event::Body;
 use super::position::BinlogPosition;
-use super::retention::Retention;
+use super::retention::BinlogRetention;
 use super::server::{LogEnd, LogState, Variables};
 use super::source::BinlogSource;
 use super::stream::{DumpRequest, DumpStart, EventStream};
@@ -154,7 +154,9 @@ fn is_on(position: &BinlogPosition, server: &str) -> bool {
 
 async fn read_retention(connection: &Connection) -> Result<Option<u64>> {
     let variables = Variables::read(connection).await?;
-    Ok(Retention::read(connection, &variables).await?.seconds())
+    Ok(BinlogRetention::read(connection, &variables)
+        .await?
+        .seconds())
 }
 
 /// Returns the commit time of the first transaction after a position. The position never passes its

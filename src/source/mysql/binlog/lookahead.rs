@@ -7,11 +7,11 @@ use std::cmp::Ordering;
 
 use tokio::time::{Instant, timeout_at};
 
-use super::event::{Body, Event};
+use super::event::{BinlogEvent, Body};
 use super::position::{BinlogFile, BinlogPosition, TransactionMark};
 use super::server::LogEnd;
 use super::stream::{DumpRequest, DumpStart, EventStream, Interest};
-use super::transaction::Transaction;
+use super::transaction::BinlogTransaction;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
 
@@ -38,7 +38,7 @@ struct Place {
 }
 
 /// How far [`Lookahead::read`] has come.
-pub(super) enum Progress {
+pub(super) enum LookaheadProgress {
     Found,
     /// The time is up, or the stream has ended before the known end of the log.
     Unfinished,
@@ -75,16 +75,18 @@ impl Lookahead {
         &mut self,
         options: &MySqlOptions,
         deadline: Instant,
-        visit: impl FnMut(&str, &Event<'_>) -> bool + Send,
-    ) -> Result<Progress, MySqlError> {
+        visit: impl FnMut(&str, &BinlogEvent<'_>) -> bool + Send,
+    ) -> Result<LookaheadProgress, MySqlError> {
         let progress = match self.read_events(options, deadline, visit).await {
             // Before the first transaction is recognised, this may be another server's log.
-            Err(error) if error.is_damage() && self.place.first.is_none() => Progress::Damaged,
+            Err(error) if error.is_damage() && self.place.first.is_none() => {
+                LookaheadProgress::Damaged
+            }
             outcome => outcome?,
         };
 
         // A stream must not stay open unread (rule R11).
-        if !matches!(progress, Progress::Unfinished) {
+        if !matches!(progress, LookaheadProgress::Unfinished) {
             self.stream = None;
         }
         Ok(progress)
@@ -94,12 +96,12 @@ impl Lookahead {
         &mut self,
         options: &MySqlOptions,
         deadline: Instant,
-        mut visit: impl FnMut(&str, &Event<'_>) -> bool + Send,
-    ) -> Result<Progress, MySqlError> {
+        mut visit: impl FnMut(&str, &BinlogEvent<'_>) -> bool + Send,
+    ) -> Result<LookaheadProgress, MySqlError> {
         let known_end = self.known_end.as_ref();
         let is_at_end = known_end.is_some_and(|end| self.place.compare(end).is_eq());
         if is_at_end && self.stream.is_none() && self.place.first.is_none() {
-            return Ok(Progress::EndOfLog);
+            return Ok(LookaheadProgress::EndOfLog);
         }
 
         let stream = match &mut self.stream {
@@ -119,23 +121,23 @@ impl Lookahead {
         loop {
             while let Some(event) = stream.try_next(|_, _| Interest::HeaderOnly)? {
                 if self.place.pass(&event)? && visit(&self.place.file, &event) {
-                    return Ok(Progress::Found);
+                    return Ok(LookaheadProgress::Found);
                 }
             }
             if stream.is_at_end() {
                 self.stream = None;
                 self.place.verify(None)?;
                 if known_end.is_some_and(|end| self.place.compare(end).is_lt()) {
-                    return Ok(Progress::Unfinished);
+                    return Ok(LookaheadProgress::Unfinished);
                 }
-                return Ok(Progress::EndOfLog);
+                return Ok(LookaheadProgress::EndOfLog);
             }
             match timeout_at(deadline, stream.readable()).await {
                 Ok(readable) => readable?,
-                Err(_) => return Ok(Progress::Unfinished),
+                Err(_) => return Ok(LookaheadProgress::Unfinished),
             }
             if Instant::now() >= deadline {
-                return Ok(Progress::Unfinished);
+                return Ok(LookaheadProgress::Unfinished);
             }
         }
     }
@@ -143,7 +145,7 @@ impl Lookahead {
 
 impl Place {
     /// Moves past an event, and returns whether it is part of the file.
-    fn pass(&mut self, event: &Event<'_>) -> Result<bool, MySqlError> {
+    fn pass(&mut self, event: &BinlogEvent<'_>) -> Result<bool, MySqlError> {
         let is_logged = event.start != event.end;
         if is_logged {
             self.verify(Some(event))?;
@@ -176,9 +178,9 @@ impl Place {
     }
 
     /// Fails if the log starts with another event than the expected one, or with none.
-    fn verify(&mut self, event: Option<&Event<'_>>) -> Result<(), MySqlError> {
+    fn verify(&mut self, event: Option<&BinlogEvent<'_>>) -> Result<(), MySqlError> {
         match self.first.take() {
-            Some(first) if event.map(|it| Transaction::new(it).mark) != Some(first) => {
+            Some(first) if event.map(|it| BinlogTransaction::new(it).mark) != Some(first) => {
                 Err(other_log())
             }
             _ => Ok(()),
@@ -195,8 +197,8 @@ mod tests {
     use super::*;
     use crate::source::mysql::binlog::stream::tests::stream_of_one_event;
 
-    fn event(start: u64, end: u64, checksum: u32, body: Body<'_>) -> Event<'_> {
-        Event {
+    fn event(start: u64, end: u64, checksum: u32, body: Body<'_>) -> BinlogEvent<'_> {
+        BinlogEvent {
             timestamp: 1,
             server_id: 1,
             start,
@@ -208,7 +210,7 @@ mod tests {
 
     fn place() -> Place {
         Place {
-            first: Some(Transaction::new(&event(10, 20, 7, Body::Xid)).mark),
+            first: Some(BinlogTransaction::new(&event(10, 20, 7, Body::Xid)).mark),
             server: None,
             file: "b.1".to_owned(),
             file_created: None,
@@ -230,7 +232,7 @@ mod tests {
 
         let mut enter = |file: &str, timestamp| {
             place.pass(&event(4, 4, 0, Body::Rotate { file, offset: 4 }))?;
-            place.pass(&Event {
+            place.pass(&BinlogEvent {
                 timestamp,
                 ..event(4, 4, 0, Body::FormatDescription)
             })
@@ -269,7 +271,10 @@ mod tests {
             let options = MySqlOptions::example();
             let deadline = Instant::now() + std::time::Duration::from_secs(30);
             let progress = lookahead.read(&options, deadline, |_, _| false).await;
-            assert_eq!(matches!(progress.unwrap(), Progress::EndOfLog), is_complete);
+            assert_eq!(
+                matches!(progress.unwrap(), LookaheadProgress::EndOfLog),
+                is_complete
+            );
             assert!(lookahead.stream.is_none());
         }
     }

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 pub(crate) use file::BinlogFile;
 
-use super::columns::KnownTables;
+use super::columns::KnownDefinitions;
 use crate::model::Timestamp;
 use crate::source::changes::LogOrder;
 use crate::source::mysql::gtid::{Gtid, GtidSet};
@@ -62,7 +62,7 @@ pub(crate) struct BinlogPosition {
     pub(super) interrupted: Option<u32>,
     pub(super) is_snapshot_due: bool,
     /// The columns that the outbox tables have at this position.
-    pub(crate) tables: Arc<KnownTables>,
+    pub(crate) tables: Arc<KnownDefinitions>,
 }
 
 impl BinlogPosition {

@@ -1,10 +1,10 @@
 //! Follows the primary after a switchover that has left the connection open.
 //!
-//! The connector moves only to a server with a better [`Role`], so a load balancer over equal replicas
+//! The connector moves only to a server with a better [`ReplicationRole`], so a load balancer over equal replicas
 //! never makes it flap.
 
 use super::findings::Logging;
-use super::server::Role;
+use super::server::ReplicationRole;
 use crate::model::{Cause, Problem};
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
@@ -19,14 +19,14 @@ pub(super) async fn follow_primary(
     options: &MySqlOptions,
     own: &Logging,
 ) -> Result<Option<Problem>, MySqlError> {
-    if own.role == Role::Writable {
+    if own.role == ReplicationRole::Writable {
         return Ok(None);
     }
 
     // Delivery from this server continues while no other is reachable.
     let other = async { Logging::read(&Connection::open(options).await?).await };
     let other = other.await.ok();
-    let better = other.filter(|other| other.role > own.role.max(Role::ReadOnly));
+    let better = other.filter(|other| other.role > own.role.max(ReplicationRole::ReadOnly));
 
     let gtids = &own.end.gtids;
     if (better.as_ref()).is_some_and(|other| !gtids.is_empty() && gtids.is_subset(&other.end.gtids))

@@ -30,11 +30,11 @@ use super::source::BinlogSource;
 use super::stream::EventStream;
 use crate::model::{Problem, scale_interval};
 use crate::source::DatabaseError;
-use crate::source::changes::{Batch, ChangeContext, EarlierRows, Result};
+use crate::source::changes::{ChangeBatch, ChangeContext, EarlierRows, Result};
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 use assembler::{Assembler, Need};
-use naming::Naming;
+use naming::ColumnNamer;
 use reports::describe_undecided;
 use search::OutcomeSearch;
 
@@ -51,7 +51,7 @@ const XA_PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) struct BinlogReader {
     stream: EventStream,
     assembler: Assembler,
-    naming: Naming,
+    naming: ColumnNamer,
     search: Option<Box<OutcomeSearch>>,
     /// The XA transaction whose decision was last awaited, and since when.
     undecided: Option<(TransactionMark, Instant)>,
@@ -88,7 +88,7 @@ impl BinlogReader {
         Ok(Self {
             stream,
             assembler,
-            naming: Naming::new(source.options.clone(), connection),
+            naming: ColumnNamer::new(source.options.clone(), connection),
             search: None,
             undecided: None,
             holdup: None,
@@ -116,9 +116,9 @@ impl BinlogReader {
 
     /// Returns the obstacle for the part of the log between [`Self::position`] and `next`, which
     /// the server has failed to send. The reader must then be replaced.
-    pub(crate) fn report_damage(&mut self, next: &BinlogPosition) -> Batch {
+    pub(crate) fn report_damage(&mut self, next: &BinlogPosition) -> ChangeBatch {
         self.assembler.on_damage(next);
-        Batch {
+        ChangeBatch {
             has_more: true,
             ..self.assembler.take_batch()
         }
@@ -142,7 +142,7 @@ impl BinlogReader {
     ///
     /// For a caller that waits with [`Self::readable`], `has_more` means that input has arrived, so
     /// that the last events are never kept back for it. For any other, it lasts until the log ends.
-    pub(crate) async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
+    pub(crate) async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<ChangeBatch> {
         // Without a prior wait, a command that reads to the end would spin.
         if !self.is_ready {
             timeout(TIME_SLICE, self.wait_for_input()).await.ok();

@@ -21,7 +21,7 @@ use std::sync::Arc;
 
 use dump::Dump;
 pub(super) use interface::{LogServer, LogStream};
-use route::{Gap, Route};
+use route::{BinlogGap, Route};
 pub(super) use start::{Start, decode_offset};
 
 use super::event::Body;
@@ -39,12 +39,12 @@ use crate::source::mysql::gtid::GtidSet;
 const CLOCK_TOLERANCE: u32 = 60;
 
 /// The binlog of one server.
-pub(super) struct Log<'s, S> {
+pub(super) struct ServerLog<'s, S> {
     server: &'s S,
     state: LogState,
 }
 
-/// A position that has been verified in a [`Log`].
+/// A position that has been verified in a [`ServerLog`].
 pub(super) struct Located {
     pub(super) position: BinlogPosition,
     pub(super) remarks: Vec<Remark>,
@@ -65,7 +65,7 @@ pub(super) enum Remark {
     OnlyGtids,
 }
 
-impl<'s, S: LogServer> Log<'s, S> {
+impl<'s, S: LogServer> ServerLog<'s, S> {
     pub(super) async fn read(server: &'s S) -> Result<Self, MySqlError> {
         let state = server.read_state().await?;
         let mut log = Self { server, state };
@@ -160,7 +160,10 @@ impl<'s, S: LogServer> Log<'s, S> {
     }
 
     /// Verifies a position. On another server, or in another file, the result has a later epoch.
-    async fn locate(&self, position: &BinlogPosition) -> Result<Result<Located, Gap>, MySqlError> {
+    async fn locate(
+        &self,
+        position: &BinlogPosition,
+    ) -> Result<Result<Located, BinlogGap>, MySqlError> {
         let state = &self.state;
         let mut remarks = Vec::new();
         let route = route::select(position, state);
@@ -169,7 +172,7 @@ impl<'s, S: LogServer> Log<'s, S> {
             Err(gap) => return Ok(Err(gap)),
             Ok(Route::File) => match self.recognise(position).await? {
                 Some(found) => found,
-                None => return Ok(Err(Gap::Rewritten)),
+                None => return Ok(Err(BinlogGap::Rewritten)),
             },
             Ok(Route::Gtids) => {
                 let lacking = position.gtids.difference(&state.executed);
@@ -396,7 +399,9 @@ pub(super) async fn ensure_not_reset(
         return Err(interruption(position));
     }
 
-    if was_stalled && Log::read(server).await?.locate(position).await?.err() == Some(Gap::Rewritten)
+    if was_stalled
+        && ServerLog::read(server).await?.locate(position).await?.err()
+            == Some(BinlogGap::Rewritten)
     {
         return Err(interruption(position));
     }
@@ -416,8 +421,8 @@ pub(super) fn ensure_applied(
 
     match route::select(&due, state) {
         // A purge removes no rows. It is reported when the binlog is read.
-        Ok(_) | Err(Gap::Purged) => Ok(()),
-        Err(Gap::Behind) if !position.is_snapshot_due => Err(MySqlError::NotYet(format!(
+        Ok(_) | Err(BinlogGap::Purged) => Ok(()),
+        Err(BinlogGap::Behind) if !position.is_snapshot_due => Err(MySqlError::NotYet(format!(
             "the rows of a new outbox cannot be sent, because the server lacks transactions from \
              before {position}; if it will never receive them, start outboxd once without that table"
         ))),

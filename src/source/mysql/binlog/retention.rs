@@ -12,7 +12,7 @@ const DAY: u64 = 24 * HOUR;
 const RDS_MINIMUM: u64 = 300;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Retention {
+pub(super) enum BinlogRetention {
     /// Only `PURGE BINARY LOGS` removes files.
     Unlimited,
     /// A file is removed this many seconds after its last write.
@@ -27,7 +27,7 @@ pub(super) enum Retention {
     Unknown,
 }
 
-impl Retention {
+impl BinlogRetention {
     pub(super) async fn read(
         connection: &Connection,
         variables: &Variables,
@@ -128,49 +128,52 @@ mod tests {
     fn variables_of_each_version_give_the_period() {
         const SECONDS: &str = "binlog_expire_logs_seconds";
         for (pairs, address, expected) in [
-            (&[(SECONDS, "60")][..], "db", Retention::Seconds(60)),
-            (&[(SECONDS, "0")], "db", Retention::Unlimited),
+            (&[(SECONDS, "60")][..], "db", BinlogRetention::Seconds(60)),
+            (&[(SECONDS, "0")], "db", BinlogRetention::Unlimited),
             (
                 &[(SECONDS, "0")],
                 "a.mysql.database.azure.com:3306",
-                Retention::Azure(None),
+                BinlogRetention::Azure(None),
             ),
             (
                 &[(SECONDS, "60"), ("azure_server_name", "a")],
                 "db",
-                Retention::Azure(Some(60)),
+                BinlogRetention::Azure(Some(60)),
             ),
             (
                 &[(SECONDS, "0"), ("expire_logs_days", "2")],
                 "db",
-                Retention::Seconds(2 * DAY),
+                BinlogRetention::Seconds(2 * DAY),
             ),
             (
                 &[(SECONDS, "60"), ("binlog_expire_logs_auto_purge", "OFF")],
                 "db",
-                Retention::Unlimited,
+                BinlogRetention::Unlimited,
             ),
-            (&[], "db", Retention::Unknown),
+            (&[], "db", BinlogRetention::Unknown),
         ] {
             let pairs = pairs.iter().map(|it| (it.0.to_owned(), it.1.to_owned()));
             let variables = Variables(pairs.collect());
-            assert_eq!(Retention::from_variables(&variables, address), expected);
+            assert_eq!(
+                BinlogRetention::from_variables(&variables, address),
+                expected
+            );
         }
     }
 
     #[test]
     fn less_than_a_day_is_a_warning() {
         for (retention, expected) in [
-            (Retention::Seconds(DAY), Severity::Ok),
-            (Retention::Seconds(DAY - 1), Severity::Warning),
-            (Retention::Rds(Some(24)), Severity::Ok),
-            (Retention::Rds(Some(23)), Severity::Warning),
-            (Retention::Rds(None), Severity::Warning),
-            (Retention::Azure(None), Severity::Warning),
+            (BinlogRetention::Seconds(DAY), Severity::Ok),
+            (BinlogRetention::Seconds(DAY - 1), Severity::Warning),
+            (BinlogRetention::Rds(Some(24)), Severity::Ok),
+            (BinlogRetention::Rds(Some(23)), Severity::Warning),
+            (BinlogRetention::Rds(None), Severity::Warning),
+            (BinlogRetention::Azure(None), Severity::Warning),
         ] {
             assert_eq!(retention.to_finding().severity, expected, "{retention:?}");
         }
-        assert!(Retention::Unknown.to_finding().is_unknown());
-        assert!(Retention::Azure(Some(DAY)).to_finding().is_unknown());
+        assert!(BinlogRetention::Unknown.to_finding().is_unknown());
+        assert!(BinlogRetention::Azure(Some(DAY)).to_finding().is_unknown());
     }
 }

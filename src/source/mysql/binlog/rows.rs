@@ -15,7 +15,7 @@ use smallvec::SmallVec;
 
 use super::event::RowsKind;
 use super::fields::Fields;
-use super::table_map::{Storage, TableMap, is_set};
+use super::table_map::{TableMap, ValueStorage, is_set};
 use crate::source::mysql::catalog::TableDefinition;
 use crate::source::table::{RowBuilder, StoredRow};
 use value::ColumnDecoder;
@@ -154,7 +154,7 @@ impl RowDecoder {
         kind: RowsKind,
         [(old_columns, old), (new_columns, new)]: [(&[u8], &mut Image<'a>); 2],
     ) -> Option<()> {
-        let is_json = |column: &ColumnDecoder| matches!(column.storage, Storage::Json(_));
+        let is_json = |column: &ColumnDecoder| matches!(column.storage, ValueStorage::Json(_));
         self.read_image(fields, old_columns, old)?;
         let mut partial: &[u8] = &[];
         if kind == RowsKind::PartialUpdate && fields.packed()? & PARTIAL_JSON != 0 {

@@ -151,7 +151,7 @@ impl LogState {
 
 /// The way in which new transactions reach a server, from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub(super) enum ReplicationRole {
     StoppedReplica,
     /// It is read-only, and replicates from no other.
     ReadOnly,
@@ -159,7 +159,7 @@ pub(super) enum Role {
     Writable,
 }
 
-impl Role {
+impl ReplicationRole {
     /// `channels` is the result of [`replication_channels`].
     pub(super) fn of(variables: &Variables, channels: &[bool]) -> Self {
         let group = variables.get("group_replication_group_name");

@@ -16,16 +16,16 @@ use super::findings::{self, Logging};
 use super::headroom::LagMeter;
 use super::position::BinlogPosition;
 use super::position_table::{self, PositionTable};
-use super::resume::{self, Log, Start};
-use super::retention::Retention;
+use super::resume::{self, ServerLog, Start};
+use super::retention::BinlogRetention;
 use super::server::Variables;
 use super::source::BinlogSource;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{CaptureView, ErrorClass, MatchError, Problem, RelationId, TableName};
 use crate::source::DatabaseError;
 use crate::source::changes::{
-    Batch, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result, SideRecord,
-    SourcePosition,
+    ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PositionStore, Result,
+    SideRecord, SourcePosition,
 };
 use crate::source::mysql::catalog;
 use crate::source::mysql::connection::Connection;
@@ -81,8 +81,8 @@ impl BinlogSession {
         self.outboxes.lock().clone()
     }
 
-    async fn log(&self) -> Result<Log<'_, Self>> {
-        Ok(Log::read(self).await?)
+    async fn log(&self) -> Result<ServerLog<'_, Self>> {
+        Ok(ServerLog::read(self).await?)
     }
 
     /// Warns once about each holder of the claim that is not a replica of this connector.
@@ -113,9 +113,9 @@ impl BinlogSession {
 
 #[async_trait]
 impl ChangeSession for BinlogSession {
-    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection> {
+    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<LogInspection> {
         let (connection, options) = (&*self.connection, &self.source.options);
-        let mut inspection = Inspection::default();
+        let mut inspection = LogInspection::default();
         let log_off = findings::check_log_bin(connection).await?;
         let refusal = match &log_off {
             Some(bypass) => Some(bypass.to_finding()),
@@ -163,7 +163,7 @@ impl ChangeSession for BinlogSession {
         } else if inspection.findings.is_empty() {
             warnings.push(findings::no_outbox(&self.source));
         }
-        let retention = Retention::read(connection, &logging.variables).await?;
+        let retention = BinlogRetention::read(connection, &logging.variables).await?;
         warnings.extend(Some(retention.to_finding()).filter(|it| it.severity > Severity::Unknown));
         *self.warnings.get_mut() = warnings;
 
@@ -243,7 +243,7 @@ impl ChangeSession for BinlogSession {
         }
         let variables = Variables::read(&self.connection).await?;
         let mut findings = findings::check_environment(self.connection.server(), &variables);
-        let retention = Retention::read(&self.connection, &variables).await?;
+        let retention = BinlogRetention::read(&self.connection, &variables).await?;
         findings.extend(Some(retention.to_finding()).filter(|it| it.severity <= Severity::Unknown));
         Ok(findings)
     }
@@ -333,7 +333,7 @@ impl ChangeSession for BinlogSession {
         }
     }
 
-    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
+    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<ChangeBatch> {
         let Some(mut reading) = self.reading.get_mut().take() else {
             let message = "the binlog stream was closed while it could not be read";
             return Err(MySqlError::NotYet(message.to_owned()).into());

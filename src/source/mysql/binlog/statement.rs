@@ -10,9 +10,9 @@ mod ddl;
 mod tests;
 mod tokens;
 
-use cursor::Cursor;
-pub(crate) use ddl::{ColumnEdit, NamedColumn, Placement, TableChange, parse_table_columns};
-use tokens::{Token, Tokens};
+use cursor::TokenCursor;
+pub(crate) use ddl::{ColumnEdit, ColumnPlacement, NamedColumn, TableChange, parse_table_columns};
+use tokens::{StatementToken, StatementTokens};
 
 use crate::model::TableName;
 
@@ -61,19 +61,20 @@ impl Statement {
             b"COMMIT" => return Self::Commit,
             _ => {}
         }
-        let tokens = Tokens::new(sql, sql_mode);
+        let tokens = StatementTokens::new(sql, sql_mode);
         let first = tokens.clone().next();
         let is_ddl = first.is_some_and(|it| it.is_any(&["CREATE", "ALTER", "DROP", "RENAME"]));
         let limit = match is_ddl {
             true => MAX_DDL_TOKENS,
             false => MAX_LEADING_TOKENS,
         };
-        let tokens = tokens.take_while(|token| *token != Token::Symbol(b';'));
+        let tokens = tokens.take_while(|token| *token != StatementToken::Symbol(b';'));
         let tokens = &Vec::from_iter(tokens.take(limit));
-        let cursor = Cursor { tokens, database };
+        let cursor = TokenCursor { tokens, database };
         match is_ddl {
             true => {
-                let is_whole = tokens.len() < limit && tokens.last() != Some(&Token::Unterminated);
+                let is_whole =
+                    tokens.len() < limit && tokens.last() != Some(&StatementToken::Unterminated);
                 ddl::parse(cursor, is_whole)
             }
             false => parse_other(cursor),
@@ -81,7 +82,7 @@ impl Statement {
     }
 }
 
-fn parse_other(mut cursor: Cursor<'_>) -> Statement {
+fn parse_other(mut cursor: TokenCursor<'_>) -> Statement {
     const MODIFIERS: &[&str] = &["LOW_PRIORITY", "HIGH_PRIORITY", "DELAYED", "IGNORE"];
     if cursor.eat(&["BEGIN"]) {
         Statement::Begin
@@ -119,16 +120,18 @@ fn parse_other(mut cursor: Cursor<'_>) -> Statement {
 }
 
 /// Takes a savepoint's name. The server quotes it itself, whatever the event's `sql_mode` says.
-fn take_savepoint(mut cursor: Cursor<'_>) -> Option<String> {
+fn take_savepoint(mut cursor: TokenCursor<'_>) -> Option<String> {
     let token = cursor.take()?;
     token.to_name().or_else(|| token.to_text())
 }
 
-fn to_xa_id(cursor: Cursor<'_>) -> XaId {
+fn to_xa_id(cursor: TokenCursor<'_>) -> XaId {
     let parts = cursor.tokens.iter().flat_map(|token| match token {
-        Token::Word(text) | Token::Quoted(_, text) | Token::Text(_, text) => *text,
-        Token::Symbol(symbol) => std::slice::from_ref(symbol),
-        Token::Unterminated => &[],
+        StatementToken::Word(text)
+        | StatementToken::Quoted(_, text)
+        | StatementToken::Text(_, text) => *text,
+        StatementToken::Symbol(symbol) => std::slice::from_ref(symbol),
+        StatementToken::Unterminated => &[],
     });
     XaId(parts.copied().collect())
 }

@@ -22,12 +22,12 @@ use std::time::Duration;
 
 use tokio::time::{Instant, Sleep};
 
-use super::event::{Event, RowsKind, encode_set};
+use super::event::{BinlogEvent, RowsKind, encode_set};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::gtid::GtidSet;
 use crate::source::mysql::login;
 use crate::source::mysql::options::MySqlOptions;
-use decoder::{Decoder, State};
+use decoder::{Decoder, DecoderState};
 pub(crate) use omission::Interest;
 use packets::{BUFFER_BYTES, Packets};
 use socket::{Exchange, Socket};
@@ -133,15 +133,17 @@ impl EventStream {
     /// Fails if the connection is lost, or the server has stopped sending heartbeats.
     pub(crate) async fn readable(&mut self) -> Result<(), MySqlError> {
         match self.decoder.state {
-            State::Ready => Ok(()),
-            State::Ended if self.follows => Err(self.lost(io::ErrorKind::UnexpectedEof.into())),
-            State::Ended => Ok(()),
-            State::Paused => {
+            DecoderState::Ready => Ok(()),
+            DecoderState::Ended if self.follows => {
+                Err(self.lost(io::ErrorKind::UnexpectedEof.into()))
+            }
+            DecoderState::Ended => Ok(()),
+            DecoderState::Paused => {
                 self.decoder.begin_turn();
                 tokio::task::yield_now().await;
                 Ok(())
             }
-            State::NeedsInput => {
+            DecoderState::NeedsInput => {
                 if self.read_in_turn >= BUFFER_BYTES {
                     self.read_in_turn = 0;
                     tokio::task::yield_now().await;
@@ -185,13 +187,13 @@ impl EventStream {
     pub(crate) fn try_next(
         &mut self,
         mut filter: impl FnMut(RowsKind, u64) -> Interest,
-    ) -> Result<Option<Event<'_>>, MySqlError> {
+    ) -> Result<Option<BinlogEvent<'_>>, MySqlError> {
         self.decoder.try_next(&mut filter)
     }
 
     /// Waits for the next event, which may lack its rows. Returns `None` at the end of a stream that
     /// does not follow.
-    pub(crate) async fn next(&mut self) -> Result<Option<Event<'_>>, MySqlError> {
+    pub(crate) async fn next(&mut self) -> Result<Option<BinlogEvent<'_>>, MySqlError> {
         let mut filter = |_: RowsKind, _: u64| Interest::HeaderOnly;
         while !self.decoder.has_event(&mut filter)? && !self.is_at_end() {
             self.readable().await?;
@@ -206,7 +208,7 @@ impl EventStream {
 
     /// Returns whether a stream that does not follow has returned all its events.
     pub(crate) fn is_at_end(&self) -> bool {
-        self.decoder.state == State::Ended && !self.follows
+        self.decoder.state == DecoderState::Ended && !self.follows
     }
 }
 
@@ -214,7 +216,7 @@ impl EventStream {
 pub(super) fn decode_recording(
     bytes: &[u8],
     piece: usize,
-    mut visit: impl FnMut(Event<'_>),
+    mut visit: impl FnMut(BinlogEvent<'_>),
 ) -> Result<(), MySqlError> {
     let mut decoder = Decoder::new(Packets::default(), 0, true);
     let mut pieces = bytes.chunks(piece);
@@ -222,8 +224,11 @@ pub(super) fn decode_recording(
         while let Some(event) = decoder.try_next(&mut |_, _| Interest::Whole)? {
             visit(event);
         }
-        if decoder.state != State::Paused {
-            let Some(piece) = pieces.next().filter(|_| decoder.state != State::Ended) else {
+        if decoder.state != DecoderState::Paused {
+            let Some(piece) = pieces
+                .next()
+                .filter(|_| decoder.state != DecoderState::Ended)
+            else {
                 return Ok(());
             };
             decoder.packets.prepare_input().extend_from_slice(piece);

@@ -20,7 +20,7 @@ pub(crate) struct TableMap {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct MappedColumn {
-    pub(super) storage: Storage,
+    pub(super) storage: ValueStorage,
     is_nullable: bool,
     is_unsigned: Option<bool>,
     charset: Option<&'static str>,
@@ -33,7 +33,7 @@ pub(super) struct MappedColumn {
 
 /// How a column's values are stored in a row image.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Storage {
+pub(super) enum ValueStorage {
     /// The number of bytes.
     Integer(u8),
     Decimal {
@@ -108,7 +108,7 @@ impl TableMap {
         let nullable = fields.take(types.len().div_ceil(8))?;
         let columns = types.iter().enumerate().map(|(index, code)| {
             Some(MappedColumn {
-                storage: Storage::parse(*code, &mut metadata)?,
+                storage: ValueStorage::parse(*code, &mut metadata)?,
                 is_nullable: is_set(nullable, index),
                 is_unsigned: None,
                 charset: None,
@@ -123,17 +123,17 @@ impl TableMap {
 
     /// Applies one optional field, which has an entry for each column of a certain kind.
     fn add_metadata(&mut self, kind: u8, mut value: Fields<'_>) -> Option<()> {
-        let is_enum = |it: Storage| matches!(it, Storage::Enum(_));
-        let is_set = |it: Storage| matches!(it, Storage::Set(_));
+        let is_enum = |it: ValueStorage| matches!(it, ValueStorage::Enum(_));
+        let is_set = |it: ValueStorage| matches!(it, ValueStorage::Set(_));
         let has_labels = |it| is_enum(it) || is_set(it);
         match kind {
             1 => {
-                for (index, column) in self.select(Storage::is_numeric).enumerate() {
+                for (index, column) in self.select(ValueStorage::is_numeric).enumerate() {
                     column.is_unsigned = Some(value.0.get(index / 8)? << (index % 8) >= 0x80);
                 }
             }
-            2 => self.set_default_charset(Storage::has_charset, value)?,
-            3 => self.set_charsets(Storage::has_charset, value)?,
+            2 => self.set_default_charset(ValueStorage::has_charset, value)?,
+            3 => self.set_charsets(ValueStorage::has_charset, value)?,
             4 => {
                 for column in &mut self.columns {
                     column.name = Some(str::from_utf8(value.packed_bytes()?).ok()?.to_owned());
@@ -161,7 +161,7 @@ impl TableMap {
 
     fn select(
         &mut self,
-        is_selected: impl Fn(Storage) -> bool,
+        is_selected: impl Fn(ValueStorage) -> bool,
     ) -> impl Iterator<Item = &mut MappedColumn> {
         let columns = self.columns.iter_mut();
         columns.filter(move |column| is_selected(column.storage))
@@ -170,7 +170,7 @@ impl TableMap {
     /// Reads the most frequent collation, and then the exceptions.
     fn set_default_charset(
         &mut self,
-        is_selected: impl Fn(Storage) -> bool,
+        is_selected: impl Fn(ValueStorage) -> bool,
         mut value: Fields<'_>,
     ) -> Option<()> {
         let mut columns: Vec<_> = self.select(is_selected).collect();
@@ -185,7 +185,7 @@ impl TableMap {
 
     fn set_charsets(
         &mut self,
-        is_selected: impl Fn(Storage) -> bool,
+        is_selected: impl Fn(ValueStorage) -> bool,
         mut value: Fields<'_>,
     ) -> Option<()> {
         for column in self.select(is_selected) {
@@ -196,7 +196,7 @@ impl TableMap {
 
     fn set_labels(
         &mut self,
-        is_selected: impl Fn(Storage) -> bool,
+        is_selected: impl Fn(ValueStorage) -> bool,
         mut value: Fields<'_>,
     ) -> Option<()> {
         for column in self.select(is_selected) {
@@ -219,7 +219,7 @@ impl MappedColumn {
     }
 }
 
-impl Storage {
+impl ValueStorage {
     /// Reads the metadata of a column with this type code (`enum_field_types`).
     fn parse(code: u8, metadata: &mut Fields<'_>) -> Option<Self> {
         let mut up_to = |limit: u8| metadata.u8().filter(|it| *it <= limit);

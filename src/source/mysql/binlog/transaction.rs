@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 
-use super::event::{Body, Event};
+use super::event::{BinlogEvent, Body};
 use super::position::TransactionMark;
 use super::statement::{Statement, XaId};
 use crate::model::Timestamp;
@@ -41,7 +41,7 @@ pub(super) enum Ending {
 }
 
 /// A transaction that is being read.
-pub(super) struct Transaction {
+pub(super) struct BinlogTransaction {
     pub(super) mark: TransactionMark,
     pub(super) gtid: Option<Gtid>,
     /// The commit time on the server that ran it.
@@ -93,9 +93,9 @@ pub(super) fn to_statement(body: &Body<'_>) -> Option<Statement> {
     }
 }
 
-impl Transaction {
+impl BinlogTransaction {
     /// Starts at an event, which must then be passed to [`Self::advance`] as well.
-    pub(super) fn new(first: &Event<'_>) -> Self {
+    pub(super) fn new(first: &BinlogEvent<'_>) -> Self {
         let (gtid, micros) = match first.body {
             Body::Gtid {
                 gtid,
@@ -126,7 +126,7 @@ impl Transaction {
     /// Passes an event other than a heartbeat, and returns how the transaction ends with it.
     pub(super) fn advance(
         &mut self,
-        event: &Event<'_>,
+        event: &BinlogEvent<'_>,
         statement: Option<&Statement>,
     ) -> Option<Ending> {
         self.event_number += 1;

@@ -2,7 +2,7 @@
 //! one on each table.
 
 use super::data_type::split_quoted;
-use super::{ColumnDefault, ColumnDefinition, Generation, TableDefinition};
+use super::{CatalogDefault, ColumnDefinition, Generation, TableDefinition};
 use crate::model::{TableKind, TableName};
 use crate::source::mysql::connection::{Connection, TextRow, literal};
 use crate::source::mysql::error::MySqlError;
@@ -190,22 +190,24 @@ fn to_column(row: &TextRow, is_mariadb: bool) -> Option<ColumnDefinition> {
     column.default = row.text(6).and_then(|text| {
         let is_now = text.to_lowercase().starts_with("current_timestamp");
         match is_mariadb {
-            _ if is_now && column.data_type().epoch().is_some() => Some(ColumnDefault::CurrentTime),
+            _ if is_now && column.data_type().epoch().is_some() => {
+                Some(CatalogDefault::CurrentTime)
+            }
             true => parse_mariadb_default(text),
-            false if extra.contains("default_generated") => Some(ColumnDefault::Expression),
-            false => Some(ColumnDefault::Constant(text.to_owned())),
+            false if extra.contains("default_generated") => Some(CatalogDefault::Expression),
+            false => Some(CatalogDefault::Constant(text.to_owned())),
         }
     });
     Some(column)
 }
 
 /// Parses a default as MariaDB prints it: as SQL.
-fn parse_mariadb_default(sql: &str) -> Option<ColumnDefault> {
+fn parse_mariadb_default(sql: &str) -> Option<CatalogDefault> {
     let is_bits = sql.starts_with("b'") && sql.matches('\'').count() == 2 && sql.ends_with('\'');
     Some(match split_quoted(sql) {
         _ if sql == "NULL" => return None,
-        Some((text, "")) => ColumnDefault::Constant(text),
-        _ if is_bits || sql.parse::<f64>().is_ok() => ColumnDefault::Constant(sql.to_owned()),
-        _ => ColumnDefault::Expression,
+        Some((text, "")) => CatalogDefault::Constant(text),
+        _ if is_bits || sql.parse::<f64>().is_ok() => CatalogDefault::Constant(sql.to_owned()),
+        _ => CatalogDefault::Expression,
     })
 }

@@ -1,6 +1,6 @@
 //! Describes a table by the PostgreSQL types for which Debezium emits the same schemas.
 
-use super::{ColumnDefault, ColumnDefinition, DataType, TableDefinition};
+use super::{CatalogDefault, ColumnDefinition, DataType, TableDefinition};
 use crate::model::{Column, ColumnFacts, ColumnType, RelationId, TableFacts, TypeOid, TypeVariant};
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::table::{CapturedTable, OutboxColumn, OutboxFacts, RowSecurity, Table};
@@ -26,7 +26,7 @@ impl TableDefinition {
                 facts.variants.insert(name.clone(), variant);
             }
             let is_key = definition.key_position.is_some();
-            let is_constant = matches!(definition.default, Some(ColumnDefault::Constant(_)));
+            let is_constant = matches!(definition.default, Some(CatalogDefault::Constant(_)));
             let column_facts = ColumnFacts {
                 column_type: match data_type {
                     // The schema lists the labels with commas between them.
@@ -143,9 +143,9 @@ impl ColumnDefinition {
     pub(in crate::source::mysql) fn schema_default(&self) -> Option<String> {
         let (data_type, default) = (self.data_type(), self.default.as_ref()?);
         let text = match default {
-            ColumnDefault::Constant(text) => text.as_str(),
-            ColumnDefault::CurrentTime => "",
-            ColumnDefault::Expression => return None,
+            CatalogDefault::Constant(text) => text.as_str(),
+            CatalogDefault::CurrentTime => "",
+            CatalogDefault::Expression => return None,
         };
         let is_zero_date = text.starts_with("0000") || text.contains("-00");
         Some(match data_type {

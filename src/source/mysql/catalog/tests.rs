@@ -31,8 +31,8 @@ fn types_of_both_servers_are_parsed() {
 
 #[test]
 fn defaults_are_those_of_debeziums_schema() {
-    let constant = |text: &str| ColumnDefault::Constant(text.to_owned());
-    let (now, epoch) = (ColumnDefault::CurrentTime, "1970-01-01 00:00:00");
+    let constant = |text: &str| CatalogDefault::Constant(text.to_owned());
+    let (now, epoch) = (CatalogDefault::CurrentTime, "1970-01-01 00:00:00");
     for (sql_type, default, is_nullable, expected) in [
         (
             "int(4) unsigned zerofill",
@@ -48,7 +48,7 @@ fn defaults_are_those_of_debeziums_schema() {
         ("datetime(3)", now.clone(), true, Some(epoch)),
         ("timestamp", now.clone(), true, None),
         ("timestamp", now, false, Some("1970-01-01 00:00:00+00:00")),
-        ("json", ColumnDefault::Expression, false, None),
+        ("json", CatalogDefault::Expression, false, None),
     ] {
         let column = ColumnDefinition {
             sql_type: sql_type.to_owned(),

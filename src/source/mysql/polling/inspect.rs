@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::findings::{self, missing_privileges};
 use super::server::read_account;
 use crate::model::{Column, MappingOptions, TableKind, TypeOid, advice};
-use crate::source::mysql::catalog::{self, ColumnDefault, DataType};
+use crate::source::mysql::catalog::{self, CatalogDefault, DataType};
 use crate::source::mysql::connection::literal;
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
@@ -119,10 +119,10 @@ impl Inspector for Database {
         let defaults = layout.definition.columns.iter().map(|column| {
             let value = match (&column.default, column.data_type()) {
                 // The addition keeps the bits from being compared as text.
-                (Some(ColumnDefault::Constant(bits)), DataType::Bit(_)) => {
+                (Some(CatalogDefault::Constant(bits)), DataType::Bit(_)) => {
                     Some(format!("{bits} + 0"))
                 }
-                (Some(ColumnDefault::Constant(text)), _) => Some(literal(text)),
+                (Some(CatalogDefault::Constant(text)), _) => Some(literal(text)),
                 _ => layout.default_expression(&column.name).map(str::to_owned),
             };
             let absent = || sql::ColumnDefault::Absent("NULL".to_owned());
@@ -162,7 +162,7 @@ fn map_table(
     let with_default = columns
         .zip(&with_flags.relation.columns)
         .filter(|(definition, column)| match &definition.default {
-            Some(ColumnDefault::Constant(text)) if column.type_oid == TypeOid::BOOL => {
+            Some(CatalogDefault::Constant(text)) if column.type_oid == TypeOid::BOOL => {
                 !matches!(text.as_str(), "0" | "b'0'")
             }
             default => default.is_some(),

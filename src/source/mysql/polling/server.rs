@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
-use crate::source::mysql::connection::{Connection, Server, literal};
+use crate::source::mysql::connection::{Connection, ServerInfo, literal};
 use crate::source::mysql::error::MySqlError;
 
 type Result<T> = std::result::Result<T, MySqlError>;
@@ -34,7 +34,7 @@ pub(super) async fn read_account(connection: &Connection) -> Result<String> {
     Ok(format!("{}@{}", literal(user), literal(host)))
 }
 
-fn judge(server: &Server, variables: &Variables) -> Vec<Finding> {
+fn judge(server: &ServerInfo, variables: &Variables) -> Vec<Finding> {
     let is = |name: &str, value: &str| variables.get(name).is_some_and(|it| it == value);
     let is_on = |name: &str| variables.get(name).is_some_and(|it| it != "OFF");
     let mut findings = Vec::new();
@@ -134,10 +134,10 @@ mod tests {
             (false, (8, 4, 2), "innodb_read_only=ON", Some(Wait)),
             (true, (11, 4, 0), "wsrep_on=ON", Some(Warning)),
         ] {
-            let server = Server {
+            let server = ServerInfo {
                 is_mariadb,
                 version,
-                ..Server::default()
+                ..ServerInfo::default()
             };
             let variables = settings.split(' ').filter_map(|it| it.split_once('='));
             let variables = variables.map(|(name, it)| (name.into(), it.into()));

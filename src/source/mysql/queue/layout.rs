@@ -2,7 +2,7 @@
 
 use super::Result;
 use crate::model::{RelationId, TableKind, TableName, short_digest};
-use crate::source::mysql::catalog::{self, ColumnDefault, ColumnDefinition, TableDefinition};
+use crate::source::mysql::catalog::{self, CatalogDefault, ColumnDefinition, TableDefinition};
 use crate::source::mysql::connection::{Connection, quote, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
@@ -141,9 +141,9 @@ impl Layout {
         let mut columns = self.definition.columns.iter().zip(lines);
         let (column, line) = columns.find(|(column, _)| column.is_named(name))?;
         match column.default.as_ref()? {
-            ColumnDefault::Constant(_) => None,
-            ColumnDefault::CurrentTime => Some("now()"),
-            ColumnDefault::Expression => line.split(" DEFAULT ").nth(1)?.split(" COMMENT ").next(),
+            CatalogDefault::Constant(_) => None,
+            CatalogDefault::CurrentTime => Some("now()"),
+            CatalogDefault::Expression => line.split(" DEFAULT ").nth(1)?.split(" COMMENT ").next(),
         }
     }
 

@@ -42,7 +42,7 @@ impl Database {
         };
 
         let (columns, ids) = (select_list(table, &layout), listing.peek(request.limit));
-        let cells = values::RowReader::new(&layout.definition.columns);
+        let cells = values::ResultDecoder::new(&layout.definition.columns);
         let convert = |row: &TextRow| cells.read_from(row, identity.key.len());
         let (query, max_bytes) = ((&*columns, &*condition), request.max_bytes.max(1));
         let fetch = identity.fetch(&self.connection, query, &ids, max_bytes, &convert);

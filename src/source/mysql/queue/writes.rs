@@ -15,7 +15,7 @@ use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{literal, quote};
 use crate::source::mysql::error::MySqlError;
 use crate::source::poll::{Rejection, RowHandle, RowId, TableMapping};
-use crate::source::sql::{Change, SqlDatabase, TextRow};
+use crate::source::sql::{RowChange, SqlDatabase, TextRow};
 
 /// The first and the longest pause before another attempt, and the time after which they end.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
@@ -63,7 +63,7 @@ impl<'w> Write<'w> {
     fn of_change(
         table: &'w TableMapping,
         rows: Vec<(RowId, Option<i64>)>,
-        change: &'w Change,
+        change: &'w RowChange,
         on_lock: OnLock,
     ) -> Self {
         Self {
@@ -93,7 +93,7 @@ impl Database {
         rows: &[RowHandle],
     ) -> Result<Option<u64>> {
         let builder = Self::sql(table);
-        let change = Change {
+        let change = RowChange {
             assignments: builder.mark_assignments(),
             condition: builder.pending_condition(),
             old_state: builder.pending_condition(),
@@ -142,7 +142,7 @@ impl Database {
     pub(super) async fn change_selected(
         &self,
         table: &TableMapping,
-        change: &Change,
+        change: &RowChange,
         columns: &str,
     ) -> Result<Option<Vec<TextRow>>> {
         let (builder, identity) = (Self::sql(table), self.identity(table)?);

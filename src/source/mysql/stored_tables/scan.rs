@@ -35,7 +35,7 @@ pub(super) struct Scan {
     condition: String,
     select_list: String,
     /// The converter for the table's own columns, which are selected first.
-    cells: values::RowReader,
+    cells: values::ResultDecoder,
     /// The place among the selected values of each requested one, unless they are in that order.
     places: Option<Vec<usize>>,
     listed: VecDeque<RowId>,
@@ -98,7 +98,7 @@ impl Scan {
             }),
             condition: where_condition(table, selection)?,
             select_list,
-            cells: values::RowReader::new(columns),
+            cells: values::ResultDecoder::new(columns),
             places: (selected != names).then(|| names.iter().filter_map(place).collect()),
             listed: VecDeque::new(),
             position: None,

@@ -52,7 +52,7 @@ fn inconvertible_value_leaves_the_other_cells_intact() {
     ];
     let cells: [&[u8]; 4] = [b"skipped", b"\0\0\0a\xff\0\0\0", b"b  ", b"7"];
     let cells = TextRow(cells.map(|it| Some(it.to_vec())).into());
-    let mut row = RowReader::new(&columns).read_from(&cells, 1);
+    let mut row = ResultDecoder::new(&columns).read_from(&cells, 1);
     assert_eq!(row.pop(), Some(7));
     assert_eq!(row.get(0).unwrap(), Some(r"\x00000061ff000000"));
     assert_eq!(row.get(1).unwrap(), Some("b"));

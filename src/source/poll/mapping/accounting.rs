@@ -5,13 +5,13 @@
 use super::state_columns::{StateKind, state_kind};
 use super::state_values::{CLAIMED_VALUES, DELIVERED_VALUES, PENDING_VALUES, is_listed};
 use super::states::match_mark;
-use super::{Condition, TableMapping, is_timestamp};
+use super::{SqlCondition, TableMapping, is_timestamp};
 use crate::model::{Assignment, Column, MappingOptions, Predicate, ValueKind};
 use crate::source::poll::{Instances, StrandedRows};
 
 /// Returns the condition that a predicate is true, or that the passing of time will make it so.
-fn now_or_later(predicate: &Predicate) -> Condition {
-    Condition::Sql(match predicate.to_string() {
+fn now_or_later(predicate: &Predicate) -> SqlCondition {
+    SqlCondition::Sql(match predicate.to_string() {
         now if now == predicate.future.sql => now,
         now => format!("({now} OR {})", predicate.future.sql),
     })
@@ -26,7 +26,7 @@ fn is_constant(column: &Column, assignment: &Assignment) -> bool {
 
 impl TableMapping {
     /// Returns the condition for rows that are not stranded, or `None` if every row meets it.
-    pub(in crate::source) fn accounted_condition(&self) -> Option<Condition> {
+    pub(in crate::source) fn accounted_condition(&self) -> Option<SqlCondition> {
         let states = &self.states;
         let (delivered, waiting) = match states.predicate(MappingOptions::PENDING) {
             Some(pending) => (self.marked_condition(pending), now_or_later(pending)),
@@ -36,21 +36,21 @@ impl TableMapping {
         let will_be_due = self.due.as_ref().map(|due| match due.future.is_certain {
             true => now_or_later(due),
             // It may become true for any reason, unless it compares with NULL.
-            false => Condition::Sql(format!("({due} OR NOT {due})")),
+            false => SqlCondition::Sql(format!("({due} OR NOT {due})")),
         });
         let mut terms = vec![delivered, waiting.and(will_be_due)];
         terms.extend(states.dead.clone());
-        terms.extend(self.ignored.as_ref().map(Condition::from));
-        Some(Condition::Any(terms))
+        terms.extend(self.ignored.as_ref().map(SqlCondition::from));
+        Some(SqlCondition::Any(terms))
     }
 
     /// Returns the condition for rows that are not pending, and that count as delivered for any purpose.
-    pub(in crate::source) fn seemingly_delivered_condition(&self) -> Condition {
+    pub(in crate::source) fn seemingly_delivered_condition(&self) -> SqlCondition {
         let states = &self.states;
         let Some(pending) = states.predicate(MappingOptions::PENDING) else {
             return states.delivered.clone();
         };
-        let is_settled = Condition::NotTrue(states.undelivered.clone().into());
+        let is_settled = SqlCondition::NotTrue(states.undelivered.clone().into());
         let is_marked = states.delivered.clone().or(self.marked_condition(pending));
         is_marked.and([is_settled])
     }
@@ -65,7 +65,7 @@ impl TableMapping {
 
     /// Returns the condition for rows that outboxd or an earlier worker has marked. Such a worker
     /// may not have made the assignments that have no bearing on the state.
-    fn marked_condition(&self, pending: &Predicate) -> Condition {
+    fn marked_condition(&self, pending: &Predicate) -> SqlCondition {
         let on_delivered = &self.states.on_delivered;
         let delivered = self.states.predicate(MappingOptions::DELIVERED);
         let is_described = delivered.is_some() || on_delivered.is_configured();
@@ -75,19 +75,19 @@ impl TableMapping {
             let is_mark = matches!(kind, Some(StateKind::Status | StateKind::Delivered));
             let mark = match on_delivered.assignment_of(column) {
                 Some(it) if is_constant(column, it) => {
-                    Condition::test(name, format!("= {}", it.value("")))
+                    SqlCondition::test(name, format!("= {}", it.value("")))
                 }
-                Some(it) if it.kind == ValueKind::Null => Condition::test(name, "IS NULL"),
+                Some(it) if it.kind == ValueKind::Null => SqlCondition::test(name, "IS NULL"),
                 Some(_) if kind != Some(StateKind::Status) && self.table.is_nullable(column) => {
-                    Condition::test(name, "IS NOT NULL")
+                    SqlCondition::test(name, "IS NOT NULL")
                 }
                 _ if is_described || !is_mark => continue,
                 // outboxd deletes its rows, so only names can identify an earlier worker's.
-                _ if is_timestamp(column) => Condition::test(name, "IS NOT NULL"),
+                _ if is_timestamp(column) => SqlCondition::test(name, "IS NOT NULL"),
                 _ => {
                     let flag = (kind == Some(StateKind::Delivered)).then_some("1");
                     let values = DELIVERED_VALUES.split(' ').chain(flag).map(str::to_owned);
-                    Condition::Text(name.clone(), "IN", values.collect())
+                    SqlCondition::Text(name.clone(), "IN", values.collect())
                 }
             };
             marks.push((kind, mark));
@@ -99,8 +99,8 @@ impl TableMapping {
         let marks: Vec<_> = marks.into_iter().map(|(_, mark)| mark).collect();
         match delivered {
             _ if marks.is_empty() => match_mark(delivered, on_delivered),
-            Some(delivered) => Condition::Any(vec![delivered.into(), Condition::All(marks)]),
-            None => Condition::All(marks),
+            Some(delivered) => SqlCondition::Any(vec![delivered.into(), SqlCondition::All(marks)]),
+            None => SqlCondition::All(marks),
         }
     }
 

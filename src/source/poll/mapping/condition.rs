@@ -4,7 +4,7 @@ use crate::model::Predicate;
 
 /// A condition that `source::sql` renders. Column names are unquoted.
 #[derive(Debug, Clone)]
-pub(in crate::source) enum Condition {
+pub(in crate::source) enum SqlCondition {
     /// SQL that is configured, or valid in every database.
     Sql(String),
     /// A column and the rest of a test, such as `IS NULL`.
@@ -30,7 +30,7 @@ pub(in crate::source) enum Condition {
     NotTrue(Box<Self>),
 }
 
-impl Condition {
+impl SqlCondition {
     pub(super) fn test(column: &str, test: impl Into<String>) -> Self {
         Self::Test(column.to_owned(), test.into())
     }
@@ -45,7 +45,7 @@ impl Condition {
     }
 }
 
-impl From<&Predicate> for Condition {
+impl From<&Predicate> for SqlCondition {
     fn from(predicate: &Predicate) -> Self {
         Self::Sql(predicate.to_string())
     }

@@ -10,7 +10,7 @@ use super::state_columns::{StateKind, is_business_date, state_kind};
 use super::state_values::{
     DELIVERED_VALUES, NEUTRAL_VALUES, PENDING_VALUES, WITHHELD_VALUES, forbids_sending,
 };
-use super::{Condition, TableMapping, is_timestamp};
+use super::{SqlCondition, TableMapping, is_timestamp};
 use crate::model::finding::Finding;
 use crate::model::{Cause, Column, TypeOid};
 use crate::source::poll::findings::state_advice;
@@ -43,17 +43,17 @@ pub(crate) struct DoubtfulRow {
 
 impl Guard {
     /// Returns the condition that puts a row in doubt, or `None` if no value does.
-    fn condition(&self, is_marked: bool) -> Option<Condition> {
+    fn condition(&self, is_marked: bool) -> Option<SqlCondition> {
         let column = self.column.clone();
         Some(match self.kind {
             StateKind::Delivered if is_marked => return None,
-            StateKind::DueTime => Condition::Clock(column, ">"),
-            _ if self.values.is_empty() => Condition::test(&column, "IS NOT NULL"),
+            StateKind::DueTime => SqlCondition::Clock(column, ">"),
+            _ if self.values.is_empty() => SqlCondition::test(&column, "IS NOT NULL"),
             kind => {
                 let delivered = DELIVERED_VALUES.split(' ').map(str::to_owned);
                 let delivered = delivered.filter(|_| is_marked && kind == StateKind::Status);
                 let values = self.values.iter().cloned().chain(delivered);
-                Condition::Text(column, "NOT IN", values.collect())
+                SqlCondition::Text(column, "NOT IN", values.collect())
             }
         })
     }
@@ -168,7 +168,7 @@ impl TableMapping {
     pub(in crate::source) fn doubts(
         &self,
         is_marked: bool,
-    ) -> impl Iterator<Item = (Condition, usize)> {
+    ) -> impl Iterator<Item = (SqlCondition, usize)> {
         let guards = self.guards.list.iter().zip(1..);
         guards.filter_map(move |(guard, number)| Some((guard.condition(is_marked)?, number)))
     }

@@ -2,7 +2,9 @@
 //!
 //! Both become the same conditions and transitions here, so statements need not tell them apart.
 
-use super::{Condition, ProcessedKind, TableMapping, Transition, Value, is_integer, is_timestamp};
+use super::{
+    AssignedValue, ProcessedKind, SqlCondition, TableMapping, Transition, is_integer, is_timestamp,
+};
 use crate::model::{Column, MappingOptions, Predicate, StateOptions, ValueKind};
 use crate::source::poll::{Keep, MappingProblem};
 use crate::source::table::Table;
@@ -11,14 +13,14 @@ use crate::source::table::Table;
 #[derive(Debug, Clone)]
 pub(in crate::source) struct RowStates {
     /// Existing partial indexes depend on the exact form of this condition.
-    pub(in crate::source) pending: Condition,
+    pub(in crate::source) pending: SqlCondition,
     /// The rows that outboxd gave up. They may or may not also match `pending`.
-    pub(in crate::source) dead: Option<Condition>,
+    pub(in crate::source) dead: Option<SqlCondition>,
     /// The rows that are pending or dead.
-    pub(in crate::source) undelivered: Condition,
+    pub(in crate::source) undelivered: SqlCondition,
     /// The rows that are pending and not dead.
-    pub(in crate::source) deliverable: Condition,
-    pub(in crate::source) delivered: Condition,
+    pub(in crate::source) deliverable: SqlCondition,
+    pub(in crate::source) delivered: SqlCondition,
     pub(in crate::source) on_delivered: Transition,
     pub(in crate::source) on_failure: Transition,
     pub(in crate::source) on_dead: Transition,
@@ -40,38 +42,41 @@ impl RowStates {
         max_attempts: i32,
     ) -> Self {
         let (pending, mark, delivered_at) = match processed {
-            None => (Condition::Sql("1 = 1".to_owned()), None, None),
+            None => (SqlCondition::Sql("1 = 1".to_owned()), None, None),
             Some((column, ProcessedKind::Time)) => (
-                Condition::test(&column.name, "IS NULL"),
-                Some((Some(column), Value::Now)),
+                SqlCondition::test(&column.name, "IS NULL"),
+                Some((Some(column), AssignedValue::Now)),
                 Some(column.name.clone()),
             ),
             Some((flag, ProcessedKind::Flag { is_nullable })) => {
                 let column = flag.name.clone();
-                let pending = Condition::Unset {
+                let pending = SqlCondition::Unset {
                     column,
                     is_nullable,
                 };
-                (pending, Some((Some(flag), Value::True)), None)
+                (pending, Some((Some(flag), AssignedValue::True)), None)
             }
         };
         let is_exhausted =
-            attempts.map(|it| Condition::test(&it.name, format!(">= {max_attempts}")));
-        let is_alive = attempts.map(|it| Condition::Below(it.name.clone(), max_attempts));
+            attempts.map(|it| SqlCondition::test(&it.name, format!(">= {max_attempts}")));
+        let is_alive = attempts.map(|it| SqlCondition::Below(it.name.clone(), max_attempts));
         let failure = [
-            (attempts, Value::Increment),
-            (attempts.and(error), Value::Reason),
+            (attempts, AssignedValue::Increment),
+            (attempts.and(error), AssignedValue::Reason),
         ];
         Self {
             dead: is_exhausted.map(|it| pending.clone().and([it])),
             undelivered: pending.clone(),
             deliverable: pending.clone().and(is_alive),
-            delivered: Condition::Not(pending.clone().into()),
+            delivered: SqlCondition::Not(pending.clone().into()),
             pending,
             on_delivered: Transition::of_columns(MappingOptions::ON_DELIVERED, mark),
             on_failure: Transition::of_columns(MappingOptions::ON_FAILURE, failure),
             on_dead: Transition::of_columns(MappingOptions::ON_DEAD, []),
-            on_retry: Transition::of_columns(MappingOptions::ON_RETRY, [(attempts, Value::Zero)]),
+            on_retry: Transition::of_columns(
+                MappingOptions::ON_RETRY,
+                [(attempts, AssignedValue::Zero)],
+            ),
             counter: attempts.map(|column| column.name.clone()),
             delivered_at,
             predicates: Vec::new(),
@@ -93,15 +98,15 @@ impl RowStates {
             .into_iter()
             .chain(stamped)
             .find(|it| is_timestamp(it));
-        let pending = Condition::from(&options.pending);
-        let dead = options.dead.as_ref().map(Condition::from);
+        let pending = SqlCondition::from(&options.pending);
+        let dead = options.dead.as_ref().map(SqlCondition::from);
         let undelivered = dead
             .clone()
             .into_iter()
-            .fold(pending.clone(), Condition::or);
+            .fold(pending.clone(), SqlCondition::or);
         let is_marked = match_mark(options.delivered.as_ref(), &on_delivered);
-        let delivered = is_marked.and([Condition::NotTrue(undelivered.clone().into())]);
-        let is_alive = dead.clone().map(|dead| Condition::NotTrue(dead.into()));
+        let delivered = is_marked.and([SqlCondition::NotTrue(undelivered.clone().into())]);
+        let is_alive = dead.clone().map(|dead| SqlCondition::NotTrue(dead.into()));
         let predicates = [
             (MappingOptions::PENDING, Some(options.pending.clone())),
             (MappingOptions::DEAD, options.dead.clone()),
@@ -110,7 +115,7 @@ impl RowStates {
         let predicates = predicates.into_iter();
         Ok(Self {
             deliverable: pending.clone().and(is_alive),
-            delivered: Condition::Group(delivered.into()),
+            delivered: SqlCondition::Group(delivered.into()),
             pending,
             dead,
             undelivered,
@@ -162,23 +167,23 @@ impl RowStates {
 
 /// Returns the condition that a delivered row meets, besides being neither pending nor dead. Unless
 /// it is configured, it matches the values that the mark leaves.
-pub(super) fn match_mark(delivered: Option<&Predicate>, mark: &Transition) -> Condition {
+pub(super) fn match_mark(delivered: Option<&Predicate>, mark: &Transition) -> SqlCondition {
     let terms = |kind| {
         let assignments = mark.configured().filter(|(_, it)| it.kind == kind);
         let terms = assignments.map(|(column, assignment)| match kind {
             ValueKind::Constant => {
-                Condition::test(&column.name, format!("= {}", assignment.value("")))
+                SqlCondition::test(&column.name, format!("= {}", assignment.value("")))
             }
-            _ => Condition::test(&column.name, "IS NOT NULL"),
+            _ => SqlCondition::test(&column.name, "IS NOT NULL"),
         });
-        let terms: Vec<Condition> = terms.collect();
-        (!terms.is_empty()).then_some(Condition::All(terms))
+        let terms: Vec<SqlCondition> = terms.collect();
+        (!terms.is_empty()).then_some(SqlCondition::All(terms))
     };
     delivered
-        .map(Condition::from)
+        .map(SqlCondition::from)
         .or_else(|| terms(ValueKind::Constant))
         .or_else(|| terms(ValueKind::Expression))
-        .unwrap_or_else(|| Condition::Sql("1 = 0".to_owned()))
+        .unwrap_or_else(|| SqlCondition::Sql("1 = 0".to_owned()))
 }
 
 impl TableMapping {
@@ -204,22 +209,22 @@ impl TableMapping {
     }
 
     /// Returns the condition that a row is due and not leased by another worker, if it may not be.
-    pub(in crate::source) fn due_condition(&self) -> Option<Condition> {
+    pub(in crate::source) fn due_condition(&self) -> Option<SqlCondition> {
         let unleased = self.lease_column.as_ref().map(|column| {
-            Condition::test(column, "IS NULL").or(Condition::Clock(column.clone(), "<"))
+            SqlCondition::test(column, "IS NULL").or(SqlCondition::Clock(column.clone(), "<"))
         });
-        self.due.as_ref().map(Condition::from).or(unleased)
+        self.due.as_ref().map(SqlCondition::from).or(unleased)
     }
 
     /// Returns the condition that a row has been rejected, if the table records that.
-    pub(in crate::source) fn rejected_condition(&self) -> Option<Condition> {
+    pub(in crate::source) fn rejected_condition(&self) -> Option<SqlCondition> {
         let on_failure = &self.states.on_failure;
         Some(match on_failure.columns_assigned(ValueKind::Error).next() {
-            Some(column) => Condition::test(
+            Some(column) => SqlCondition::test(
                 &column.name,
                 format!("LIKE '{}%'", on_failure.reason_prefix),
             ),
-            None => Condition::test(self.attempts.as_ref()?, "> 0"),
+            None => SqlCondition::test(self.attempts.as_ref()?, "> 0"),
         })
     }
 }

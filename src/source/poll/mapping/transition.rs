@@ -11,14 +11,14 @@ const MAX_REASON_LENGTH: usize = 500;
 #[derive(Debug, Clone)]
 pub(in crate::source) struct Transition {
     pub(in crate::source) option: &'static str,
-    pub(in crate::source) assignments: Vec<(Column, Value)>,
+    pub(in crate::source) assignments: Vec<(Column, AssignedValue)>,
     /// The text before the reason for a rejection.
     pub(in crate::source) reason_prefix: &'static str,
 }
 
 /// The value that a transition gives a column.
 #[derive(Debug, Clone)]
-pub(in crate::source) enum Value {
+pub(in crate::source) enum AssignedValue {
     Configured(Assignment),
     /// The current time, in the column's zone.
     Now,
@@ -40,7 +40,7 @@ impl Transition {
     /// Creates a transition that assigns those of the columns that the table has.
     pub(super) fn of_columns<'t>(
         option: &'static str,
-        values: impl IntoIterator<Item = (Option<&'t Column>, Value)>,
+        values: impl IntoIterator<Item = (Option<&'t Column>, AssignedValue)>,
     ) -> Self {
         let values = values.into_iter();
         let assignments = values.filter_map(|(column, value)| Some((column?.clone(), value)));
@@ -60,7 +60,10 @@ impl Transition {
         let resolve = |assignment: &Assignment| {
             let mut columns = table.relation.columns.iter();
             match columns.find(|column| assignment.column.refers_to(&column.name)) {
-                Some(column) => Ok((column.clone(), Value::Configured(assignment.clone()))),
+                Some(column) => Ok((
+                    column.clone(),
+                    AssignedValue::Configured(assignment.clone()),
+                )),
                 None => Err(MappingProblem::unknown_column(
                     table,
                     option,
@@ -90,7 +93,7 @@ impl Transition {
         self.assignments
             .iter()
             .filter_map(|(column, value)| match value {
-                Value::Configured(assignment) => Some((column, assignment)),
+                AssignedValue::Configured(assignment) => Some((column, assignment)),
                 _ => None,
             })
     }

@@ -15,7 +15,7 @@ use tokio_postgres::types::{ToSql, Type};
 
 use super::Database;
 use crate::source::postgres::SourceError;
-use crate::source::postgres::settings::{Scope, Setting, apply_statement};
+use crate::source::postgres::settings::{Setting, SettingScope, apply_statement};
 
 /// The mode that a dedicated session has by default.
 const DEFAULT_MODE: &str = "ISOLATION LEVEL READ COMMITTED READ WRITE";
@@ -24,12 +24,12 @@ const DEFAULT_MODE: &str = "ISOLATION LEVEL READ COMMITTED READ WRITE";
 #[derive(Default)]
 pub(super) struct SharedBackend {
     settings: Mutex<BTreeMap<&'static str, String>>,
-    transaction: Arc<tokio::sync::Mutex<Transaction>>,
+    transaction: Arc<tokio::sync::Mutex<BackendTransaction>>,
 }
 
 /// The transaction that is open between two requests.
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Transaction {
+pub(super) enum BackendTransaction {
     #[default]
     None,
     /// One that [`Database::begin`] opened.
@@ -39,13 +39,13 @@ pub(super) enum Transaction {
 }
 
 /// The exclusive right to send a request.
-pub(super) type Turn = OwnedMutexGuard<Transaction>;
+pub(super) type Turn = OwnedMutexGuard<BackendTransaction>;
 
 impl SharedBackend {
     fn settings_statement(&self) -> String {
         let settings = self.settings.lock();
         let settings = settings.iter().map(|(name, value)| (*name, value.as_str()));
-        apply_statement(settings, Scope::Transaction)
+        apply_statement(settings, SettingScope::Transaction)
     }
 }
 
@@ -61,7 +61,7 @@ impl Database {
         settings: &[Setting<'_>],
     ) -> Result<(), SourceError> {
         let Some(shared) = &self.shared else {
-            let sql = apply_statement(settings.iter().copied(), Scope::Session);
+            let sql = apply_statement(settings.iter().copied(), SettingScope::Session);
             return self.execute_verbatim("setting up the session", &sql).await;
         };
         let settings = settings.iter().map(|(name, it)| (*name, (*it).to_owned()));
@@ -78,7 +78,7 @@ impl Database {
     ) -> Result<(), SourceError> {
         let mut turn = self.take_turn(operation).await?;
         if let Some(turn) = &mut turn {
-            **turn = Transaction::Explicit;
+            **turn = BackendTransaction::Explicit;
         }
         let sql = format!("BEGIN {}", mode.unwrap_or(DEFAULT_MODE));
         self.execute_verbatim(operation, &sql).await
@@ -90,7 +90,7 @@ impl Database {
     ) -> Result<(), SourceError> {
         let mut turn = self.take_turn(operation).await?;
         if let Some(turn) = &mut turn {
-            **turn = Transaction::None;
+            **turn = BackendTransaction::None;
         }
         self.execute_verbatim(operation, "COMMIT").await
     }
@@ -106,7 +106,7 @@ impl Database {
         let mut prefix = String::new();
         if let Some((shared, turn)) = self.shared.as_ref().zip(turn.as_ref()) {
             // The statements of one request form a transaction.
-            if **turn == Transaction::None {
+            if **turn == BackendTransaction::None {
                 prefix = format!("SET TRANSACTION {DEFAULT_MODE};");
             }
             prefix += &shared.settings_statement();
@@ -126,17 +126,17 @@ impl Database {
         query: impl Future<Output = Result<T, tokio_postgres::Error>>,
     ) -> Result<T, SourceError> {
         let mut turn = self.wait_for_turn(shared, operation).await?;
-        let is_single = *turn == Transaction::None;
+        let is_single = *turn == BackendTransaction::None;
         let mut sql = shared.settings_statement();
         if is_single {
-            *turn = Transaction::Abandoned;
+            *turn = BackendTransaction::Abandoned;
             sql = format!("BEGIN {DEFAULT_MODE}; {sql}");
         }
         self.execute_verbatim(operation, &sql).await?;
         let result = self.response(operation, query).await;
         if is_single {
             let end = self.execute_verbatim(operation, "COMMIT").await;
-            *turn = Transaction::None;
+            *turn = BackendTransaction::None;
             return result.and_then(|value| end.map(|()| value));
         }
         result
@@ -157,9 +157,9 @@ impl Database {
         operation: &'static str,
     ) -> Result<Turn, SourceError> {
         let mut turn = Arc::clone(&shared.transaction).lock_owned().await;
-        if *turn == Transaction::Abandoned {
+        if *turn == BackendTransaction::Abandoned {
             self.execute_verbatim(operation, "ROLLBACK").await?;
-            *turn = Transaction::None;
+            *turn = BackendTransaction::None;
         }
         Ok(turn)
     }

@@ -237,11 +237,11 @@ impl Share {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::source::poll::snapshots::Snapshot;
+    use crate::source::poll::snapshots::StatementSnapshot;
 
     #[test]
     fn locks_match_the_snapshot() {
-        let mut out = Snapshot::default();
+        let mut out = StatementSnapshot::default();
         for sharing in [Sharing::One, Sharing::Keys] {
             let share = Share::new(RelationId(3_000_000_000), sharing);
             for (

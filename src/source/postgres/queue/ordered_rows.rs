@@ -4,7 +4,7 @@ use postgres_protocol::escape::escape_literal;
 
 use super::byte_limit::{ByteLimit, LimitedQuery};
 use super::dialect::array_literal;
-use super::rows::{Snapshot, protocol_error};
+use super::rows::{TransactionSnapshot, protocol_error};
 use super::targets::parse_ctid;
 use crate::source::poll::ordered::{Pass, PassCollector, RowVersion};
 use crate::source::poll::{Batch, Cursor, ReadRequest, Share, TableMapping};
@@ -50,7 +50,7 @@ impl TableMapping {
         };
         let mut collector = PassCollector::new(self, request, pass.as_ref());
         let mut is_malformed = false;
-        let on_row = |mut row: StoredRow, snapshot: &Snapshot| {
+        let on_row = |mut row: StoredRow, snapshot: &TransactionSnapshot| {
             let horizon = row.pop().map(|horizon| {
                 if pass.is_some() {
                     horizon

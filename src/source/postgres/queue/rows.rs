@@ -135,8 +135,8 @@ impl TableMapping {
         database: &Database,
         share: &Share,
         query: &LimitedQuery,
-        mut on_row: impl FnMut(StoredRow, &Snapshot),
-    ) -> Result<(Snapshot, bool), SourceError> {
+        mut on_row: impl FnMut(StoredRow, &TransactionSnapshot),
+    ) -> Result<(TransactionSnapshot, bool), SourceError> {
         // The row locks are held until `release_rows`.
         if share.locks_rows() {
             database.begin(READ_OPERATION, None).await?;
@@ -156,7 +156,7 @@ impl TableMapping {
         );
         let (mut first_row, mut is_cut) = (None, false);
         let on_text_row = |row: SimpleQueryRow| match &first_row {
-            None => first_row = Some((Snapshot::parse(&row), row.get(2) == Some("1"))),
+            None => first_row = Some((TransactionSnapshot::parse(&row), row.get(2) == Some("1"))),
             Some((Some(snapshot), _)) => {
                 let mut row = StoredRow::new(row);
                 is_cut |= row.pop() != Some('f');
@@ -182,7 +182,7 @@ impl TableMapping {
 }
 
 /// The state of the server's transactions at one point in time.
-pub(super) struct Snapshot {
+pub(super) struct TransactionSnapshot {
     /// The ID below which all transactions had ended.
     ended_below: u64,
     /// One past the highest ID of a transaction that had ended.
@@ -193,7 +193,7 @@ pub(super) struct Snapshot {
     begun_below: u64,
 }
 
-impl Snapshot {
+impl TransactionSnapshot {
     /// Parses a `pg_snapshot`, such as `10:20:10,14`, and the next unassigned ID.
     fn parse(row: &SimpleQueryRow) -> Option<Self> {
         let numbers = row.get(0)?.split_terminator([':', ',']);

@@ -6,7 +6,7 @@ use crate::model::ErrorClass;
 use crate::source::RowFailure;
 use crate::source::poll::{Backlog, DeadRow, DeadSelection, RowId, TableMapping};
 use crate::source::postgres::{Database, SourceError};
-use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
+use crate::source::sql::{Dialect, RowChange, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
 
 impl SqlDatabase for Database {
     type Error = SourceError;
@@ -46,7 +46,7 @@ impl SqlDatabase for Database {
         &self,
         operation: &'static str,
         table: &TableMapping,
-        change: &Change,
+        change: &RowChange,
         columns: &str,
     ) -> Result<Option<Vec<TextRow>>, SourceError> {
         let (condition, old_state) = (&change.condition, &change.old_state);

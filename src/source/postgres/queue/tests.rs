@@ -1,7 +1,7 @@
 //! The snapshot of PostgreSQL's statements.
 
 use crate::model::DatabaseKind;
-use crate::source::poll::snapshots::{Arguments, Snapshot, mappings};
+use crate::source::poll::snapshots::{Arguments, StatementSnapshot, mappings};
 use crate::source::poll::{Cursor, DeadSelection, Purge, RowId};
 use crate::source::postgres::Database;
 use crate::source::sql::backlog::count_rejected;
@@ -9,7 +9,7 @@ use crate::source::sql::validation::sample_statuses;
 
 #[tokio::test]
 async fn statements_match_the_snapshot() {
-    let (db, mut out) = (&Database::recording().await, Snapshot::default());
+    let (db, mut out) = (&Database::recording().await, StatementSnapshot::default());
     for (name, mut table) in mappings(DatabaseKind::Postgres) {
         let arguments = Arguments::new(&table);
         let (row, by_id, share) = (&arguments.row, &arguments.by_id, &arguments.share);

@@ -21,10 +21,10 @@ pub struct RouteStats {
 /// A row version that does not rely on a key. It consists of the `ctid` followed by the other
 /// fields of [`row_version`], separated by spaces.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RowVersion(pub(crate) String);
+pub(crate) struct TupleVersion(pub(crate) String);
 
 /// A callback that receives each row with its version.
-pub(crate) type VersionVisitor<'v> = dyn FnMut(RowVersion, &StoredRow) + Send + 'v;
+pub(crate) type VersionVisitor<'v> = dyn FnMut(TupleVersion, &StoredRow) + Send + 'v;
 
 /// The privileges and scheduled jobs that affect the cleanup of a table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -157,7 +157,7 @@ impl Database {
         let on_row = |row| {
             let mut row = StoredRow::new(row);
             if let Some(version) = row.pop() {
-                on_row(RowVersion(version), &row);
+                on_row(TupleVersion(version), &row);
             }
         };
         self.for_each_text_row("reading delivered rows from the outbox table", &sql, on_row)
@@ -170,7 +170,7 @@ impl Database {
         &self,
         outbox: &OutboxFacts,
         id: &Column,
-        versions: &[&RowVersion],
+        versions: &[&TupleVersion],
     ) -> Result<u64, SourceError> {
         if versions.is_empty() {
             return Ok(0);

@@ -13,8 +13,8 @@ mod history;
 use std::collections::BTreeMap;
 
 use heuristics::OutboxCandidate;
+use history::NameHistory;
 pub(crate) use history::TableHistories;
-use history::TableHistory;
 
 use crate::model::{Relation, RelationId, TableKind, TableName, TableSelection};
 use crate::source::postgres::{OutboxFacts, SourceError};
@@ -121,10 +121,10 @@ impl KnownOutboxes {
         selection: &TableSelection,
         histories: &TableHistories,
     ) -> Result<Lineage, SourceError> {
-        let has_columns = |table: &&TableHistory| {
+        let has_columns = |table: &&NameHistory| {
             selection.resembles_outbox(|name| table.columns.iter().any(|column| column == name))
         };
-        let Some(TableHistory { name, .. }) = histories.tables.get(&id).filter(has_columns) else {
+        let Some(NameHistory { name, .. }) = histories.tables.get(&id).filter(has_columns) else {
             return Ok(Lineage::ByName);
         };
         let match_error = |error| SourceError::table_match_failed(name, &error);

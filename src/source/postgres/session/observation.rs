@@ -47,7 +47,7 @@ pub(crate) struct ObservedSlot {
 pub(crate) struct ObservedPublication {
     pub(crate) comment: Option<String>,
     pub(crate) may_alter: bool,
-    pub(crate) fingerprint: Fingerprint,
+    pub(crate) fingerprint: PublicationFingerprint,
     /// The transaction that last changed the publication's own row.
     pub(crate) changed_by: u32,
     /// The number of commands with which that transaction had written anything before.
@@ -67,7 +67,7 @@ pub(crate) struct ObservedPublication {
 
 /// The catalog rows that publish the outboxes. A change shows even after it has been reverted.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Fingerprint {
+pub(crate) struct PublicationFingerprint {
     /// The OID and version of the publication's row.
     pub(crate) publication: (u32, u32),
     pub(crate) owner: u32,

@@ -14,20 +14,20 @@ const DELETE: i32 = 1;
 const MAX_CAPTURE_AGE_SECS: i64 = 6 * 60;
 
 /// The space that a table's rows occupy.
-pub(super) struct Storage {
+pub(super) struct TableSpace {
     pub(super) bytes: u64,
     is_partitioned: bool,
 }
 
 impl ChangeLog {
-    pub(super) async fn storage(&self, table: &TableName) -> Result<Storage, SqlServerError> {
+    pub(super) async fn storage(&self, table: &TableName) -> Result<TableSpace, SqlServerError> {
         let row = self.query_row(STORAGE_SQL, &[&quoted(table)]).await?;
         let Some(pages) = row.optional_number::<u64>(0) else {
             return Err(SqlServerError::NotYet(format!(
                 "the size of table {table} is unknown, because it was dropped or is not visible"
             )));
         };
-        Ok(Storage {
+        Ok(TableSpace {
             bytes: pages.saturating_mul(PAGE_BYTES),
             is_partitioned: row.number::<u32>(1) > 1,
         })

@@ -3,20 +3,20 @@
 use super::{ChangeTableSession, LogPosition, ResumePoint, access_findings, findings};
 use crate::model::TableName;
 use crate::model::finding::Finding;
-use crate::source::changes::{ChangeContext, Continuity, Inspection, Result};
+use crate::source::changes::{ChangeContext, Continuity, LogInspection, Result};
 use crate::source::sqlserver::SqlServerError;
 
 impl ChangeTableSession {
     pub(super) async fn inspect_tables(
         &mut self,
         context: &mut dyn ChangeContext,
-    ) -> Result<Inspection> {
+    ) -> Result<LogInspection> {
         let (log, source) = (&self.log, &self.source);
         if !log.is_enabled().await? {
-            return Ok(Inspection {
+            return Ok(LogInspection {
                 is_disabled: true,
                 findings: vec![findings::cdc_disabled(log.name())],
-                ..Inspection::default()
+                ..LogInspection::default()
             });
         }
         // A table that the user may not read is an error here, and not missing.
@@ -41,7 +41,7 @@ impl ChangeTableSession {
             results.push(findings::no_outbox_captured(log.name()));
         }
         results.extend(instances.iter().filter_map(findings::check_start_position));
-        Ok(Inspection {
+        Ok(LogInspection {
             is_disabled: false,
             bypass: None,
             tables: self.tables.definitions(),

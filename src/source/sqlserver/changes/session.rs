@@ -15,8 +15,8 @@ use super::{
 use crate::model::finding::Finding;
 use crate::model::{CaptureView, scale_interval};
 use crate::source::changes::{
-    Batch, Change, ChangeContext, ChangeSession, Continuity, Inspection, PositionStore, Result,
-    SideRecord, SourcePosition,
+    Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PositionStore,
+    Result, SideRecord, SourcePosition,
 };
 use crate::source::table::FetchSize;
 
@@ -101,14 +101,18 @@ impl ChangeTableSession {
 
     /// Opens a window on everything that has been captured since the last one. Returns the
     /// warnings and suspicions that precede its changes.
-    async fn poll(&mut self, follower: Follower, context: &mut dyn ChangeContext) -> Result<Batch> {
+    async fn poll(
+        &mut self,
+        follower: Follower,
+        context: &mut dyn ChangeContext,
+    ) -> Result<ChangeBatch> {
         let after = &follower.position;
         let Some(newest) = self.newest().await?.filter(|newest| *newest != after.lsn) else {
-            return Ok(Batch::default());
+            return Ok(ChangeBatch::default());
         };
         self.refresh(after, newest, context).await?;
         if newest < after.lsn {
-            return Ok(Batch::default());
+            return Ok(ChangeBatch::default());
         }
 
         let until = ResumePoint {
@@ -122,7 +126,7 @@ impl ChangeTableSession {
             self.suspect_new_tables(after),
         ];
         let suspicions = suspicions.into_iter().flatten().map(Box::new);
-        let preface = Batch {
+        let preface = ChangeBatch {
             changes: suspicions.map(Change::Suspicion).collect(),
             findings: self.tables_no_longer_read(after),
             has_more: false,
@@ -143,7 +147,7 @@ impl ChangeSession for ChangeTableSession {
         Ok(access_findings::check_metadata(&self.log, &self.source).await?)
     }
 
-    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<Inspection> {
+    async fn inspect(&mut self, context: &mut dyn ChangeContext) -> Result<LogInspection> {
         self.inspect_tables(context).await
     }
 
@@ -265,8 +269,8 @@ impl ChangeSession for ChangeTableSession {
         }
     }
 
-    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<Batch> {
-        let mut batch = Batch::default();
+    async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<ChangeBatch> {
+        let mut batch = ChangeBatch::default();
         if let (None, Some(follower)) = (&self.window, self.follower.clone()) {
             batch = self.poll(follower, context).await?;
         }

@@ -5,7 +5,7 @@ use tokio::sync::OnceCell;
 
 use super::ChangeLog;
 use crate::model::TableName;
-use crate::source::changes::{Deletions, Result, RowOrder, StoredTables};
+use crate::source::changes::{Deletions, OrderColumns, Result, StoredTables};
 use crate::source::poll::{Keep, QueueColumns, QueueOptions};
 use crate::source::sqlserver::queue::TableUse;
 use crate::source::sqlserver::{Database, RowReader, SqlServerOptions};
@@ -47,7 +47,7 @@ impl StoredTables for SourceTables {
         Ok(self.log().await?.deletions(table).await?)
     }
 
-    async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<RowOrder>> {
+    async fn row_order(&self, outbox: &OutboxFacts, key: &str) -> Result<Option<OrderColumns>> {
         let options = QueueOptions {
             // Replay does not mark rows.
             keep: Keep::NotAtAll,
@@ -55,7 +55,7 @@ impl StoredTables for SourceTables {
             columns: QueueColumns::default(),
         };
         let queue = self.database.queue(outbox, key, &options).await?.ok();
-        Ok(queue.map(|queue| RowOrder {
+        Ok(queue.map(|queue| OrderColumns {
             order_column: queue.order_column().to_owned(),
             created_column: queue.created_column().map(str::to_owned),
         }))

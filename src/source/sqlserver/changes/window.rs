@@ -7,7 +7,7 @@ use super::captured::{CapturedSchema, CapturedTables};
 use super::commit_time::EntryTime;
 use super::{CaptureInstance, ChangeLog, ChangePosition, LogPosition, ResumePoint, TimedInsert};
 use crate::model::{RelationId, Timestamp};
-use crate::source::changes::{Batch, Change, SourcePosition};
+use crate::source::changes::{Change, ChangeBatch, SourcePosition};
 use crate::source::sqlserver::SqlServerError;
 use crate::source::table::FetchSize;
 
@@ -65,7 +65,7 @@ impl ChangeWindow {
     /// Fetches changes, and appends those that can be merged without another query.
     pub(super) async fn read_into(
         &mut self,
-        batch: &mut Batch,
+        batch: &mut ChangeBatch,
         log: &ChangeLog,
     ) -> Result<(), SqlServerError> {
         self.fetch(log).await?;

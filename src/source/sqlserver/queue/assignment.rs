@@ -18,10 +18,10 @@ const MAX_INSTANCES: i32 = 64;
 const CHECK_SPACING: Duration = Duration::from_millis(20);
 
 /// This instance's state for each table that it polls.
-pub(super) type Registrations = HashMap<RelationId, Registration>;
+pub(super) type Registrations = HashMap<RelationId, InstanceRegistration>;
 
 #[derive(Default)]
-pub(super) struct Registration {
+pub(super) struct InstanceRegistration {
     /// The number of the lock by which other instances count this one.
     slot: Option<i32>,
     /// The time until which the share is assumed to be fair.
@@ -54,7 +54,7 @@ impl Database {
     /// Fails if the query fails.
     pub async fn join(&self, table: RelationId, sharing: Sharing) -> Result<Share, SqlServerError> {
         let mut share = Share::new(table, sharing);
-        let mut registration = Registration::default();
+        let mut registration = InstanceRegistration::default();
         match share.locks_rows() {
             true => self.announce(table).await?,
             false => self.try_register(&mut share, &mut registration).await?,
@@ -67,7 +67,7 @@ impl Database {
     async fn try_register(
         &self,
         share: &mut Share,
-        registration: &mut Registration,
+        registration: &mut InstanceRegistration,
     ) -> Result<(), SqlServerError> {
         let table = share.table();
         let mode = match share.shares_keys() {

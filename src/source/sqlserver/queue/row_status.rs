@@ -8,7 +8,7 @@ use super::rows::version_expression;
 use crate::source::poll::findings::ineffective_mark;
 use crate::source::poll::numbered::NumberedRow;
 use crate::source::poll::{Rejection, RowHandle, RowId, TableMapping};
-use crate::source::sql::{Change, SqlDatabase};
+use crate::source::sql::{RowChange, SqlDatabase};
 use crate::source::sqlserver::SqlServerError;
 
 const MARKING: &str = "marking delivered rows in the outbox table";
@@ -36,7 +36,7 @@ impl Database {
         &self,
         operation: &'static str,
         mapping: &TableMapping,
-        change: &Change,
+        change: &RowChange,
         (rows, versions): (&str, &str),
         parameters: &Parameters,
         settings: &str,
@@ -99,7 +99,7 @@ SELECT @result"
             let mut parameters = Parameters::default();
             let rows = identity.is_one_of(targets.iter().map(|(id, _)| id), &mut parameters);
             let versions = version_test(mapping, targets, &mut parameters);
-            let change = Change {
+            let change = RowChange {
                 assignments: builder.mark_assignments(),
                 condition: builder.pending_condition(),
                 old_state: builder.pending_condition(),

@@ -7,7 +7,7 @@ use super::parameters::Parameters;
 use crate::model::ErrorClass;
 use crate::source::RowFailure;
 use crate::source::poll::{Backlog, DeadRow, DeadSelection, RowId, TableMapping};
-use crate::source::sql::{Change, Dialect, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
+use crate::source::sql::{Dialect, RowChange, SqlDatabase, TextRow, backlog, dead_rows, evaluator};
 use crate::source::sqlserver::{SqlServerError, row_to_text};
 
 impl SqlDatabase for Database {
@@ -48,7 +48,7 @@ impl SqlDatabase for Database {
         &self,
         operation: &'static str,
         mapping: &TableMapping,
-        change: &Change,
+        change: &RowChange,
         columns: &str,
     ) -> Result<Option<Vec<TextRow>>, SqlServerError> {
         let (builder, identity) = (Self::sql(mapping), Identity::of(mapping));

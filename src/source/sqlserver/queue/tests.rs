@@ -11,7 +11,7 @@ use super::liveness::{GROUP_PREFIX, SESSION_PREFIX, activity_prefix, holder_pref
 use super::peers::identity_prefix;
 use super::{Database, TableUse, TableUses, pending_index_sql};
 use crate::model::{DatabaseKind, RelationId, TableFilter, TableSelection, TypeOid};
-use crate::source::poll::snapshots::{Arguments, Snapshot, mappings};
+use crate::source::poll::snapshots::{Arguments, StatementSnapshot, mappings};
 use crate::source::poll::{Cursor, DeadSelection, Purge, TableMapping};
 use crate::source::sql::SqlDatabase;
 use crate::source::sql::backlog::count_rejected;
@@ -70,7 +70,7 @@ fn catalog_columns(table: &TableMapping) -> Vec<CatalogColumn> {
 
 #[tokio::test]
 async fn statements_match_the_snapshot() {
-    let (db, mut out) = (recording_database(), Snapshot::default());
+    let (db, mut out) = (recording_database(), StatementSnapshot::default());
     for (name, mut mapping) in mappings(DatabaseKind::SqlServer) {
         let (table, arguments) = (&mapping, Arguments::new(&mapping));
         let (row, by_id, share) = (&arguments.row, &arguments.by_id, &arguments.share);
@@ -130,7 +130,7 @@ async fn statements_match_the_snapshot() {
 
 #[test]
 fn locks_match_the_snapshot() {
-    let (table, session, mut out) = (RelationId(7), 51, Snapshot::default());
+    let (table, session, mut out) = (RelationId(7), 51, StatementSnapshot::default());
     out.add("table", &table_lock(table));
     out.add("instances", &instance_prefix(table));
     out.add("parts", &part_prefix(table));

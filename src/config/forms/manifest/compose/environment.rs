@@ -7,10 +7,10 @@ use super::interpolation::Interpolation;
 use super::service::{AVAILABLE_FIX, ComposeFile, Service, read_text};
 use crate::config::environment::file;
 use crate::config::forms::container::ContainerVariable;
-use crate::config::forms::document::{Diagnostic, Value};
+use crate::config::forms::document::{Diagnostic, DocumentValue};
 use crate::config::forms::env_file::to_diagnostic;
 use crate::config::forms::variables::{self, shapes_records};
-use crate::config::forms::yaml::{Node, YamlSchema};
+use crate::config::forms::yaml::{YamlNode, YamlSchema};
 use crate::config::options;
 
 /// The variables of a service, and the problems with them.
@@ -78,7 +78,7 @@ impl ServiceEnvironment {
         interpolation.take_references();
         let value = match (assignment.text, interpolation.variable(name)) {
             (Some(text), _) => interpolation.value(text, line),
-            (None, Some(text)) => Ok(Value::External(text.to_owned())),
+            (None, Some(text)) => Ok(DocumentValue::External(text.to_owned())),
             (None, None) if shapes_records(name) => {
                 let message = format!("Compose may pass on the variable {name}, which is not set");
                 let fix = format!("set {name} in the environment or in .env");
@@ -90,7 +90,7 @@ impl ServiceEnvironment {
             (None, None) => return,
         };
         let value = value.unwrap_or_else(|error| {
-            let value = Value::unknown(&error.message, &error.fix);
+            let value = DocumentValue::unknown(&error.message, &error.fix);
             self.error.get_or_insert(error);
             value
         });
@@ -98,7 +98,7 @@ impl ServiceEnvironment {
         let mut names = references.iter();
         let value = match names.find(|it| interpolation.variable(it).is_none()) {
             // Compose substitutes an empty string, but may have been run with the variable.
-            Some(unset) if shapes_records(name) => Value::unknown(
+            Some(unset) if shapes_records(name) => DocumentValue::unknown(
                 format!("the value depends on the variable {unset}, which is not set"),
                 format!("set {unset} in the environment or in .env, or write $$ for a literal $"),
             ),
@@ -110,13 +110,13 @@ impl ServiceEnvironment {
             }
             _ if references.iter().any(|it| options::is_secret_variable(it)) => value
                 .text()
-                .map_or(value.clone(), |it| Value::Secret(it.to_owned())),
+                .map_or(value.clone(), |it| DocumentValue::Secret(it.to_owned())),
             _ => value,
         };
         self.insert(assignment, value);
     }
 
-    fn insert(&mut self, assignment: &Assignment<'_>, value: Value) {
+    fn insert(&mut self, assignment: &Assignment<'_>, value: DocumentValue) {
         let variable = ContainerVariable {
             name: assignment.name.to_owned(),
             value,
@@ -128,7 +128,7 @@ impl ServiceEnvironment {
 
     fn load_env_file(
         &mut self,
-        node: &Node,
+        node: &YamlNode,
         file: &ComposeFile,
         interpolation: &Interpolation<'_>,
     ) -> Result<(), Diagnostic> {
@@ -136,7 +136,7 @@ impl ServiceEnvironment {
             return Ok(());
         };
         let path = file.directory.join(interpolation.text(raw, node.line)?);
-        if node.get("required").and_then(Node::text) == Some("false") && !path.exists() {
+        if node.get("required").and_then(YamlNode::text) == Some("false") && !path.exists() {
             return Ok(());
         }
         let text = match read_text(&path) {
@@ -163,7 +163,7 @@ impl ServiceEnvironment {
             };
             match &line.value {
                 Some(text) if line.is_literal => {
-                    self.insert(&assignment, Value::Text(text.clone()))
+                    self.insert(&assignment, DocumentValue::Text(text.clone()))
                 }
                 _ => self.set(&assignment, interpolation),
             }

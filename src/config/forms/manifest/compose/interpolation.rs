@@ -5,7 +5,7 @@ use std::collections::HashMap;
 
 use crate::config::environment::Environment;
 use crate::config::environment::file::EnvLine;
-use crate::config::forms::document::{Diagnostic, Value};
+use crate::config::forms::document::{Diagnostic, DocumentValue};
 use crate::config::forms::expression::{self, split_braced};
 use crate::config::limits::Expansions;
 
@@ -55,12 +55,12 @@ impl<'a> Interpolation<'a> {
         self.environment.get(name).or_else(dotenv)
     }
 
-    pub(super) fn value(&self, text: &str, line: usize) -> Result<Value, Diagnostic> {
+    pub(super) fn value(&self, text: &str, line: usize) -> Result<DocumentValue, Diagnostic> {
         self.count(text.len(), line)?;
         let (text, is_external) = self.expand(text, line)?;
         Ok(match is_external {
-            true => Value::External(text),
-            false => Value::Text(text),
+            true => DocumentValue::External(text),
+            false => DocumentValue::Text(text),
         })
     }
 

@@ -9,11 +9,11 @@ use fancy_regex::Regex;
 
 use super::interpolation::Interpolation;
 use super::service::{AVAILABLE_FIX, ComposeFile, Service, read_text};
-use crate::config::forms::container::{Container, UnreadEffect};
+use crate::config::forms::container::{ContainerDefinition, UnreadEffect};
 use crate::config::forms::document::{Diagnostic, RawProperty};
 use crate::config::forms::properties;
 use crate::config::forms::variables::image::{self, Family};
-use crate::config::forms::yaml::Node;
+use crate::config::forms::yaml::YamlNode;
 
 /// The file to which the entry point of Debezium's Connect image adds the variables.
 const DEBEZIUM_WORKER_FILE: &str = "/kafka/config/connect-distributed.properties";
@@ -55,7 +55,7 @@ impl Mount {
 
 impl Launch<'_> {
     /// Adds the image, and the settings that do not come from variables.
-    pub(super) fn apply(&self, container: &mut Container) {
+    pub(super) fn apply(&self, container: &mut ContainerDefinition) {
         let image = self.service.last("image");
         container.image = image.and_then(|(image, _)| self.text(image));
         let dockerfile = self.read_dockerfile().unwrap_or_default();
@@ -89,7 +89,7 @@ impl Launch<'_> {
     }
 
     /// Applies the file with which a command starts Kafka Connect, which reads no variables.
-    fn apply_worker_file(&self, path: &str, command: &str, container: &mut Container) {
+    fn apply_worker_file(&self, path: &str, command: &str, container: &mut ContainerDefinition) {
         container.runs_connect = true;
         let mount = self.find_mount(path);
         if mount.is_none() && path == CONFLUENT_WORKER_FILE {
@@ -116,7 +116,7 @@ impl Launch<'_> {
         Diagnostic::new(*line, message, WORKER_FILE_FIX)
     }
 
-    fn read_properties(&self, mount: Option<Mount>, container: &mut Container) {
+    fn read_properties(&self, mount: Option<Mount>, container: &mut ContainerDefinition) {
         let (text, file, offset) = match mount {
             Some(Mount::File(path) | Mount::InDirectory(path)) => {
                 let name: Arc<str> = path.to_string_lossy().into();
@@ -209,9 +209,9 @@ impl Launch<'_> {
     }
 
     /// Returns the source and target of a bind mount, or `None` for a named volume.
-    fn split_volume(&self, volume: &Node) -> Option<(String, String)> {
+    fn split_volume(&self, volume: &YamlNode) -> Option<(String, String)> {
         if let Some(target) = volume.get("target") {
-            let is_bind = volume.get("type").and_then(Node::text) == Some("bind");
+            let is_bind = volume.get("type").and_then(YamlNode::text) == Some("bind");
             let source = self.text(volume.get("source")?).filter(|_| is_bind)?;
             return Some((source, self.text(target)?));
         }
@@ -223,7 +223,7 @@ impl Launch<'_> {
         Some((source, parts.next()?))
     }
 
-    fn text(&self, node: &Node) -> Option<String> {
+    fn text(&self, node: &YamlNode) -> Option<String> {
         let raw = node.text()?;
         let text = self.interpolation.text(raw, node.line);
         Some(text.unwrap_or_else(|_| raw.to_owned()))

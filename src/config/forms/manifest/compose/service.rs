@@ -7,9 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::interpolation::Interpolation;
-use crate::config::forms::document::{Diagnostic, Input};
+use crate::config::forms::document::{CandidateFile, Diagnostic};
 use crate::config::forms::text;
-use crate::config::forms::yaml::{self, Node};
+use crate::config::forms::yaml::{self, YamlNode};
 
 /// The limits on a chain of `extends` and on the files of a project, well above any real one.
 const MAX_EXTENDS: usize = 16;
@@ -24,7 +24,7 @@ pub(super) struct ComposeFile {
     pub(super) name: Option<Arc<str>>,
     /// The directory to which the file's paths are relative.
     pub(super) directory: PathBuf,
-    root: Node,
+    root: YamlNode,
     /// The index of each service in `services`.
     index: HashMap<String, usize>,
     /// Whether a `!reset` or `!override` tag may remove settings. The parser drops such tags.
@@ -57,8 +57,11 @@ pub(super) struct Project<'a> {
 }
 
 impl ComposeFile {
-    fn new(root: Node, text: &str, path: &Path, name: Option<Arc<str>>) -> Rc<Self> {
-        let services = root.get("services").map(Node::pairs).unwrap_or_default();
+    fn new(root: YamlNode, text: &str, path: &Path, name: Option<Arc<str>>) -> Rc<Self> {
+        let services = root
+            .get("services")
+            .map(YamlNode::pairs)
+            .unwrap_or_default();
         let names = services.iter().map(|pair| pair.key.text().to_owned());
         let has_merge_tag = |line: &str| {
             let is_unrelated = ["#", "ports", "depends_on", "networks", "healthcheck"]
@@ -77,30 +80,30 @@ impl ComposeFile {
 
     fn services(&self) -> &[yaml::Pair] {
         let services = self.root.get("services");
-        services.map(Node::pairs).unwrap_or_default()
+        services.map(YamlNode::pairs).unwrap_or_default()
     }
 
     /// Returns an entry of the top-level `configs`.
-    pub(super) fn config(&self, name: &str) -> Option<&Node> {
+    pub(super) fn config(&self, name: &str) -> Option<&YamlNode> {
         self.root.at(&["configs", name])
     }
 }
 
 impl Definition {
-    pub(super) fn get(&self, key: &str) -> Option<&Node> {
+    pub(super) fn get(&self, key: &str) -> Option<&YamlNode> {
         self.file.services().get(self.index)?.node.get(key)
     }
 }
 
 impl Service {
     /// Returns the value of a key that later definitions replace, and the file that sets it.
-    pub(super) fn last(&self, key: &str) -> Option<(&Node, &ComposeFile)> {
+    pub(super) fn last(&self, key: &str) -> Option<(&YamlNode, &ComposeFile)> {
         let mut definitions = self.definitions.iter().rev();
         definitions.find_map(|definition| Some((definition.get(key)?, &*definition.file)))
     }
 
     /// Iterates over the items of a key that accumulates. A single value counts as one item.
-    pub(super) fn all(&self, key: &str) -> impl Iterator<Item = (&Node, &ComposeFile)> {
+    pub(super) fn all(&self, key: &str) -> impl Iterator<Item = (&YamlNode, &ComposeFile)> {
         self.definitions.iter().flat_map(move |definition| {
             let items = definition.get(key).map(as_list).unwrap_or_default();
             items.iter().map(|item| (item, &*definition.file))
@@ -108,7 +111,7 @@ impl Service {
     }
 }
 
-fn as_list(node: &Node) -> &[Node] {
+fn as_list(node: &YamlNode) -> &[YamlNode] {
     match node.items() {
         [] => std::slice::from_ref(node),
         items => items,
@@ -127,8 +130,8 @@ impl<'a> Project<'a> {
     /// Adds a warning for each of these files that cannot be read.
     pub(super) fn services(
         &self,
-        root: &Node,
-        input: &Input<'_>,
+        root: &YamlNode,
+        input: &CandidateFile<'_>,
         warnings: &mut Vec<Diagnostic>,
     ) -> Vec<Service> {
         let mut files = Vec::new();
@@ -172,7 +175,7 @@ impl<'a> Project<'a> {
         files: &mut Vec<Rc<ComposeFile>>,
         warnings: &mut Vec<Diagnostic>,
     ) {
-        let includes = file.root.get("include").map(Node::items);
+        let includes = file.root.get("include").map(YamlNode::items);
         let includes = includes.unwrap_or_default().iter();
         for node in includes.flat_map(|item| as_list(item.get("path").unwrap_or(item))) {
             let Some(path) = self.resolve(node, &file) else {
@@ -205,7 +208,7 @@ impl<'a> Project<'a> {
 
     fn find_base(
         &self,
-        extends: &Node,
+        extends: &YamlNode,
         file: &Rc<ComposeFile>,
         depth: usize,
     ) -> Result<Definition, String> {
@@ -226,7 +229,7 @@ impl<'a> Project<'a> {
         }
     }
 
-    fn resolve(&self, path: &Node, file: &ComposeFile) -> Option<PathBuf> {
+    fn resolve(&self, path: &YamlNode, file: &ComposeFile) -> Option<PathBuf> {
         let raw = path.text()?;
         let text = self.interpolation.text(raw, path.line);
         Some(file.directory.join(text.as_deref().unwrap_or(raw)))

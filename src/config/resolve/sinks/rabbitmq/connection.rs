@@ -3,9 +3,9 @@
 
 use super::tls;
 use crate::config::amqp_url::AmqpUrl;
-use crate::config::dialect::Dialect;
+use crate::config::dialect::KeyConvention;
 use crate::config::reader::ConfigReader;
-use crate::sink::rabbitmq::{Login, TlsOptions};
+use crate::sink::rabbitmq::{ClientTlsOptions, Login};
 
 const URL: &str = "outboxd.rabbitmq.url";
 const USERNAME: &str = "outboxd.rabbitmq.username";
@@ -18,14 +18,14 @@ const PORT: u16 = 5672;
 const TLS_PORT: u16 = 5671;
 
 /// Where and how to connect.
-pub(super) struct Connection {
+pub(super) struct ConnectionSettings {
     pub(super) hosts: Vec<(String, u16)>,
     pub(super) virtual_host: String,
-    pub(super) tls: Option<TlsOptions>,
+    pub(super) tls: Option<ClientTlsOptions>,
     pub(super) login: Login,
 }
 
-pub(super) fn resolve(reader: &mut ConfigReader<'_>) -> Option<Connection> {
+pub(super) fn resolve(reader: &mut ConfigReader<'_>) -> Option<ConnectionSettings> {
     let url = url(reader)?;
     let tls = match uses_java_options(reader) {
         true => tls::from_java_options(reader, url.is_tls),
@@ -34,7 +34,7 @@ pub(super) fn resolve(reader: &mut ConfigReader<'_>) -> Option<Connection> {
     let login = login_for(reader, &url);
     let default_port = if url.is_tls { TLS_PORT } else { PORT };
     let hosts = url.hosts.into_iter();
-    Some(Connection {
+    Some(ConnectionSettings {
         hosts: Vec::from_iter(hosts.map(|(host, port)| (host, port.unwrap_or(default_port)))),
         virtual_host: url.virtual_host.unwrap_or_else(|| "/".to_owned()),
         tls: tls?,
@@ -50,7 +50,7 @@ pub(super) fn login(reader: &mut ConfigReader<'_>) -> Option<Login> {
 
 fn uses_java_options(reader: &ConfigReader<'_>) -> bool {
     let is_url_absent = reader.text(URL).is_none() && reader.has_no_error(URL);
-    reader.raw().dialect() == Dialect::Server && is_url_absent
+    reader.raw().dialect() == KeyConvention::Server && is_url_absent
 }
 
 fn url(reader: &mut ConfigReader<'_>) -> Option<AmqpUrl> {

@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use crate::config::reader::ConfigReader;
-use crate::config::resolve::kafka::stores::{self, Store};
-use crate::sink::rabbitmq::{Pem, TlsOptions};
+use crate::config::resolve::kafka::stores::{self, PemStore};
+use crate::sink::rabbitmq::{ClientTlsOptions, Pem};
 
 /// The prefix of the options that Debezium Server passes to the Java client.
 pub(super) const JAVA_PREFIX: &str = "debezium.sink.rabbitmq.connection.";
@@ -17,7 +17,7 @@ const KEY_PASSWORD: &str = "outboxd.rabbitmq.ssl.key.password";
 pub(super) fn from_own_options(
     reader: &mut ConfigReader<'_>,
     is_tls: bool,
-) -> Option<Option<TlsOptions>> {
+) -> Option<Option<ClientTlsOptions>> {
     let [ca, certificate, key] = [CA, CERTIFICATE, KEY].map(|key| reader.text(key));
     let key_password = reader.untrimmed(KEY_PASSWORD).filter(|it| !it.is_empty());
     if !is_tls {
@@ -35,7 +35,7 @@ pub(super) fn from_own_options(
         return None;
     }
     let file = |path: &str| Pem::File(path.into());
-    Some(Some(TlsOptions {
+    Some(Some(ClientTlsOptions {
         ca: ca.map(file),
         // One file can hold both.
         identity: certificate.map(|it| (file(it), file(key.unwrap_or(it)))),
@@ -49,7 +49,7 @@ pub(super) fn from_own_options(
 pub(super) fn from_java_options(
     reader: &mut ConfigReader<'_>,
     is_tls: bool,
-) -> Option<Option<TlsOptions>> {
+) -> Option<Option<ClientTlsOptions>> {
     let Some(mut tls) = from_own_options(reader, is_tls)? else {
         return Some(None);
     };
@@ -65,7 +65,7 @@ pub(super) fn from_java_options(
         tls.verifies_host_name = is_verified?;
         tls.ca = trust_store.map(|it| Pem::Text(it.certificates.into()));
     }
-    if let Some(Store {
+    if let Some(PemStore {
         certificates,
         key: Some(key),
     }) = key_store
@@ -92,7 +92,7 @@ pub(super) fn from_java_options(
 }
 
 /// Reads the store that `key` names. Returns `None` on error and `Some(None)` if it is not set.
-fn store(reader: &mut ConfigReader<'_>, key: &str) -> Option<Option<Store>> {
+fn store(reader: &mut ConfigReader<'_>, key: &str) -> Option<Option<PemStore>> {
     let password = reader.untrimmed(&format!("{key}.password"));
     let Some(path) = reader.text(key) else {
         return Some(None);

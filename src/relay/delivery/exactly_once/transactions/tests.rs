@@ -44,7 +44,7 @@ impl Model {
     }
 }
 
-impl Client for Model {
+impl TransactionClient for Model {
     fn enqueue(&mut self, sequence: Sequence, _: &Record<'_>) -> Result<(), SinkError> {
         self.add(sequence, Entry::Record(sequence.0))
     }

@@ -10,7 +10,7 @@ const COMMIT_TIME_TOLERANCE: i64 = 1_000_000;
 
 /// The transaction of the stored position, and its last row that was delivered.
 #[derive(Debug, Clone)]
-pub(super) struct Anchor {
+pub(super) struct LastDeliveredRow {
     xid: u64,
     commit_time: i64,
     checksum: u32,
@@ -29,7 +29,7 @@ pub(super) enum Skip {
     Nothing,
     /// The rows before the anchor, tentatively.
     Until {
-        anchor: Anchor,
+        anchor: LastDeliveredRow,
         has_skipped: bool,
     },
     /// The rows of the current transaction, which is the anchor's, up to this one.
@@ -45,7 +45,7 @@ pub(super) enum Skip {
 }
 
 impl Skip {
-    pub(super) fn until(anchor: Option<Anchor>) -> Self {
+    pub(super) fn until(anchor: Option<LastDeliveredRow>) -> Self {
         anchor.map_or(Self::Nothing, |anchor| Self::Until {
             anchor,
             has_skipped: false,
@@ -70,7 +70,7 @@ impl Skip {
         let is_beyond_wal = commit_lsn >= origin.system.wal_end;
         let history = match divergence {
             Some(divergence) if divergence.is_certain || is_beyond_wal => &divergence.history,
-            _ if !is_beyond_wal => return Ok(Self::until(Some(Anchor::of_own(own)))),
+            _ if !is_beyond_wal => return Ok(Self::until(Some(LastDeliveredRow::of_own(own)))),
             _ => {
                 *divergence = Some(Divergence {
                     position: position.to_vec(),
@@ -99,7 +99,7 @@ impl Skip {
     }
 }
 
-impl Anchor {
+impl LastDeliveredRow {
     fn of_own(own: &OwnFields) -> Self {
         let commit_lsn = Lsn::new(own.commit_lsn);
         Self {

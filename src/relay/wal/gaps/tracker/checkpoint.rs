@@ -2,10 +2,10 @@
 
 use super::{Occasion, Tracker};
 use crate::model::{Lsn, Xid};
-use crate::relay::ledger::Mark;
+use crate::relay::ledger::GapBoundary;
 use crate::relay::wal::gaps::mark::mark_at;
-use crate::relay::wal::gaps::store::{Checkpoint, FinalPosition};
-use crate::source::postgres::{Fingerprint, Observation, SlotRecord};
+use crate::relay::wal::gaps::store::{FinalPosition, PublicationCheckpoint};
+use crate::source::postgres::{Observation, PublicationFingerprint, SlotRecord};
 
 /// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after
 /// a crash has to cover the time since the last one.
@@ -16,7 +16,7 @@ impl Tracker {
     pub(in crate::relay::wal::gaps) fn due_checkpoint(
         &self,
         occasion: Occasion,
-    ) -> Option<(Checkpoint, SlotRecord)> {
+    ) -> Option<(PublicationCheckpoint, SlotRecord)> {
         let is_reader =
             occasion != Occasion::Check || self.is_streaming() && self.anchor.own().is_some();
         let mark = self.passed.clone().filter(|_| is_reader)?;
@@ -51,10 +51,10 @@ impl Tracker {
 
     /// Returns the fingerprint whose interruption has yet to be stored. The process that has seen it
     /// may never read the slot again.
-    pub(in crate::relay::wal::gaps) fn due_interruption(&self) -> Option<Fingerprint> {
+    pub(in crate::relay::wal::gaps) fn due_interruption(&self) -> Option<PublicationFingerprint> {
         let stored = self.ledger.stored()?.gaps.checkpoint.as_ref()?;
         let stored = stored.fingerprint.clone().filter(|it| !it.is_interrupted)?;
-        let interrupted = Fingerprint {
+        let interrupted = PublicationFingerprint {
             is_interrupted: true,
             ..stored.clone()
         };
@@ -65,7 +65,7 @@ impl Tracker {
     pub(in crate::relay::wal::gaps) fn final_checkpoint(
         &self,
         now: &Observation,
-    ) -> Option<(Checkpoint, SlotRecord)> {
+    ) -> Option<(PublicationCheckpoint, SlotRecord)> {
         let (slot, publication) = (now.slot.as_ref()?, now.publication.as_ref()?);
         let anchor = self.anchor.own()?;
         // The server may not have noticed yet that the stream is closed.
@@ -106,12 +106,12 @@ impl Tracker {
         Some((checkpoint, record))
     }
 
-    fn checkpoint(&self, mark: Mark) -> Option<(Checkpoint, SlotRecord)> {
+    fn checkpoint(&self, mark: GapBoundary) -> Option<(PublicationCheckpoint, SlotRecord)> {
         let record = SlotRecord {
             oldest_running: mark.xid.map_or(Xid::NONE, Xid),
             ..self.anchor()?.clone()
         };
-        let checkpoint = Checkpoint {
+        let checkpoint = PublicationCheckpoint {
             writer: self.settings.writer,
             destination: self.settings.destination,
             routing: Some(self.routing_since(&mark)),

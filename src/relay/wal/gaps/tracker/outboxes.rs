@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::Tracker;
 use crate::model::{RelationId, TableName, list_names};
-use crate::relay::ledger::{Gap, KnownTables, Mark, Origin};
+use crate::relay::ledger::{Gap, GapBoundary, KnownTables, OutboxOrigin};
 use crate::source::postgres::{Observation, ObservedPublication};
 
 /// The number of failed attempts to publish a new outbox after which a gap opens.
@@ -27,7 +27,7 @@ pub(in crate::relay::wal) struct Exclusion {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::relay::wal::gaps) struct Outboxes {
+pub(in crate::relay::wal::gaps) struct TrackedOutboxes {
     pub(super) known: Option<KnownTables>,
     excluded: Vec<Exclusion>,
     /// The number of failed attempts to publish each table.
@@ -40,7 +40,7 @@ pub(in crate::relay::wal::gaps) struct Outboxes {
     entries: HashSet<(u32, u32)>,
 }
 
-impl Outboxes {
+impl TrackedOutboxes {
     /// Records the result of an inspection.
     pub(in crate::relay::wal::gaps) fn set_excluded(&mut self, excluded: Vec<Exclusion>) {
         let tables: HashSet<&TableName> = excluded.iter().map(|it| &it.table).collect();
@@ -60,18 +60,18 @@ impl Outboxes {
         excluded.filter(|it| it.is_publishable).map(|it| &it.table)
     }
 
-    fn origin(&self, id: RelationId, table: &TableName) -> Origin {
+    fn origin(&self, id: RelationId, table: &TableName) -> OutboxOrigin {
         let known = self.known.as_ref();
-        known.map_or(Origin::Streamed, |known| known.origin(id, table))
+        known.map_or(OutboxOrigin::Streamed, |known| known.origin(id, table))
     }
 }
 
 impl Tracker {
     /// Returns the origin of each outbox that has not been streamed.
-    fn unstreamed(&self) -> HashMap<TableName, Origin> {
+    fn unstreamed(&self) -> HashMap<TableName, OutboxOrigin> {
         let tables = self.tables.iter();
         let origins = tables.map(|(id, name)| (name, self.outboxes.origin(*id, name)));
-        let unstreamed = origins.filter(|(_, origin)| *origin != Origin::Streamed);
+        let unstreamed = origins.filter(|(_, origin)| *origin != OutboxOrigin::Streamed);
         unstreamed
             .map(|(name, origin)| (name.clone(), origin))
             .collect()
@@ -121,7 +121,7 @@ impl Tracker {
             uncovered.new.retain(|name| known.was_awaited(name));
         }
 
-        let is_recent = |mark: &Mark| mark.time > Some(now.time - MAX_MARK_AGE_MS);
+        let is_recent = |mark: &GapBoundary| mark.time > Some(now.time - MAX_MARK_AGE_MS);
         let since = Some(known.unlisted_since()).filter(is_recent);
         let gaps = uncovered.into_gaps(since.unwrap_or_default());
         let open = |gap| {
@@ -159,7 +159,7 @@ impl Tracker {
         let id = publication.fingerprint.publication.0;
         let is_same = self.fingerprint.iter().all(|it| it.publication.0 == id);
         let mut unstreamed = self.unstreamed();
-        unstreamed.retain(|_, origin| is_same || *origin != Origin::Replaced);
+        unstreamed.retain(|_, origin| is_same || *origin != OutboxOrigin::Replaced);
         let mut others = publication.clone();
         let mut added = Vec::new();
         others
@@ -272,11 +272,11 @@ impl Tracker {
     }
 
     /// Returns a time before which none of an excluded table's events can have been missed.
-    fn start_of_exclusion(&self, is_new: bool) -> Mark {
+    fn start_of_exclusion(&self, is_new: bool) -> GapBoundary {
         match &self.outboxes.known {
             Some(known) if is_new => known.since.clone(),
             Some(_) => self.passed.clone().unwrap_or_default(),
-            None => Mark::default(),
+            None => GapBoundary::default(),
         }
     }
 

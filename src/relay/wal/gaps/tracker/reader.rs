@@ -32,7 +32,7 @@ impl Phase {
 
 /// The last slot position that a relay accounts for.
 #[derive(Debug, Default)]
-pub(super) enum Anchor {
+pub(super) enum KnownSlotPosition {
     #[default]
     None,
     /// This process is that relay.
@@ -40,7 +40,7 @@ pub(super) enum Anchor {
     Other(SlotRecord),
 }
 
-impl Anchor {
+impl KnownSlotPosition {
     pub(super) fn record(&self) -> Option<&SlotRecord> {
         match self {
             Self::None => None,

@@ -3,7 +3,7 @@
 mod outboxes;
 
 use super::*;
-use crate::relay::wal::gaps::store::Checkpoint;
+use crate::relay::wal::gaps::store::PublicationCheckpoint;
 use crate::source::postgres::{CatalogWrites, SlotReads, TableActivity, TimelineSwitch};
 
 const OUTBOX: u32 = 100;
@@ -42,7 +42,7 @@ impl Server {
             publication: Some(ObservedPublication {
                 comment: None,
                 may_alter: can_store,
-                fingerprint: Fingerprint {
+                fingerprint: PublicationFingerprint {
                     publication: (1, 5),
                     owner: 1,
                     entries: 5,
@@ -121,7 +121,7 @@ impl Server {
         opened.iter().map(|gap| gap.is_tentative).collect()
     }
 
-    fn save(&mut self, process: &mut Tracker, due: Option<(Checkpoint, SlotRecord)>) {
+    fn save(&mut self, process: &mut Tracker, due: Option<(PublicationCheckpoint, SlotRecord)>) {
         if let Some((checkpoint, record)) = due {
             (self.stored.gaps.checkpoint, self.stored.record) = (Some(checkpoint), Some(record));
             self.stored.gaps.open = process.gaps().cloned().collect();

@@ -8,7 +8,7 @@ const MESSAGE_BYTES: usize = 200;
 const SEND_BUFFER_BYTES: usize = 4 << 20;
 
 struct Link {
-    throttle: Throttle,
+    throttle: BacklogThrottle,
     arrivals: Arrivals,
     now: Instant,
     /// The bytes in the server's socket and in the client's.
@@ -36,7 +36,7 @@ impl Link {
         };
         let now = Instant::now();
         Self {
-            throttle: Throttle::new(arrivals, now),
+            throttle: BacklogThrottle::new(arrivals, now),
             arrivals,
             now,
             queued: 0,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::source::mysql::binlog::statement::{ColumnEdit, NamedColumn, Placement};
+use crate::source::mysql::binlog::statement::{ColumnEdit, ColumnPlacement, NamedColumn};
 use crate::source::mysql::catalog::{ColumnDefinition, DataType};
 
 /// What is known about a column at one point of the log.
@@ -140,8 +140,8 @@ pub(super) fn apply(before: &[KnownColumn], edits: &[ColumnEdit]) -> Option<Vec<
         };
         let index = match placement {
             None => columns.len(),
-            Some(Placement::First) => 0,
-            Some(Placement::After(name)) => find(&columns, name)? + 1,
+            Some(ColumnPlacement::First) => 0,
+            Some(ColumnPlacement::After(name)) => find(&columns, name)? + 1,
         };
         columns.insert(index, column);
     }

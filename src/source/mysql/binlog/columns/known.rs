@@ -20,7 +20,7 @@ const INVISIBLE_TABLE_ERRORS: &[u16] = &[1044, 1049, 1142, 1143, 1146];
 /// columns are in doubt has no entry. The stored form must stay readable.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "Vec<StoredTable>", try_from = "Vec<StoredTable>")]
-pub(crate) struct KnownTables(Vec<KnownTable>);
+pub(crate) struct KnownDefinitions(Vec<KnownTable>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct KnownTable {
@@ -41,8 +41,8 @@ struct StoredTable {
     like: Option<usize>,
 }
 
-impl From<KnownTables> for Vec<StoredTable> {
-    fn from(tables: KnownTables) -> Self {
+impl From<KnownDefinitions> for Vec<StoredTable> {
+    fn from(tables: KnownDefinitions) -> Self {
         let mut stored = Self::new();
         for KnownTable {
             database,
@@ -63,7 +63,7 @@ impl From<KnownTables> for Vec<StoredTable> {
     }
 }
 
-impl TryFrom<Vec<StoredTable>> for KnownTables {
+impl TryFrom<Vec<StoredTable>> for KnownDefinitions {
     type Error = &'static str;
 
     fn try_from(stored: Vec<StoredTable>) -> Result<Self, Self::Error> {
@@ -100,7 +100,7 @@ impl KnownTable {
     }
 }
 
-impl KnownTables {
+impl KnownDefinitions {
     /// Reads the lists for a first position. The caller then reads that position, and
     /// [confirms](Self::confirm) them.
     pub(crate) async fn read(

@@ -11,7 +11,7 @@ const MAX_DESCENDANTS: usize = 4;
 /// The tables whose columns derive from those of a row by statements that are understood: the
 /// row's own table under its latest name, and the copies that `CREATE TABLE … LIKE` has made of it.
 #[derive(Debug)]
-pub(crate) struct Lineage(Vec<Descendant>);
+pub(crate) struct ColumnLineage(Vec<Descendant>);
 
 #[derive(Debug, Clone)]
 struct Descendant {
@@ -20,7 +20,7 @@ struct Descendant {
     alterations: Vec<Vec<ColumnEdit>>,
 }
 
-impl Lineage {
+impl ColumnLineage {
     pub(crate) fn new(name: TableName) -> Self {
         let alterations = Vec::new();
         Self(vec![Descendant { name, alterations }])

@@ -7,7 +7,7 @@ use crate::source::mysql::catalog::{ColumnDefinition, TableDefinition};
 
 /// The reason why a row's columns cannot be named.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Doubt {
+pub(crate) enum ColumnDoubt {
     /// No list fits the row.
     Unknown,
     /// The stored list and the catalog both fit the row, and differ.
@@ -20,7 +20,7 @@ pub(crate) enum Doubt {
 
 /// Everything that is known about the columns of a table map.
 #[derive(Clone, Copy)]
-pub(crate) struct Evidence<'e> {
+pub(crate) struct ColumnEvidence<'e> {
     pub(crate) name: &'e TableName,
     pub(crate) map: &'e TableMap,
     /// The stored list, after the statements before the row.
@@ -31,7 +31,7 @@ pub(crate) struct Evidence<'e> {
     pub(crate) setting: Option<&'e [KnownColumn]>,
 }
 
-impl<'e> Evidence<'e> {
+impl<'e> ColumnEvidence<'e> {
     /// Returns the definition for which the log need not be read ahead: the table map has the
     /// names, or the stored list is the one that `current` has.
     pub(crate) fn resolve_at_once(
@@ -52,22 +52,22 @@ impl<'e> Evidence<'e> {
     }
 
     /// Returns the definition. An ENUM or SET whose labels are in doubt has none.
-    pub(crate) fn resolve(&self) -> Result<TableDefinition, Doubt> {
+    pub(crate) fn resolve(&self) -> Result<TableDefinition, ColumnDoubt> {
         // A list that does not fit is the result of a migration that was not logged.
         let earlier = self.earlier.map(Vec::from_iter).filter(|it| self.fits(it));
         let later = self.later.and_then(|columns| self.place(columns));
         let order = match (self.setting, &earlier, &later) {
             (Some(setting), ..) if setting.len() != self.map.len() => {
-                return Err(Doubt::WrongCount(setting.len()));
+                return Err(ColumnDoubt::WrongCount(setting.len()));
             }
             (Some(setting), ..) => &Vec::from_iter(setting),
             (None, Some(earlier), Some(later))
                 if !earlier.iter().zip(later).all(|(a, b)| a.is_named(b.name())) =>
             {
-                return Err(Doubt::Conflict);
+                return Err(ColumnDoubt::Conflict);
             }
             (None, _, Some(order)) | (None, Some(order), None) => order,
-            (None, None, None) => return Err(Doubt::Unknown),
+            (None, None, None) => return Err(ColumnDoubt::Unknown),
         };
         // A list that lacks only the order of some columns still has their definitions.
         let unordered = self.later.filter(|all| all.iter().any(|it| !it.is_placed));
@@ -82,7 +82,7 @@ impl<'e> Evidence<'e> {
         let known = self.with_columns(columns.collect());
         let names = Vec::from_iter(order.iter().map(|column| column.name().to_owned()));
         let definition = self.map.named_definition(self.name, &names, Some(&known));
-        definition.ok_or(Doubt::Unknown)
+        definition.ok_or(ColumnDoubt::Unknown)
     }
 
     /// Returns what the versions of a column add to the table map.

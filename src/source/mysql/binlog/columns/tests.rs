@@ -77,17 +77,17 @@ struct Case {
 }
 
 impl Case {
-    fn resolve(&self) -> Result<String, Doubt> {
-        let (name, mut known) = (table("outbox"), KnownTables::default());
+    fn resolve(&self) -> Result<String, ColumnDoubt> {
+        let (name, mut known) = (table("outbox"), KnownDefinitions::default());
         if let Some(stored) = self.stored {
             known.define(&name, &define(stored));
         }
         for change in parse(self.before) {
             known.apply(&change, &outboxes());
         }
-        let known: KnownTables =
+        let known: KnownDefinitions =
             serde_json::from_str(&serde_json::to_string(&known).unwrap()).unwrap();
-        let mut lineage = Lineage::new(name.clone());
+        let mut lineage = ColumnLineage::new(name.clone());
         for change in parse(self.after) {
             lineage.apply(&change);
         }
@@ -95,7 +95,7 @@ impl Case {
         let later = lineage.trace_back(&Vec::from_iter(lineage.names().into_iter().map(describe)));
         let setting = self.setting.map(|it| format!("b.1:4:0 app.outbox ({it})"));
         let setting = ColumnNames::parse(&setting.unwrap_or_default()).unwrap();
-        let evidence = Evidence {
+        let evidence = ColumnEvidence {
             name: &name,
             map: &TableMap::parse(&encode_map(self.row)).unwrap(),
             earlier: known.columns(&name),
@@ -229,9 +229,9 @@ fn equal_types_never_name_a_column() {
             catalog,
             ..Case::default()
         };
-        assert_eq!(case.resolve(), Err(Doubt::Unknown), "{after}");
+        assert_eq!(case.resolve(), Err(ColumnDoubt::Unknown), "{after}");
         case.setting = Some("a, b");
-        assert_eq!(case.resolve(), Err(Doubt::WrongCount(2)));
+        assert_eq!(case.resolve(), Err(ColumnDoubt::WrongCount(2)));
         case.setting = Some("a, b, `c`");
         case.assert_resolved();
     }
@@ -250,7 +250,7 @@ fn unlogged_migration_is_resolved_only_by_types() {
     };
     case("a b", "x:int a b").assert_resolved();
     case("x:int a b", "x:int a b").assert_resolved();
-    assert_eq!(case("a b", "b a").resolve(), Err(Doubt::Conflict));
+    assert_eq!(case("a b", "b a").resolve(), Err(ColumnDoubt::Conflict));
 }
 
 #[test]
@@ -272,19 +272,22 @@ fn labels_are_never_taken_from_another_time() {
 
 #[test]
 fn equal_lists_are_stored_once() {
-    let mut known = KnownTables::default();
+    let mut known = KnownDefinitions::default();
     for tenant in 0..100 {
         let columns = ["id:int payload", "id body"][tenant % 2];
         known.define(&table(&format!("outbox{tenant}")), &define(columns));
     }
     let stored = serde_json::to_string(&known).unwrap();
     assert_eq!(stored.matches("payload").count(), 1, "{stored}");
-    assert_eq!(serde_json::from_str::<KnownTables>(&stored).unwrap(), known);
+    assert_eq!(
+        serde_json::from_str::<KnownDefinitions>(&stored).unwrap(),
+        known
+    );
 }
 
 #[test]
 fn copies_of_an_outbox_do_not_accumulate() {
-    let mut known = KnownTables::default();
+    let mut known = KnownDefinitions::default();
     known.define(&table("outbox"), &define("a"));
     for index in 0..20 {
         let copy = parse(&format!("CREATE TABLE t{index} LIKE outbox"));

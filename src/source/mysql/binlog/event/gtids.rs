@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use super::Body;
 use crate::source::mysql::binlog::fields::Fields;
-use crate::source::mysql::gtid::{Gtid, GtidSet, Origin, Run};
+use crate::source::mysql::gtid::{Gtid, GtidOrigin, GtidSet, Run};
 
 /// The first and the last byte of the number of origins, if a set has tags.
 const TAGGED_FORMAT: u64 = 1 << 56 | 1;
@@ -14,7 +14,7 @@ pub(super) fn parse_untagged(mut fields: Fields<'_>, has_gtid: bool) -> Option<B
     let _flags = fields.u8()?;
     let (server, number) = (Uuid::from_bytes(fields.array()?), fields.uint(8)?);
     let gtid = match has_gtid {
-        true => Some(Gtid::new(Origin::new(server, b"")?, number)?),
+        true => Some(Gtid::new(GtidOrigin::new(server, b"")?, number)?),
         false => None,
     };
     // The logical clock precedes the times, which servers before 8.0 do not write.
@@ -53,7 +53,7 @@ pub(super) fn parse_tagged(mut fields: Fields<'_>) -> Option<Body<'_>> {
         }
     }
     Some(Body::Gtid {
-        gtid: Some(Gtid::new(Origin::new(server?, tag)?, number?)?),
+        gtid: Some(Gtid::new(GtidOrigin::new(server?, tag)?, number?)?),
         commit_micros: commit_micros.filter(|it| *it != 0),
     })
 }
@@ -86,7 +86,7 @@ pub(super) fn parse_set(mut fields: Fields<'_>) -> Option<GtidSet> {
         } else {
             &[]
         };
-        let origin = Origin::new(server, tag)?;
+        let origin = GtidOrigin::new(server, tag)?;
         for _ in 0..fields.uint(8)? {
             let (first, end) = (fields.uint(8)?, fields.uint(8)?);
             runs.push(Run::new(origin, first, end.checked_sub(1)?)?);

@@ -8,18 +8,18 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::maps::{Handling, MappedTable, TableMaps};
-use super::output::{CHANGE_BYTES, HeldRow, Output, Prepared};
+use super::output::{CHANGE_BYTES, ChangeQueue, HeldRow, Prepared};
 use super::reports::{Blockage, Warning, Warnings, describe_damage};
 use crate::model::finding::Finding;
 use crate::model::{RelationId, TableName, Timestamp};
-use crate::source::changes::{Batch, Change, LogOrder, SourcePosition, Suspicion};
+use crate::source::changes::{Change, ChangeBatch, LogOrder, SourcePosition, Suspicion};
 use crate::source::mysql::binlog::columns::{ColumnNames, KnownColumn, Outboxes};
-use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
+use crate::source::mysql::binlog::event::{BinlogEvent, Body, Rows, RowsKind};
 use crate::source::mysql::binlog::position::{BinlogPosition, TransactionMark};
 use crate::source::mysql::binlog::statement::{Statement, TableChange};
 use crate::source::mysql::binlog::stream::Interest;
 use crate::source::mysql::binlog::transaction::{
-    Ending, Outcome, Transaction, is_boundary, to_statement,
+    BinlogTransaction, Ending, Outcome, is_boundary, to_statement,
 };
 use crate::source::mysql::catalog::TableDefinition;
 use crate::source::mysql::error::MySqlError;
@@ -63,7 +63,7 @@ pub(super) struct Assembler {
     held_bytes: usize,
     /// The rows event that waits for [`Need::Columns`]. The rows of a large one are still in the stream.
     waiting: Option<(u64, RowsKind, Option<Vec<u8>>)>,
-    pub(super) output: Output,
+    pub(super) output: ChangeQueue,
     findings: Vec<Finding>,
     /// The ID under which each table's rows were last decoded.
     relations: HashMap<TableName, RelationId>,
@@ -86,7 +86,7 @@ pub(super) struct Assembler {
 
 /// The open transaction.
 struct Open {
-    transaction: Transaction,
+    transaction: BinlogTransaction,
     /// Whether it was read on another server before a failover.
     is_repeated: bool,
     /// The outcome, once it has been found ahead.
@@ -120,7 +120,7 @@ impl Assembler {
             held: Vec::new(),
             held_bytes: 0,
             waiting: None,
-            output: Output::default(),
+            output: ChangeQueue::default(),
             findings: Vec::new(),
             relations: HashMap::new(),
             has_stream_ended: false,
@@ -192,14 +192,14 @@ impl Assembler {
         !is_full && self.need().is_none()
     }
 
-    pub(super) fn take_batch(&mut self) -> Batch {
+    pub(super) fn take_batch(&mut self) -> ChangeBatch {
         // Otherwise the writes to other tables would fill the budget with positions.
         if self.output.first_prepared().is_none() {
             self.return_position();
         }
 
         self.has_suspected_statements = false;
-        Batch {
+        ChangeBatch {
             changes: self.output.take_ready(),
             findings: std::mem::take(&mut self.findings),
             has_more: false,
@@ -212,7 +212,7 @@ impl Assembler {
     }
 
     /// Passes the next event. There must be no need.
-    pub(super) fn on_event(&mut self, event: &Event<'_>) -> Result<(), MySqlError> {
+    pub(super) fn on_event(&mut self, event: &BinlogEvent<'_>) -> Result<(), MySqlError> {
         if self.open.is_some() && is_boundary(&event.body) {
             self.finish(&Outcome::Unfinished);
         }
@@ -261,9 +261,9 @@ impl Assembler {
         }
     }
 
-    fn on_transaction_event(&mut self, event: &Event<'_>) {
+    fn on_transaction_event(&mut self, event: &BinlogEvent<'_>) {
         let open = self.open.get_or_insert_with(|| {
-            let transaction = Transaction::new(event);
+            let transaction = BinlogTransaction::new(event);
             Open {
                 is_repeated: (transaction.gtid).is_some_and(|it| self.position.has_read(&it)),
                 transaction,
@@ -595,7 +595,7 @@ impl Assembler {
     }
 
     fn move_past(&mut self, open: &Open) {
-        let Transaction {
+        let BinlogTransaction {
             mark,
             gtid,
             committed,

@@ -1,8 +1,8 @@
 //! The changes to tables that the look-ahead has passed, so that one pass serves all tables.
 
 use crate::model::TableName;
-use crate::source::mysql::binlog::columns::{Lineage, Outboxes};
-use crate::source::mysql::binlog::event::{Body, Event};
+use crate::source::mysql::binlog::columns::{ColumnLineage, Outboxes};
+use crate::source::mysql::binlog::event::{BinlogEvent, Body};
 use crate::source::mysql::binlog::statement::{ColumnEdit, Statement, TableChange};
 use crate::source::mysql::binlog::transaction::{is_boundary, to_statement};
 
@@ -16,7 +16,7 @@ type Place = (usize, u64);
 
 /// The migrations in a stretch of the log, and their effect on the table of one row in it.
 pub(super) struct Migrations {
-    pub(super) lineage: Lineage,
+    pub(super) lineage: ColumnLineage,
     /// Whether a statement has concerned the table since this was last cleared.
     pub(super) has_found_change: bool,
     /// The row's transaction. A statement in it is the CREATE TABLE that precedes the row.
@@ -33,7 +33,7 @@ impl Migrations {
     /// Starts at the transaction of a table's row.
     pub(super) fn new(table: &TableName, file: &str, start: u64) -> Self {
         Self {
-            lineage: Lineage::new(table.clone()),
+            lineage: ColumnLineage::new(table.clone()),
             has_found_change: false,
             row: (0, start),
             latest: (0, start),
@@ -52,7 +52,7 @@ impl Migrations {
 
         self.row = row;
         self.has_found_change = false;
-        self.lineage = Lineage::new(table.clone());
+        self.lineage = ColumnLineage::new(table.clone());
         self.changes.retain(|(place, _)| *place > row);
         for (_, change) in &self.changes {
             self.lineage.apply(change);
@@ -61,7 +61,12 @@ impl Migrations {
     }
 
     /// Passes the next event. Returns whether further ones can make no difference to any table.
-    pub(super) fn visit(&mut self, file: &str, event: &Event<'_>, outboxes: &Outboxes) -> bool {
+    pub(super) fn visit(
+        &mut self,
+        file: &str,
+        event: &BinlogEvent<'_>,
+        outboxes: &Outboxes,
+    ) -> bool {
         if matches!(event.body, Body::Rotate { .. }) {
             // It has the next file's name, but an offset in its own.
             return false;

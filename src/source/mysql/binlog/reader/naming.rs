@@ -11,9 +11,11 @@ use super::migrations::Migrations;
 use super::reports::Blockage;
 use crate::model::{RelationId, TableName};
 use crate::source::changes::{ChangeContext, Result};
-use crate::source::mysql::binlog::columns::{Doubt, Evidence, KnownColumn, describe_settled};
-use crate::source::mysql::binlog::event::Event;
-use crate::source::mysql::binlog::lookahead::{Lookahead, Progress};
+use crate::source::mysql::binlog::columns::{
+    ColumnDoubt, ColumnEvidence, KnownColumn, describe_settled,
+};
+use crate::source::mysql::binlog::event::BinlogEvent;
+use crate::source::mysql::binlog::lookahead::{Lookahead, LookaheadProgress};
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::rows::RowDecoder;
 use crate::source::mysql::binlog::server::LogEnd;
@@ -25,13 +27,13 @@ use crate::source::mysql::options::MySqlOptions;
 /// The first ID of the reader's tables, above those under which others register the current ones.
 const FIRST_RELATION: u32 = 1 << 31;
 
-type Resolution = std::result::Result<TableDefinition, Doubt>;
+type Resolution = std::result::Result<TableDefinition, ColumnDoubt>;
 
 /// Answers the assembler's questions about columns.
-pub(super) struct Naming {
+pub(super) struct ColumnNamer {
     options: MySqlOptions,
     connection: Arc<Connection>,
-    registrar: Registrar,
+    registrar: DefinitionRegistry,
     scan: Option<Box<Scan>>,
     /// The last finished scan, from whose end the next one goes on.
     previous_scan: Option<Box<Scan>>,
@@ -98,12 +100,12 @@ impl Scan {
     }
 }
 
-impl Naming {
+impl ColumnNamer {
     pub(super) fn new(options: MySqlOptions, connection: Arc<Connection>) -> Self {
         Self {
             options,
             connection,
-            registrar: Registrar::default(),
+            registrar: DefinitionRegistry::default(),
             scan: None,
             previous_scan: None,
             scanned: HashMap::new(),
@@ -199,22 +201,25 @@ impl Naming {
             }
         };
 
-        let visit = |file: &str, event: &Event<'_>| scan.migrations.visit(file, event, outboxes);
+        let visit =
+            |file: &str, event: &BinlogEvent<'_>| scan.migrations.visit(file, event, outboxes);
         let later = match scan.lookahead.read(&self.options, deadline, visit).await? {
-            Progress::Unfinished => return Ok(None),
+            LookaheadProgress::Unfinished => return Ok(None),
             _ if scan.migrations.lineage.is_lost() => None,
-            Progress::EndOfLog if std::mem::take(&mut scan.migrations.has_found_change) => {
+            LookaheadProgress::EndOfLog
+                if std::mem::take(&mut scan.migrations.has_found_change) =>
+            {
                 scan.read_definitions(&self.connection).await?;
                 scan.lookahead
                     .require(LogEnd::read(&self.connection).await?);
                 return Ok(None);
             }
-            Progress::EndOfLog | Progress::Found => {
+            LookaheadProgress::EndOfLog | LookaheadProgress::Found => {
                 scan.migrations.lineage.trace_back(&scan.definitions)
             }
             // An unreadable part can have any migration, also one that was skipped before this row.
             // The stored list therefore counts only if the table still has those columns.
-            Progress::Damaged => {
+            LookaheadProgress::Damaged => {
                 let current = scan.current.as_ref();
                 evidence.earlier = (evidence.earlier)
                     .filter(|earlier| current.is_some_and(|table| has_names(table, earlier)));
@@ -222,7 +227,7 @@ impl Naming {
             }
         };
         let later = later.as_deref();
-        let resolution = Evidence { later, ..evidence }.resolve();
+        let resolution = ColumnEvidence { later, ..evidence }.resolve();
         match &resolution {
             Ok(definition) => {
                 let scanned = (scan.current.take(), definition.clone());
@@ -243,8 +248,8 @@ impl Naming {
 
 impl<'a> Question<'a> {
     /// Returns the evidence that needs no look ahead.
-    pub(super) fn to_evidence(&self, map: &'a TableMap) -> Evidence<'a> {
-        Evidence {
+    pub(super) fn to_evidence(&self, map: &'a TableMap) -> ColumnEvidence<'a> {
+        ColumnEvidence {
             name: &self.table.name,
             map,
             earlier: self.earlier,
@@ -256,9 +261,9 @@ impl<'a> Question<'a> {
 
 /// Registers definitions with the connector, each under one ID for its table's name.
 #[derive(Default)]
-pub(super) struct Registrar(HashMap<TableName, RelationId>);
+pub(super) struct DefinitionRegistry(HashMap<TableName, RelationId>);
 
-impl Registrar {
+impl DefinitionRegistry {
     pub(super) fn answer(
         &mut self,
         name: &TableName,
@@ -302,7 +307,7 @@ impl Registrar {
             return Ok(block_by_doubt(
                 name,
                 map,
-                Doubt::Labels(column.name.clone()),
+                ColumnDoubt::Labels(column.name.clone()),
             ));
         }
         Ok(match RowDecoder::new(&definition, map, &used) {
@@ -324,7 +329,7 @@ fn block(blockage: Blockage) -> Answer {
     Answer::Handle(Handling::Block(Box::new(blockage)), None)
 }
 
-fn block_by_doubt(table: &TableName, map: &TableMap, doubt: Doubt) -> Answer {
+fn block_by_doubt(table: &TableName, map: &TableMap, doubt: ColumnDoubt) -> Answer {
     let unnamed = map.named_definition(table, &vec![String::new(); map.len()], None);
     let columns = unnamed.into_iter().flat_map(|it| it.columns);
     block(Blockage::UnknownColumns {

@@ -13,7 +13,7 @@ use crate::model::RelationId;
 use crate::source::changes::{Change, SourcePosition};
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::statement::{Statement, XaId};
-use crate::source::mysql::binlog::transaction::{Outcome, Transaction};
+use crate::source::mysql::binlog::transaction::{BinlogTransaction, Outcome};
 use crate::source::table::StoredRow;
 
 /// An estimate of the memory that a change takes besides a row's values.
@@ -23,7 +23,7 @@ pub(super) const CHANGE_BYTES: usize = 320;
 pub(super) type HeldRow = (u64, RelationId, StoredRow);
 
 #[derive(Default)]
-pub(super) struct Output {
+pub(super) struct ChangeQueue {
     ready: Vec<Change>,
     ready_bytes: usize,
     /// The first entry is always undecided.
@@ -37,7 +37,7 @@ pub(super) struct Output {
 
 /// A prepared XA transaction with outbox rows.
 pub(super) struct Prepared {
-    pub(super) transaction: Transaction,
+    pub(super) transaction: BinlogTransaction,
     /// The position that identifies the transaction.
     pub(super) position: BinlogPosition,
     pub(super) rows: Vec<HeldRow>,
@@ -53,7 +53,7 @@ struct Entry {
     bytes: usize,
 }
 
-impl Output {
+impl ChangeQueue {
     /// Returns the size of the rows that [`Self::take_ready`] would return.
     pub(super) const fn ready_bytes(&self) -> usize {
         self.ready_bytes

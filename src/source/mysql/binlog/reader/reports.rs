@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Problem, TableName, Timestamp, advice};
 use crate::source::changes::{LogOrder, Obstacle};
-use crate::source::mysql::binlog::columns::{ColumnNames, Doubt};
+use crate::source::mysql::binlog::columns::{ColumnDoubt, ColumnNames};
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::rows::RowError;
-use crate::source::mysql::binlog::transaction::{Outcome, Transaction};
+use crate::source::mysql::binlog::transaction::{BinlogTransaction, Outcome};
 
 /// The time in the log after which a warning about the same table is repeated.
 const WARNING_INTERVAL_MICROS: i64 = 3_600_000_000;
@@ -26,7 +26,7 @@ pub(super) enum Blockage {
     UnmappedRows,
     UnknownColumns {
         table: TableName,
-        doubt: Doubt,
+        doubt: ColumnDoubt,
         /// The types of the row's columns.
         types: Vec<String>,
     },
@@ -58,7 +58,7 @@ impl Blockage {
     }
 
     /// Describes the stop at a transaction, which starts at `place`.
-    pub(super) fn to_obstacle(&self, place: String, transaction: &Transaction) -> Obstacle {
+    pub(super) fn to_obstacle(&self, place: String, transaction: &BinlogTransaction) -> Obstacle {
         let name = ColumnNames::name_transaction(&place, transaction.mark.checksum);
         let template = |table| ColumnNames::template(&name, table);
         let (problem, remedy) = match self {
@@ -217,20 +217,20 @@ pub(super) fn describe_undecided(place: &BinlogPosition) -> Problem {
     Problem::new(Cause::TransactionUndecided, detail)
 }
 
-fn describe_doubt(doubt: &Doubt) -> String {
+fn describe_doubt(doubt: &ColumnDoubt) -> String {
     match doubt {
-        Doubt::Unknown => {
+        ColumnDoubt::Unknown => {
             "the binlog has no column names, and either the table has changed since, or \
              the account lacks SELECT on it, in which case a GRANT resumes delivery"
                 .into()
         }
-        Doubt::Conflict => format!(
+        ColumnDoubt::Conflict => format!(
             "the stored names differ from the catalog's, because of a migration that is not in the \
              binlog, or an earlier {}",
             ColumnNames::OPTION
         ),
-        Doubt::Labels(column) => format!("the labels that column {column} had are unknown"),
-        Doubt::WrongCount(count) => format!("{} lists {count} columns", ColumnNames::OPTION),
+        ColumnDoubt::Labels(column) => format!("the labels that column {column} had are unknown"),
+        ColumnDoubt::WrongCount(count) => format!("{} lists {count} columns", ColumnNames::OPTION),
     }
 }
 

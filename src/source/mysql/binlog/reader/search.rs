@@ -5,11 +5,11 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 use super::assembler::Assembler;
-use crate::source::mysql::binlog::event::{Body, Event};
-use crate::source::mysql::binlog::lookahead::{Lookahead, Progress};
+use crate::source::mysql::binlog::event::{BinlogEvent, Body};
+use crate::source::mysql::binlog::lookahead::{Lookahead, LookaheadProgress};
 use crate::source::mysql::binlog::position::TransactionMark;
 use crate::source::mysql::binlog::transaction::{
-    Ending, Outcome, Transaction, is_boundary, to_statement,
+    BinlogTransaction, Ending, Outcome, is_boundary, to_statement,
 };
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::options::MySqlOptions;
@@ -30,7 +30,7 @@ pub(super) struct OutcomeSearch {
 /// one. The events must start with the transaction that its need names.
 #[derive(Default)]
 pub(super) struct OutcomeFinder {
-    transaction: Option<Transaction>,
+    transaction: Option<BinlogTransaction>,
     /// Whether the first transaction's `XA PREPARE` has been passed.
     is_prepared: bool,
 }
@@ -64,15 +64,15 @@ impl OutcomeSearch {
             return Ok(());
         }
 
-        let visit = |_: &str, event: &Event<'_>| self.finder.visit(event, assembler);
+        let visit = |_: &str, event: &BinlogEvent<'_>| self.finder.visit(event, assembler);
         let progress = self.lookahead.read(options, deadline, visit).await?;
         match progress {
-            Progress::Found | Progress::Unfinished => {}
-            Progress::Damaged if assembler.output.first_prepared().is_some() => {
+            LookaheadProgress::Found | LookaheadProgress::Unfinished => {}
+            LookaheadProgress::Damaged if assembler.output.first_prepared().is_some() => {
                 assembler.output.abandon_undecided();
             }
-            Progress::Damaged => assembler.on_outcome(Outcome::Unfinished),
-            Progress::EndOfLog => {
+            LookaheadProgress::Damaged => assembler.on_outcome(Outcome::Unfinished),
+            LookaheadProgress::EndOfLog => {
                 let now = Instant::now();
                 let waited = now - *self.waiting_since.get_or_insert(now);
                 self.next_read = now + (waited / 2).clamp(XA_PAUSES.0, XA_PAUSES.1);
@@ -84,7 +84,7 @@ impl OutcomeSearch {
 
 impl OutcomeFinder {
     /// Returns whether the search is complete.
-    pub(super) fn visit(&mut self, event: &Event<'_>, assembler: &mut Assembler) -> bool {
+    pub(super) fn visit(&mut self, event: &BinlogEvent<'_>, assembler: &mut Assembler) -> bool {
         if assembler.output.first_prepared().is_some() {
             if !self.is_prepared {
                 self.is_prepared = matches!(event.body, Body::XaPrepare { .. });
@@ -101,7 +101,7 @@ impl OutcomeFinder {
         true
     }
 
-    fn follow_open_transaction(&mut self, event: &Event<'_>) -> Option<Outcome> {
+    fn follow_open_transaction(&mut self, event: &BinlogEvent<'_>) -> Option<Outcome> {
         if !self.is_prepared && self.transaction.is_some() && is_boundary(&event.body) {
             return Some(Outcome::Unfinished);
         }
@@ -109,7 +109,7 @@ impl OutcomeFinder {
         let statement = to_statement(&event.body);
         let transaction = self
             .transaction
-            .get_or_insert_with(|| Transaction::new(event));
+            .get_or_insert_with(|| BinlogTransaction::new(event));
         if !self.is_prepared {
             match transaction.advance(event, statement.as_ref())? {
                 Ending::Decided(outcome) => return Some(outcome),

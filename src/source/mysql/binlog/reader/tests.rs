@@ -4,16 +4,16 @@ use std::sync::LazyLock;
 
 use super::assembler::{Assembler, Need};
 use super::migrations::Migrations;
-use super::naming::Registrar;
+use super::naming::DefinitionRegistry;
 use super::search::OutcomeFinder;
 use crate::source::changes::{Change, ChangeContext, Result};
 use crate::source::mysql::binlog::columns::tests::{define, encode_map, table};
-use crate::source::mysql::binlog::columns::{ColumnNames, KnownTables, Outboxes};
-use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
+use crate::source::mysql::binlog::columns::{ColumnNames, KnownDefinitions, Outboxes};
+use crate::source::mysql::binlog::event::{BinlogEvent, Body, Rows, RowsKind};
 use crate::source::mysql::binlog::position::{BinlogFile, BinlogPosition};
 use crate::source::mysql::binlog::resume::{Located, LogStream};
 use crate::source::mysql::binlog::table_map::TableMap;
-use crate::source::mysql::gtid::{Gtid, GtidSet, Origin};
+use crate::source::mysql::gtid::{Gtid, GtidOrigin, GtidSet};
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::table::Table;
 
@@ -22,7 +22,7 @@ const SMALL_BUDGET: usize = 600;
 static OPTIONS: LazyLock<MySqlOptions> = LazyLock::new(MySqlOptions::example);
 
 fn gtid(number: u8) -> Gtid {
-    let origin = Origin::new(uuid::Uuid::max(), b"").unwrap();
+    let origin = GtidOrigin::new(uuid::Uuid::max(), b"").unwrap();
     Gtid::new(origin, number.into()).unwrap()
 }
 
@@ -64,7 +64,7 @@ pub(in crate::source::mysql::binlog) async fn read_stream(
 
         if assembler.need().is_some() {
             let columns = Ok(define("id"));
-            let answer = Registrar::default().answer(
+            let answer = DefinitionRegistry::default().answer(
                 &table("outbox"),
                 &map,
                 columns,
@@ -89,11 +89,11 @@ struct Run {
     lookaheads: usize,
 }
 
-fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&Event<'_>)) {
+fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&BinlogEvent<'_>)) {
     // The server only announces the file after one that it has not closed.
     let length = if entry.starts_with('^') { 0 } else { 10 };
     let mut emit = |body| {
-        visit(&Event {
+        visit(&BinlogEvent {
             timestamp: 1,
             server_id: 1,
             start,
@@ -160,7 +160,7 @@ fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&Event<'_>)) {
     }
 }
 
-fn for_each_event(log: &str, first: u64, visit: &mut dyn FnMut(&Event<'_>)) {
+fn for_each_event(log: &str, first: u64, visit: &mut dyn FnMut(&BinlogEvent<'_>)) {
     let entries = (10..).step_by(10).zip(log.split('|'));
     for (start, entry) in entries.filter(|(start, _)| *start >= first) {
         with_events(entry, start, visit);
@@ -170,7 +170,7 @@ fn for_each_event(log: &str, first: u64, visit: &mut dyn FnMut(&Event<'_>)) {
 impl Run {
     fn new(max_bytes: usize, column_names: &str, ignores_case: bool) -> Self {
         let mut position = BinlogPosition::new(BinlogFile::parse("b.1").unwrap(), 10);
-        let mut tables = KnownTables::default();
+        let mut tables = KnownDefinitions::default();
         tables.define(&table("outbox"), &define("id"));
         position.tables = tables.into();
         let outboxes = Outboxes::new(OPTIONS.tables.clone().on_mysql(), ignores_case);
@@ -211,7 +211,8 @@ impl Run {
         let question = self.assembler.question().unwrap();
         let map = TableMap::parse(question.table.columns.as_ref().unwrap()).unwrap();
         let (name, resolution) = (&question.table.name, question.to_evidence(&map).resolve());
-        let answer = Registrar::default().answer(name, &map, resolution, &OPTIONS, &mut Connector);
+        let answer =
+            DefinitionRegistry::default().answer(name, &map, resolution, &OPTIONS, &mut Connector);
         self.assembler.on_answer(answer.unwrap());
     }
 

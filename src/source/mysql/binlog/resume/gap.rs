@@ -1,8 +1,8 @@
 //! Describes a gap in the binlog, and selects the position at which delivery can resume.
 
-use super::Log;
+use super::ServerLog;
 use super::interface::LogServer;
-use super::route::Gap;
+use super::route::BinlogGap;
 use crate::model::Cause;
 use crate::source::changes::{LogGap, Obstacle, SourcePosition};
 use crate::source::mysql::binlog::position::{BinlogPosition, to_timestamp};
@@ -12,27 +12,29 @@ use crate::source::mysql::error::MySqlError;
 /// The allowance for the difference between two servers' clocks, in seconds.
 const CLOCK_MARGIN: u32 = 3600;
 
-impl<S: LogServer> Log<'_, S> {
+impl<S: LogServer> ServerLog<'_, S> {
     pub(super) async fn describe_gap(
         &self,
         stored: &BinlogPosition,
-        gap: &Gap,
+        gap: &BinlogGap,
         mode: BinlogStart,
     ) -> Result<LogGap, MySqlError> {
         let mut resume = match gap {
-            Gap::Purged => self.oldest_position().await?,
-            Gap::Unavailable(_) | Gap::Behind => self.translate(stored).await?,
-            Gap::Rewritten | Gap::OtherServer => match self.start_after_lost_end(stored).await? {
-                Some(start) => start,
-                None => self.start_before(stored).await?,
-            },
+            BinlogGap::Purged => self.oldest_position().await?,
+            BinlogGap::Unavailable(_) | BinlogGap::Behind => self.translate(stored).await?,
+            BinlogGap::Rewritten | BinlogGap::OtherServer => {
+                match self.start_after_lost_end(stored).await? {
+                    Some(start) => start,
+                    None => self.start_before(stored).await?,
+                }
+            }
         };
         // Another log can have events of any age.
-        let is_other_log = matches!(gap, Gap::Rewritten | Gap::OtherServer);
+        let is_other_log = matches!(gap, BinlogGap::Rewritten | BinlogGap::OtherServer);
         let since = self.certain_time(stored).filter(|_| !is_other_log);
 
         let is_accepted = mode == BinlogStart::SnapshotWhenNeeded
-            || *gap == Gap::Behind
+            || *gap == BinlogGap::Behind
             // Debezium, too, would start its unfinished snapshot again at a new position.
             || stored.is_snapshot_due && stored.server.is_none();
         resume.epoch = stored.epoch.saturating_add(1);
@@ -59,19 +61,19 @@ impl<S: LogServer> Log<'_, S> {
     }
 
     /// Returns what happened, and how to avoid it.
-    fn explain(&self, stored: &BinlogPosition, gap: &Gap) -> (String, &'static str) {
+    fn explain(&self, stored: &BinlogPosition, gap: &BinlogGap) -> (String, &'static str) {
         const POINT_BACK: &str = "if the former server still exists, point database.hostname at it";
         let server = self.server.address();
         let uuid = &self.state.server;
         match gap {
-            Gap::Purged => (
+            BinlogGap::Purged => (
                 format!(
                     "This connector has read the binlog up to {stored}, but the server at {server} has \
                      purged that file, or it was deleted."
                 ),
                 "keep the binlog for longer than any outage of outboxd or the broker",
             ),
-            Gap::Rewritten => (
+            BinlogGap::Rewritten => (
                 format!(
                     "This connector has read the binlog up to {stored}, but the binlog at {server} does \
                      not contain what was read. It was reset or lost its end in a crash, that file was \
@@ -79,7 +81,7 @@ impl<S: LogServer> Log<'_, S> {
                 ),
                 POINT_BACK,
             ),
-            Gap::OtherServer => (
+            BinlogGap::OtherServer => (
                 format!(
                     "This connector has read the binlog of {} up to {stored}, but {server} is now the \
                      server {uuid}, and no GTIDs show where its binlog continues.",
@@ -89,7 +91,7 @@ impl<S: LogServer> Log<'_, S> {
                 "if the former server still exists, point database.hostname at it; to continue after \
                  a failover, all servers need gtid_mode=ON",
             ),
-            Gap::Unavailable(gtids) => (
+            BinlogGap::Unavailable(gtids) => (
                 format!(
                     "This connector has not read the transactions {gtids}, and the server {uuid} at \
                      {server} does not have them in its binlog. It has purged them, was created from a \
@@ -97,7 +99,7 @@ impl<S: LogServer> Log<'_, S> {
                 ),
                 "if another server still has them in its binlog, point database.hostname at it",
             ),
-            Gap::Behind => (
+            BinlogGap::Behind => (
                 format!(
                     "This connector began its snapshot at {stored} on another server, and the server \
                      at {server} has not applied all transactions up to there. They are sent if it \
@@ -140,7 +142,7 @@ impl<S: LogServer> Log<'_, S> {
     }
 }
 
-impl Gap {
+impl BinlogGap {
     const fn kind(&self) -> &'static str {
         match self {
             Self::Purged => "unread binlog files were removed",

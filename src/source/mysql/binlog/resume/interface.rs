@@ -2,8 +2,8 @@
 
 use async_trait::async_trait;
 
-use crate::source::mysql::binlog::columns::KnownTables;
-use crate::source::mysql::binlog::event::Event;
+use crate::source::mysql::binlog::columns::KnownDefinitions;
+use crate::source::mysql::binlog::event::BinlogEvent;
 use crate::source::mysql::binlog::server::{LogEnd, LogState};
 use crate::source::mysql::binlog::stream::DumpRequest;
 use crate::source::mysql::error::MySqlError;
@@ -23,7 +23,7 @@ pub(in crate::source::mysql::binlog) trait LogServer:
     async fn read_state(&self) -> Result<LogState, MySqlError>;
 
     /// Reads the end of the binlog, and only those column lists that are certain to apply there.
-    async fn read_end(&self) -> Result<(LogEnd, KnownTables), MySqlError>;
+    async fn read_end(&self) -> Result<(LogEnd, KnownDefinitions), MySqlError>;
 
     /// Returns whether the server is set up to replicate from another.
     async fn is_replica(&self) -> Result<bool, MySqlError>;
@@ -42,5 +42,5 @@ pub(in crate::source::mysql::binlog) trait LogStream:
     fn server_uuid(&self) -> &str;
 
     /// Waits for the next event. Returns `None` only at the end of the log.
-    async fn next(&mut self) -> Result<Option<Event<'_>>, MySqlError>;
+    async fn next(&mut self) -> Result<Option<BinlogEvent<'_>>, MySqlError>;
 }

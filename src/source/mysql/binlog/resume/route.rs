@@ -14,7 +14,7 @@ pub(super) enum Route {
 
 /// The reason why the binlog does not continue from a position.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Gap {
+pub(super) enum BinlogGap {
     /// The position's file has been removed.
     Purged,
     /// The binlog does not contain what was read from it.
@@ -27,23 +27,23 @@ pub(super) enum Gap {
     Behind,
 }
 
-pub(super) fn select(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
+pub(super) fn select(position: &BinlogPosition, state: &LogState) -> Result<Route, BinlogGap> {
     let has_gtids = position.has_complete_gtids && state.has_gtids;
     match &position.server {
         // Offsets also cover transactions without a GTID, and are verified exactly.
         Some(server) if *server == state.server => match by_file(position, state) {
-            Err(Gap::Purged) if has_gtids && has_purged_only_read(position, state) => {
+            Err(BinlogGap::Purged) if has_gtids && has_purged_only_read(position, state) => {
                 by_gtids(position, state)
             }
             route => route,
         },
         _ if has_gtids => by_gtids(position, state),
-        Some(_) => Err(Gap::OtherServer),
+        Some(_) => Err(BinlogGap::OtherServer),
         None => by_file(position, state),
     }
 }
 
-fn by_file(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
+fn by_file(position: &BinlogPosition, state: &LogState) -> Result<Route, BinlogGap> {
     let mut files = state.files.iter();
     let may_follow = |file: &BinlogFile| {
         !file.has_same_base(&position.file) || file.number() > position.file.number()
@@ -51,12 +51,12 @@ fn by_file(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
 
     match files.clone().find(|(file, _)| *file == position.file) {
         Some((_, size)) if position.offset <= *size => Ok(Route::File),
-        None if files.all(|(file, _)| may_follow(file)) => Err(Gap::Purged),
-        _ => Err(Gap::Rewritten),
+        None if files.all(|(file, _)| may_follow(file)) => Err(BinlogGap::Purged),
+        _ => Err(BinlogGap::Rewritten),
     }
 }
 
-fn by_gtids(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
+fn by_gtids(position: &BinlogPosition, state: &LogState) -> Result<Route, BinlogGap> {
     let lacking = position.gtids.difference(&state.executed);
     let is_same_server = position.server.as_ref() == Some(&state.server);
 
@@ -64,18 +64,18 @@ fn by_gtids(position: &BinlogPosition, state: &LogState) -> Result<Route, Gap> {
     // of its own lost transactions to new ones.
     let lacks_own = (lacking.runs()).any(|run| run.origin.server.to_string() == *state.server);
     if lacks_own || is_same_server && !lacking.is_empty() {
-        return Err(Gap::Rewritten);
+        return Err(BinlogGap::Rewritten);
     }
 
     if lacking == position.gtids && !is_same_server {
-        return Err(Gap::OtherServer);
+        return Err(BinlogGap::OtherServer);
     }
 
     let unavailable = state.purged.difference(&position.gtids);
     match unavailable.is_empty() {
-        true if position.is_snapshot_due && !lacking.is_empty() => Err(Gap::Behind),
+        true if position.is_snapshot_due && !lacking.is_empty() => Err(BinlogGap::Behind),
         true => Ok(Route::Gtids),
-        false => Err(Gap::Unavailable(unavailable)),
+        false => Err(BinlogGap::Unavailable(unavailable)),
     }
 }
 

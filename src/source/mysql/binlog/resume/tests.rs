@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
-use super::route::{Gap, Route};
+use super::route::{BinlogGap, Route};
 use crate::source::mysql::binlog::source::BinlogStart;
 use crate::source::mysql::gtid::GtidSet;
 use server::Write;
@@ -55,17 +55,17 @@ fn any_step() -> impl Strategy<Value = Step> {
 }
 
 /// Returns every route and every kind of gap, each with and without a snapshot that is due.
-fn important_states() -> Vec<(Result<Route, Gap>, bool)> {
+fn important_states() -> Vec<(Result<Route, BinlogGap>, bool)> {
     let routes = [
         Ok(Route::File),
         Ok(Route::Gtids),
-        Err(Gap::Purged),
-        Err(Gap::Rewritten),
-        Err(Gap::OtherServer),
-        Err(Gap::Unavailable(GtidSet::default())),
+        Err(BinlogGap::Purged),
+        Err(BinlogGap::Rewritten),
+        Err(BinlogGap::OtherServer),
+        Err(BinlogGap::Unavailable(GtidSet::default())),
     ];
     let states = routes.map(|route| [(route.clone(), false), (route, true)]);
-    [states.concat(), vec![(Err(Gap::Behind), true)]].concat()
+    [states.concat(), vec![(Err(BinlogGap::Behind), true)]].concat()
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn every_event_is_read_or_covered_by_a_gap_a_suspicion_or_a_snapshot() {
 
             let resumption = outcome.resumption;
             let route = match resumption.route {
-                Err(Gap::Unavailable(_)) => Err(Gap::Unavailable(GtidSet::default())),
+                Err(BinlogGap::Unavailable(_)) => Err(BinlogGap::Unavailable(GtidSet::default())),
                 route => route,
             };
             let reached = (route, resumption.position.is_snapshot_due);

@@ -6,7 +6,7 @@ use super::*;
 use crate::model::{RowDefect, Value};
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::TextRow;
-use crate::source::mysql::values::RowReader;
+use crate::source::mysql::values::ResultDecoder;
 
 struct Case {
     table: TableDefinition,
@@ -87,7 +87,7 @@ fn every_type_is_decoded_or_skipped() {
 #[test]
 fn select_agrees_with_the_binlog_except_for_the_two_texts() {
     let case = Case::load("types");
-    let reader = RowReader::new(&case.table.columns);
+    let reader = ResultDecoder::new(&case.table.columns);
     assert_eq!(reader.select_list(), case.json["select"]);
     let results = case.json["selected"].as_array().unwrap().iter();
     for (cells, logged) in results.zip(TYPES) {

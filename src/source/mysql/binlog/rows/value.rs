@@ -3,7 +3,7 @@
 use super::{RowError, decimal, json};
 use crate::model::bytea;
 use crate::source::mysql::binlog::fields::Fields;
-use crate::source::mysql::binlog::table_map::{MappedColumn, Storage};
+use crate::source::mysql::binlog::table_map::{MappedColumn, ValueStorage};
 use crate::source::mysql::catalog::{ColumnDefinition, DataType};
 use crate::source::mysql::values::ColumnFormat;
 use crate::source::mysql::values::charset::max_width;
@@ -15,7 +15,7 @@ const DOUBTFUL_LABEL: Inconvertible = "its label has a question mark, which the 
     for characters such as emoji; set binlog_row_metadata=FULL";
 
 pub(super) struct ColumnDecoder {
-    pub(super) storage: Storage,
+    pub(super) storage: ValueStorage,
     pub(super) is_used: bool,
     pub(super) is_key: bool,
     is_nullable: bool,
@@ -26,24 +26,26 @@ pub(super) struct ColumnDecoder {
 
 /// Reads a value's bytes, without its length.
 #[inline]
-pub(super) fn take<'a>(storage: Storage, fields: &mut Fields<'a>) -> Option<&'a [u8]> {
+pub(super) fn take<'a>(storage: ValueStorage, fields: &mut Fields<'a>) -> Option<&'a [u8]> {
     let length = match storage {
-        Storage::Char(..256) | Storage::VarChar(..256) => fields.u8()?.into(),
-        Storage::Char(_) | Storage::VarChar(_) => fields.u16()?.into(),
-        Storage::Blob(size)
-        | Storage::Json(size)
-        | Storage::Geometry(size)
-        | Storage::Vector(size) => fields.uint(size.into())?.try_into().ok()?,
-        Storage::Integer(size) | Storage::Enum(size) | Storage::Set(size) => size.into(),
-        Storage::Decimal { precision, scale } => decimal::size(precision, scale),
-        Storage::Bit(bits) => bits.div_ceil(8).into(),
-        Storage::Year => 1,
-        Storage::Date | Storage::OldTime => 3,
-        Storage::Float | Storage::OldTimestamp => 4,
-        Storage::Double | Storage::OldDateTime => 8,
-        Storage::Time(digits) => (3 + digits.div_ceil(2)).into(),
-        Storage::Timestamp(digits) => (4 + digits.div_ceil(2)).into(),
-        Storage::DateTime(digits) => (5 + digits.div_ceil(2)).into(),
+        ValueStorage::Char(..256) | ValueStorage::VarChar(..256) => fields.u8()?.into(),
+        ValueStorage::Char(_) | ValueStorage::VarChar(_) => fields.u16()?.into(),
+        ValueStorage::Blob(size)
+        | ValueStorage::Json(size)
+        | ValueStorage::Geometry(size)
+        | ValueStorage::Vector(size) => fields.uint(size.into())?.try_into().ok()?,
+        ValueStorage::Integer(size) | ValueStorage::Enum(size) | ValueStorage::Set(size) => {
+            size.into()
+        }
+        ValueStorage::Decimal { precision, scale } => decimal::size(precision, scale),
+        ValueStorage::Bit(bits) => bits.div_ceil(8).into(),
+        ValueStorage::Year => 1,
+        ValueStorage::Date | ValueStorage::OldTime => 3,
+        ValueStorage::Float | ValueStorage::OldTimestamp => 4,
+        ValueStorage::Double | ValueStorage::OldDateTime => 8,
+        ValueStorage::Time(digits) => (3 + digits.div_ceil(2)).into(),
+        ValueStorage::Timestamp(digits) => (4 + digits.div_ceil(2)).into(),
+        ValueStorage::DateTime(digits) => (5 + digits.div_ceil(2)).into(),
     };
     fields.take(length)
 }
@@ -165,12 +167,12 @@ impl ColumnDecoder {
             ))
         };
         let (seconds, micros) = match self.storage {
-            Storage::DateTime(_) => {
+            ValueStorage::DateTime(_) => {
                 let (packed, micros) = split(5)?;
                 // The highest bit is the sign.
                 return Ok(DateTime::from_packed(packed & 0x7f_ffff_ffff, micros));
             }
-            Storage::OldDateTime => {
+            ValueStorage::OldDateTime => {
                 let digits = little_endian(bytes);
                 return Ok(DateTime {
                     date: decimal_parts(digits / 1_000_000),
@@ -178,8 +180,8 @@ impl ColumnDecoder {
                     micros: 0,
                 });
             }
-            Storage::Timestamp(_) => split(4)?,
-            Storage::OldTimestamp => (little_endian(bytes), 0),
+            ValueStorage::Timestamp(_) => split(4)?,
+            ValueStorage::OldTimestamp => (little_endian(bytes), 0),
             _ => {
                 let packed = little_endian(bytes);
                 let date = [packed >> 9, packed >> 5 & 15, packed & 31];
@@ -197,7 +199,7 @@ impl ColumnDecoder {
 
     fn write_time(&self, text: &mut String, bytes: &[u8], digits: u8) {
         let (number, time);
-        if self.storage == Storage::OldTime {
+        if self.storage == ValueStorage::OldTime {
             number = signed(bytes);
             time = DateTime {
                 time: decimal_parts(number.unsigned_abs()),

@@ -3,8 +3,8 @@
 use async_trait::async_trait;
 
 use super::BinlogSession;
-use crate::source::mysql::binlog::columns::KnownTables;
-use crate::source::mysql::binlog::event::Event;
+use crate::source::mysql::binlog::columns::KnownDefinitions;
+use crate::source::mysql::binlog::event::BinlogEvent;
 use crate::source::mysql::binlog::resume::{LogServer, LogStream};
 use crate::source::mysql::binlog::server::{LogEnd, LogState, replication_channels};
 use crate::source::mysql::binlog::stream::{DumpRequest, EventStream};
@@ -22,9 +22,9 @@ impl LogServer for BinlogSession {
         LogState::read(&self.connection).await
     }
 
-    async fn read_end(&self) -> Result<(LogEnd, KnownTables), MySqlError> {
+    async fn read_end(&self) -> Result<(LogEnd, KnownDefinitions), MySqlError> {
         let options = &self.source.options;
-        let tables = KnownTables::read(&self.connection, options).await?;
+        let tables = KnownDefinitions::read(&self.connection, options).await?;
         let end = LogEnd::read(&self.connection).await?;
         Ok((end, tables.confirm(&self.connection, options).await?))
     }
@@ -44,7 +44,7 @@ impl LogStream for EventStream {
         Self::server_uuid(self)
     }
 
-    async fn next(&mut self) -> Result<Option<Event<'_>>, MySqlError> {
+    async fn next(&mut self) -> Result<Option<BinlogEvent<'_>>, MySqlError> {
         Self::next(self).await
     }
 }

@@ -8,7 +8,9 @@ use tokio::time::Instant;
 use super::BinlogSession;
 use crate::model::{TableName, scale_interval};
 use crate::source::DatabaseError;
-use crate::source::changes::{Batch, Change, ChangeContext, ChangeSession, Result, SourcePosition};
+use crate::source::changes::{
+    Change, ChangeBatch, ChangeContext, ChangeSession, Result, SourcePosition,
+};
 use crate::source::mysql::binlog::columns::Outboxes;
 use crate::source::mysql::binlog::findings::Logging;
 use crate::source::mysql::binlog::position::BinlogPosition;
@@ -75,12 +77,12 @@ impl BinlogSession {
         &self,
         reading: &mut Reading,
         context: &mut dyn ChangeContext,
-    ) -> Result<Batch> {
+    ) -> Result<ChangeBatch> {
         if let Some(located) = reading.opening.take() {
             let suspicion = located.suspicion.map(Box::new).map(Change::Suspicion);
             // After a failover, this is the position on the new server.
             let end = Change::End(reading.position.clone());
-            return Ok(Batch {
+            return Ok(ChangeBatch {
                 changes: suspicion.into_iter().chain([end]).collect(),
                 has_more: true,
                 findings: to_findings(&located.remarks, self.address(), context),
@@ -99,9 +101,9 @@ impl BinlogSession {
             reading.next_check = Some(Instant::now() + scale_interval(CHECK_INTERVAL));
             let findings = logging.check(&self.outboxes());
             if !findings.is_empty() {
-                return Ok(Batch {
+                return Ok(ChangeBatch {
                     findings,
-                    ..Batch::default()
+                    ..ChangeBatch::default()
                 });
             }
         }
@@ -136,7 +138,7 @@ impl BinlogSession {
 
     /// Returns the obstacle for a file that the server cannot read on, and reopens the stream at
     /// the next file that it can read. Returns `None` if there is none, or a gap is the cause.
-    async fn pass_damage(&self, reading: &mut Reading) -> Result<Option<Batch>> {
+    async fn pass_damage(&self, reading: &mut Reading) -> Result<Option<ChangeBatch>> {
         let log = self.log().await?;
         if log.has_gap(reading.position.get()?).await? {
             return Ok(None);

@@ -1,18 +1,18 @@
 //! Matches keywords, names and lists at the front of a statement's tokens.
 
-use super::tokens::Token;
+use super::tokens::StatementToken;
 use crate::model::TableName;
 
 /// The tokens that remain of a statement, or of one of its clauses.
 #[derive(Clone, Copy)]
-pub(super) struct Cursor<'t> {
-    pub(super) tokens: &'t [Token<'t>],
+pub(super) struct TokenCursor<'t> {
+    pub(super) tokens: &'t [StatementToken<'t>],
     /// The database of table names without one.
     pub(super) database: &'t str,
 }
 
-impl<'t> Cursor<'t> {
-    pub(super) fn take(&mut self) -> Option<Token<'t>> {
+impl<'t> TokenCursor<'t> {
+    pub(super) fn take(&mut self) -> Option<StatementToken<'t>> {
         self.tokens.split_off_first().copied()
     }
 
@@ -31,7 +31,7 @@ impl<'t> Cursor<'t> {
     }
 
     pub(super) fn eat_symbol(&mut self, symbol: u8) -> bool {
-        self.tokens.first() == Some(&Token::Symbol(symbol)) && self.take().is_some()
+        self.tokens.first() == Some(&StatementToken::Symbol(symbol)) && self.take().is_some()
     }
 
     /// Takes any number of these keywords.
@@ -56,7 +56,7 @@ impl<'t> Cursor<'t> {
 
     /// Takes parentheses, and returns their contents.
     pub(super) fn take_group(&mut self) -> Option<Self> {
-        if self.tokens.first() != Some(&Token::Symbol(b'(')) {
+        if self.tokens.first() != Some(&StatementToken::Symbol(b'(')) {
             return None;
         }
         let (end, _) = self.outer().nth(1)?;
@@ -66,20 +66,22 @@ impl<'t> Cursor<'t> {
     }
 
     /// Returns the tokens that no parentheses enclose, with their indexes.
-    pub(super) fn outer(&self) -> impl Iterator<Item = (usize, Token<'t>)> + use<'t> {
+    pub(super) fn outer(&self) -> impl Iterator<Item = (usize, StatementToken<'t>)> + use<'t> {
         let mut depth = 0_usize;
         let tokens = self.tokens.iter().copied().enumerate();
         tokens.filter(move |(_, token)| {
-            depth = depth.saturating_sub(usize::from(*token == Token::Symbol(b')')));
+            depth = depth.saturating_sub(usize::from(*token == StatementToken::Symbol(b')')));
             let is_outer = depth == 0;
-            depth += usize::from(*token == Token::Symbol(b'('));
+            depth += usize::from(*token == StatementToken::Symbol(b'('));
             is_outer
         })
     }
 
     /// Returns the parts between the separators that no parentheses enclose.
     pub(super) fn split(self, separator: u8) -> Vec<Self> {
-        let ends = self.outer().filter(|it| it.1 == Token::Symbol(separator));
+        let ends = self
+            .outer()
+            .filter(|it| it.1 == StatementToken::Symbol(separator));
         let ends = ends.map(|(index, _)| index).chain([self.tokens.len()]);
         let mut start = 0;
         let parts =

@@ -5,8 +5,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::Statement;
-use super::cursor::Cursor;
-use super::tokens::{Token, Tokens};
+use super::cursor::TokenCursor;
+use super::tokens::{StatementToken, StatementTokens};
 use crate::model::TableName;
 
 /// The reserved words that start the definition of something other than a column.
@@ -90,10 +90,10 @@ pub(crate) enum TableChange {
 /// A clause of ALTER TABLE.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ColumnEdit {
-    Add(NamedColumn, Option<Placement>),
+    Add(NamedColumn, Option<ColumnPlacement>),
     Drop(String),
     /// CHANGE or MODIFY: the former name, and the new definition.
-    Replace(String, NamedColumn, Option<Placement>),
+    Replace(String, NamedColumn, Option<ColumnPlacement>),
     Rename {
         from: String,
         to: String,
@@ -103,7 +103,7 @@ pub(crate) enum ColumnEdit {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Placement {
+pub(crate) enum ColumnPlacement {
     First,
     After(String),
 }
@@ -119,7 +119,7 @@ pub(crate) struct NamedColumn {
 
 /// Interprets a statement that starts with CREATE, ALTER, RENAME or DROP. Unless it `is_whole`,
 /// only its first tokens can be trusted.
-pub(super) fn parse(mut cursor: Cursor<'_>, is_whole: bool) -> Statement {
+pub(super) fn parse(mut cursor: TokenCursor<'_>, is_whole: bool) -> Statement {
     let mut filled = None;
     let changes = if cursor.eat(&["CREATE", "TABLE"]) {
         parse_create(cursor, is_whole, &mut filled)
@@ -148,7 +148,7 @@ pub(super) fn parse(mut cursor: Cursor<'_>, is_whole: bool) -> Statement {
 }
 
 fn parse_create(
-    mut cursor: Cursor<'_>,
+    mut cursor: TokenCursor<'_>,
     is_whole: bool,
     filled: &mut Option<TableName>,
 ) -> Option<Vec<TableChange>> {
@@ -156,7 +156,7 @@ fn parse_create(
     let table = cursor.take_table()?;
     let group = cursor.take_group();
     // All three words are reserved. VALUES also occurs in the definition of a partition.
-    let is_query = |token: &Token<'_>| token.is_any(&["SELECT", "TABLE"]);
+    let is_query = |token: &StatementToken<'_>| token.is_any(&["SELECT", "TABLE"]);
     let mut tokens = group.iter().flat_map(|it| it.tokens).chain(cursor.tokens);
     let has_query = tokens.any(is_query)
         || group.is_some_and(|it| it.is_at(&["VALUES"]))
@@ -182,9 +182,9 @@ fn parse_create(
 /// Parses `database.table (columns)` as a user writes it. Only an ENUM or SET has a type, so that
 /// a missing comma is an error.
 pub(crate) fn parse_table_columns(text: &str) -> Option<(TableName, Vec<NamedColumn>)> {
-    let tokens = &Vec::from_iter(Tokens::new(text.as_bytes(), 0));
+    let tokens = &Vec::from_iter(StatementTokens::new(text.as_bytes(), 0));
     let database = "";
-    let mut cursor = Cursor { tokens, database };
+    let mut cursor = TokenCursor { tokens, database };
     let table = cursor.take_table().filter(|it| !it.schema.is_empty())?;
     let columns = cursor
         .take_group()?
@@ -199,7 +199,7 @@ pub(crate) fn parse_table_columns(text: &str) -> Option<(TableName, Vec<NamedCol
     (cursor.tokens.is_empty() && !columns.is_empty()).then_some((table, columns))
 }
 
-fn parse_columns(list: Cursor<'_>) -> Option<Vec<NamedColumn>> {
+fn parse_columns(list: TokenCursor<'_>) -> Option<Vec<NamedColumn>> {
     let clauses = list.split(b',').into_iter();
     let columns = clauses.filter(|clause| !clause.is_at(NOT_COLUMNS));
     columns.map(|mut it| take_column(&mut it, false)).collect()
@@ -207,7 +207,7 @@ fn parse_columns(list: Cursor<'_>) -> Option<Vec<NamedColumn>> {
 
 /// Takes a column's name and labels. A client can use any character set, so labels that are not
 /// ASCII remain unknown unless the text `is_utf8` for certain.
-fn take_column(cursor: &mut Cursor<'_>, is_utf8: bool) -> Option<NamedColumn> {
+fn take_column(cursor: &mut TokenCursor<'_>, is_utf8: bool) -> Option<NamedColumn> {
     let name = cursor.take_name()?;
     let kind = ["enum", "set"].into_iter().find(|kind| cursor.eat(&[kind]));
     let labels = kind.and_then(|kind| {
@@ -225,7 +225,7 @@ fn take_column(cursor: &mut Cursor<'_>, is_utf8: bool) -> Option<NamedColumn> {
     Some(NamedColumn { name, labels })
 }
 
-fn parse_alter(mut cursor: Cursor<'_>, is_whole: bool) -> Option<Vec<TableChange>> {
+fn parse_alter(mut cursor: TokenCursor<'_>, is_whole: bool) -> Option<Vec<TableChange>> {
     let table = cursor.take_table()?;
     let (mut edits, mut is_understood, mut new_name) = (Vec::new(), is_whole, None);
     for mut clause in cursor.split(b',') {
@@ -254,7 +254,7 @@ fn parse_alter(mut cursor: Cursor<'_>, is_whole: bool) -> Option<Vec<TableChange
     Some(changes)
 }
 
-fn is_partition_operation(clause: Cursor<'_>) -> bool {
+fn is_partition_operation(clause: TokenCursor<'_>) -> bool {
     clause.is_at(&[
         "ADD",
         "ANALYZE",
@@ -273,7 +273,7 @@ fn is_partition_operation(clause: Cursor<'_>) -> bool {
 }
 
 /// Adds the edits of one clause, or returns `None` if it is not understood.
-fn parse_edit(mut clause: Cursor<'_>, edits: &mut Vec<ColumnEdit>) -> Option<()> {
+fn parse_edit(mut clause: TokenCursor<'_>, edits: &mut Vec<ColumnEdit>) -> Option<()> {
     let verb = clause.take()?;
     if verb.is_any(TABLE_OPTIONS)
         || verb.is_any(&["ADD", "ALTER", "DROP", "RENAME"]) && clause.is_at(NOT_COLUMNS)
@@ -317,7 +317,7 @@ fn parse_edit(mut clause: Cursor<'_>, edits: &mut Vec<ColumnEdit>) -> Option<()>
 
 /// Finds FIRST or AFTER at the end of a column's definition. Neither word is reserved, so the
 /// result is `None` if one of them occurs where it could be a name.
-fn parse_placement(definition: Cursor<'_>) -> Option<Option<Placement>> {
+fn parse_placement(definition: TokenCursor<'_>) -> Option<Option<ColumnPlacement>> {
     let tokens = definition.outer().map(|(_, token)| token);
     let mut tokens = Vec::from_iter(tokens.take_while(|token| !token.is("PARTITION")));
     if matches!(tokens.as_slice(), [.., a, b] if a.is("REMOVE") && b.is("PARTITIONING")) {
@@ -325,12 +325,14 @@ fn parse_placement(definition: Cursor<'_>) -> Option<Option<Placement>> {
     }
     let (rest, placement) = match tokens.as_slice() {
         [rest @ .., word, name] if word.is("AFTER") => {
-            (rest, Some(Placement::After(name.to_name()?)))
+            (rest, Some(ColumnPlacement::After(name.to_name()?)))
         }
-        [rest @ .., word] if word.is("FIRST") => (rest, Some(Placement::First)),
+        [rest @ .., word] if word.is("FIRST") => (rest, Some(ColumnPlacement::First)),
         all => (all, None),
     };
-    let expects_name = |token: &Token<'_>| token.is("REFERENCES") || *token == Token::Symbol(b'.');
+    let expects_name = |token: &StatementToken<'_>| {
+        token.is("REFERENCES") || *token == StatementToken::Symbol(b'.')
+    };
     let is_ambiguous = rest.iter().any(|token| token.is_any(&["FIRST", "AFTER"]))
         || rest.last().is_some_and(expects_name);
     (!is_ambiguous).then_some(placement)

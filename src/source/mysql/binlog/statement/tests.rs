@@ -155,7 +155,7 @@ fn clauses_without_columns_change_nothing() {
 
 #[test]
 fn column_clauses_become_edits() {
-    let after = |name: &str| Some(Placement::After(name.to_owned()));
+    let after = |name: &str| Some(ColumnPlacement::After(name.to_owned()));
     let sql = "ALTER TABLE t ADD COLUMN a int DEFAULT (1) AFTER `first`, ADD (b int, KEY (b)), \
         DROP c, CHANGE d e text COMMENT 'AFTER x' FIRST, /*!80000 MODIFY first int, */ \
         RENAME COLUMN f TO g, ALTER h SET DEFAULT 1, ADD i int AFTER a REMOVE PARTITIONING";
@@ -164,7 +164,7 @@ fn column_clauses_become_edits() {
         ColumnEdit::Add(column("a"), after("first")),
         ColumnEdit::Add(column("b"), None),
         ColumnEdit::Drop("c".to_owned()),
-        ColumnEdit::Replace("d".to_owned(), column("e"), Some(Placement::First)),
+        ColumnEdit::Replace("d".to_owned(), column("e"), Some(ColumnPlacement::First)),
         ColumnEdit::Replace("first".to_owned(), column("first"), None),
         ColumnEdit::Rename { from, to },
         ColumnEdit::Adjust(Some("h".to_owned())),

@@ -6,7 +6,7 @@ const NO_BACKSLASH_ESCAPES: u64 = 1 << 20;
 
 /// A part of a statement. It has no `Debug`, because it can hold a payload.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Token<'s> {
+pub(super) enum StatementToken<'s> {
     /// A keyword, a number, or a name without quotes.
     Word(&'s [u8]),
     /// A name in quotes: the quote, and what stands between the quotes.
@@ -18,7 +18,7 @@ pub(super) enum Token<'s> {
     Unterminated,
 }
 
-impl Token<'_> {
+impl StatementToken<'_> {
     pub(super) fn is(self, keyword: &str) -> bool {
         matches!(self, Self::Word(word) if word.eq_ignore_ascii_case(keyword.as_bytes()))
     }
@@ -55,13 +55,13 @@ fn unquote(quote: u8, text: &[u8]) -> Option<String> {
 /// The contents of `/*! … */` count as code whatever their version, because the server logs those
 /// that it did not run as ordinary comments.
 #[derive(Clone)]
-pub(super) struct Tokens<'s> {
+pub(super) struct StatementTokens<'s> {
     rest: &'s [u8],
     sql_mode: u64,
     is_in_versioned_comment: bool,
 }
 
-impl<'s> Tokens<'s> {
+impl<'s> StatementTokens<'s> {
     pub(super) const fn new(sql: &'s [u8], sql_mode: u64) -> Self {
         Self {
             rest: sql,
@@ -95,19 +95,25 @@ impl<'s> Tokens<'s> {
         }
     }
 
-    fn take_after_quote(&mut self, quote: u8) -> Option<Token<'s>> {
+    fn take_after_quote(&mut self, quote: u8) -> Option<StatementToken<'s>> {
         if quote == b'`' || quote == b'"' && self.sql_mode & ANSI_QUOTES != 0 {
-            return Some(Token::Quoted(quote, self.take_quoted(quote, false)?));
+            return Some(StatementToken::Quoted(
+                quote,
+                self.take_quoted(quote, false)?,
+            ));
         }
         let has_escapes = self.sql_mode & NO_BACKSLASH_ESCAPES == 0;
-        Some(Token::Text(quote, self.take_quoted(quote, has_escapes)?))
+        Some(StatementToken::Text(
+            quote,
+            self.take_quoted(quote, has_escapes)?,
+        ))
     }
 }
 
-impl<'s> Iterator for Tokens<'s> {
-    type Item = Token<'s>;
+impl<'s> Iterator for StatementTokens<'s> {
+    type Item = StatementToken<'s>;
 
-    fn next(&mut self) -> Option<Token<'s>> {
+    fn next(&mut self) -> Option<StatementToken<'s>> {
         loop {
             match self.rest {
                 [] => return None,
@@ -130,19 +136,22 @@ impl<'s> Iterator for Tokens<'s> {
                     let end = rest.windows(2).position(|pair| pair == b"*/");
                     self.rest = end.and_then(|end| rest.get(end + 2..)).unwrap_or_default();
                     if end.is_none() {
-                        return Some(Token::Unterminated);
+                        return Some(StatementToken::Unterminated);
                     }
                 }
                 [quote @ (b'`' | b'"' | b'\''), rest @ ..] => {
                     self.rest = rest;
-                    return Some(self.take_after_quote(*quote).unwrap_or(Token::Unterminated));
+                    return Some(
+                        self.take_after_quote(*quote)
+                            .unwrap_or(StatementToken::Unterminated),
+                    );
                 }
                 [first, ..] if is_in_word(*first) => {
-                    return Some(Token::Word(self.take_while(is_in_word)));
+                    return Some(StatementToken::Word(self.take_while(is_in_word)));
                 }
                 [symbol, rest @ ..] => {
                     self.rest = rest;
-                    return Some(Token::Symbol(*symbol));
+                    return Some(StatementToken::Symbol(*symbol));
                 }
             }
         }

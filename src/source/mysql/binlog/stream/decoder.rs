@@ -1,11 +1,11 @@
 //! Turns the bytes of a dump connection into verified events with 64-bit offsets. It does no I/O.
 
-use super::omission::{Interest, Omission, RowsFilter};
+use super::omission::{Interest, OmittedEvent, RowsFilter};
 use super::packets::{BUFFER_BYTES, Packets};
-use super::payload::{BAD_CHECKSUM, Defect, Inflater, Progress};
+use super::payload::{BAD_CHECKSUM, Defect, Inflater, InflationProgress};
 use super::socket::parse_error;
 use crate::source::mysql::binlog::event::{
-    Body, Event, FORMAT_DESCRIPTION, HEADER_BYTES, HEARTBEAT, HEARTBEAT_V2, Header,
+    BinlogEvent, Body, EventHeader, FORMAT_DESCRIPTION, HEADER_BYTES, HEARTBEAT, HEARTBEAT_V2,
     TRANSACTION_PAYLOAD, parse_heartbeat,
 };
 use crate::source::mysql::error::{DumpRefusal, MySqlError};
@@ -29,12 +29,12 @@ pub(super) struct Decoder {
     /// The bytes that have been inflated in this turn.
     inflated: usize,
     /// The event that is being passed over, in the payload if there is one.
-    omission: Option<Omission>,
-    pub(super) state: State,
+    omission: Option<OmittedEvent>,
+    pub(super) state: DecoderState,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum State {
+pub(super) enum DecoderState {
     /// Another event may be in the buffer.
     Ready,
     /// There is more to do, but other tasks or the reader must have a turn first.
@@ -55,8 +55,8 @@ struct Place {
 
 /// Where the next event is.
 enum Found {
-    Packet(Header, (u64, u64)),
-    Inflated(Header, (u64, u64)),
+    Packet(EventHeader, (u64, u64)),
+    Inflated(EventHeader, (u64, u64)),
     Omitted((u64, u64)),
 }
 
@@ -75,7 +75,7 @@ impl Decoder {
             payload: None,
             inflated: 0,
             omission: None,
-            state: State::Ready,
+            state: DecoderState::Ready,
         }
     }
 
@@ -86,12 +86,12 @@ impl Decoder {
 
     pub(super) const fn begin_turn(&mut self) {
         self.inflated = 0;
-        self.state = State::Ready;
+        self.state = DecoderState::Ready;
     }
 
     /// Finds the next event without consuming it, or else sets the state to the reason why not.
     fn find(&mut self, filter: &mut RowsFilter<'_>) -> Result<Option<Found>, MySqlError> {
-        while self.state == State::Ready {
+        while self.state == DecoderState::Ready {
             let has_all = self.packets.gather()?;
             let found = match self.payload {
                 Some(span) => self.find_in_payload(has_all, span, filter),
@@ -115,29 +115,29 @@ impl Decoder {
     ) -> Result<Option<Found>, Defect> {
         let packet = self.packets.peek();
         if !has_all && packet.len() <= GATHERED_BYTES {
-            self.state = State::NeedsInput;
+            self.state = DecoderState::NeedsInput;
             return Ok(None);
         }
         let event = match packet {
             [0, event @ ..] => event,
             [0xFE, ..] => {
-                self.state = State::Ended;
+                self.state = DecoderState::Ended;
                 return Ok(None);
             }
             _ => return Err("is in a packet of an unknown kind"),
         };
-        let header = Header::parse(event).ok_or("is too short")?;
+        let header = EventHeader::parse(event).ok_or("is too short")?;
         if has_all && header.size as usize != event.len() {
             return Err("does not fill its packet");
         }
         let is_payload = header.kind == TRANSACTION_PAYLOAD;
         if !has_all && !is_payload {
-            let omission = Omission::new(event, self.checksum_bytes());
+            let omission = OmittedEvent::new(event, self.checksum_bytes());
             match self.offer_omission(omission, filter) {
-                Interest::Whole => self.state = State::NeedsInput,
+                Interest::Whole => self.state = DecoderState::NeedsInput,
                 // The byte that gives the kind of the packet.
                 Interest::HeaderOnly => self.packets.consume(1),
-                Interest::Undecided => self.state = State::Paused,
+                Interest::Undecided => self.state = DecoderState::Paused,
             }
             return Ok(None);
         }
@@ -164,7 +164,7 @@ impl Decoder {
     /// Returns the reader's interest in a large event, and begins its omission if that suffices.
     fn offer_omission(
         &mut self,
-        omission: Option<Omission>,
+        omission: Option<OmittedEvent>,
         filter: &mut RowsFilter<'_>,
     ) -> Interest {
         let Some(omission) = omission else {
@@ -195,7 +195,7 @@ impl Decoder {
             return Err("does not fill its packet");
         }
         if !has_all {
-            self.state = State::NeedsInput;
+            self.state = DecoderState::NeedsInput;
             return Ok(None);
         }
         if self.has_checksums && omission.checksum().to_le_bytes() != stored {
@@ -204,14 +204,14 @@ impl Decoder {
         Ok(Some(Found::Omitted(self.place.locate(&omission.header)?)))
     }
 
-    fn take_omitted(&mut self, (start, end): (u64, u64)) -> Option<Event<'static>> {
+    fn take_omitted(&mut self, (start, end): (u64, u64)) -> Option<BinlogEvent<'static>> {
         let omission = self.omission.take()?;
         if self.payload.is_none() {
             self.packets.finish();
             self.place.offset = end;
         }
 
-        Some(Event {
+        Some(BinlogEvent {
             timestamp: omission.header.timestamp,
             server_id: omission.header.server_id,
             start,
@@ -228,9 +228,9 @@ impl Decoder {
         filter: &mut RowsFilter<'_>,
     ) -> Result<Option<Found>, Defect> {
         if self.omission.is_none() && self.inflater.peek().len() > GATHERED_BYTES {
-            let omission = Omission::new(self.inflater.peek(), 0);
+            let omission = OmittedEvent::new(self.inflater.peek(), 0);
             if self.offer_omission(omission, filter) == Interest::Undecided {
-                self.state = State::Paused;
+                self.state = DecoderState::Paused;
                 return Ok(None);
             }
         }
@@ -244,16 +244,18 @@ impl Decoder {
         }
 
         match self.inflater.advance(&mut self.packets, has_all)? {
-            Progress::Event(header) => return Ok(Some(Found::Inflated(header, span))),
-            Progress::Inflated(bytes) => {
+            InflationProgress::Event(header) => return Ok(Some(Found::Inflated(header, span))),
+            InflationProgress::Inflated(bytes) => {
                 self.inflated += bytes;
                 if self.inflated >= BUFFER_BYTES {
-                    self.state = State::Paused;
+                    self.state = DecoderState::Paused;
                 }
             }
-            Progress::NeedsInput => self.state = State::NeedsInput,
-            Progress::Done if self.omission.is_some() => return Err("ends inside an event"),
-            Progress::Done => (self.place.offset, self.payload) = (span.1, None),
+            InflationProgress::NeedsInput => self.state = DecoderState::NeedsInput,
+            InflationProgress::Done if self.omission.is_some() => {
+                return Err("ends inside an event");
+            }
+            InflationProgress::Done => (self.place.offset, self.payload) = (span.1, None),
         }
         Ok(None)
     }
@@ -271,7 +273,7 @@ impl Decoder {
                 return Ok(found);
             }
             let refusal = match found {
-                None if self.state != State::Ended => return Ok(None),
+                None if self.state != DecoderState::Ended => return Ok(None),
                 Some(Found::Packet(header, _)) if header.kind == FORMAT_DESCRIPTION => {
                     return Ok(found);
                 }
@@ -304,7 +306,7 @@ impl Decoder {
     pub(super) fn try_next(
         &mut self,
         filter: &mut RowsFilter<'_>,
-    ) -> Result<Option<Event<'_>>, MySqlError> {
+    ) -> Result<Option<BinlogEvent<'_>>, MySqlError> {
         let (header, (mut start, mut end), checksum, bytes) = match self.find_wanted(filter)? {
             None => return Ok(None),
             Some(Found::Omitted(span)) => return Ok(self.take_omitted(span)),
@@ -350,7 +352,7 @@ impl Decoder {
                 (start, end) = (self.first_offset, self.first_offset);
             }
         }
-        Ok(Some(Event {
+        Ok(Some(BinlogEvent {
             timestamp: header.timestamp,
             server_id: header.server_id,
             start,
@@ -365,7 +367,7 @@ impl Place {
     /// Returns the offsets of the next event. Its header has only 32 bits of them, but a large
     /// transaction can take a file beyond 4 GiB.
     #[inline]
-    fn locate(&self, header: &Header) -> Result<(u64, u64), Defect> {
+    fn locate(&self, header: &EventHeader) -> Result<(u64, u64), Defect> {
         if !header.is_in_place() {
             return Ok((self.offset, self.offset));
         }
@@ -376,7 +378,7 @@ impl Place {
         span.filter(|_| is_plausible).ok_or("has an earlier offset")
     }
 
-    fn follow_heartbeat(&mut self, header: &Header, body: &[u8]) {
+    fn follow_heartbeat(&mut self, header: &EventHeader, body: &[u8]) {
         let gap = header.end.wrapping_sub(self.offset as u32).cast_signed();
         let reported = match header.kind {
             HEARTBEAT => self

@@ -2,7 +2,7 @@
 
 use crc32fast::Hasher;
 
-use crate::source::mysql::binlog::event::{Body, HEADER_BYTES, Header, Rows, RowsKind};
+use crate::source::mysql::binlog::event::{Body, EventHeader, HEADER_BYTES, Rows, RowsKind};
 
 /// What a reader wants of a large rows event that has begun to arrive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,8 +18,8 @@ pub(crate) enum Interest {
 pub(super) type RowsFilter<'f> = dyn FnMut(RowsKind, u64) -> Interest + 'f;
 
 /// An event of which only the header and the checksum are kept.
-pub(super) struct Omission {
-    pub(super) header: Header,
+pub(super) struct OmittedEvent {
+    pub(super) header: EventHeader,
     /// `None` for a harmless event, such as the text of the statement that changed the rows.
     pub(super) rows: Option<Rows<'static>>,
     /// The bytes that have not been passed, without the stored checksum.
@@ -27,11 +27,12 @@ pub(super) struct Omission {
     checksum: Hasher,
 }
 
-impl Omission {
+impl OmittedEvent {
     /// Returns the omission of the event that starts with these bytes, if its type allows one and
     /// more of it is to come.
     pub(super) fn new(start: &[u8], checksum_bytes: usize) -> Option<Self> {
-        let header = Header::parse(start).filter(|header| header.size as usize > start.len())?;
+        let header =
+            EventHeader::parse(start).filter(|header| header.size as usize > start.len())?;
         let rows = match Body::parse(&header, start.get(HEADER_BYTES..)?)? {
             Body::Rows(Rows { kind, table_id, .. }) => Some(Rows {
                 kind,

@@ -7,7 +7,7 @@ use crc32fast::Hasher;
 use zstd::stream::raw::{Decoder, InBuffer, Operation, OutBuffer};
 
 use super::packets::{BUFFER_BYTES, Packets};
-use crate::source::mysql::binlog::event::{HEADER_BYTES, Header};
+use crate::source::mysql::binlog::event::{EventHeader, HEADER_BYTES};
 use crate::source::mysql::binlog::fields::Fields;
 use crate::source::mysql::login::MAX_PACKET_BYTES;
 
@@ -39,9 +39,9 @@ pub(super) struct Inflater {
 }
 
 /// The outcome of [`Inflater::advance`].
-pub(super) enum Progress {
+pub(super) enum InflationProgress {
     /// [`Inflater::take`] returns the next event, which has this header.
-    Event(Header),
+    Event(EventHeader),
     /// More output has been produced.
     Inflated(usize),
     NeedsInput,
@@ -53,7 +53,7 @@ impl Inflater {
     pub(super) fn begin(
         &mut self,
         packets: &mut Packets,
-        header: &Header,
+        header: &EventHeader,
         has_checksum: bool,
     ) -> Result<(), Defect> {
         let event = packets.peek().get(1..).unwrap_or_default();
@@ -88,16 +88,16 @@ impl Inflater {
         &mut self,
         packets: &mut Packets,
         has_all: bool,
-    ) -> Result<Progress, Defect> {
+    ) -> Result<InflationProgress, Defect> {
         let pending = self.peek();
-        if let Some(header) = Header::parse(pending) {
+        if let Some(header) = EventHeader::parse(pending) {
             let size = header.size as usize;
             if !(HEADER_BYTES..=2 * MAX_PACKET_BYTES).contains(&size) {
                 return Err("contains an event of an impossible length");
             }
             // The last event is the commit, which must wait until the checksum has been verified.
             if size < pending.len() || (size == pending.len() && self.is_complete) {
-                return Ok(Progress::Event(header));
+                return Ok(InflationProgress::Event(header));
             }
         }
         if self.is_complete {
@@ -107,13 +107,13 @@ impl Inflater {
             self.output.clear();
             self.output.shrink_to(2 * BUFFER_BYTES);
             self.start = 0;
-            return Ok(Progress::Done);
+            return Ok(InflationProgress::Done);
         }
         if self.remaining > 0 || !self.is_flushed {
             return self.inflate(packets, has_all);
         }
         if !has_all {
-            return Ok(Progress::NeedsInput);
+            return Ok(InflationProgress::NeedsInput);
         }
         match (self.checksum.take(), packets.finish()) {
             (None, []) => {}
@@ -121,10 +121,14 @@ impl Inflater {
             _ => return Err(BAD_CHECKSUM),
         }
         self.is_complete = true;
-        Ok(Progress::Inflated(0))
+        Ok(InflationProgress::Inflated(0))
     }
 
-    fn inflate(&mut self, packets: &mut Packets, has_all: bool) -> Result<Progress, Defect> {
+    fn inflate(
+        &mut self,
+        packets: &mut Packets,
+        has_all: bool,
+    ) -> Result<InflationProgress, Defect> {
         const DAMAGED: Defect = "cannot be decompressed";
         self.output.drain(..self.start);
         self.start = 0;
@@ -158,8 +162,8 @@ impl Inflater {
         self.remaining -= consumed;
         match self.output.len() - before {
             0 if consumed == 0 && (has_all || self.remaining == 0) => Err(DAMAGED),
-            0 if consumed == 0 => Ok(Progress::NeedsInput),
-            produced => Ok(Progress::Inflated(produced)),
+            0 if consumed == 0 => Ok(InflationProgress::NeedsInput),
+            produced => Ok(InflationProgress::Inflated(produced)),
         }
     }
 
@@ -179,7 +183,7 @@ impl Inflater {
     }
 
     /// Returns the event that [`Self::advance`] has announced.
-    pub(super) fn take(&mut self, header: &Header) -> &[u8] {
+    pub(super) fn take(&mut self, header: &EventHeader) -> &[u8] {
         let start = self.start;
         self.start += header.size as usize;
         self.output.get(start..self.start).unwrap_or_default()

@@ -15,17 +15,17 @@ use crate::source::mysql::error::{CONNECTING, MySqlError};
 use crate::source::mysql::options::MySqlOptions;
 use crate::source::mysql::{login, tls};
 use crate::source::peer::enable_dead_peer_detection;
-use crate::tls::TlsOptions;
+use crate::tls::ClientTlsOptions;
 
 /// The size of the buffer for encrypted input, which fetches many TLS records per system call.
 const ENCRYPTED_BUFFER_BYTES: usize = 128 * 1024;
 
-pub(super) trait Transport: AsyncRead + AsyncWrite + Send + Sync {}
+pub(super) trait ByteStream: AsyncRead + AsyncWrite + Send + Sync {}
 
-impl<T: AsyncRead + AsyncWrite + Send + Sync> Transport for T {}
+impl<T: AsyncRead + AsyncWrite + Send + Sync> ByteStream for T {}
 
 pub(super) struct Socket {
-    transport: Pin<Box<dyn Transport>>,
+    transport: Pin<Box<dyn ByteStream>>,
     /// `host:port`.
     pub(super) server: String,
     /// A failure that followed some input, which is processed first.
@@ -39,7 +39,7 @@ pub(super) struct Exchange {
 }
 
 impl Socket {
-    pub(super) fn new(transport: impl Transport + 'static, server: String) -> Self {
+    pub(super) fn new(transport: impl ByteStream + 'static, server: String) -> Self {
         Self {
             transport: Box::pin(transport),
             server,
@@ -99,7 +99,7 @@ impl Exchange {
     pub(super) async fn secure(
         self,
         options: &MySqlOptions,
-        policy: &TlsOptions,
+        policy: &ClientTlsOptions,
     ) -> Result<Self, MySqlError> {
         // Anything that arrived earlier would pass for part of the encrypted session.
         if self.packets.has_input() {

@@ -2,7 +2,7 @@
 
 use std::mem::discriminant;
 
-use super::{MappedColumn, Storage, TableMap};
+use super::{MappedColumn, TableMap, ValueStorage};
 use crate::model::TableName;
 use crate::source::mysql::catalog::{ColumnDefinition, DataType, TableDefinition};
 use crate::source::mysql::values::charset::max_width;
@@ -68,34 +68,35 @@ impl MappedColumn {
             max_width(charset).is_none_or(|width| length.checked_mul(width) == Some(bytes.into()))
         };
         let has_type = match (self.storage, column.data_type()) {
-            (Storage::Integer(size), DataType::Integer { bytes, is_unsigned }) => {
+            (ValueStorage::Integer(size), DataType::Integer { bytes, is_unsigned }) => {
                 size == bytes && self.is_unsigned.is_none_or(|it| it == is_unsigned)
             }
-            (Storage::Decimal { precision, scale }, data_type) => {
+            (ValueStorage::Decimal { precision, scale }, data_type) => {
                 data_type == DataType::Decimal { precision, scale }
             }
-            (Storage::Bit(a), DataType::Bit(b))
-            | (Storage::Time(a), DataType::Time(b))
-            | (Storage::DateTime(a), DataType::DateTime(b))
-            | (Storage::Timestamp(a), DataType::Timestamp(b))
-            | (Storage::Blob(a), DataType::Text(b) | DataType::Blob(b)) => a == b,
-            (Storage::Char(bytes), DataType::Char(length) | DataType::Binary(length))
-            | (Storage::VarChar(bytes), DataType::VarChar(length) | DataType::VarBinary(length)) => {
-                has_length(bytes, length)
-            }
-            (Storage::Enum(_), DataType::Enum(labels))
-            | (Storage::Set(_), DataType::Set(labels)) => self
+            (ValueStorage::Bit(a), DataType::Bit(b))
+            | (ValueStorage::Time(a), DataType::Time(b))
+            | (ValueStorage::DateTime(a), DataType::DateTime(b))
+            | (ValueStorage::Timestamp(a), DataType::Timestamp(b))
+            | (ValueStorage::Blob(a), DataType::Text(b) | DataType::Blob(b)) => a == b,
+            (ValueStorage::Char(bytes), DataType::Char(length) | DataType::Binary(length))
+            | (
+                ValueStorage::VarChar(bytes),
+                DataType::VarChar(length) | DataType::VarBinary(length),
+            ) => has_length(bytes, length),
+            (ValueStorage::Enum(_), DataType::Enum(labels))
+            | (ValueStorage::Set(_), DataType::Set(labels)) => self
                 .labels()
                 .is_none_or(|logged| logged == labels || as_listed(&logged) == labels),
-            (Storage::Float, DataType::Float { .. })
-            | (Storage::Double, DataType::Double)
-            | (Storage::Year, DataType::Year)
-            | (Storage::Date, DataType::Date)
-            | (Storage::OldTime, DataType::Time(0))
-            | (Storage::OldDateTime, DataType::DateTime(0))
-            | (Storage::OldTimestamp, DataType::Timestamp(0))
-            | (Storage::Json(_), DataType::Json)
-            | (Storage::Geometry(_) | Storage::Vector(_), DataType::Other) => true,
+            (ValueStorage::Float, DataType::Float { .. })
+            | (ValueStorage::Double, DataType::Double)
+            | (ValueStorage::Year, DataType::Year)
+            | (ValueStorage::Date, DataType::Date)
+            | (ValueStorage::OldTime, DataType::Time(0))
+            | (ValueStorage::OldDateTime, DataType::DateTime(0))
+            | (ValueStorage::OldTimestamp, DataType::Timestamp(0))
+            | (ValueStorage::Json(_), DataType::Json)
+            | (ValueStorage::Geometry(_) | ValueStorage::Vector(_), DataType::Other) => true,
             _ => false,
         };
         has_type && self.charset.is_none_or(|it| it == charset)
@@ -132,7 +133,7 @@ impl MappedColumn {
         let labelled = |name| DataType::with_labels(name, &self.labels().unwrap_or_default());
         let sql = || {
             Some(match self.storage {
-                Storage::Integer(bytes) => {
+                ValueStorage::Integer(bytes) => {
                     let size = match bytes {
                         1 => "tiny",
                         2 => "small",
@@ -143,30 +144,32 @@ impl MappedColumn {
                     let sign = if self.is_unsigned? { " unsigned" } else { "" };
                     format!("{size}int{sign}")
                 }
-                Storage::Decimal { precision, scale } => format!("decimal({precision},{scale})"),
-                Storage::Float => "float".to_owned(),
-                Storage::Double => "double".to_owned(),
-                Storage::Bit(bits) => format!("bit({bits})"),
-                Storage::Year => "year".to_owned(),
-                Storage::Date => "date".to_owned(),
-                Storage::Time(digits) => format!("time({digits})"),
-                Storage::DateTime(digits) => format!("datetime({digits})"),
-                Storage::Timestamp(digits) => format!("timestamp({digits})"),
-                Storage::OldTime => "time".to_owned(),
-                Storage::OldDateTime => "datetime".to_owned(),
-                Storage::OldTimestamp => "timestamp".to_owned(),
-                Storage::Char(bytes) => string("char", "binary", bytes)?,
-                Storage::VarChar(bytes) => string("varchar", "varbinary", bytes)?,
-                Storage::Blob(bytes) => {
+                ValueStorage::Decimal { precision, scale } => {
+                    format!("decimal({precision},{scale})")
+                }
+                ValueStorage::Float => "float".to_owned(),
+                ValueStorage::Double => "double".to_owned(),
+                ValueStorage::Bit(bits) => format!("bit({bits})"),
+                ValueStorage::Year => "year".to_owned(),
+                ValueStorage::Date => "date".to_owned(),
+                ValueStorage::Time(digits) => format!("time({digits})"),
+                ValueStorage::DateTime(digits) => format!("datetime({digits})"),
+                ValueStorage::Timestamp(digits) => format!("timestamp({digits})"),
+                ValueStorage::OldTime => "time".to_owned(),
+                ValueStorage::OldDateTime => "datetime".to_owned(),
+                ValueStorage::OldTimestamp => "timestamp".to_owned(),
+                ValueStorage::Char(bytes) => string("char", "binary", bytes)?,
+                ValueStorage::VarChar(bytes) => string("varchar", "varbinary", bytes)?,
+                ValueStorage::Blob(bytes) => {
                     let size = BLOB_SIZES.get(usize::from(bytes))?;
                     let is_binary = self.charset? == "binary";
                     format!("{size}{}", if is_binary { "blob" } else { "text" })
                 }
-                Storage::Json(_) => "json".to_owned(),
-                Storage::Geometry(_) => "geometry".to_owned(),
-                Storage::Vector(_) => "vector".to_owned(),
-                Storage::Enum(_) => labelled("enum"),
-                Storage::Set(_) => labelled("set"),
+                ValueStorage::Json(_) => "json".to_owned(),
+                ValueStorage::Geometry(_) => "geometry".to_owned(),
+                ValueStorage::Vector(_) => "vector".to_owned(),
+                ValueStorage::Enum(_) => labelled("enum"),
+                ValueStorage::Set(_) => labelled("set"),
             })
         };
         sql().unwrap_or_else(|| UNKNOWN_TYPE.to_owned())

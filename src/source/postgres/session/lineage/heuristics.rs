@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::history::{Age, TableHistories, TableHistory};
+use super::history::{Age, NameHistory, TableHistories};
 use crate::model::{MatchError, RelationId, TableName, TableSelection};
 
 /// A table that has outbox columns but whose name does not match the table lists.
@@ -11,7 +11,7 @@ pub(super) struct OutboxCandidate<'c> {
     /// The table's name in the stream.
     pub(super) name: &'c TableName,
     /// The table's history, or `None` if it was dropped.
-    pub(super) history: Option<&'c TableHistory>,
+    pub(super) history: Option<&'c NameHistory>,
     pub(super) histories: &'c TableHistories,
 }
 
@@ -93,7 +93,7 @@ impl OutboxCandidate<'_> {
     }
 
     /// Returns whether the outbox may have taken over this table's name.
-    fn was_replaced_by(&self, outbox: &TableHistory) -> bool {
+    fn was_replaced_by(&self, outbox: &NameHistory) -> bool {
         let TableHistories {
             horizon_age: horizon,
             event_age: event,
@@ -115,7 +115,7 @@ impl OutboxCandidate<'_> {
 
     /// Returns whether the outbox is a partition of this table, or this table may have been a
     /// partition of the outbox when the row was written.
-    fn shares_partitions_with(&self, outbox: &TableHistory) -> bool {
+    fn shares_partitions_with(&self, outbox: &NameHistory) -> bool {
         let may_be_detached = self
             .history
             .is_none_or(|history| history.altered_age <= self.histories.event_age);

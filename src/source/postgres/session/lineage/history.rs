@@ -14,7 +14,7 @@ pub(super) type Age = i32;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct TableHistories {
     /// The histories by OID. Dropped tables are absent.
-    pub(super) tables: HashMap<RelationId, TableHistory>,
+    pub(super) tables: HashMap<RelationId, NameHistory>,
     /// The age of the oldest catalog change that the slot may not have passed yet.
     pub(super) horizon_age: Age,
     /// The age of the transaction that wrote the row being classified, or the horizon if unknown.
@@ -23,7 +23,7 @@ pub(crate) struct TableHistories {
 
 /// The history of one table.
 #[derive(Debug, Clone)]
-pub(super) struct TableHistory {
+pub(super) struct NameHistory {
     pub(super) name: TableName,
     pub(super) columns: Vec<String>,
     pub(super) is_partitioned: bool,
@@ -46,7 +46,7 @@ impl TableHistories {
     /// Returns the histories of tables that have not changed since long before the slot's position.
     pub(crate) fn unchanged(tables: &[crate::source::table::OutboxFacts]) -> Self {
         let histories = tables.iter().map(|outbox| {
-            let history = TableHistory {
+            let history = NameHistory {
                 name: outbox.table.name.clone(),
                 columns: Vec::new(),
                 is_partitioned: false,
@@ -118,7 +118,7 @@ impl Database {
                 continue;
             };
             let ancestors: Vec<u32> = row.get(7);
-            let history = TableHistory {
+            let history = NameHistory {
                 name: TableName {
                     schema: row.get(3),
                     name: row.get(4),

@@ -4,13 +4,13 @@ use super::server::Server;
 use crate::source::changes::{Change, LogGap, LogOrder, Suspicion};
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::reader::tests::{Connector, read_stream};
-use crate::source::mysql::binlog::resume::route::{self, Gap, Route};
-use crate::source::mysql::binlog::resume::{Log, Remark};
+use crate::source::mysql::binlog::resume::route::{self, BinlogGap, Route};
+use crate::source::mysql::binlog::resume::{Remark, ServerLog};
 use crate::source::mysql::binlog::source::BinlogStart;
 
 /// What the checks at a start have found.
 pub(super) struct Resumption {
-    pub(super) route: Result<Route, Gap>,
+    pub(super) route: Result<Route, BinlogGap>,
     pub(super) remarks: Vec<Remark>,
     pub(super) gap: Option<LogGap>,
     /// The position that was found, or the one after the gap.
@@ -30,7 +30,7 @@ pub(super) async fn check(
     stored: &BinlogPosition,
     mode: BinlogStart,
 ) -> Resumption {
-    let log = Log::read(server).await.unwrap();
+    let log = ServerLog::read(server).await.unwrap();
     let continuity = log.check(stored, mode, &mut Connector).await.unwrap();
     assert_eq!(log.has_gap(stored).await.unwrap(), continuity.gap.is_some());
 
@@ -65,7 +65,7 @@ pub(super) async fn check(
 
 /// Reads to the end of the binlog, whose events arrive in groups of this size.
 pub(super) async fn follow(server: &Server, after: &BinlogPosition, group: usize) -> Vec<Delivery> {
-    let log = Log::read(server).await.unwrap();
+    let log = ServerLog::read(server).await.unwrap();
     let (located, stream) = log.open(Some(after), Some(1)).await.unwrap();
     let mut previous = located.position.clone();
     assert!(previous.covers(after));

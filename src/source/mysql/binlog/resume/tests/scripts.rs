@@ -8,9 +8,9 @@ use super::world::Step::{Debezium, FailOver, Purge, Reset, Rotate, Run, SwitchGt
 use super::world::{ALL, Outcome, Replica, Role, Step, Stop, World};
 use crate::source::changes::LogOrder;
 use crate::source::mysql::binlog::position::FIRST_EVENT;
-use crate::source::mysql::binlog::resume::route::{Gap, Route};
+use crate::source::mysql::binlog::resume::route::{BinlogGap, Route};
 use crate::source::mysql::binlog::resume::{
-    Located, Log, LogServer, Remark, ensure_applied, ensure_not_reset,
+    Located, LogServer, Remark, ServerLog, ensure_applied, ensure_not_reset,
 };
 use crate::source::mysql::binlog::source::BinlogStart::{self, End, Snapshot, SnapshotWhenNeeded};
 use crate::source::mysql::error::MySqlError;
@@ -39,7 +39,7 @@ pub(super) fn play(mode: BinlogStart, has_gtids: bool, steps: &[Step]) -> World 
 }
 
 #[track_caller]
-fn assert_resumes(mut world: World, route: Result<Route, Gap>, events: &[u32]) -> Outcome {
+fn assert_resumes(mut world: World, route: Result<Route, BinlogGap>, events: &[u32]) -> Outcome {
     let outcome = world.take(RUN).unwrap();
     assert_eq!(outcome.resumption.route, route);
     assert_eq!(outcome.events, events);
@@ -50,7 +50,7 @@ fn assert_resumes(mut world: World, route: Result<Route, Gap>, events: &[u32]) -
 #[test]
 fn purge_is_no_gap_if_gtids_show_that_all_was_read() {
     let steps = [RUN, EVENT, RUN, Rotate, Purge(1), EVENT];
-    assert_resumes(play(End, NO_GTIDS, &steps), Err(Gap::Purged), &[2]);
+    assert_resumes(play(End, NO_GTIDS, &steps), Err(BinlogGap::Purged), &[2]);
 
     let outcome = assert_resumes(play(End, WITH_GTIDS, &steps), Ok(Route::Gtids), &[2]);
     assert_eq!(outcome.resumption.remarks, [Remark::OnlyGtids]);
@@ -60,16 +60,28 @@ fn purge_is_no_gap_if_gtids_show_that_all_was_read() {
 #[test]
 fn reset_that_looks_like_a_purge_is_a_gap() {
     let steps = [RUN, EVENT, RUN, Reset(9), EVENT, EVENT, EVENT];
-    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Purged), &[2, 3, 4]);
+    assert_resumes(
+        play(End, WITH_GTIDS, &steps),
+        Err(BinlogGap::Purged),
+        &[2, 3, 4],
+    );
 
     let steps = [RUN, EVENT, RUN, Reset(9), EVENT, Rotate, Purge(1)];
-    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Rewritten), &[]);
+    assert_resumes(
+        play(End, WITH_GTIDS, &steps),
+        Err(BinlogGap::Rewritten),
+        &[],
+    );
 }
 
 #[test]
 fn reset_is_a_gap_also_if_only_replicated_transactions_were_read() {
     let steps = [RUN, fail_over(Role::Promoted, 0), RUN, EVENT, Reset(9)];
-    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Rewritten), &[]);
+    assert_resumes(
+        play(End, WITH_GTIDS, &steps),
+        Err(BinlogGap::Rewritten),
+        &[],
+    );
 }
 
 #[test]
@@ -78,7 +90,7 @@ fn reset_is_recognised_by_either_the_file_or_the_last_transaction() {
         let steps = [RUN, EVENT, RUN, Reset(2), EVENT, EVENT];
         let mut world = play(End, NO_GTIDS, &steps);
         world.offset.as_mut().unwrap()[field] = Value::Null;
-        assert_resumes(world, Err(Gap::Rewritten), &[2, 3]);
+        assert_resumes(world, Err(BinlogGap::Rewritten), &[2, 3]);
     }
 }
 
@@ -97,10 +109,18 @@ fn rebuilt_primary_can_reuse_the_gtids_that_its_successor_lacked() {
 #[test]
 fn server_without_its_own_transactions_or_a_common_history_is_a_gap() {
     let steps = [EVENT, Debezium(Stop::AtEnd), Step::Crash];
-    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Rewritten), &[]);
+    assert_resumes(
+        play(End, WITH_GTIDS, &steps),
+        Err(BinlogGap::Rewritten),
+        &[],
+    );
 
     let steps = [RUN, fail_over(Role::Promoted, 0), Reset(1), EVENT];
-    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::OtherServer), &[1]);
+    assert_resumes(
+        play(End, WITH_GTIDS, &steps),
+        Err(BinlogGap::OtherServer),
+        &[1],
+    );
 }
 
 #[test]
@@ -111,7 +131,11 @@ fn failover_needs_gtids_in_the_position_and_on_the_server() {
         &[SwitchGtids, RUN, EVENT, SwitchGtids, failover],
         &[RUN, SwitchGtids, EVENT, RUN, SwitchGtids, failover],
     ] {
-        assert_resumes(play(End, WITH_GTIDS, steps), Err(Gap::OtherServer), &[1]);
+        assert_resumes(
+            play(End, WITH_GTIDS, steps),
+            Err(BinlogGap::OtherServer),
+            &[1],
+        );
     }
 }
 
@@ -127,12 +151,12 @@ fn change_of_gtid_mode_is_no_gap() {
 fn gap_repeats_only_the_files_near_the_position() {
     let before = [EVENT, Rotate, EVENT, Wait, Rotate, RUN, EVENT, RUN];
     let steps = [&before[..], &[Step::Crash, EVENT]].concat();
-    assert_resumes(play(End, NO_GTIDS, &steps), Err(Gap::Rewritten), &[4]);
+    assert_resumes(play(End, NO_GTIDS, &steps), Err(BinlogGap::Rewritten), &[4]);
 
     // The file is not the one that was read.
     let mut world = play(End, NO_GTIDS, &steps);
     world.server.files[2].created += 1;
-    assert_resumes(world, Err(Gap::Rewritten), &[2, 4]);
+    assert_resumes(world, Err(BinlogGap::Rewritten), &[2, 4]);
 }
 
 #[test]
@@ -171,7 +195,7 @@ fn transaction_that_debezium_was_sending_is_verified_and_read_again() {
         let mut world = play(End, NO_GTIDS, &steps);
         let value = &mut world.offset.as_mut().unwrap()[field];
         *value = (value.as_i64().unwrap() + change).into();
-        assert_resumes(world, Err(Gap::Rewritten), &[1, 2, 3]);
+        assert_resumes(world, Err(BinlogGap::Rewritten), &[1, 2, 3]);
     }
 }
 
@@ -192,7 +216,7 @@ fn change_after_the_verification_is_an_error_to_retry() {
 
     for successor in [other_server, other_file] {
         world.server.successor = Some(Box::new(successor));
-        let log = block_on(Log::read(&world.server)).unwrap();
+        let log = block_on(ServerLog::read(&world.server)).unwrap();
         let opened = block_on(log.open(Some(&world.position()), Some(1)));
         assert!(matches!(opened, Err(MySqlError::NotYet(_))));
     }
@@ -204,7 +228,7 @@ fn failed_comparison_is_neither_a_gap_nor_a_match() {
     let state = block_on(world.server.read_state()).unwrap();
     world.take(Purge(1));
 
-    let log = Log {
+    let log = ServerLog {
         server: &world.server,
         state,
     };
@@ -214,7 +238,7 @@ fn failed_comparison_is_neither_a_gap_nor_a_match() {
 #[test]
 fn scan_without_a_position_starts_at_the_oldest_file() {
     let world = play(End, NO_GTIDS, &[EVENT, Rotate]);
-    let log = block_on(Log::read(&world.server)).unwrap();
+    let log = block_on(ServerLog::read(&world.server)).unwrap();
 
     let (Located { position, .. }, _) = block_on(log.open(None, None)).unwrap();
     assert_eq!(position.file, world.server.files[0].name);
@@ -225,7 +249,7 @@ fn scan_without_a_position_starts_at_the_oldest_file() {
 fn time_of_the_position_survives_a_failover() {
     let failover = fail_over(Role::Promoted, 0);
     let steps = [RUN, EVENT, Wait, failover, Run(1), Rotate, Purge(1)];
-    assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Purged), &[]);
+    assert_resumes(play(End, WITH_GTIDS, &steps), Err(BinlogGap::Purged), &[]);
 }
 
 #[test]
@@ -236,7 +260,7 @@ fn gap_covers_an_event_that_a_replica_applied_hours_after_its_commit() {
     // The connector has followed the former server, or starts on the replica.
     for first in [&[RUN][..], &[]] {
         let steps = [first, &lagging, &purge].concat();
-        assert_resumes(play(End, WITH_GTIDS, &steps), Err(Gap::Purged), &[]);
+        assert_resumes(play(End, WITH_GTIDS, &steps), Err(BinlogGap::Purged), &[]);
     }
 }
 
@@ -245,7 +269,7 @@ fn gap_covers_an_event_that_a_replica_applied_hours_after_its_commit() {
 fn gap_covers_the_events_during_a_long_statement_that_rotated() {
     let mut world = play(End, NO_GTIDS, &[RUN, Wait, EVENT, Rotate, Purge(1)]);
     world.server.files[0].created -= 3 * 3600;
-    assert_resumes(world, Err(Gap::Purged), &[]);
+    assert_resumes(world, Err(BinlogGap::Purged), &[]);
 }
 
 #[test]
@@ -286,7 +310,7 @@ fn gap_covers_what_a_replica_left_out_of_an_old_file() {
     world.server.files[0].commits.clear();
 
     let unlogged = gtids_of(&world.server.history[1..]);
-    assert_resumes(world, Err(Gap::Unavailable(unlogged)), &[]);
+    assert_resumes(world, Err(BinlogGap::Unavailable(unlogged)), &[]);
 }
 
 #[test]

@@ -3,15 +3,15 @@
 use async_trait::async_trait;
 use uuid::Uuid;
 
-use crate::source::mysql::binlog::columns::KnownTables;
+use crate::source::mysql::binlog::columns::KnownDefinitions;
 use crate::source::mysql::binlog::columns::tests::{define, encode_map, table};
-use crate::source::mysql::binlog::event::{Body, Event, Rows, RowsKind};
+use crate::source::mysql::binlog::event::{BinlogEvent, Body, Rows, RowsKind};
 use crate::source::mysql::binlog::position::{BinlogFile, FIRST_EVENT};
 use crate::source::mysql::binlog::resume::{LogServer, LogStream};
 use crate::source::mysql::binlog::server::{LogEnd, LogState};
 use crate::source::mysql::binlog::stream::{DumpRequest, DumpStart};
 use crate::source::mysql::error::{DumpRefusal, MySqlError};
-use crate::source::mysql::gtid::{Gtid, GtidSet, Origin, Run};
+use crate::source::mysql::gtid::{Gtid, GtidOrigin, GtidSet, Run};
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Write {
@@ -199,7 +199,7 @@ impl Server {
         self.catch_up();
 
         let executed = gtids_of(&self.history);
-        let origin = Origin::new(self.uuid(), b"").unwrap();
+        let origin = GtidOrigin::new(self.uuid(), b"").unwrap();
         let mut gtids = (1..).map(|number| Gtid { origin, number });
         let gtid = gtids
             .find(|gtid| !executed.contains(gtid))
@@ -318,7 +318,7 @@ impl LogServer for Server {
         })
     }
 
-    async fn read_end(&self) -> Result<(LogEnd, KnownTables), MySqlError> {
+    async fn read_end(&self) -> Result<(LogEnd, KnownDefinitions), MySqlError> {
         let end = LogEnd {
             file: self.newest().name.clone(),
             offset: self.newest().size(),
@@ -327,7 +327,7 @@ impl LogServer for Server {
             ignored: Vec::new(),
         };
 
-        let mut tables = KnownTables::default();
+        let mut tables = KnownDefinitions::default();
         tables.define(&table("outbox"), &define("id"));
         Ok((end, tables))
     }
@@ -372,7 +372,7 @@ impl LogStream for Stream {
         &self.uuid
     }
 
-    async fn next(&mut self) -> Result<Option<Event<'_>>, MySqlError> {
+    async fn next(&mut self) -> Result<Option<BinlogEvent<'_>>, MySqlError> {
         let Some(entry) = self.entries.get(self.sent) else {
             return Ok(None);
         };
@@ -409,7 +409,7 @@ impl LogStream for Stream {
             Content::Shutdown => Body::Shutdown,
             Content::Refusal(refusal) => return Err(refuse(*refusal)),
         };
-        Ok(Some(Event {
+        Ok(Some(BinlogEvent {
             timestamp: entry.time,
             server_id: entry.commit.map_or(0, |commit| commit.server_id),
             start: entry.start,

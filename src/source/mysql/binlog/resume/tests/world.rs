@@ -11,7 +11,7 @@ use super::server::{Commit, Server, Write, gtids_of};
 use crate::source::changes::LogOrder;
 use crate::source::mysql::binlog::position::BinlogPosition;
 use crate::source::mysql::binlog::resume::route::Route;
-use crate::source::mysql::binlog::resume::{Log, Remark, decode_offset};
+use crate::source::mysql::binlog::resume::{Remark, ServerLog, decode_offset};
 use crate::source::mysql::binlog::source::BinlogStart;
 
 pub(super) const ALL: usize = usize::MAX;
@@ -258,7 +258,7 @@ impl World {
 
     /// Stores the first position, and tells the oracle which events the mode leaves out.
     async fn start_first(&mut self) {
-        let log = Log::read(&self.server).await.unwrap();
+        let log = ServerLog::read(&self.server).await.unwrap();
         let position = log.first_position(self.mode).await.unwrap();
         self.store(&position, false);
 
