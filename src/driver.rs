@@ -3,14 +3,19 @@
 //! [`select`] is the only place that maps a connector to its driver. A driver never prints: it
 //! returns a report, or writes to the command's [`Output`].
 //!
-//! - `interface` defines [`SourceDriver`].
+//! - `interface` defines [`SourceDriver`], and `command` its output and errors.
 //! - `wal`, `polled` and `changes` implement it, one for each relay loop.
 //! - `postgres`, `mysql`, `sqlserver` and `cosmos` add what depends on the database, such as its setup SQL.
-//! - `run`, `check`, `setup`, `status` and `takeover` have the parts of those commands that all share.
+//! - `run`, `check`, `setup`, `status`, `takeover` and `dead_rows` have the parts of the commands
+//!   that do not depend on the database.
+//!
+//! No files import each other in a circle (`tests/project/architecture/layers.rs`).
 
 mod changes;
 mod check;
+mod command;
 mod cosmos;
+mod dead_rows;
 mod interface;
 mod mysql;
 mod polled;
@@ -23,13 +28,15 @@ mod takeover;
 mod wal;
 
 pub(crate) use check::{check_connector, would_fall_back};
-pub(crate) use interface::{CommandError, Output, SkipTarget, SourceDriver};
-pub(crate) use polled::DeadRows;
+pub(crate) use command::{CommandError, Output};
+pub(crate) use dead_rows::DeadRows;
+pub(crate) use interface::{SkipTarget, SourceDriver};
 pub(crate) use run::{run, run_all, run_on_thread};
-pub(crate) use setup::{SetupRequest, set_up};
+pub(crate) use setup::SetupRequest;
 pub(crate) use takeover::{Predecessor, Takeover};
 
 use crate::config::{Connector, PollConfig, SourceSettings};
+use crate::relay::findings;
 use changes::ChangeDriver;
 use polled::PolledDriver;
 use wal::WalDriver;
@@ -55,3 +62,19 @@ pub(crate) fn select(connector: &Connector) -> Box<dyn SourceDriver + '_> {
         }
     }
 }
+
+/// Writes or runs the SQL that prepares a connector's database.
+pub(crate) async fn set_up(
+    config: &Connector,
+    request: &SetupRequest,
+    output: &dyn Output,
+) -> Result<(), CommandError> {
+    let driver = select(config);
+    if let Some(guarantee) = driver.guarantee()
+        && let Some(warning) = Box::pin(findings::check_namesakes(config, guarantee, None)).await
+    {
+        output.notice(&format_args!("warning: {warning}"));
+    }
+    driver.set_up(request, output).await
+}
+

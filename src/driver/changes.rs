@@ -1,94 +1,25 @@
 //! The driver for every change log whose position outboxd stores.
 
+mod database;
 mod skip;
 mod status;
 
 use async_trait::async_trait;
 
-use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
-use super::polled::DeadRows;
+pub(super) use database::{ChangeDatabase, LogDetails, LogName};
+
+use super::command::{CommandError, Output};
+use super::dead_rows::DeadRows;
+use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
-use super::takeover::{Predecessor, Takeover};
+use super::takeover::Predecessor;
 use crate::model::SlotView;
 use crate::model::finding::Finding;
 use crate::ops::ConnectorStatus;
-use crate::relay::changes::{self, ChangeConfig};
 use crate::relay::{
-    self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps,
+    self, Failure, ProcessMode, RunContext, RunFailure, Stop, StoredEvents, StoredGaps, changes,
 };
-use crate::source::changes::SourcePosition;
-
-/// The words for a change log in messages.
-pub(super) struct LogName {
-    /// The database product, such as "SQL Server".
-    pub(super) database: &'static str,
-    /// A plural noun, such as "change tables".
-    pub(super) noun: &'static str,
-    /// That noun as a heading.
-    pub(super) heading: &'static str,
-}
-
-/// What `status` says about a log, besides the connector's progress in it.
-#[derive(Default)]
-pub(super) struct LogDetails {
-    pub(super) lines: Vec<String>,
-    /// The further keys of the JSON form.
-    pub(super) fields: Vec<(&'static str, serde_json::Value)>,
-    /// The number at which the source stops counting pending events.
-    pub(super) max_count: Option<u64>,
-}
-
-/// What the commands need from a database beyond its change source. The provided methods refuse
-/// the command, or give a result that suits any change log.
-#[async_trait(?Send)]
-pub(super) trait ChangeDatabase: ChangeConfig {
-    fn log_name(&self) -> LogName;
-
-    /// See [`SourceDriver::runbook_variables`].
-    fn runbook_variables(&self) -> Vec<(&'static str, String)> {
-        Vec::new()
-    }
-
-    /// See [`SourceDriver::set_up`].
-    async fn set_up(&self, _: &SetupRequest, _: &dyn Output) -> Result<(), CommandError> {
-        Err(self.log_name().refuse("setup"))
-    }
-
-    /// See [`SourceDriver::plan_new_table`].
-    fn plan_new_table(&self, _: &dyn Output) -> NewTablePlan {
-        NewTablePlan::default()
-    }
-
-    /// Returns a status in the database's own terms, if it has more to tell than any change log.
-    async fn detailed_status(&self) -> Result<Option<Summary>, CommandError> {
-        Ok(None)
-    }
-
-    /// Describes the log for a status that is not [detailed](Self::detailed_status).
-    async fn log_details(&self, _stored: Option<&SourcePosition>) -> LogDetails {
-        LogDetails::default()
-    }
-
-    /// Validates a position from the command line, and returns it as messages show it.
-    fn normalise_position(&self, text: &str) -> Result<String, String> {
-        Ok(text.to_owned())
-    }
-
-    /// See [`SourceDriver::adopt`].
-    async fn adopt(&self) -> Result<Takeover, CommandError> {
-        Err(self.log_name().refuse("adopt"))
-    }
-}
-
-impl LogName {
-    fn refuse(&self, command: &str) -> CommandError {
-        let Self { database, noun, .. } = self;
-        CommandError::Usage(format!(
-            "outboxd {command} does not support {database} {noun}; run `outboxd check` to see what the connector needs"
-        ))
-    }
-}
 
 pub(super) struct ChangeDriver<'c>(pub(super) &'c dyn ChangeDatabase);
 

@@ -1,9 +1,10 @@
 //! Combines the findings about a connector's source and sink.
 
-use super::{Output, SourceDriver, select};
-use crate::config::{Connector, Settings};
+use super::interface::check_guarantee;
+use super::{Output, select};
+use crate::config::Connector;
 use crate::model::finding::Finding;
-use crate::relay::findings::{self, GuaranteeReport, Outlook, check_with_sink};
+use crate::relay::findings::{Outlook, check_with_sink};
 
 /// Checks the database and the broker independently, so that one failure does not hide another.
 pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> Vec<Finding> {
@@ -25,16 +26,3 @@ pub(crate) async fn would_fall_back(config: &Connector) -> bool {
     check_guarantee(config, &*select(config)).await.outlook == Outlook::AtLeastOnce
 }
 
-/// Tests what exactly-once delivery needs, if it is requested.
-pub(super) async fn check_guarantee(
-    config: &Settings,
-    driver: &dyn SourceDriver,
-) -> GuaranteeReport {
-    let was_provided = driver.has_delivered_exactly_once();
-    Box::pin(findings::check_exactly_once(
-        config,
-        driver.guarantee(),
-        was_provided,
-    ))
-    .await
-}

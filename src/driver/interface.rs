@@ -6,13 +6,16 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::polled::DeadRows;
+use super::command::{CommandError, Output};
+use super::dead_rows::DeadRows;
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;
+use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::model::{SlotName, SlotView};
 use crate::ops::ConnectorStatus;
+use crate::relay::findings::{self, GuaranteeReport};
 use crate::relay::{
     Failure, Guarantee, LogHistory, OwnedRecord, ProcessMode, RunContext, RunFailure, Stop,
     StoredEvents, StoredGaps,
@@ -112,6 +115,20 @@ pub(crate) trait SourceDriver: Send + Sync {
     async fn dead_rows(&self) -> Result<DeadRows, CommandError>;
 }
 
+/// Tests what exactly-once delivery needs, if it is requested.
+pub(super) async fn check_guarantee(
+    config: &Settings,
+    driver: &dyn SourceDriver,
+) -> GuaranteeReport {
+    let was_provided = driver.has_delivered_exactly_once();
+    Box::pin(findings::check_exactly_once(
+        config,
+        driver.guarantee(),
+        was_provided,
+    ))
+    .await
+}
+
 /// The phrases that depend on where a source keeps its pending events.
 pub(crate) struct Wording {
     /// The heading of the status in a diagnostic report.
@@ -133,58 +150,3 @@ pub(crate) struct SkipTarget {
     pub(crate) reason: String,
 }
 
-/// The destination of the text that a command produces while it runs.
-pub(crate) trait Output: Sync {
-    /// Adds a line to the command's result.
-    fn line(&self, text: &dyn Display);
-
-    /// Reports something that is no part of the result, such as a warning or a wait.
-    fn notice(&self, text: &dyn Display);
-}
-
-/// The message with which a command fails. The variant selects the exit code.
-#[derive(Debug)]
-pub(crate) enum CommandError {
-    /// The command or an argument does not apply to the source.
-    Usage(String),
-    /// An external problem must be fixed first.
-    Preflight(String),
-    Failed(String),
-}
-
-impl CommandError {
-    pub(super) fn usage(message: impl Display) -> Self {
-        Self::Usage(message.to_string())
-    }
-
-    pub(super) fn failed(message: impl Display) -> Self {
-        Self::Failed(message.to_string())
-    }
-
-    pub(crate) fn message(&self) -> &str {
-        match self {
-            Self::Usage(message) | Self::Preflight(message) | Self::Failed(message) => message,
-        }
-    }
-}
-
-impl From<Failure> for CommandError {
-    fn from(error: Failure) -> Self {
-        Self::Failed(with_causes(error))
-    }
-}
-
-impl From<RunFailure> for CommandError {
-    fn from(error: RunFailure) -> Self {
-        match error {
-            RunFailure::Preflight(error @ Failure::Skip(_)) | RunFailure::Stopped(error) => {
-                error.into()
-            }
-            RunFailure::Preflight(error) => Self::Preflight(with_causes(error)),
-        }
-    }
-}
-
-fn with_causes(error: Failure) -> String {
-    format!("{:#}", anyhow::Error::from(error))
-}

@@ -1,15 +1,14 @@
 //! The driver for every polled database.
 
-mod dead_rows;
 mod status;
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 
-pub(crate) use dead_rows::DeadRows;
-
-use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
+use super::command::{CommandError, Output};
+use super::dead_rows::DeadRows;
+use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
 use super::takeover::Predecessor;

@@ -6,11 +6,11 @@ mod similar;
 pub(super) use columns::{ColumnTypes, event_columns};
 pub(super) use similar::check_new_table;
 
-use super::{CommandError, Output, select};
-use crate::config::{Connector, PollConfig};
+use super::{CommandError, Output};
+use crate::config::PollConfig;
 use crate::model::finding::{Finding, Severity};
 use crate::model::quantity;
-use crate::relay::{PolledOutboxes, TableGuard, findings, preview_retention};
+use crate::relay::{PolledOutboxes, TableGuard, preview_retention};
 use crate::source::poll::Keep;
 
 /// The arguments of `outboxd setup`.
@@ -31,21 +31,6 @@ pub(crate) struct NewTablePlan {
     pub(crate) can_apply: bool,
     /// The findings that do not depend on the table.
     pub(crate) server_findings: Vec<Finding>,
-}
-
-/// Writes or runs the SQL that prepares a connector's database.
-pub(crate) async fn set_up(
-    config: &Connector,
-    request: &SetupRequest,
-    output: &dyn Output,
-) -> Result<(), CommandError> {
-    let driver = select(config);
-    if let Some(guarantee) = driver.guarantee()
-        && let Some(warning) = Box::pin(findings::check_namesakes(config, guarantee, None)).await
-    {
-        output.notice(&format_args!("warning: {warning}"));
-    }
-    driver.set_up(request, output).await
 }
 
 /// Reports the warnings about other instances, so that `setup` does not prepare a slot or table

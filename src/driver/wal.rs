@@ -10,8 +10,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-use super::interface::{CommandError, Output, PeekVisitor, SkipTarget, SourceDriver, Wording};
-use super::polled::DeadRows;
+use super::command::{CommandError, Output};
+use super::dead_rows::DeadRows;
+use super::interface::{PeekVisitor, SkipTarget, SourceDriver, Wording};
 use super::postgres;
 use super::setup::{NewTablePlan, SetupRequest};
 use super::status::Summary;
@@ -105,7 +106,7 @@ impl SourceDriver for WalDriver<'_> {
     }
 
     async fn adopt(&self) -> Result<Predecessor, CommandError> {
-        adopt::adopt(self.0).await.map(Predecessor::Debezium)
+        adopt::adopt(self.0, self).await.map(Predecessor::Debezium)
     }
 
     fn gaps(&self) -> Result<StoredGaps<'_>, CommandError> {

@@ -4,13 +4,15 @@ mod owner;
 mod polled;
 mod slot;
 mod statements;
+mod step;
 
 use std::time::Duration;
 
 use secrecy::SecretString;
 
 use self::polled::PollSetupState;
-use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, SetupStep, plan_steps};
+use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, plan_steps};
+use self::step::SetupStep;
 use crate::config::PostgresSettings;
 use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};

@@ -2,10 +2,9 @@
 
 use serde_json::json;
 
-use super::WalDriver;
 use crate::config::{OffsetStore, PostgresSettings};
 use crate::driver::CommandError;
-use crate::driver::check::check_guarantee;
+use crate::driver::interface::{SourceDriver, check_guarantee};
 use crate::driver::takeover::{
     GUARANTEE_ENDS, Takeover, common_blockers, describe_duplicates, describe_offset,
     set_offset_command, stop_instructions,
@@ -17,7 +16,10 @@ use crate::relay::recovery_command::command;
 use crate::relay::wal::Adoption;
 use crate::relay::{DebeziumOffset, Handover, Rollback};
 
-pub(super) async fn adopt(config: &PostgresSettings) -> Result<Takeover, CommandError> {
+pub(super) async fn adopt(
+    config: &PostgresSettings,
+    driver: &dyn SourceDriver,
+) -> Result<Takeover, CommandError> {
     let handover = Box::pin(Handover::inspect(config)).await?;
     let adoption = &handover.adoption;
     if adoption.is_active() {
@@ -26,7 +28,7 @@ pub(super) async fn adopt(config: &PostgresSettings) -> Result<Takeover, Command
         )));
     }
     // By now, any transaction that a killed instance left open has ended.
-    let guarantee = check_guarantee(config, &WalDriver(config)).await;
+    let guarantee = check_guarantee(config, driver).await;
     Ok(Takeover {
         summary: format_summary(config, &handover, &guarantee),
         blockers: takeover_blockers(config, adoption, &guarantee),

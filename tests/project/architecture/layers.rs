@@ -1,5 +1,7 @@
 //! Checks the dependency rules between modules.
 
+use std::collections::BTreeSet;
+
 use super::file_graph::{Graph, build_graph, find_cycles};
 use super::imports::{module_path, referenced_paths};
 use super::read_sources;
@@ -186,11 +188,16 @@ fn is_allowed(importer: &[&str], path: &[&str]) -> bool {
     }
 }
 
+/// Returns the paths that a file imports, without its re-exports from `compat`. Those keep
+/// deprecated items at their released paths, but are never used internally.
+fn imported_paths(file: &str, text: &str) -> Vec<String> {
+    referenced_paths(file, &text.replace("pub use crate::compat::", "pub use "))
+}
+
 /// Returns the imports in a file that violate a layering rule.
 fn forbidden_imports(file: &str, text: &str) -> Vec<String> {
-    // Deprecated items are re-exported at their released paths, but are never used internally.
-    let text = text.replace("pub use crate::compat::", "pub use ");
-    let (importer, mut paths) = (module_path(file), referenced_paths(file, &text));
+    let importer = module_path(file);
+    let mut paths = imported_paths(file, text);
     paths.retain(|path| !is_allowed(&importer, &Vec::from_iter(path.split("::"))));
     paths
 }
@@ -214,9 +221,31 @@ fn every_import_points_to_a_lower_layer() {
     assert!(violations.is_empty(), "{}", violations.join("\n"));
 }
 
-fn config_graph() -> Graph {
+/// This also covers `clock` and `spelling`, which every module may import.
+#[test]
+fn top_level_modules_have_no_import_cycle() {
+    let modules = ALLOWED_IMPORTS.map(|(module, _)| (module.to_owned(), BTreeSet::new()));
+    let mut graph = Graph::from(modules);
+    for (file, text) in read_sources() {
+        let Some(&from) = module_path(&file).first() else {
+            continue;
+        };
+        for path in imported_paths(&file, &text) {
+            let to = path.split("::").next().unwrap();
+            if to != from && graph.contains_key(to) {
+                graph.get_mut(from).unwrap().insert(to.to_owned());
+            }
+        }
+    }
+
+    let cycles = find_cycles(&graph);
+    assert!(cycles.is_empty(), "{}", cycles.join("\n"));
+}
+
+/// Builds the graph of a top-level module's files, including its root.
+fn module_graph(module: &str) -> Graph {
     let mut sources = read_sources();
-    sources.retain(|(file, _)| file.starts_with("config/"));
+    sources.retain(|(file, _)| module_path(file).first() == Some(&module));
     build_graph(&sources)
 }
 
@@ -231,7 +260,7 @@ fn config_stages_depend_one_way() {
         ))
     };
     let mut violations = Vec::new();
-    for (from, used) in config_graph() {
+    for (from, used) in module_graph("config") {
         for to in used {
             // The root has no layer, because it only declares and re-exports.
             let layers = layer(&from).zip(layer(&to));
@@ -245,7 +274,13 @@ fn config_stages_depend_one_way() {
 
 #[test]
 fn config_files_have_no_import_cycle() {
-    let cycles = find_cycles(&config_graph());
+    let cycles = find_cycles(&module_graph("config"));
+    assert!(cycles.is_empty(), "{}", cycles.join("\n"));
+}
+
+#[test]
+fn driver_files_have_no_import_cycle() {
+    let cycles = find_cycles(&module_graph("driver"));
     assert!(cycles.is_empty(), "{}", cycles.join("\n"));
 }
 

@@ -1,6 +1,6 @@
 //! The setup step that records which connector a slot belongs to (rule R17).
 
-use super::statements::{SetupStep, as_owner, step};
+use super::step::{SetupStep, as_owner, step};
 use crate::config::PostgresSettings;
 use crate::source::postgres::{Facts, SlotOwner, owner_record_sql};
 

@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use postgres_protocol::escape::escape_identifier;
 
-use super::statements::{
-    PASSWORD_PLACEHOLDER, ROLE_SQL, SetupStep, create_outbox_table_sql, extract_statement, notice,
-    step, table_step,
-};
+use super::statements::{PASSWORD_PLACEHOLDER, ROLE_SQL, create_outbox_table_sql};
+use super::step::{SetupStep, extract_statement, notice, step, table_step};
 use crate::config::{Instances, PollConfig, Polling, PostgresSettings};
 use crate::driver::Output;
 use crate::driver::setup::admit;
@@ -17,7 +15,7 @@ use crate::relay::{Failure, PlannedTable, TableGuard, expired_rows_finding, stre
 use crate::router::AutoDetect;
 use crate::source::postgres::{
     Database, Keep, LeaseTable, NOTIFICATIONS, Password, PlannedQueue, RoleFacts, check_pooler,
-    quoted,
+    polling_peers, quoted,
 };
 
 const MESSAGES_SQL: &str = include_str!("../../../../sql/outbox-messages.sql");
@@ -53,22 +51,17 @@ impl PollSetupState {
         let lease_name = config.source.mapping.lease_table.as_ref();
         let mut lease_table = LeaseTable::default();
         if let Some(name) = lease_name {
-            lease_table = database
-                .lease_table(name, Some(&config.source.user))
-                .await?;
+            lease_table = LeaseTable::inspect(database, name, Some(&config.source.user)).await?;
             if let Some(conflict) = lease_table.conflict(name) {
                 return Ok(Err(conflict));
             }
         }
-        let peers = match database
-            .polling_peers(lease_name.filter(|_| lease_table.exists))
-            .await
-        {
+        let peers = match polling_peers(database, lease_name.filter(|_| lease_table.exists)).await {
             // The connector's own role may still lack the privileges that a later step grants.
             Err(error) if error.sqlstate() == Some("42501") => {
                 let unknown = TableGuard::unknown_peers(&error);
                 output.notice(&format_args!("warning: {unknown}"));
-                database.polling_peers(None).await?
+                polling_peers(database, None).await?
             }
             peers => peers?,
         };

@@ -6,7 +6,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
-use super::statements::{SetupStep, as_owner, extract_statement, notice, step};
+use super::step::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
 use crate::relay::wal::{FormerSlots, has_unfinished_start};

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use postgres_protocol::escape::escape_identifier;
 
 use super::slot;
+use super::step::{SetupStep, as_owner, extract_statement, is_superuser, step, table_step};
 use crate::config::PostgresSettings;
 use crate::driver::setup::{ColumnTypes, event_columns};
 use crate::model::TableName;
@@ -12,9 +13,7 @@ use crate::model::finding::Severity;
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::check_slot;
 use crate::router;
-use crate::source::postgres::{
-    Facts, OutboxFacts, Password, as_publication_owner_sql, publication_ownership_sql, quoted,
-};
+use crate::source::postgres::{Facts, OutboxFacts, Password, publication_ownership_sql, quoted};
 
 const OUTBOX_SQL: &str = include_str!("../../../../sql/outbox.sql");
 pub(super) const ROLE_SQL: &str = include_str!("../../../../sql/role.sql");
@@ -22,23 +21,6 @@ const PUBLICATION_SQL: &str = include_str!("../../../../sql/publication.sql");
 
 /// Placeholder for the role's password, which psql replaces with a literal.
 pub(super) const PASSWORD_PLACEHOLDER: &str = ":'password'";
-
-/// A database object or privilege that a connector requires.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct SetupStep {
-    pub(super) description: String,
-    /// The statement to run, or `None` if the requirement is already met.
-    pub(super) sql: Option<String>,
-    /// Additional notes for the user; may span several lines.
-    pub(super) note: String,
-    /// Whether the step is only an informational message and does not describe an object.
-    pub(super) is_notice: bool,
-    /// Whether the step transfers the publication. Its statement also succeeds if the transfer is
-    /// not allowed, so the result must be checked.
-    pub(super) is_ownership_transfer: bool,
-    /// The table that the statement creates unless it exists, and the option that names it.
-    pub(super) new_table: Option<(TableName, &'static str)>,
-}
 
 /// Facts about the rows of the existing outbox tables.
 #[derive(Debug, Default)]
@@ -92,32 +74,6 @@ pub(super) fn plan_steps(
         config,
     ));
     Ok(steps)
-}
-
-pub(super) fn step(description: String, sql: Option<String>) -> SetupStep {
-    SetupStep {
-        description,
-        sql,
-        note: String::new(),
-        is_notice: false,
-        is_ownership_transfer: false,
-        new_table: None,
-    }
-}
-
-/// Returns the step for an outbox table, which `sql` creates.
-pub(super) fn table_step(name: &TableName, sql: Option<String>) -> SetupStep {
-    SetupStep {
-        new_table: sql.is_some().then(|| (name.clone(), "table.include.list")),
-        ..step(format!("table {name}"), sql)
-    }
-}
-
-pub(super) fn notice(description: String) -> SetupStep {
-    SetupStep {
-        is_notice: true,
-        ..step(description, None)
-    }
 }
 
 type Tables<'f> = Vec<(TableName, Option<&'f OutboxFacts>)>;
@@ -320,34 +276,6 @@ fn plan_ownership_step(facts: Option<&Facts>, config: &PostgresSettings) -> Setu
             (!is_owned).then(|| publication_ownership_sql(source)),
         )
     }
-}
-
-/// Adapts a statement that changes the publication to the connector's role being its owner.
-pub(super) fn as_owner(sql: &str, facts: Option<&Facts>, config: &PostgresSettings) -> String {
-    match is_superuser(facts) {
-        // The publication is never transferred to a superuser.
-        true => sql.to_owned(),
-        false => as_publication_owner_sql(&config.source, sql),
-    }
-}
-
-fn is_superuser(facts: Option<&Facts>) -> bool {
-    let role = facts.and_then(|facts| facts.role.as_ref());
-    role.is_some_and(|role| role.superuser)
-}
-
-/// Extracts the statement with the given prefix from an SQL file, without comments.
-pub(super) fn extract_statement(file: &str, prefix: &str) -> String {
-    let code: Vec<&str> = file
-        .lines()
-        .map(|line| line.split("--").next().unwrap_or_default().trim_end())
-        .collect();
-    let code = code.join("\n");
-    code.find(prefix)
-        .and_then(|start| code.get(start..))
-        .and_then(|rest| rest.split_inclusive(';').next())
-        .unwrap_or_default()
-        .to_owned()
 }
 
 #[cfg(test)]
