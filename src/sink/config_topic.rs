@@ -22,9 +22,23 @@ pub(crate) struct ConfigTail {
     pub(crate) cluster_id: Option<String>,
 }
 
-/// Access to a worker's config topic. Each error says how to fix its cause.
+/// Access to a worker's config topic.
+///
+/// The topic is the only record of the worker's connectors (rule R7). An implementation must
+/// guarantee the following:
+///
+/// - **All readers see one order.** Each worker derives the connectors by applying the records in
+///   the order of their offsets, so a topic with several partitions is an error.
+/// - **A read is complete, or it fails.** The worker continues from the end offset that it is
+///   given, so it would never see a record that was left out.
+/// - **A write succeeds only once the broker has acknowledged all its records.**
+/// - **What is unknown is an error.** In particular, the worker starts connectors if it is told
+///   that Kafka Connect is not active, and both would then deliver the same events.
+/// - **An error is not final.** The worker keeps using the same value, which must reconnect by
+///   itself. Each error says how to fix its cause.
 #[async_trait]
 pub(crate) trait ConfigTopic: Send + Sync {
+    /// Returns the name of the topic.
     fn name(&self) -> &str;
 
     /// Returns the ID of the Kafka Connect workers' group.
@@ -46,7 +60,8 @@ pub(crate) trait ConfigTopic: Send + Sync {
         records: Vec<ConfigRecord>,
     ) -> Result<(), BrokerError>;
 
-    /// Returns a finding if the topic can lose records, which has a cause if it has.
+    /// Returns a finding if the topic's settings let it lose records. The finding has a cause if
+    /// that has already happened.
     async fn check_retention(&self) -> Result<Option<Finding>, BrokerError>;
 
     /// Returns whether a Kafka Connect worker is a member of the group. Fails if that is unknown.

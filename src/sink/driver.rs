@@ -23,10 +23,27 @@ use crate::token::Tokens;
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A configured sink. It has no connection, so it can be shared and can outlive its producers.
+///
+/// An implementation must guarantee the following:
+///
+/// - **Producers are independent.** The relay recovers from a failure by opening another producer,
+///   so [`open`](Self::open) can be called any number of times, and a new producer must not inherit
+///   the records or the failure of an earlier one.
+/// - **The signature is stable.** The same brokers give the same [`signature`](Self::signature) in
+///   every run and every release, because it is part of the connector's stored identity.
+/// - **Inspection changes nothing.** [`check`](Self::check), [`preview`](Self::preview) and the
+///   methods about sizes deliver no record and create no destination, because commands call them
+///   beside a running connector.
+/// - **The capabilities are true.** A configuration is validated against them alone, before any
+///   optional method is called.
+/// - **No text contains a secret,** or an event's payload, key or headers. Endpoints, findings and
+///   errors are logged. Only a preview shows an event's content.
 #[async_trait]
 pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
+    /// Returns what every sink of this type can do.
     fn capabilities(&self) -> &'static Capabilities;
 
+    /// Returns where the records go, for logs, traces and runbooks.
     fn endpoint(&self) -> Endpoint;
 
     /// Returns the values and tags for runbooks that the endpoint does not give.

@@ -5,17 +5,30 @@ use async_trait::async_trait;
 use super::{StoredValue, TransactionSetupError};
 use crate::model::finding::Finding;
 
-/// The record that stores a position without transactions. Each error says how to fix its cause.
+/// The record that stores a connector's position without transactions.
+///
+/// An implementation must guarantee the following:
+///
+/// - **Unreadable is never reported as absent.** A connector without a position makes a first
+///   start, which can skip events (rule R7). A read that cannot reach the end of the partition must
+///   therefore fail.
+/// - **A write succeeds only once the broker has acknowledged it.** A write that has failed may
+///   still take effect later. That is safe, because an older position only causes duplicates.
+/// - **Only [`prepare`](Self::prepare) and [`write`](Self::write) change anything,** because
+///   commands call the other methods beside a running connector.
+/// - **An error is not final.** The connector keeps using the same value, which must reconnect by
+///   itself. Each error says how to fix its cause, and is `Transient` if another attempt can help.
 #[async_trait]
 pub(crate) trait OffsetTopic: Send + Sync {
-    /// Reads the key's partition. Returns `None` if the topic does not exist.
+    /// Returns the key's latest committed value in its partition, or `None` if the topic does not
+    /// exist.
     async fn read(&self) -> Result<Option<StoredValue>, TransactionSetupError>;
 
-    /// Creates the topic if it is missing. Returns a finding if it can lose the record, which has a
-    /// cause if it may have.
+    /// Creates the topic if it is missing. Returns a finding if the topic's settings let it lose the
+    /// record. The finding has a cause if that may already have happened.
     async fn prepare(&self) -> Result<Option<Finding>, TransactionSetupError>;
 
-    /// Replaces the value, and waits for the acknowledgement. A failed write can still take effect.
+    /// Replaces the value, and waits for the acknowledgement.
     async fn write(&self, value: Vec<u8>) -> Result<(), TransactionSetupError>;
 
     /// Reports what keeps a readable topic from storing the record, without writing to it.

@@ -6,7 +6,16 @@ use async_trait::async_trait;
 
 use crate::model::Problem;
 
-/// A broker health check that runs alongside a producer. It does not keep the producer alive.
+/// A broker health check that runs alongside a producer (rule R10).
+///
+/// An implementation must guarantee the following:
+///
+/// - **It does not keep the producer alive,** except briefly during a check, and it stays safe to
+///   call after the producer has been closed.
+/// - **It sends no record,** and a check that times out does not disturb those in flight.
+/// - **Success rests on a recent response from a broker.** Readiness is derived from it, so an open
+///   connection alone is not enough.
+/// - **Each check ends within its stated time,** even if the brokers are silent.
 #[async_trait]
 pub(crate) trait SinkProbe: Send + Sync {
     /// Checks that a broker is reachable. Takes at most `timeout`.

@@ -17,6 +17,9 @@ use super::{BrokerError, FixedPartition};
 use crate::model::Partitioner;
 
 /// A sink that keeps its records in partitioned topics.
+///
+/// An implementation must read from the brokers that its producers write to, and must describe the
+/// partitioning that they use, because callers look for a key's records in its partition.
 #[async_trait]
 pub(crate) trait RecordStore: Send + Sync {
     /// Connects to the brokers. `timeout` limits each later wait for them, not a whole read.
@@ -50,6 +53,16 @@ pub(crate) trait RecordStore: Send + Sync {
 pub(crate) type Visitor = Box<dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()> + Send>;
 
 /// The connection behind a [`TopicReader`].
+///
+/// An audit reports an event as missing if it is not read, and cleanup deletes a row if it is. An
+/// implementation must therefore guarantee the following:
+///
+/// - **It visits only committed records,** and those of each partition in order.
+/// - **It visits every record in the spans, or fails,** unless the visitor ends the read.
+/// - **It leaves a topic out of the result only if the topic does not exist.** One that the client
+///   may not describe or read is an error.
+/// - **It says where records may have been deleted,** in each [`PartitionState`].
+/// - **Dropping the future stops the read.**
 #[async_trait]
 pub(crate) trait RecordSource: Send + Sync {
     /// See [`TopicReader::read`].

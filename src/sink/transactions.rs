@@ -14,6 +14,11 @@ use crate::model::{Cause, Fix, advice};
 pub(crate) type TransactionalProducer = (Box<dyn SinkProducer>, Box<dyn TransactionControl>);
 
 /// A sink that can write records and their position atomically.
+///
+/// The relay skips the events that the stored position covers (rule R4). An implementation must
+/// therefore never return a position whose transaction is open or was aborted, and must fail if it
+/// cannot tell. Its producers have all the obligations of a [`SinkProducer`], except that a
+/// delivered record is stored for good only once its transaction is committed.
 #[async_trait]
 pub(crate) trait TransactionalSink: Send + Sync {
     /// Opens a producer. It affects no other producer yet.
@@ -45,6 +50,16 @@ pub(crate) trait TransactionalSink: Send + Sync {
 
 /// The control over one producer's transactions. Once it has [fenced](Self::fence) earlier
 /// producers, a transaction is open except during a commit.
+///
+/// An implementation must guarantee the following:
+///
+/// - **Fencing is final.** Once it has succeeded, no earlier producer with this ID can commit, so
+///   a position that is loaded afterwards cannot change behind the relay's back.
+/// - **A transaction is atomic.** Consumers of committed records see all its records, including the
+///   position, or none.
+/// - **A commit is reported only when it is certain,** because the relay then treats its records as
+///   acknowledged (rule R1). An unknown result fails the producer.
+/// - **Starting and polling a commit do not block,** because they run on the relay's thread.
 #[async_trait]
 pub(crate) trait TransactionControl: Send + Sync {
     /// Ends the transaction of any earlier producer with this ID, keeps that producer from writing
@@ -181,9 +196,9 @@ impl From<BrokerError> for TransactionSetupError {
 /// What [`TransactionalSink::check_transactions`] has shown. Each text is a clause.
 #[derive(Default)]
 pub(crate) struct TransactionEvidence {
-    /// The reasons why exactly-once delivery is unavailable.
+    /// The reasons why exactly-once delivery is certainly unavailable, each with its fix.
     pub(crate) obstacles: Vec<(String, Fix)>,
-    /// The reasons why it may be.
+    /// The reasons why its availability is unknown, such as a test that could not be completed.
     pub(crate) doubts: Vec<(String, Fix)>,
     pub(crate) has_own_position: bool,
     /// An open reader, if the topic that stores the position can be read.

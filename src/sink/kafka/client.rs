@@ -17,8 +17,21 @@ pub(crate) type Rejection = (KafkaError, Option<OwnedHeaders>);
 
 /// An idempotent Kafka client.
 ///
-/// Once a partition's first record is acknowledged, the client must store that partition's records
-/// in the order in which it accepted them, and none after one that has failed. No method may block.
+/// The [producer](super::OrderedProducer) decides when a record is passed on, and sends the first
+/// record of each partition alone. For the rest, an implementation must guarantee the following:
+///
+/// - **Order survives retries.** Once a partition's first record is acknowledged, that partition's
+///   records are stored in the order in which the client accepted them, without duplicates, and
+///   none is stored after one that has failed (rule R3).
+/// - **Each accepted record is reported once,** to [`DeliveryContext::on_report`]. A success carries
+///   the offset that the broker returned, by which the context tells an acknowledgement from a
+///   delivery that the client has merely inferred.
+/// - **A rejected record is neither sent nor reported.** Its headers are handed back, so that the
+///   producer can offer it again.
+/// - **The context's partitioner chooses every partition** that a record does not name. That is how
+///   the producer learns which partitions have a first record in flight.
+/// - **Transient errors are retried** for as long as the client exists.
+/// - **No method blocks,** because they run on the thread that also reads from the database.
 pub(crate) trait KafkaClient: Send + Sync + 'static {
     /// Whether dropping the client waits for its threads.
     const HAS_THREADS: bool;
@@ -55,5 +68,6 @@ pub(crate) trait KafkaClient: Send + Sync + 'static {
     /// See [`SinkProducer::size_limit`](crate::sink::SinkProducer::size_limit).
     fn size_limit(&self, topic: &str) -> impl Future<Output = Option<usize>> + Send;
 
+    /// Returns a health check for the client's brokers.
     fn probe(&self) -> Arc<dyn SinkProbe>;
 }

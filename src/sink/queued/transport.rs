@@ -5,13 +5,27 @@ use std::time::Duration;
 use crate::model::{Cause, ErrorClass, Problem, Record, UnsentReason};
 use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 
-/// A broker's client, which encodes records and sends each batch once. It never retries.
+/// A broker's client, which encodes records and sends each batch once.
 ///
-/// The producer limits the time of [`send`](Self::send), [`settle`](Self::settle) and
-/// [`confirm`](Self::confirm), and discards the link if it has to cancel one. The other requests must
-/// limit their own time, because only the transport knows what a late response does to a shared
-/// connection.
+/// The producer has one task for each destination, which [attaches](Self::attach) a link and then
+/// works in rounds. In each round, it [sends](Self::send) some batches, lets the link
+/// [settle](Self::settle), and [confirms](Self::confirm) each batch in the order of sending. Order,
+/// retries and backoff are the producer's concern. An implementation must guarantee the following:
+///
+/// - **A confirmed batch is stored durably.** The database may then forget its events (rule R1). If
+///   the outcome is unknown, the result must be an error, which at worst causes a duplicate.
+/// - **A batch is atomic.** The broker stores its messages in order, either all or none. If it
+///   cannot, [`DestinationLimits::max_batch_messages`] must be 1.
+/// - **It never resends a batch,** because the copy could arrive after a later message (rule R3).
+/// - **It blames a message only if it is certain.** Some [kinds of error](ErrorKind) can cause an
+///   event to be discarded.
+/// - **`send`, `settle` and `confirm` can be cancelled.** The producer limits their time. After a
+///   timeout, it still asks for the outcome of each batch that was sent, and then discards the link.
+/// - **The other requests limit their own time,** because only the transport knows what a late
+///   response does to a shared connection.
+/// - **Links can be used concurrently,** and [`ping`](Self::ping) can run beside them.
 pub(crate) trait Transport: Send + Sync + 'static {
+    /// A record in the form that the broker accepts.
     type Message: EncodedMessage;
     /// A channel to one destination.
     type Link: Send;
@@ -105,12 +119,16 @@ pub(crate) trait Transport: Send + Sync + 'static {
     }
 }
 
-/// The future of a request to the broker.
+/// The future of a request to the broker. This only abbreviates its bounds.
 pub(crate) trait Request<T>: Future<Output = Result<T, TransportError>> + Send {}
 
 impl<T, F: Future<Output = Result<T, TransportError>> + Send> Request<T> for F {}
 
 /// An encoded record.
+///
+/// Each method must give the same answer for as long as the message exists, because the producer
+/// files a message under its key and route, and later looks it up by them. Records with the same
+/// key must have the same ordering key.
 pub(crate) trait EncodedMessage: Send + Sync + 'static {
     /// Returns the key within which order is kept. Messages without one may overtake each other.
     fn ordering_key(&self) -> Option<&[u8]>;
@@ -132,9 +150,10 @@ pub(crate) trait EncodedMessage: Send + Sync + 'static {
 /// What a destination accepts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct DestinationLimits {
-    /// `usize::MAX` if it is unknown.
+    /// The size of the largest message, or `usize::MAX` if it is unknown.
     pub(crate) max_message_bytes: usize,
-    /// 1 if the broker has no atomic batches. Each key then has one message in flight.
+    /// The most messages in a batch. It is 1 if the broker has no atomic batches, and each key then
+    /// has one message in flight.
     pub(crate) max_batch_messages: usize,
     pub(crate) max_batch_bytes: usize,
     /// The bytes that each message adds to a batch, beyond its size.

@@ -1,6 +1,9 @@
 //! A record that was read back from a topic.
 
 /// A client's view of a stored record.
+///
+/// An implementation must return the bytes as they were written, with the headers in their order,
+/// and must distinguish a null from an empty value. Callers compare them with translated records.
 pub(crate) trait StoredRecord: Sync {
     fn topic(&self) -> &str;
     fn partition(&self) -> i32;
