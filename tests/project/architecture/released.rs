@@ -84,7 +84,7 @@ fn callers_do_not_name_a_sink() {
     let is_specific = |path: &String| {
         let item = path.strip_prefix("sink::").unwrap_or_default();
         let item = item.to_lowercase().replace('_', "");
-        ["kafka", "servicebus", "stdout", "null"]
+        ["kafka", "rabbitmq", "servicebus", "stdout", "null"]
             .iter()
             .any(|it| item.contains(it))
     };
