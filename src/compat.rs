@@ -13,6 +13,7 @@ mod ops;
 pub(crate) mod poll_interface;
 pub(crate) mod polling;
 pub(crate) mod postgres;
+mod queue;
 mod reasons;
 pub(crate) mod records;
 pub(crate) mod relay;

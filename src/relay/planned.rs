@@ -39,9 +39,8 @@ impl PlannedTable {
             let key = key.and_then(|key| relation.columns.get(key));
             let key = key.map_or("", |column| &column.name);
             let configured = &config.source.mapping;
-            let schema_plan = database
-                .plan_mapping(&outbox, key, &polling.queue, configured)
-                .await?;
+            let schema_plan =
+                PlannedQueue::resolve(database, &outbox, key, &polling.queue, configured).await?;
             let schema_plan = match schema_plan {
                 Ok(schema_plan) => schema_plan,
                 Err(problems) => {
@@ -50,12 +49,9 @@ impl PlannedTable {
                 }
             };
             tables.push(Self {
-                facts: database
-                    .polled_table_facts(
-                        &schema_plan.queue,
-                        role,
-                        polling.instances == Instances::Any,
-                    )
+                facts: schema_plan
+                    .queue
+                    .read_queue_facts(database, role, polling.instances == Instances::Any)
                     .await?,
                 outbox,
                 planned: schema_plan,

@@ -51,9 +51,10 @@ pub use options::{
     Authorities, PublicationAutocreate, SnapshotMode, SourceOptions, SslMode, TlsOptions,
 };
 pub(crate) use polling::coordination::check_pooler;
+pub(crate) use polling::inspect_polled_tables;
 pub(crate) use pooler::Backend;
-pub(crate) use queue::LeaseTable;
 pub use queue::PlannedQueue;
+pub(crate) use queue::{LeaseTable, column_properties, plan_schema, polling_peers, unlock_rows};
 pub(crate) use session::addition::Addition;
 pub use session::admin::password_verifier;
 pub use session::blockers::Blocker;
@@ -82,6 +83,7 @@ pub(crate) use session::publication::{ignore_deferrable_error, wrap_in_do_block}
 pub(crate) use session::restored::RestoredRows;
 pub(crate) use session::row_order::OrderFacts;
 pub use session::rows::RowReader;
+pub(crate) use session::sampling::Sampler;
 pub(crate) use session::slot_owner::{RecordedSlot, SlotOwner, owner_record_sql};
 pub(crate) use session::slot_record::STATS_DELAY;
 pub use session::slot_record::{

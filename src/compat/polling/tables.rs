@@ -9,7 +9,7 @@ use crate::relay::findings::PreflightError;
 use crate::relay::{PeekedRecord, PollPlanner, RelayError, check_polled_tables, peek_pending_rows};
 use crate::source::cosmos;
 use crate::source::poll::interface::Inspection;
-use crate::source::postgres::{OutboxFacts, Queue, QueueFacts, SourceError};
+use crate::source::postgres::{OutboxFacts, Queue, QueueFacts, SourceError, inspect_polled_tables};
 
 /// The outbox tables that a connector polls, and the findings from inspecting them.
 #[deprecated(note = "no longer used by the relay; use `relay::run` or the `outboxd` command")]
@@ -70,9 +70,7 @@ impl PolledTables {
             outboxes,
         ) = match (database, config.source) {
             (PolledDatabase::Postgres(inner), PolledSource::Postgres(config)) => (
-                inner
-                    .inspect_polled_tables(&(&config.source).into(), polling, planner)
-                    .await?,
+                inspect_polled_tables(inner, &(&config.source).into(), polling, planner).await?,
                 inner.polled_tables(&config.source, None).await?.tables,
             ),
             (PolledDatabase::SqlServer(inner), PolledSource::SqlServer(options)) => (

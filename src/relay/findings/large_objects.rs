@@ -7,7 +7,7 @@ use crate::model::advice;
 use crate::model::finding::Finding;
 use crate::relay::error::Failure;
 use crate::relay::event::translation::translator;
-use crate::source::postgres::{Backend, Database};
+use crate::source::postgres::{Backend, Database, Sampler};
 
 /// Returns a warning for each outbox with such rows. A column of type `oid` needs no search, and is
 /// reported with the table's other columns.
@@ -21,7 +21,8 @@ async fn search_outboxes(config: &PostgresSettings) -> Result<Vec<Finding>, Fail
         Database::connect_with(&config.source, Backend::for_polling(&config.source.mapping))
             .await?;
     let mut findings = Vec::new();
-    if !database.has_large_objects().await? {
+    let sampler = Sampler(&database);
+    if !sampler.has_large_objects().await? {
         return Ok(findings);
     }
     let translator = translator(config, "")?;
@@ -32,7 +33,7 @@ async fn search_outboxes(config: &PostgresSettings) -> Result<Vec<Finding>, Fail
         };
         let (name, is_partitioned) = (&outbox.table.name, outbox.table.partitioned);
         let subject = format!("table {name}");
-        let search = database.refers_to_large_objects(name, is_partitioned, &column.name);
+        let search = sampler.refers_to_large_objects(name, is_partitioned, &column.name);
         findings.extend(match search.await {
             Ok(Some(is_found)) => is_found.then(|| column.finding()),
             Ok(None) => Some(unknown(&subject, &"the search timed out")),

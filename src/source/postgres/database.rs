@@ -1,4 +1,15 @@
 //! Ordinary SQL sessions.
+//!
+//! [`Database`] is the session itself. This file connects and configures it, `requests` runs its
+//! statements, and `shared_backend` keeps its settings and transactions behind a pooler, which
+//! `pooler` detects.
+//!
+//! The statements are elsewhere, by subject, in one of two forms:
+//!
+//! - A function or a small type borrows the session. This is the form for new code, and that of
+//!   everything in `queue`, which has the statements for polled tables.
+//! - A method of `Database` is in a file of `session`, whose summary lists the subjects. Most of
+//!   them are released, or implement [`SlotSession`](super::SlotSession) for the WAL loop.
 
 mod requests;
 mod shared_backend;
@@ -21,7 +32,7 @@ use super::connect::login::{self, SessionKind};
 use super::pooler::Backend;
 use super::settings::{FAST_KEEPALIVE, NO_TIMEOUTS, POLLING, SQL_SESSION, TEXT_FORMAT};
 use super::{APPLICATION_NAME, Server, SourceError, SourceOptions};
-use crate::model::{ErrorClass, RelationId, TableName};
+use crate::model::{ErrorClass, TableName};
 use crate::source::table::{CapturedTable, Table};
 use shared_backend::SharedBackend;
 
@@ -264,57 +275,20 @@ impl Database {
         &self.server
     }
 
-    /// Lists all tables and partitioned tables that could be outboxes, before filtering.
+    /// Returns this session's backend process id.
     ///
     /// # Errors
-    /// Fails if the catalog cannot be read.
-    pub async fn tables(&self) -> Result<Vec<CapturedTable>, SourceError> {
+    /// Fails if the connection is lost.
+    pub async fn backend(&self) -> Result<i32, SourceError> {
+        const OPERATION: &str = "querying the backend process id";
+        // Not a prepared statement, because this query also runs through poolers.
         let rows = self
-            .query(
-                "listing tables",
-                "SELECT c.oid, n.nspname, c.relname,
-                        c.relreplident = 'f' OR EXISTS (
-                            SELECT FROM pg_catalog.pg_index i
-                            WHERE i.indrelid = c.oid AND i.indisvalid
-                              AND (c.relreplident = 'd' AND i.indisprimary
-                                   OR c.relreplident = 'i' AND i.indisreplident)),
-                        c.relkind = 'p', c.relpersistence = 'p'
-                 FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
-                 WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't'
-                 ORDER BY n.nspname, c.relname",
-                &[],
-            )
+            .query_text_rows(OPERATION, "SELECT pg_catalog.pg_backend_pid()")
             .await?;
-        Ok(rows
-            .iter()
-            .map(|row| CapturedTable {
-                id: RelationId(row.get(0)),
-                name: TableName {
-                    schema: row.get(1),
-                    name: row.get(2),
-                },
-                usable_identity: row.get(3),
-                partitioned: row.get(4),
-                logged: row.get(5),
-            })
-            .collect())
-    }
-
-    /// Counts a table's rows, stopping at `limit` because a full count of a large table is slow.
-    ///
-    /// # Errors
-    /// Fails if the role cannot read the table or some of its rows.
-    pub async fn count_rows(&self, table: &CapturedTable, limit: i64) -> Result<i64, SourceError> {
-        let sql = format!(
-            "SELECT count(*) FROM (SELECT FROM {} LIMIT $1) AS counted",
-            table.sql_target()
-        );
-        let row_security = self.require_all_rows_visible(table.id).await?;
-        let result = self
-            .query_one("counting the outbox table's rows", &sql, &[&limit])
-            .await;
-        Ok(result
-            .map_err(|error| row_security.explain(error, &table.name))?
-            .get(0))
+        let backend = rows.first().and_then(|row| row.get(0)?.parse().ok());
+        backend.ok_or_else(|| SourceError::Protocol {
+            doing: OPERATION,
+            what: "no process id was returned".to_owned(),
+        })
     }
 }

@@ -16,7 +16,7 @@ use super::connect::login::wait_for_shutdown;
 use super::database::SETUP_TIMEOUT;
 use super::findings::{check_version, diagnose_login, idle_slot};
 use super::lock_wait::lock_waits;
-use super::queue::MatchedTables;
+use super::queue::{LeaseTable, MatchedTables, open_transactions, polling_peers, unlock_rows};
 use super::settings::TEXT_FORMAT;
 use super::{Backend, Database, HeartbeatServer, Password, RowReader, SourceError, SourceOptions};
 use crate::model::finding::{Finding, Severity};
@@ -135,52 +135,50 @@ impl MappableSource for SourceOptions {
     }
 }
 
-impl Database {
-    /// See [`PollSession::inspect`].
-    pub(crate) async fn inspect_polled_tables(
-        &self,
-        options: &Mapped<SourceOptions>,
-        polling: &Polling,
-        planner: &mut dyn EventPlanner,
-    ) -> Result<Inspection> {
-        let outboxes = self.polled_outboxes(options, None).await?;
-        let mut findings =
-            unmatched_entries(&outboxes.tables, &outboxes.unmatched, &options.database);
-        // With `off`, a statement fails if any policy applies, even one that permits every row.
-        let has_open_policy = outboxes
-            .tables
-            .iter()
-            .any(|it| it.row_security == RowSecurity::Open);
-        self.set(&[("row_security", &has_open_policy.to_string())])
-            .await?;
-        let (lease_table, count) = (&options.mapping.lease_table, outboxes.tables.len());
-        let results =
-            coordination::check(self, lease_table.as_ref(), polling.instances, count).await?;
-        let can_coordinate = results.iter().all(|it| it.severity < Severity::Wait);
-        findings.extend(results);
+/// See [`PollSession::inspect`].
+pub(crate) async fn inspect_polled_tables(
+    database: &Database,
+    options: &Mapped<SourceOptions>,
+    polling: &Polling,
+    planner: &mut dyn EventPlanner,
+) -> Result<Inspection> {
+    let outboxes = database.polled_outboxes(options, None).await?;
+    let mut findings = unmatched_entries(&outboxes.tables, &outboxes.unmatched, &options.database);
+    // With `off`, a statement fails if any policy applies, even one that permits every row.
+    let has_open_policy = outboxes
+        .tables
+        .iter()
+        .any(|it| it.row_security == RowSecurity::Open);
+    database
+        .set(&[("row_security", &has_open_policy.to_string())])
+        .await?;
+    let (lease_table, count) = (&options.mapping.lease_table, outboxes.tables.len());
+    let results =
+        coordination::check(database, lease_table.as_ref(), polling.instances, count).await?;
+    let can_coordinate = results.iter().all(|it| it.severity < Severity::Wait);
+    findings.extend(results);
 
-        // A role that only polls may be unable to see the slots, which must not stop delivery.
-        match self.idle_slots().await {
-            Ok(slots) if slots.contains(&options.slot) => {
-                findings.push(idle_slot(&options.slot, "outboxd.source.mode=log"));
-            }
-            Ok(_) => {}
-            Err(error) => findings.push(Finding::unknown(
-                format!("Cannot tell whether events wait in a replication slot: {error}."),
-                advice("if the connector has read the WAL before, look at pg_replication_slots"),
-            )),
+    // A role that only polls may be unable to see the slots, which must not stop delivery.
+    match database.idle_slots().await {
+        Ok(slots) if slots.contains(&options.slot) => {
+            findings.push(idle_slot(&options.slot, "outboxd.source.mode=log"));
         }
-
-        let settings = PollSettings {
-            polling,
-            mapping: &options.mapping,
-        };
-        let mut inspection = inspect(self, &outboxes.tables, settings, planner, findings).await?;
-        for table in &mut inspection.tables {
-            table.is_known_usable &= can_coordinate;
-        }
-        Ok(inspection)
+        Ok(_) => {}
+        Err(error) => findings.push(Finding::unknown(
+            format!("Cannot tell whether events wait in a replication slot: {error}."),
+            advice("if the connector has read the WAL before, look at pg_replication_slots"),
+        )),
     }
+
+    let settings = PollSettings {
+        polling,
+        mapping: &options.mapping,
+    };
+    let mut inspection = inspect(database, &outboxes.tables, settings, planner, findings).await?;
+    for table in &mut inspection.tables {
+        table.is_known_usable &= can_coordinate;
+    }
+    Ok(inspection)
 }
 
 #[async_trait]
@@ -194,9 +192,7 @@ impl PollSession for Session {
         polling: &Polling,
         planner: &mut dyn EventPlanner,
     ) -> Result<Inspection> {
-        self.database
-            .inspect_polled_tables(&self.options, polling, planner)
-            .await
+        inspect_polled_tables(&self.database, &self.options, polling, planner).await
     }
 
     async fn catalog_version(&self) -> Result<Option<String>> {
@@ -211,12 +207,9 @@ impl PollSession for Session {
             return Err(SourceError::NotYet(message.to_owned()).into());
         }
 
-        let matched = &mut self.matched_tables.lock().await;
-        Ok(Some(
-            self.database
-                .catalog_version(&self.options.tables, matched)
-                .await?,
-        ))
+        let mut matched = self.matched_tables.lock().await;
+        let version = matched.catalog_version(&self.database, &self.options.tables);
+        Ok(Some(version.await?))
     }
 
     async fn prepare_for_delivery(&self, instance: Uuid) -> Result<()> {
@@ -342,7 +335,7 @@ impl PollSession for Session {
     }
 
     async fn peers(&self, _: &ConnectorIdentity, _: &[RelationId]) -> Result<Vec<Peer>> {
-        Ok(self.database.polling_peers(self.lease_table()).await?)
+        Ok(polling_peers(&self.database, self.lease_table()).await?)
     }
 
     async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share> {
@@ -381,7 +374,7 @@ impl PollSession for Session {
     }
 
     async fn unlock_rows(&self) -> Result<()> {
-        Ok(self.database.release_rows().await?)
+        Ok(unlock_rows(&self.database).await?)
     }
 
     async fn backlog(&self, table: &TableMapping) -> Result<Backlog> {
@@ -410,20 +403,18 @@ impl PollSession for Session {
     }
 
     async fn open_transactions(&self, tables: &[TableMapping]) -> Result<Vec<OpenTransaction>> {
-        Ok(self.database.open_transactions(tables).await?)
+        Ok(open_transactions(&self.database, tables).await?)
     }
 
     async fn instances(&self, table: &TableMapping) -> Result<Option<Vec<Instance>>> {
         Ok(match self.lease_table() {
-            Some(leases) => match self
-                .database
-                .lease_holders(leases, table.relation().id)
-                .await
-            {
-                // The inspection reports what is wrong with the lease table.
-                Err(error) if error.class() == ErrorClass::Fatal => None,
-                holders => Some(holders?),
-            },
+            Some(leases) => {
+                match LeaseTable::holders(&self.database, leases, table.relation().id).await {
+                    // The inspection reports what is wrong with the lease table.
+                    Err(error) if error.class() == ErrorClass::Fatal => None,
+                    holders => Some(holders?),
+                }
+            }
             None if self.database.has_shared_backend() => None,
             None => Some(table.instances(&self.database).await?),
         })

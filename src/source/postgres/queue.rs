@@ -18,6 +18,7 @@
 //! - `validation` checks the mapping's SQL, and `indexes` the indexes that it needs.
 //! - `open_transactions` finds what slows the reading of pending rows.
 //! - `instances` lists the instances that poll a table, and `lease_table` inspects their leases.
+//! - `peers` finds the connectors of those instances.
 //! - `schema_plan` and `schema_fixes` describe the required schema changes.
 
 mod assignment;
@@ -47,7 +48,14 @@ mod tests;
 mod time_zones;
 mod validation;
 
+pub(super) use assignment::AdvisoryLocks;
 pub(super) use catalog_version::MatchedTables;
+pub(crate) use columns::column_properties;
+pub(super) use columns::{map_table, read_defaults};
 pub(super) use lease::Lease;
 pub(crate) use lease_table::LeaseTable;
+pub(super) use open_transactions::open_transactions;
+pub(crate) use peers::polling_peers;
+pub(crate) use row_status::unlock_rows;
 pub use schema_plan::PlannedQueue;
+pub(crate) use schema_plan::plan_schema;

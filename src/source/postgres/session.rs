@@ -1,4 +1,38 @@
 //! Inspection, setup and read operations on ordinary SQL sessions.
+//!
+//! Slots:
+//!
+//! - `slot` creates, moves and drops them, and `holding_slot` has the facts for a first start.
+//! - `slot_owner` and `identity` tell whose a slot is, and `slot_record` where it was left.
+//! - `takeover` waits for a free slot, `standbys` inspects the standby servers, and `switchover`
+//!   finds a new primary.
+//!
+//! Publications:
+//!
+//! - `publication` creates and changes them, and `ownership` hands them to the connector's role.
+//! - `addition` adds tables at an exact point, and `publication_start` finds where one began.
+//!
+//! The catalog:
+//!
+//! - `inspect` collects the facts that `outboxd check` judges, and `row_security` the policies.
+//! - `tables` lists tables and counts their rows, and `catalog` reads their columns and types.
+//! - `visibility` waits until it shows a streamed change, and `lineage` follows renamed tables.
+//! - `survey` and `time_zone` describe a table for `outboxd init`.
+//!
+//! Gaps:
+//!
+//! - `observation`, `horizon` and `catalog_writes` read what decides whether there is one.
+//! - `gap` stores one, and `pages` and `restored` limit the rows that its audit reads.
+//!
+//! Rows:
+//!
+//! - `rows` reads them, in a `snapshot` or as they are, and `row_order` tells how to sort them.
+//! - `sampling` searches them at a bounded cost, and `cleanup` deletes the delivered ones.
+//!
+//! Other sessions and roles:
+//!
+//! - `blockers` and `lock_wait` report whom a statement is waiting for.
+//! - `admin` has the credentials for `outboxd setup`.
 
 pub(super) mod addition;
 pub(super) mod admin;
@@ -11,7 +45,6 @@ pub(super) mod holding_slot;
 pub(super) mod horizon;
 pub(super) mod identity;
 pub(super) mod inspect;
-mod large_objects;
 pub(super) mod lineage;
 pub(crate) mod lock_wait;
 pub(super) mod observation;
@@ -23,7 +56,7 @@ pub(super) mod restored;
 pub(super) mod row_order;
 pub(super) mod row_security;
 pub(super) mod rows;
-mod skip;
+pub(super) mod sampling;
 pub(super) mod slot;
 pub(super) mod slot_owner;
 pub(super) mod slot_record;
@@ -31,7 +64,7 @@ pub(super) mod snapshot;
 pub(super) mod standbys;
 mod survey;
 mod switchover;
+mod tables;
 pub(super) mod takeover;
-mod time_zone;
-pub(super) mod user_tables;
+pub(super) mod time_zone;
 mod visibility;

@@ -24,7 +24,7 @@ pub(super) async fn find_tails(
     limits: AuditLimits,
 ) -> Result<HashMap<RelationId, RowCondition>, Failure> {
     let ids: Vec<_> = tables.iter().map(|it| it.table.relation.id).collect();
-    let sizes = database.count_pages(&ids).await?;
+    let sizes = TableSize::measure(database, &ids).await?;
     let first_pages = divide_scan(&sizes, limits.table_bytes);
     let tails = tables.iter().filter_map(|table| {
         let id = table.table.relation.id;

@@ -143,7 +143,7 @@ impl TableMapping {
     }
 
     /// Builds the mapping of a table of numbered rows without any SQL options.
-    pub(in crate::source) fn detect(
+    pub(crate) fn detect(
         table: &Table,
         properties: &ColumnProperties,
         key: &str,

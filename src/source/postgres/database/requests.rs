@@ -104,6 +104,24 @@ impl Database {
             .await
     }
 
+    /// Runs a statement that changes the database.
+    ///
+    /// # Errors
+    /// Fails if the server rejects the statement.
+    pub async fn change(&self, statement: &str) -> Result<(), SourceError> {
+        // CREATE INDEX CONCURRENTLY cannot share a request with other statements.
+        self.execute_verbatim("setting up the database", statement)
+            .await
+    }
+
+    /// Runs `heartbeat.action.query`.
+    ///
+    /// # Errors
+    /// Fails if the server rejects the statement.
+    pub async fn heartbeat(&self, query: &str) -> Result<(), SourceError> {
+        self.execute("running heartbeat.action.query", query).await
+    }
+
     pub(crate) async fn query(
         &self,
         operation: &'static str,

@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, MappingOptions, RelationId, TableName, advice, sql};
 use crate::source::poll::{Instances, Share, Sharing};
-use crate::source::postgres::queue::Lease;
+use crate::source::postgres::queue::{AdvisoryLocks, Lease, LeaseTable};
 use crate::source::postgres::session::identity::announcement_sql;
 use crate::source::postgres::{Database, SourceError};
 
@@ -94,7 +94,7 @@ impl Coordination {
         let by_table = self.table_count > MAX_TABLES_BY_KEY;
         match &mut self.lease {
             Some(lease) => lease.claim(database, shares, by_table).await,
-            None => database.lock_parts(shares, by_table).await,
+            None => AdvisoryLocks(database).lock_parts(shares, by_table).await,
         }
     }
 
@@ -177,7 +177,7 @@ pub(super) async fn check(
 }
 
 async fn check_lease_table(database: &Database, name: &TableName) -> Result<Finding, SourceError> {
-    let table = database.lease_table(name, None).await?;
+    let table = LeaseTable::inspect(database, name, None).await?;
     if let Some(conflict) = table.conflict(name) {
         let fix = format!("set {} to another name", MappingOptions::LEASE_TABLE);
         return Ok(Finding::error(format!("{conflict}."), advice(fix)));

@@ -7,6 +7,8 @@ use crate::model::{KeySource, TypeOid, advice, sql};
 use crate::source::poll::{
     EventColumns, Instances, Keep, NumberSource, QueueFacts, QueueProblem, TableMapping, findings,
 };
+use crate::source::postgres::queue::{map_table, read_defaults};
+use crate::source::postgres::session::row_security::can_write_all_rows;
 use crate::source::postgres::{Database, SourceError};
 use crate::source::sql::{
     ColumnDefault, FixSyntax, Inspector, Mapping, NewColumn, PollSettings, TableReport, Wakeup,
@@ -27,7 +29,7 @@ impl Inspector for Database {
         events: EventColumns,
         PollSettings { polling, mapping }: PollSettings<'_>,
     ) -> Result<Mapping, SourceError> {
-        let mapped = self.map_table(outbox, &events.key, &polling.queue, mapping);
+        let mapped = map_table(self, outbox, &events.key, &polling.queue, mapping);
         Ok(Mapping::of(mapped.await?, table, events))
     }
 
@@ -35,7 +37,7 @@ impl Inspector for Database {
         &self,
         table: &TableMapping,
     ) -> Result<Vec<(String, ColumnDefault)>, SourceError> {
-        self.read_defaults(table).await
+        read_defaults(self, table).await
     }
 
     async fn report(
@@ -45,7 +47,7 @@ impl Inspector for Database {
         PollSettings { polling, mapping }: PollSettings<'_>,
     ) -> Result<TableReport, SourceError> {
         let locks_rows = polling.instances == Instances::Any;
-        let facts = &self.polled_table_facts(table, None, locks_rows).await?;
+        let facts = &table.read_queue_facts(self, None, locks_rows).await?;
         let zones = table.resolve_zones(self).await?;
 
         // Without this privilege, the server cannot even resolve the table's name.
@@ -210,7 +212,7 @@ async fn check_row_security(
     let (id, needs_delete) = (outbox.table.id, table.keep() != Keep::Forever);
     let is_restrictive = match &outbox.row_security {
         RowSecurity::Off => return Ok(None),
-        RowSecurity::Open if database.can_write_all_rows(id, needs_delete).await? => {
+        RowSecurity::Open if can_write_all_rows(database, id, needs_delete).await? => {
             return Ok(None);
         }
         RowSecurity::Open => false,

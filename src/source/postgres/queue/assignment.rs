@@ -17,7 +17,12 @@ pub(super) const FIRST_LOCK: i32 = 0x6f62_0000;
 pub(super) const PRESENCE_LOCK: i32 = FIRST_LOCK + 0xffff;
 const TABLE_LOCK: i32 = PRESENCE_LOCK + 1;
 
-impl Database {
+/// The advisory locks of one session.
+pub(in crate::source::postgres) struct AdvisoryLocks<'d>(
+    pub(in crate::source::postgres) &'d Database,
+);
+
+impl AdvisoryLocks<'_> {
     /// Acquires unowned parts of the tables, up to this instance's fair share. Returns the number
     /// of excess parts in each share. The number of statements does not depend on that of tables.
     pub(in crate::source::postgres) async fn lock_parts(
@@ -26,7 +31,7 @@ impl Database {
         by_table: bool,
     ) -> Result<Vec<usize>, SourceError> {
         for share in shares.iter_mut().filter(|it| it.can_switch(by_table)) {
-            share.unlock_table(self).await?;
+            share.unlock_table(self.0).await?;
             share.switch(by_table);
         }
         if shares.iter().all(|share| share.is_settled()) {
@@ -78,7 +83,7 @@ impl Database {
                AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())
              GROUP BY classid"
         );
-        let rows = self.query(OPERATION, &sql, &[]).await?;
+        let rows = self.0.query(OPERATION, &sql, &[]).await?;
         let to_id = |pid: i32| u64::from(pid.cast_unsigned());
         let claims = rows.iter().map(|row| {
             let pids = row.get::<_, Option<Vec<i32>>>(2).unwrap_or_default();
@@ -107,6 +112,7 @@ impl Database {
         let keys: Vec<i32> = locks.iter().map(|lock| lock.key).collect();
         let modes: Vec<bool> = locks.iter().map(|lock| lock.is_shared).collect();
         let rows = self
+            .0
             .query(OPERATION, sql, &[&classes, &keys, &modes])
             .await?;
         Ok(rows.iter().map(|row| row.get(0)).collect())
@@ -119,7 +125,8 @@ impl Database {
             format!("pg_catalog.pg_advisory_unlock{mode}({class}, {key})")
         };
         let calls: Vec<String> = locks.into_iter().map(call).collect();
-        self.execute(OPERATION, &format!("SELECT {}", calls.join(", ")))
+        self.0
+            .execute(OPERATION, &format!("SELECT {}", calls.join(", ")))
             .await
     }
 }
@@ -154,7 +161,9 @@ impl Share {
     /// # Errors
     /// Fails if the query fails.
     pub async fn take(&mut self, database: &Database) -> Result<usize, SourceError> {
-        let surplus = database.lock_parts(&mut [self], false).await?;
+        let surplus = AdvisoryLocks(database)
+            .lock_parts(&mut [self], false)
+            .await?;
         Ok(surplus.iter().sum())
     }
 
@@ -169,7 +178,7 @@ impl Share {
     ) -> Result<(), SourceError> {
         let parts = self.remove_parts(count).into_iter();
         let locks: Vec<Lock> = parts.map(|part| self.part_lock(part)).collect();
-        database.unlock(locks).await?;
+        AdvisoryLocks(database).unlock(locks).await?;
         match self.is_empty() {
             true => self.unlock_table(database).await,
             false => Ok(()),
@@ -178,7 +187,7 @@ impl Share {
 
     async fn unlock_table(&mut self, database: &Database) -> Result<(), SourceError> {
         match std::mem::take(&mut self.holds_table_lock) {
-            true => database.unlock([self.table_lock()]).await,
+            true => AdvisoryLocks(database).unlock([self.table_lock()]).await,
             false => Ok(()),
         }
     }
@@ -191,7 +200,7 @@ impl Share {
         if !self.locks_rows() {
             self.unlock_parts(database, self.size()).await?;
         }
-        database.unlock([self.presence_lock()]).await
+        AdvisoryLocks(database).unlock([self.presence_lock()]).await
     }
 
     /// Returns the condition for rows in this share, or `None` if it covers all rows. Rows without

@@ -37,32 +37,32 @@ pub(in crate::source::postgres) struct MatchedTables {
     names: String,
 }
 
-impl Database {
+impl MatchedTables {
     /// Returns a value that changes with the set of matching tables and with their definitions.
     /// While no table is created, dropped or renamed, this takes one statement.
     pub(in crate::source::postgres) async fn catalog_version(
-        &self,
+        &mut self,
+        database: &Database,
         selection: &TableSelection,
-        matched: &mut MatchedTables,
     ) -> Result<String, SourceError> {
-        let (names_checksum, mut definitions) = self.query_checksums(matched).await?;
-        if matched.ids.is_none() || names_checksum != matched.names_checksum {
-            let mut tables = self.tables().await?;
+        let (names_checksum, mut definitions) = self.query_checksums(database).await?;
+        if self.ids.is_none() || names_checksum != self.names_checksum {
+            let mut tables = database.tables().await?;
             tables.retain(|table| selection.includes(&table.name).unwrap_or(true));
             let ids = tables.iter().map(|table| table.id.0.to_string());
-            *matched = MatchedTables {
+            *self = Self {
                 names_checksum,
                 ids: Some(array_literal(ids)),
                 names: tables.iter().map(|table| table.quoted()).collect(),
             };
-            definitions = self.query_checksums(matched).await?.1;
+            definitions = self.query_checksums(database).await?.1;
         }
-        Ok(definitions.unwrap_or_default() + &matched.names)
+        Ok(definitions.unwrap_or_default() + &self.names)
     }
 
     async fn query_checksums(
         &self,
-        matched: &MatchedTables,
+        database: &Database,
     ) -> Result<(Option<String>, Option<String>), SourceError> {
         let versions = CATALOGS.map(|(catalog, column)| {
             format!(
@@ -73,10 +73,10 @@ impl Database {
             "WITH matched (ids) AS (SELECT {}::oid[])
              SELECT ({NAMES_CHECKSUM}), sum(pg_catalog.hashtextextended(id || ':' || version, 0))
              FROM ({} UNION ALL {DATABASE_SETTINGS}) AS versions (id, version)",
-            matched.ids.as_deref().unwrap_or("'{}'"),
+            self.ids.as_deref().unwrap_or("'{}'"),
             versions.join(" UNION ALL ")
         );
-        let rows = self.query_text_rows(OPERATION, &sql).await?;
+        let rows = database.query_text_rows(OPERATION, &sql).await?;
         let text = |index: usize| Some(rows.first()?.get(index)?.to_owned());
         Ok((text(0), text(1)))
     }

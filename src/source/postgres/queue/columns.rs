@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use postgres_protocol::escape::escape_identifier;
 
 use crate::model::MappingOptions;
-use crate::source::poll::{
-    ColumnProperties, MappingProblem, QueueOptions, QueueProblem, TableMapping,
-};
+use crate::source::poll::{ColumnProperties, MappingProblem, QueueOptions, TableMapping};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::sql::ColumnDefault;
 use crate::source::table::OutboxFacts;
@@ -47,86 +45,69 @@ const DEFAULTS_QUERY: &str = "SELECT a.attname::text, CASE a.attgenerated WHEN '
     LEFT JOIN pg_catalog.pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
     WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum";
 
-impl Database {
-    /// Detects the mapping of a table with numbered rows. `key` is the name of the record key
-    /// column.
-    ///
-    /// # Errors
-    /// Fails if the catalog cannot be read.
-    pub async fn queue(
-        &self,
-        outbox: &OutboxFacts,
-        key: &str,
-        options: &QueueOptions,
-    ) -> Result<Result<TableMapping, Vec<QueueProblem>>, SourceError> {
-        let properties = self.column_properties(outbox).await?;
-        let mut mapping = TableMapping::detect(&outbox.to_table(), &properties, key, options);
-        if let Ok(mapping) = &mut mapping {
-            mapping.load_write_facts(self).await?;
-        }
-        Ok(mapping)
+/// Resolves the mapping of any polled table.
+pub(in crate::source::postgres) async fn map_table(
+    database: &Database,
+    outbox: &OutboxFacts,
+    key: &str,
+    options: &QueueOptions,
+    configured: &MappingOptions,
+) -> Result<Result<TableMapping, Vec<MappingProblem>>, SourceError> {
+    let table = outbox.to_table();
+    let properties = column_properties(database, outbox).await?;
+    let mut mapping = TableMapping::resolve(&table, &properties, key, options, configured);
+    if let Ok(mapping) = &mut mapping {
+        mapping.load_write_facts(database).await?;
     }
+    Ok(mapping)
+}
 
-    /// Resolves the mapping of any polled table.
-    pub(in crate::source::postgres) async fn map_table(
-        &self,
-        outbox: &OutboxFacts,
-        key: &str,
-        options: &QueueOptions,
-        configured: &MappingOptions,
-    ) -> Result<Result<TableMapping, Vec<MappingProblem>>, SourceError> {
-        let (table, properties) = (outbox.to_table(), self.column_properties(outbox).await?);
-        let mut mapping = TableMapping::resolve(&table, &properties, key, options, configured);
-        if let Ok(mapping) = &mut mapping {
-            mapping.load_write_facts(self).await?;
-        }
-        Ok(mapping)
-    }
+/// See [`Inspector::column_defaults`](crate::source::sql::Inspector::column_defaults).
+pub(in crate::source::postgres) async fn read_defaults(
+    database: &Database,
+    table: &TableMapping,
+) -> Result<Vec<(String, ColumnDefault)>, SourceError> {
+    let id = table.relation().id.0;
+    let rows = database.query(OPERATION, DEFAULTS_QUERY, &[&id]).await?;
+    let defaults = rows.iter().map(|row| {
+        let name: String = row.get(0);
+        let null = format!(
+            "(NULL::{}).{}",
+            table.table.quoted(),
+            escape_identifier(&name)
+        );
+        let default = match row.get::<_, Option<&str>>(1) {
+            // A sequence must not advance, and its numbers are no state.
+            Some(value) if !value.contains("nextval(") => {
+                ColumnDefault::Declared(format!("CASE WHEN false THEN {null} ELSE {value} END"))
+            }
+            _ => ColumnDefault::Absent(null),
+        };
+        (name, default)
+    });
+    Ok(defaults.collect())
+}
 
-    /// See [`Inspector::column_defaults`](crate::source::sql::Inspector::column_defaults).
-    pub(in crate::source::postgres) async fn read_defaults(
-        &self,
-        table: &TableMapping,
-    ) -> Result<Vec<(String, ColumnDefault)>, SourceError> {
-        let id = table.relation().id.0;
-        let rows = self.query(OPERATION, DEFAULTS_QUERY, &[&id]).await?;
-        let defaults = rows.iter().map(|row| {
-            let name: String = row.get(0);
-            let null = format!(
-                "(NULL::{}).{}",
-                table.table.quoted(),
-                escape_identifier(&name)
-            );
-            let default = match row.get::<_, Option<&str>>(1) {
-                // A sequence must not advance, and its numbers are no state.
-                Some(value) if !value.contains("nextval(") => {
-                    ColumnDefault::Declared(format!("CASE WHEN false THEN {null} ELSE {value} END"))
-                }
-                _ => ColumnDefault::Absent(null),
-            };
-            (name, default)
-        });
-        Ok(defaults.collect())
-    }
-
-    pub(super) async fn column_properties(
-        &self,
-        outbox: &OutboxFacts,
-    ) -> Result<ColumnProperties, SourceError> {
-        let row = self
-            .query_one(OPERATION, PROPERTIES_QUERY, &[&outbox.table.id.0])
-            .await?;
-        let keys = row.get::<_, Vec<&str>>(0).into_iter();
-        Ok(ColumnProperties {
-            unique_keys: keys.map(parse_json).collect::<Result<_, _>>()?,
-            with_default: row.get(1),
-        })
-    }
+pub(crate) async fn column_properties(
+    database: &Database,
+    outbox: &OutboxFacts,
+) -> Result<ColumnProperties, SourceError> {
+    let row = database
+        .query_one(OPERATION, PROPERTIES_QUERY, &[&outbox.table.id.0])
+        .await?;
+    let keys = row.get::<_, Vec<&str>>(0).into_iter();
+    Ok(ColumnProperties {
+        unique_keys: keys.map(parse_json).collect::<Result<_, _>>()?,
+        with_default: row.get(1),
+    })
 }
 
 impl TableMapping {
     /// Loads what the statements that change rows need to know.
-    async fn load_write_facts(&mut self, database: &Database) -> Result<(), SourceError> {
+    pub(crate) async fn load_write_facts(
+        &mut self,
+        database: &Database,
+    ) -> Result<(), SourceError> {
         let row = database
             .query_one(OPERATION, WRITE_FACTS_QUERY, &[&self.relation().id.0])
             .await?;

@@ -40,38 +40,27 @@ LEFT JOIN (SELECT format('%I.%I', n.nspname, c.relname) AS name, s.seqcache AS c
            JOIN pg_catalog.pg_class c ON c.oid = s.seqrelid JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
            LIMIT 1) AS s ON true"#;
 
-impl Database {
-    /// Inspects a polled table. Privileges are checked for `role`, or for the current role if it is
-    /// `None`.
-    ///
-    /// # Errors
-    /// Fails if the catalog cannot be read.
-    pub async fn queue_facts(
+impl TableMapping {
+    /// Inspects the table. Privileges are checked for `role`, or for the current role if it is
+    /// `None`. An instance that locks the rows it reads may need a further one.
+    pub(crate) async fn read_queue_facts(
         &self,
-        queue: &TableMapping,
-        role: Option<&str>,
-    ) -> Result<QueueFacts, SourceError> {
-        self.polled_table_facts(queue, role, false).await
-    }
-
-    /// Like [`Self::queue_facts`], for an instance that may lock the rows it reads.
-    pub(crate) async fn polled_table_facts(
-        &self,
-        queue: &TableMapping,
+        database: &Database,
         role: Option<&str>,
         locks_rows: bool,
     ) -> Result<QueueFacts, SourceError> {
-        let (table, updated_columns) = (queue.relation().id.0, queue.assigned_columns(locks_rows));
-        let row = self
+        let table = self.relation().id.0;
+        let updated_columns = self.assigned_columns(locks_rows);
+        let row = database
             .query_one(
                 "inspecting the outbox table",
                 FACTS_QUERY,
                 &[
                     &table,
                     &role,
-                    &queue.sql().order_column(),
+                    &self.sql().order_column(),
                     &updated_columns,
-                    &queue.mark_column().map(|it| escape_identifier(&it.name)),
+                    &self.mark_column().map(|it| escape_identifier(&it.name)),
                     &NOTIFICATIONS,
                 ],
             )
@@ -93,9 +82,7 @@ impl Database {
             },
         })
     }
-}
 
-impl TableMapping {
     /// Returns all columns on which the role needs the UPDATE privilege, quoted.
     pub(crate) fn assigned_columns(&self, locks_rows: bool) -> Vec<String> {
         let mut columns = self.written_columns();

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use postgres_protocol::escape::escape_literal;
 use uuid::Uuid;
 
-use super::assignment::OPERATION;
+use super::assignment::{AdvisoryLocks, OPERATION};
 use super::dialect::array_literal;
 use crate::model::{ConnectorIdentity, RelationId, TableName};
 use crate::source::poll::{Adjustment, OtherClaims, Share};
@@ -93,7 +93,7 @@ impl Lease {
         Ok(())
     }
 
-    /// Like [`Database::lock_parts`].
+    /// Like [`AdvisoryLocks::lock_parts`].
     pub(in crate::source::postgres) async fn claim(
         &mut self,
         database: &Database,
@@ -116,7 +116,7 @@ impl Lease {
         let mut claims = self.claims.clone();
         if plans.iter().any(|plan| !plan.claims.is_empty()) {
             // An instance that uses advisory locks does not look at the leases.
-            let (_, locks) = database.locked_parts().await?;
+            let (_, locks) = AdvisoryLocks(database).locked_parts().await?;
             for (share, plan) in shares.iter().zip(&mut plans) {
                 if locks.get(&share.table()).is_some_and(|it| it.parts != 0) {
                     plan.claims.clear();

@@ -62,15 +62,13 @@ impl LeaseTable {
         (self.exists && !self.has_columns)
             .then(|| format!("Table {name} exists, but does not have the columns of a lease table"))
     }
-}
 
-impl Database {
     /// Inspects the lease table for a role, which need not exist. The default is the session's role.
-    pub(crate) async fn lease_table(
-        &self,
+    pub(crate) async fn inspect(
+        database: &Database,
         name: &TableName,
         role: Option<&str>,
-    ) -> Result<LeaseTable, SourceError> {
+    ) -> Result<Self, SourceError> {
         let sql = "SELECT c.oid IS NOT NULL,
                     (SELECT count(*) = cardinality($4::text[]) FROM unnest($4::text[], $5::text[]) AS wanted (name, kind)
                      JOIN pg_catalog.pg_attribute a ON a.attrelid = c.oid AND a.attname = wanted.name
@@ -85,27 +83,25 @@ impl Database {
              WHERE n.nspname = $1::text";
         let names = COLUMNS.map(|(name, ..)| name).to_vec();
         let types = COLUMNS.map(|(_, kind, _)| kind).to_vec();
-        let rows = self
+        let rows = database
             .query(
                 "inspecting the lease table",
                 sql,
                 &[&name.schema, &name.name, &role, &names, &types],
             )
             .await?;
-        Ok(rows
-            .first()
-            .map_or_else(LeaseTable::default, |row| LeaseTable {
-                has_schema: true,
-                exists: row.get(0),
-                has_columns: row.get(1),
-                has_privileges: row.get(2),
-                has_row_security: row.get(3),
-            }))
+        Ok(rows.first().map_or_else(Self::default, |row| Self {
+            has_schema: true,
+            exists: row.get(0),
+            has_columns: row.get(1),
+            has_privileges: row.get(2),
+            has_row_security: row.get(3),
+        }))
     }
 
     /// Returns the instances that have a valid lease and poll the table, publishers first.
-    pub(in crate::source::postgres) async fn lease_holders(
-        &self,
+    pub(in crate::source::postgres) async fn holders(
+        database: &Database,
         lease_table: &TableName,
         table: RelationId,
     ) -> Result<Vec<Instance>, SourceError> {
@@ -115,7 +111,7 @@ impl Database {
             quoted(lease_table)
         );
         let operation = "listing the instances that poll the outbox table";
-        let rows = self.query(operation, &sql, &[&table.0]).await?;
+        let rows = database.query(operation, &sql, &[&table.0]).await?;
         let instance = |row: &tokio_postgres::Row| Instance {
             pid: 0,
             application: Some("outboxd".to_owned()),

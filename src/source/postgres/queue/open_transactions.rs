@@ -80,37 +80,35 @@ impl Holder {
     }
 }
 
-impl Database {
-    /// See [`PollSession::open_transactions`](crate::source::poll::interface::PollSession::open_transactions).
-    pub(in crate::source::postgres) async fn open_transactions(
-        &self,
-        tables: &[TableMapping],
-    ) -> Result<Vec<OpenTransaction>, SourceError> {
-        let earlier = self.oldest_holders().await?;
-        if earlier.is_empty() {
-            return Ok(Vec::new());
-        }
-        for table in tables.iter().filter(|table| table.is_known_usable) {
-            let skipped_rows = table.count_skipped_rows(self).await?;
-            if skipped_rows >= MIN_SKIPPED_ROWS {
-                tokio::time::sleep(CONFIRMATION_DELAY).await;
-                let mut holders = self.oldest_holders().await?;
-                holders.retain(|it| {
-                    earlier
-                        .iter()
-                        .any(|other| other.identity() == it.identity())
-                });
-                let holders = holders.iter();
-                return Ok(holders.map(|it| it.describe(table, skipped_rows)).collect());
-            }
-        }
-        Ok(Vec::new())
+/// See [`PollSession::open_transactions`](crate::source::poll::interface::PollSession::open_transactions).
+pub(in crate::source::postgres) async fn open_transactions(
+    database: &Database,
+    tables: &[TableMapping],
+) -> Result<Vec<OpenTransaction>, SourceError> {
+    let earlier = oldest_holders(database).await?;
+    if earlier.is_empty() {
+        return Ok(Vec::new());
     }
+    for table in tables.iter().filter(|table| table.is_known_usable) {
+        let skipped_rows = table.count_skipped_rows(database).await?;
+        if skipped_rows >= MIN_SKIPPED_ROWS {
+            tokio::time::sleep(CONFIRMATION_DELAY).await;
+            let mut holders = oldest_holders(database).await?;
+            holders.retain(|it| {
+                earlier
+                    .iter()
+                    .any(|other| other.identity() == it.identity())
+            });
+            let holders = holders.iter();
+            return Ok(holders.map(|it| it.describe(table, skipped_rows)).collect());
+        }
+    }
+    Ok(Vec::new())
+}
 
-    async fn oldest_holders(&self) -> Result<Vec<Holder>, SourceError> {
-        let rows = self.query(OPERATION, HOLDERS_QUERY, &[]).await?;
-        Ok(rows.into_iter().map(Holder).collect())
-    }
+async fn oldest_holders(database: &Database) -> Result<Vec<Holder>, SourceError> {
+    let rows = database.query(OPERATION, HOLDERS_QUERY, &[]).await?;
+    Ok(rows.into_iter().map(Holder).collect())
 }
 
 impl TableMapping {

@@ -8,40 +8,38 @@ use crate::source::poll::Peer;
 use crate::source::postgres::session::identity;
 use crate::source::postgres::{Database, SourceError, quoted};
 
-impl Database {
-    /// Returns the instances that hold locks, and those that have a row in the lease table.
-    pub(crate) async fn polling_peers(
-        &self,
-        lease_table: Option<&TableName>,
-    ) -> Result<Vec<Peer>, SourceError> {
-        let sql = format!(
-            "SELECT array_agg(classid) FILTER (WHERE key = {PRESENCE_LOCK}),
+/// Returns the instances that hold locks, and those that have a row in the lease table.
+pub(crate) async fn polling_peers(
+    database: &Database,
+    lease_table: Option<&TableName>,
+) -> Result<Vec<Peer>, SourceError> {
+    let sql = format!(
+        "SELECT array_agg(classid) FILTER (WHERE key = {PRESENCE_LOCK}),
                     bool_or(key >= {FIRST_LOCK} AND key < {PRESENCE_LOCK}), pid, {}
              FROM pg_catalog.pg_locks l, LATERAL (SELECT CASE l.objsubid WHEN 2 THEN l.objid::bigint END) AS second (key)
              WHERE locktype = 'advisory' AND granted AND pid <> pg_catalog.pg_backend_pid()
                AND database = (SELECT oid FROM pg_catalog.pg_database WHERE datname = current_database())
              GROUP BY pid HAVING bool_or(key = {PRESENCE_LOCK}) ORDER BY pid",
-            identity::keys_sql()
-        );
-        let mut peers = Vec::new();
-        for row in self.query(OPERATION, &sql, &[]).await? {
-            let location = format!("server process {}", row.get::<_, i32>(2));
-            peers.push(to_peer(&row, location, identity::decode(row.get(3))));
-        }
-        let Some(lease_table) = lease_table else {
-            return Ok(peers);
-        };
-        let sql = format!(
-            "SELECT tables, 0 <> ANY (parts), host FROM {}
-             WHERE expires_at > pg_catalog.clock_timestamp() ORDER BY started_at",
-            quoted(lease_table)
-        );
-        for row in self.query(OPERATION, &sql, &[]).await? {
-            let (host, connector) = ConnectorIdentity::split_off(row.get(2));
-            peers.push(to_peer(&row, format!("host {host}"), connector));
-        }
-        Ok(peers)
+        identity::keys_sql()
+    );
+    let mut peers = Vec::new();
+    for row in database.query(OPERATION, &sql, &[]).await? {
+        let location = format!("server process {}", row.get::<_, i32>(2));
+        peers.push(to_peer(&row, location, identity::decode(row.get(3))));
     }
+    let Some(lease_table) = lease_table else {
+        return Ok(peers);
+    };
+    let sql = format!(
+        "SELECT tables, 0 <> ANY (parts), host FROM {}
+             WHERE expires_at > pg_catalog.clock_timestamp() ORDER BY started_at",
+        quoted(lease_table)
+    );
+    for row in database.query(OPERATION, &sql, &[]).await? {
+        let (host, connector) = ConnectorIdentity::split_off(row.get(2));
+        peers.push(to_peer(&row, format!("host {host}"), connector));
+    }
+    Ok(peers)
 }
 
 fn to_peer(row: &Row, location: String, connector: Option<ConnectorIdentity>) -> Peer {

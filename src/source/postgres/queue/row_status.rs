@@ -26,14 +26,9 @@ pub(super) fn was_raised(error: &SourceError) -> bool {
     matches!(error, SourceError::Server { message, .. } if message.contains(WRONG_STATE))
 }
 
-impl Database {
-    /// Releases the row locks acquired when the rows were read.
-    ///
-    /// # Errors
-    /// Fails if the connection is lost.
-    pub async fn release_rows(&self) -> Result<(), SourceError> {
-        self.commit(MARK_OPERATION).await
-    }
+/// Releases the row locks acquired when the rows were read.
+pub(crate) async fn unlock_rows(database: &Database) -> Result<(), SourceError> {
+    database.commit(MARK_OPERATION).await
 }
 
 impl TableMapping {

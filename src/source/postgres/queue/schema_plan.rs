@@ -1,5 +1,6 @@
 //! Plans the schema changes that a table needs before it can be polled.
 
+use super::columns::column_properties;
 use super::schema_fixes::{ORDER_COLUMN_DEFINITION, PROCESSED_COLUMN_DEFINITION};
 use crate::model::finding::Finding;
 use crate::model::{Column, MappingOptions, TypeOid};
@@ -22,40 +23,22 @@ pub struct PlannedQueue {
     pub index: Option<String>,
 }
 
-impl Database {
-    /// Returns the result of [`Database::queue`] as if the missing columns and index existed.
-    ///
-    /// # Errors
-    /// Fails if the catalog cannot be read.
-    pub async fn planned_queue(
-        &self,
-        outbox: &OutboxFacts,
-        key: &str,
-        options: &QueueOptions,
-    ) -> Result<Result<PlannedQueue, Vec<QueueProblem>>, SourceError> {
-        let properties = self.column_properties(outbox).await?;
-        let planned = plan(outbox.clone(), properties, |table, properties| {
-            let mapping = TableMapping::detect(table, properties, key, options);
-            mapping.map_err(|problems| problems.into_iter().map(Into::into).collect())
-        });
-        Ok(planned.map_err(MappingProblem::of_columns))
-    }
-
-    /// Like [`Self::planned_queue`], for any mapping. The inner error has the findings about a
-    /// table that a schema change cannot make usable.
-    pub(crate) async fn plan_mapping(
-        &self,
+impl PlannedQueue {
+    /// Resolves the table's mapping as if its missing columns and index existed. The inner error
+    /// has the findings about a table that a schema change cannot make usable.
+    pub(crate) async fn resolve(
+        database: &Database,
         outbox: &OutboxFacts,
         key: &str,
         options: &QueueOptions,
         configured: &MappingOptions,
-    ) -> Result<Result<PlannedQueue, Vec<Finding>>, SourceError> {
-        let properties = self.column_properties(outbox).await?;
-        let mut planned = plan(outbox.clone(), properties, |table, properties| {
+    ) -> Result<Result<Self, Vec<Finding>>, SourceError> {
+        let properties = column_properties(database, outbox).await?;
+        let mut planned = plan_schema(outbox.clone(), properties, |table, properties| {
             TableMapping::resolve(table, properties, key, options, configured)
         });
         if let Ok(planned) = &mut planned {
-            planned.queue.resolve_zones(self).await?;
+            planned.queue.resolve_zones(database).await?;
         }
         let report =
             |problem| unmappable_table(&outbox.to_table(), &problem, QueueProblem::fix_sql);
@@ -63,7 +46,8 @@ impl Database {
     }
 }
 
-fn plan(
+/// Adds what the table lacks to its description, and maps the result with `resolve`.
+pub(crate) fn plan_schema(
     mut outbox: OutboxFacts,
     mut properties: ColumnProperties,
     resolve: impl Fn(&Table, &ColumnProperties) -> Result<TableMapping, Vec<MappingProblem>>,

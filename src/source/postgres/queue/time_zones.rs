@@ -6,6 +6,7 @@ use crate::model::finding::Finding;
 use crate::model::{ErrorClass, Zone, advice};
 use crate::source::poll::findings::{ZoneEvidence, check_zones, invalid_zone};
 use crate::source::poll::{TableMapping, ZoneBasis};
+use crate::source::postgres::session::time_zone::DefaultZone;
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::RowCondition;
 
@@ -48,7 +49,7 @@ impl TableMapping {
         if self.zones.columns.is_empty() {
             return Ok(Vec::new());
         }
-        let default = database.default_zone(self.relation().id).await?;
+        let default = DefaultZone::read(database, self.relation().id).await?;
         let local_zone = (!default.clock.is_utc).then_some(default.clock.zone);
         let mut unresolved = self.clone();
         for column in &mut self.zones.columns {

@@ -1,4 +1,4 @@
-//! Administrative credentials and statements.
+//! Administrative credentials.
 
 use std::str::FromStr;
 
@@ -7,7 +7,7 @@ use postgres_protocol::password::scram_sha_256;
 use secrecy::{ExposeSecret, SecretString};
 use tokio_postgres::config::Host;
 
-use crate::source::postgres::{Database, Password, ServerList, SourceError, SourceOptions};
+use crate::source::postgres::{Password, ServerList, SourceError, SourceOptions};
 
 impl SourceOptions {
     /// Returns options for connecting to the same database as another role. `url` has the form
@@ -58,24 +58,4 @@ impl SourceOptions {
 /// of statements and the server log (PostgreSQL documentation, "CREATE ROLE").
 pub fn password_verifier(password: &SecretString) -> String {
     escape_literal(&scram_sha_256(password.expose_secret().as_bytes()))
-}
-
-impl Database {
-    /// Runs a statement that changes the database.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the statement.
-    pub async fn change(&self, statement: &str) -> Result<(), SourceError> {
-        // CREATE INDEX CONCURRENTLY cannot share a request with other statements.
-        self.execute_verbatim("setting up the database", statement)
-            .await
-    }
-
-    /// Runs `heartbeat.action.query`.
-    ///
-    /// # Errors
-    /// Fails if the server rejects the statement.
-    pub async fn heartbeat(&self, query: &str) -> Result<(), SourceError> {
-        self.execute("running heartbeat.action.query", query).await
-    }
 }

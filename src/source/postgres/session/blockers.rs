@@ -12,23 +12,6 @@ pub struct Blocker {
 }
 
 impl Database {
-    /// Returns this session's backend process id.
-    ///
-    /// # Errors
-    /// Fails if the connection is lost.
-    pub async fn backend(&self) -> Result<i32, SourceError> {
-        const OPERATION: &str = "querying the backend process id";
-        // Not a prepared statement, because this query also runs through poolers.
-        let rows = self
-            .query_text_rows(OPERATION, "SELECT pg_catalog.pg_backend_pid()")
-            .await?;
-        let backend = rows.first().and_then(|row| row.get(0)?.parse().ok());
-        backend.ok_or_else(|| SourceError::Protocol {
-            doing: OPERATION,
-            what: "no process id was returned".to_owned(),
-        })
-    }
-
     /// Returns the blockers of another backend. The list is empty if it is not waiting for a lock.
     ///
     /// # Errors

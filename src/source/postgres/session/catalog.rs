@@ -6,6 +6,7 @@ mod types;
 use std::collections::HashMap;
 
 use constant::parse_constant;
+use types::user_types;
 
 use crate::model::{ColumnFacts, ColumnType, Relation, RelationId, TableFacts, TypeNames, TypeOid};
 use crate::source::postgres::{Database, SourceError};
@@ -45,7 +46,7 @@ impl Database {
             .query("reading the outbox table's columns", COLUMNS_QUERY, &[&ids])
             .await?;
         let oids = rows.iter().map(|row| TypeOid(row.get(2))).collect();
-        let types = self.user_types(oids, &TypeNames::new()).await?;
+        let types = user_types(self, oids, &TypeNames::new()).await?;
         let mut tables: HashMap<RelationId, TableFacts> = HashMap::new();
         for row in &rows {
             let table = tables.entry(RelationId(row.get(0))).or_default();
@@ -94,7 +95,7 @@ impl Database {
     ) -> Result<TableFacts, SourceError> {
         let oids = relation.columns.iter().map(|column| column.type_oid);
         let former_types = oids.filter(|oid| !facts.types.contains_key(oid)).collect();
-        let former_types = self.user_types(former_types, names).await?;
+        let former_types = user_types(self, former_types, names).await?;
         facts.types.extend(former_types);
         Ok(facts)
     }

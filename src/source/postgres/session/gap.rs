@@ -1,7 +1,5 @@
 //! Statements that store a gap and examine its tables.
 
-use std::collections::HashSet;
-
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
 use super::publication::{execute_publication_change, wrap_in_do_block};
@@ -81,22 +79,6 @@ END",
             .query("looking for open transactions", &sql, &[&tables, &before])
             .await?;
         Ok(rows.first().map(|row| row.get(0)))
-    }
-
-    /// Returns the tables that have never had a row, as far as their files and statistics show.
-    pub(crate) async fn unused_tables(
-        &self,
-        tables: &[RelationId],
-    ) -> Result<HashSet<RelationId>, SourceError> {
-        let sql = format!(
-            "{PARTITIONS} SELECT outbox FROM partitions GROUP BY outbox
-             HAVING bool_and(pg_catalog.pg_relation_size(rel) = 0
-                             AND pg_catalog.pg_stat_get_tuples_inserted(rel) = 0)"
-        );
-        let rows = self
-            .query("inspecting the outbox tables", &sql, &[&oids(tables)])
-            .await?;
-        Ok(rows.iter().map(|row| RelationId(row.get(0))).collect())
     }
 }
 

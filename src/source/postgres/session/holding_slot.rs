@@ -1,17 +1,13 @@
-//! The statements of a first start that keeps its position in a holding slot.
-
-use postgres_protocol::escape::escape_literal;
+//! The facts for a first start that keeps its position in a holding slot.
 
 use super::gap::oids;
-use super::slot::AbortOnDrop;
-use super::snapshot::{SnapshotSession, copy_slot_sql};
-use crate::model::{Lsn, RelationId, SlotName, TableName, Xid};
+use crate::model::{RelationId, Xid};
 use crate::source::postgres::{Database, SlotFacts, SourceError, SourceOptions};
 
 /// What a first start depends on, besides the slot, the publication and the tables.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FirstStartFacts {
-    /// The slot named by [`SlotName::holding`], if it exists.
+    /// The slot named by [`SlotName::holding`](crate::model::SlotName::holding), if it exists.
     pub(crate) holding_slot: Option<SlotFacts>,
     /// The schemas of which the publication includes every present and future table.
     pub(crate) published_schemas: Vec<String>,
@@ -56,47 +52,6 @@ impl Database {
         })
     }
 
-    /// Creates a lasting slot at the position of another.
-    pub(crate) async fn copy_slot(
-        &self,
-        from: &SlotName,
-        to: &SlotName,
-    ) -> Result<(), SourceError> {
-        let sql = copy_slot_sql(from.as_str(), to.as_str(), false);
-        self.execute("creating the replication slot", &sql).await
-    }
-
-    /// Makes standbys synchronise a slot, which a copy does not inherit. Does nothing before
-    /// PostgreSQL 17.
-    pub(crate) async fn enable_failover(&self, options: &SourceOptions) -> Result<(), SourceError> {
-        let mut session = SnapshotSession::open(options, self.server()).await?;
-        session.enable_failover(&options.slot).await
-    }
-
-    /// Moves a slot forward. The transactions that it passes can never be read from it.
-    pub(crate) async fn advance_slot(
-        &self,
-        slot: &SlotName,
-        target: Lsn,
-    ) -> Result<(), SourceError> {
-        let slot = escape_literal(slot.as_str());
-        let sql =
-            format!("SELECT pg_catalog.pg_replication_slot_advance({slot}::name, '{target}')");
-
-        // The statement keeps the slot active, so it must end with a stop.
-        let mut guard = AbortOnDrop(Some(self.session.abort_handle()));
-        let result = self.execute("advancing the replication slot", &sql).await;
-        guard.0 = None;
-        result
-    }
-
-    /// Ends this session's [claim](Self::claim_slot), however often it was made.
-    pub(crate) async fn release_claim(&self) -> Result<(), SourceError> {
-        let sql = "SELECT pg_catalog.pg_advisory_unlock_all()";
-        self.execute("letting other instances create the slot", sql)
-            .await
-    }
-
     /// Returns whether each of these is an ordinary, logged table that this transaction or a later
     /// one has created under its present name.
     pub(crate) async fn are_created_since(
@@ -111,14 +66,5 @@ impl Database {
             .query_one(OPERATION, CREATED_SINCE_QUERY, &[&tables, &first])
             .await?;
         Ok(row.get(0))
-    }
-
-    /// Returns whether each of these tables exists and has never had a row.
-    pub(crate) async fn are_unused(&self, names: &[TableName]) -> Result<bool, SourceError> {
-        let mut tables = self.tables().await?;
-        tables.retain(|table| names.contains(&table.name));
-
-        let ids = Vec::from_iter(tables.iter().map(|table| table.id));
-        Ok(self.unused_tables(&ids).await?.len() == names.len())
     }
 }

@@ -125,7 +125,7 @@ impl Database {
         let (mut all_tables, mut retries) = (self.tables().await?, 0..MAX_RETRIES);
         loop {
             // In this order, a table that is created and published at once never appears unpublished.
-            let publication = self.publication_facts(options, role).await?;
+            let publication = PublicationFacts::read(self, options, role).await?;
             let facts = self
                 .collect_table_facts(options, all_tables.clone(), slot.clone(), publication, role)
                 .await?;
@@ -172,10 +172,11 @@ impl Database {
             .tables
             .unmatched(&names)
             .map_err(|error| SourceError::Unusable(error.to_string()))?;
-        let classification = self.outbox_facts(all_tables, options, publication.as_ref(), role);
+        let classification =
+            table::find_outboxes(self, all_tables, options, publication.as_ref(), role);
         let (mut tables, others) = classification.await?;
         if let Some(publication) = &mut publication {
-            self.load_row_filters(options, publication, &tables).await?;
+            published_tables::load_row_filters(self, options, publication, &tables).await?;
         }
         for outbox in &mut tables {
             publication::mark_published(outbox, publication.as_ref());

@@ -75,11 +75,12 @@ impl PageSummary {
     }
 }
 
-impl Database {
-    pub(crate) async fn count_pages(
-        &self,
+impl TableSize {
+    /// Measures these tables without reading their rows.
+    pub(crate) async fn measure(
+        database: &Database,
         tables: &[RelationId],
-    ) -> Result<HashMap<RelationId, TableSize>, SourceError> {
+    ) -> Result<HashMap<RelationId, Self>, SourceError> {
         let sql = format!(
             "{PARTITIONS} SELECT outbox, array_agg(coalesce(pg_catalog.pg_relation_size(rel), 0) / page), page,
                     (SELECT attname::text FROM pg_catalog.pg_partitioned_table
@@ -88,10 +89,10 @@ impl Database {
              FROM partitions, CAST(pg_catalog.current_setting('block_size') AS int8) page
              GROUP BY outbox, page"
         );
-        let rows = self.query(OPERATION, &sql, &[&oids(tables)]).await?;
+        let rows = database.query(OPERATION, &sql, &[&oids(tables)]).await?;
         let sizes = rows.iter().map(|row| {
             let pages: Vec<i64> = row.get(1);
-            let size = TableSize {
+            let size = Self {
                 pages: pages.into_iter().map(i64::unsigned_abs).collect(),
                 page_bytes: row.get::<_, i64>(2).unsigned_abs(),
                 range_column: row.get(3),

@@ -72,82 +72,66 @@ LEFT JOIN LATERAL (
 WHERE c.oid = ANY ($1) AND c.relrowsecurity
 GROUP BY c.oid, r.oid, r.rolname, r.rolsuper, r.rolbypassrls, c.relrowsecurity, c.relforcerowsecurity, c.relowner";
 
-impl Database {
-    /// Returns the effect of row-level security on `role`, or on the current role if it is `None`.
-    pub(crate) async fn row_security(
-        &self,
-        table: RelationId,
-        role: Option<&str>,
-    ) -> Result<RowSecurity, SourceError> {
-        let mut tables = self.tables_row_security(&[table], role).await?;
-        Ok(tables.remove(&table).unwrap_or_default())
-    }
+/// Returns the effect of row-level security on `role`, or on the current role if it is `None`.
+pub(super) async fn row_security(
+    database: &Database,
+    table: RelationId,
+    role: Option<&str>,
+) -> Result<RowSecurity, SourceError> {
+    let mut tables = tables_row_security(database, &[table], role).await?;
+    Ok(tables.remove(&table).unwrap_or_default())
+}
 
-    /// Like [`Self::row_security`], with one statement. Omits the tables on which it has no effect.
-    pub(super) async fn tables_row_security(
-        &self,
-        tables: &[RelationId],
-        role: Option<&str>,
-    ) -> Result<HashMap<RelationId, RowSecurity>, SourceError> {
-        self.command_row_security(tables, role, "r").await
-    }
+/// Like [`row_security`], with one statement. Omits the tables on which it has no effect.
+pub(super) async fn tables_row_security(
+    database: &Database,
+    tables: &[RelationId],
+    role: Option<&str>,
+) -> Result<HashMap<RelationId, RowSecurity>, SourceError> {
+    command_row_security(database, tables, role, "r").await
+}
 
-    /// Returns whether the policies let the current role update every row, and delete it if that is
-    /// required.
-    pub(in crate::source::postgres) async fn can_write_all_rows(
-        &self,
-        table: RelationId,
-        needs_delete: bool,
-    ) -> Result<bool, SourceError> {
-        for command in ["w"].into_iter().chain(needs_delete.then_some("d")) {
-            let effects = self.command_row_security(&[table], None, command).await?;
-            if matches!(effects.get(&table), Some(RowSecurity::Hides(_))) {
-                return Ok(false);
-            }
+/// Returns whether the policies let the current role update every row, and delete it if that is
+/// required.
+pub(in crate::source::postgres) async fn can_write_all_rows(
+    database: &Database,
+    table: RelationId,
+    needs_delete: bool,
+) -> Result<bool, SourceError> {
+    for command in ["w"].into_iter().chain(needs_delete.then_some("d")) {
+        let effects = command_row_security(database, &[table], None, command).await?;
+        if matches!(effects.get(&table), Some(RowSecurity::Hides(_))) {
+            return Ok(false);
         }
-        Ok(true)
     }
+    Ok(true)
+}
 
-    /// Evaluates the policies for a command, which is given as in `pg_policy.polcmd`.
-    async fn command_row_security(
-        &self,
-        tables: &[RelationId],
-        role: Option<&str>,
-        command: &str,
-    ) -> Result<HashMap<RelationId, RowSecurity>, SourceError> {
-        let operation = "looking up the outbox table's policies";
-        let tables: Vec<u32> = tables.iter().map(|table| table.0).collect();
-        let rows = self
-            .query(operation, POLICIES_QUERY, &[&tables, &role, &command])
-            .await?;
-        let effects = rows.iter().filter(|row| row.get(1)).map(|row| {
-            let (permits_all, restrictive): (bool, bool) = (row.get(2), row.get(3));
-            let effect = match permits_all && !restrictive {
-                true => RowSecurity::Open,
-                false => RowSecurity::Hides(HiddenRows {
-                    role: row.get(0),
-                    policies: row.get(4),
-                    restrictive,
-                }),
-            };
-            (RelationId(row.get(5)), effect)
-        });
-        Ok(effects.collect())
-    }
-
-    /// Configures the session so that reading the table fails if a policy would hide rows.
-    pub(crate) async fn require_all_rows_visible(
-        &self,
-        table: RelationId,
-    ) -> Result<RowSecurity, SourceError> {
-        let row_security = self.row_security(table, None).await?;
-        let setting = match &row_security {
-            RowSecurity::Open => "on",
-            RowSecurity::Off | RowSecurity::Hides(_) => "off",
+/// Evaluates the policies for a command, which is given as in `pg_policy.polcmd`.
+async fn command_row_security(
+    database: &Database,
+    tables: &[RelationId],
+    role: Option<&str>,
+    command: &str,
+) -> Result<HashMap<RelationId, RowSecurity>, SourceError> {
+    let operation = "looking up the outbox table's policies";
+    let tables: Vec<u32> = tables.iter().map(|table| table.0).collect();
+    let rows = database
+        .query(operation, POLICIES_QUERY, &[&tables, &role, &command])
+        .await?;
+    let effects = rows.iter().filter(|row| row.get(1)).map(|row| {
+        let (permits_all, restrictive): (bool, bool) = (row.get(2), row.get(3));
+        let effect = match permits_all && !restrictive {
+            true => RowSecurity::Open,
+            false => RowSecurity::Hides(HiddenRows {
+                role: row.get(0),
+                policies: row.get(4),
+                restrictive,
+            }),
         };
-        self.set(&[("row_security", setting)]).await?;
-        Ok(row_security)
-    }
+        (RelationId(row.get(5)), effect)
+    });
+    Ok(effects.collect())
 }
 
 impl RowSecurity {

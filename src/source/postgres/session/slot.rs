@@ -1,9 +1,11 @@
-//! Creation and removal of the replication slot.
+//! Claims, creates, copies, advances and drops replication slots.
 
 use std::time::Duration;
 
+use postgres_protocol::escape::escape_literal;
 use tokio::task::AbortHandle;
 
+use super::snapshot::{SnapshotSession, copy_slot_sql};
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::session::inspect::slot_mark;
 use crate::source::postgres::{Database, SourceError, SourceOptions};
@@ -37,6 +39,13 @@ impl Database {
     /// Returns a retryable error if another run holds the lock.
     pub async fn claim_setup(&self) -> Result<(), SourceError> {
         self.acquire_session_lock("outboxd setup", "is setting up this database")
+            .await
+    }
+
+    /// Ends this session's [claim](Self::claim_slot), however often it was made.
+    pub(crate) async fn release_claim(&self) -> Result<(), SourceError> {
+        let sql = "SELECT pg_catalog.pg_advisory_unlock_all()";
+        self.execute("letting other instances create the slot", sql)
             .await
     }
 
@@ -105,14 +114,56 @@ impl Database {
             what: format!("{error}"),
         })
     }
-}
 
-impl Database {
     /// Returns whether the server supports failover slots (PostgreSQL 17 and later).
     async fn has_failover_slots(&self) -> Result<bool, SourceError> {
         let sql = "SELECT pg_catalog.current_setting('server_version_num')::int >= 170000";
         let row = self.query_one("querying the server version", sql, &[]);
         Ok(row.await?.get(0))
+    }
+
+    /// Creates a lasting slot at the position of another.
+    pub(crate) async fn copy_slot(
+        &self,
+        from: &SlotName,
+        to: &SlotName,
+    ) -> Result<(), SourceError> {
+        let sql = copy_slot_sql(from.as_str(), to.as_str(), false);
+        self.execute("creating the replication slot", &sql).await
+    }
+
+    /// Makes standbys synchronise a slot, which a copy does not inherit. Does nothing before
+    /// PostgreSQL 17.
+    pub(crate) async fn enable_failover(&self, options: &SourceOptions) -> Result<(), SourceError> {
+        let mut session = SnapshotSession::open(options, self.server()).await?;
+        session.enable_failover(&options.slot).await
+    }
+
+    /// Moves a slot forward. The transactions that it passes can never be read from it.
+    pub(crate) async fn advance_slot(
+        &self,
+        slot: &SlotName,
+        target: Lsn,
+    ) -> Result<(), SourceError> {
+        let slot = escape_literal(slot.as_str());
+        let sql =
+            format!("SELECT pg_catalog.pg_replication_slot_advance({slot}::name, '{target}')");
+
+        // The statement keeps the slot active, so it must end with a stop.
+        let mut guard = AbortOnDrop(Some(self.session.abort_handle()));
+        let result = self.execute("advancing the replication slot", &sql).await;
+        guard.0 = None;
+        result
+    }
+
+    /// Advances the slot to just after the commit at this position. The server does this without
+    /// converting any value to text. Later commits are still delivered.
+    ///
+    /// # Errors
+    /// Fails if the server rejects the request, for example with a retryable error because another
+    /// process is using the slot.
+    pub async fn skip_transaction(&self, slot: &SlotName, commit: Lsn) -> Result<(), SourceError> {
+        self.advance_slot(slot, commit.next()).await
     }
 
     /// Drops the slot, retrying until the server detects that its consumer has disconnected.

@@ -3,25 +3,22 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use postgres_protocol::escape::{escape_identifier, escape_literal};
+use postgres_protocol::escape::escape_identifier;
 use tokio_postgres::SimpleQueryRow;
-use tokio_postgres::error::SqlState;
 
-use crate::model::{ColumnType, Relation, TableName};
+use super::sampling::{SAMPLING, Sampler};
+use super::time_zone::DefaultZone;
+use crate::model::{ColumnType, Relation};
 use crate::source::DatabaseError;
+use crate::source::postgres::Database;
 use crate::source::postgres::database::format_sql_target;
-use crate::source::postgres::{Database, SourceError, quoted};
 use crate::source::table::survey::{
-    ColumnKind, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SEARCH_TIMEOUT, SampledRow, SurveyColumn,
-    Surveyor, TableSurvey,
+    ColumnKind, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SampledRow, SurveyColumn, Surveyor, TableSurvey,
 };
 
 const DESCRIBING: &str = "inspecting the outbox table";
-const SAMPLING: &str = "sampling the outbox table";
 /// The timeout for statements that read a bounded part of the table, which only a lock can delay.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// The number of pages at the end of a table, or of a partition, that are sampled.
-const LAST_PAGES: i64 = 200;
 
 /// Selects each column's name, default and checks, and whether it is numbered or computed.
 const COLUMNS_QUERY: &str = "
@@ -110,7 +107,7 @@ impl Surveyor for Database {
             columns,
             unique_keys,
             index_predicates,
-            clock: self.default_zone(table.id).await?.clock,
+            clock: DefaultZone::read(self, table.id).await?.clock,
             rows: Vec::new(),
         })
     }
@@ -123,7 +120,7 @@ impl Surveyor for Database {
         let sql = sample_sql(table, columns, "");
         let mut rows = self.query_text_rows(SAMPLING, &sql).await?;
         if rows.len() == SAMPLE_ROWS {
-            for clause in self.last_pages(&table.table).await? {
+            for clause in Sampler(self).last_pages(&table.table).await? {
                 let sql = sample_sql(table, columns, &clause);
                 rows.extend(self.query_text_rows(SAMPLING, &sql).await?);
             }
@@ -138,7 +135,7 @@ impl Surveyor for Database {
         predicate: &str,
     ) -> Result<Option<Vec<SampledRow>>, DatabaseError> {
         let sql = sample_sql(table, columns, &format!("WHERE {predicate}"));
-        let rows = self.search(&sql).await?;
+        let rows = Sampler(self).search(&sql).await?;
         Ok(rows.map(|rows| rows.iter().map(to_sampled_row).collect()))
     }
 
@@ -152,7 +149,7 @@ impl Surveyor for Database {
         let sql = format!(
             "SELECT count(*) FROM (SELECT FROM {target} WHERE {predicate} LIMIT {limit}) AS counted"
         );
-        let rows = self.search(&sql).await?;
+        let rows = Sampler(self).search(&sql).await?;
         Ok(rows.and_then(|rows| rows.first()?.get(0)?.parse().ok()))
     }
 
@@ -161,50 +158,12 @@ impl Surveyor for Database {
         table: &TableSurvey,
         column: &str,
     ) -> Result<Option<bool>, DatabaseError> {
-        if !self.has_large_objects().await? {
+        let sampler = Sampler(self);
+        if !sampler.has_large_objects().await? {
             return Ok(Some(false));
         }
-        let search = self.refers_to_large_objects(&table.table, table.is_partitioned, column);
+        let search = sampler.refers_to_large_objects(&table.table, table.is_partitioned, column);
         Ok(search.await?)
-    }
-}
-
-impl Database {
-    /// Returns clauses that select the last rows of the table, or of its three newest partitions
-    /// that have any.
-    pub(super) async fn last_pages(&self, table: &TableName) -> Result<Vec<String>, SourceError> {
-        let name = escape_literal(&quoted(table));
-        let sql = format!(
-            "SELECT oid, pg_catalog.pg_relation_size(oid) / pg_catalog.current_setting('block_size')::bigint
-             FROM (SELECT relid::oid FROM pg_catalog.pg_partition_tree({name}) UNION SELECT {name}::regclass::oid) AS parts (oid)
-             WHERE pg_catalog.pg_relation_size(oid) > 0 ORDER BY oid DESC LIMIT 3"
-        );
-        let parts = self.query(SAMPLING, &sql, &[]).await?;
-        let clause = |part: &tokio_postgres::Row| {
-            let (oid, pages): (u32, i64) = (part.get(0), part.get(1));
-            let first = (pages - LAST_PAGES).max(0);
-            format!(
-                "WHERE tableoid = {oid} AND ctid >= '({first},0)' AND ctid < '({pages},0)' ORDER BY ctid DESC"
-            )
-        };
-        Ok(parts.iter().map(clause).collect())
-    }
-
-    /// Runs a query that may scan the table. Returns `None` if it times out.
-    pub(super) async fn search(
-        &self,
-        query: &str,
-    ) -> Result<Option<Vec<SimpleQueryRow>>, SourceError> {
-        // Parallel workers would multiply the load, and polling evaluates predicates in UTC.
-        let sql = format!(
-            "SET TRANSACTION READ ONLY; SET LOCAL statement_timeout = {}; SET LOCAL max_parallel_workers_per_gather = 0;
-             SET LOCAL TimeZone = 'UTC'; {query}",
-            SEARCH_TIMEOUT.as_millis()
-        );
-        match self.query_text_rows(SAMPLING, &sql).await {
-            Err(error) if error.sqlstate() == Some(SqlState::QUERY_CANCELED.code()) => Ok(None),
-            result => result.map(Some),
-        }
     }
 }
 

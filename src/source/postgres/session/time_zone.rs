@@ -40,14 +40,16 @@ pub(in crate::source::postgres) struct DefaultZone {
     pub(in crate::source::postgres) other_writers: Option<String>,
 }
 
-impl Database {
-    pub(in crate::source::postgres) async fn default_zone(
-        &self,
+impl DefaultZone {
+    pub(in crate::source::postgres) async fn read(
+        database: &Database,
         table: RelationId,
-    ) -> Result<DefaultZone, SourceError> {
-        let row = self.query_one(OPERATION, ZONE_QUERY, &[&table.0]).await?;
+    ) -> Result<Self, SourceError> {
+        let row = database
+            .query_one(OPERATION, ZONE_QUERY, &[&table.0])
+            .await?;
         let utc_offset = row.get(2);
-        Ok(DefaultZone {
+        Ok(Self {
             clock: ServerClock {
                 now: row.get(1),
                 zone: row.get(0),

@@ -36,45 +36,43 @@ LEFT JOIN pg_catalog.pg_type e ON e.oid = t.typelem AND t.typcategory = 'A'";
 /// The extension types that have a conversion, which depends only on their name.
 const EXTENSION_TYPES: [&str; 3] = ["citext", "hstore", "ltree"];
 
-impl Database {
-    /// Resolves the user-defined types among `oids`, without a statement if there are none. A
-    /// dropped type has an entry only if it is in `names`.
-    pub(super) async fn user_types(
-        &self,
-        mut oids: BTreeSet<TypeOid>,
-        names: &TypeNames,
-    ) -> Result<HashMap<TypeOid, UserType>, SourceError> {
-        oids.retain(|oid| oid.is_user_defined());
-        if oids.is_empty() {
-            return Ok(HashMap::new());
-        }
-        let wanted: Vec<u32> = oids.iter().map(|oid| oid.0).collect();
-        let substitutes = oids.iter().copied().map(UserType::substitute_name);
-        let substitutes: Vec<String> = substitutes.collect();
-        let (schemas, bare_names): (Vec<Option<&str>>, Vec<Option<&str>>) = oids
-            .iter()
-            .map(|oid| names.get(oid))
-            .map(|name| name.map(|name| (&*name.schema, &*name.name)).unzip())
-            .unzip();
-        let rows = self
-            .query(
-                "reading the types of the outbox table's columns",
-                TYPES_QUERY,
-                &[&wanted, &substitutes, &schemas, &bare_names],
-            )
-            .await?;
-        let mut types: HashMap<_, _> = rows.iter().map(|row| parse_row(row, names)).collect();
-        for oid in oids {
-            if let Some(name) = names.get(&oid) {
-                types.entry(oid).or_insert_with(|| UserType {
-                    column_type: infer_from_name(oid, &name.name),
-                    is_domain: false,
-                    dropped: Some(name.clone()),
-                });
-            }
-        }
-        Ok(types)
+/// Resolves the user-defined types among `oids`, without a statement if there are none. A
+/// dropped type has an entry only if it is in `names`.
+pub(super) async fn user_types(
+    database: &Database,
+    mut oids: BTreeSet<TypeOid>,
+    names: &TypeNames,
+) -> Result<HashMap<TypeOid, UserType>, SourceError> {
+    oids.retain(|oid| oid.is_user_defined());
+    if oids.is_empty() {
+        return Ok(HashMap::new());
     }
+    let wanted: Vec<u32> = oids.iter().map(|oid| oid.0).collect();
+    let substitutes = oids.iter().copied().map(UserType::substitute_name);
+    let substitutes: Vec<String> = substitutes.collect();
+    let (schemas, bare_names): (Vec<Option<&str>>, Vec<Option<&str>>) = oids
+        .iter()
+        .map(|oid| names.get(oid))
+        .map(|name| name.map(|name| (&*name.schema, &*name.name)).unzip())
+        .unzip();
+    let rows = database
+        .query(
+            "reading the types of the outbox table's columns",
+            TYPES_QUERY,
+            &[&wanted, &substitutes, &schemas, &bare_names],
+        )
+        .await?;
+    let mut types: HashMap<_, _> = rows.iter().map(|row| parse_row(row, names)).collect();
+    for oid in oids {
+        if let Some(name) = names.get(&oid) {
+            types.entry(oid).or_insert_with(|| UserType {
+                column_type: infer_from_name(oid, &name.name),
+                is_domain: false,
+                dropped: Some(name.clone()),
+            });
+        }
+    }
+    Ok(types)
 }
 
 fn parse_row(row: &Row, names: &TypeNames) -> (TypeOid, UserType) {

@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use tokio_postgres::Row;
 
 use crate::model::{Column, RelationId, TableName, TypeOid};
+use crate::source::postgres::session::row_security::tables_row_security;
 use crate::source::postgres::{CapturedTable, Database, SourceError};
 use crate::source::table::{Generated, OutboxColumn, OutboxFacts, Partition, Storage};
 
@@ -65,53 +66,53 @@ SELECT a.attrelid, a.attname::text, a.atttypid, a.atttypmod, a.attgenerated::tex
 FROM pg_catalog.pg_attribute a
 WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attrelid, a.attnum";
 
-impl Database {
-    /// Inspects these tables with a fixed number of statements. Privileges are checked for `role`,
-    /// or for the current role if it is `None`. A table that is dropped meanwhile is omitted.
-    pub(super) async fn inspect_outboxes(
-        &self,
-        tables: Vec<CapturedTable>,
-        role: Option<&str>,
-    ) -> Result<Vec<OutboxFacts>, SourceError> {
-        const OPERATION: &str = "inspecting the outbox tables";
-        let ids: Vec<RelationId> = tables.iter().map(|table| table.id).collect();
-        let oids: Vec<u32> = ids.iter().map(|id| id.0).collect();
-        let related = group_by_table(
-            self.query(OPERATION, RELATED_TABLES_QUERY, &[&oids])
-                .await?,
-        );
-        let columns = group_by_table(self.query(OPERATION, COLUMNS_QUERY, &[&oids]).await?);
-        let mut facts = self.tables_facts(&ids).await?;
-        let mut row_security = self.tables_row_security(&ids, role).await?;
-        // Last, so that a table that has a result here existed during the other statements.
-        let properties = group_by_table(
-            self.query(OPERATION, PROPERTIES_QUERY, &[&oids, &role])
-                .await?,
-        );
-        let outboxes = tables.into_iter().filter_map(|table| {
-            let row = properties.get(&table.id)?.first()?;
-            let related = |relationship: &'static str| {
-                let rows = related.get(&table.id).into_iter().flatten();
-                rows.filter(move |row| row.get::<_, &str>(3) == relationship)
-            };
-            let columns = columns.get(&table.id).into_iter().flatten();
-            Some(OutboxFacts {
-                primary_key: row.get(1),
-                partitions: related("partition").map(parse_partition).collect(),
-                roots: related("root").map(parse_name).collect(),
-                children: related("child").map(parse_name).collect(),
-                identity: row.get(5),
-                columns: columns.map(parse_column).collect(),
-                facts: facts.remove(&table.id).unwrap_or_default(),
-                may_use_schema: row.get(2),
-                may_select: row.get(3),
-                row_security: row_security.remove(&table.id).unwrap_or_default(),
-                owned: row.get(4),
-                table,
-            })
-        });
-        Ok(outboxes.collect())
-    }
+/// Inspects these tables with a fixed number of statements. Privileges are checked for `role`,
+/// or for the current role if it is `None`. A table that is dropped meanwhile is omitted.
+pub(super) async fn inspect_outboxes(
+    database: &Database,
+    tables: Vec<CapturedTable>,
+    role: Option<&str>,
+) -> Result<Vec<OutboxFacts>, SourceError> {
+    const OPERATION: &str = "inspecting the outbox tables";
+    let ids: Vec<RelationId> = tables.iter().map(|table| table.id).collect();
+    let oids: Vec<u32> = ids.iter().map(|id| id.0).collect();
+    let related = group_by_table(
+        database
+            .query(OPERATION, RELATED_TABLES_QUERY, &[&oids])
+            .await?,
+    );
+    let columns = group_by_table(database.query(OPERATION, COLUMNS_QUERY, &[&oids]).await?);
+    let mut facts = database.tables_facts(&ids).await?;
+    let mut row_security = tables_row_security(database, &ids, role).await?;
+    // Last, so that a table that has a result here existed during the other statements.
+    let properties = group_by_table(
+        database
+            .query(OPERATION, PROPERTIES_QUERY, &[&oids, &role])
+            .await?,
+    );
+    let outboxes = tables.into_iter().filter_map(|table| {
+        let row = properties.get(&table.id)?.first()?;
+        let related = |relationship: &'static str| {
+            let rows = related.get(&table.id).into_iter().flatten();
+            rows.filter(move |row| row.get::<_, &str>(3) == relationship)
+        };
+        let columns = columns.get(&table.id).into_iter().flatten();
+        Some(OutboxFacts {
+            primary_key: row.get(1),
+            partitions: related("partition").map(parse_partition).collect(),
+            roots: related("root").map(parse_name).collect(),
+            children: related("child").map(parse_name).collect(),
+            identity: row.get(5),
+            columns: columns.map(parse_column).collect(),
+            facts: facts.remove(&table.id).unwrap_or_default(),
+            may_use_schema: row.get(2),
+            may_select: row.get(3),
+            row_security: row_security.remove(&table.id).unwrap_or_default(),
+            owned: row.get(4),
+            table,
+        })
+    });
+    Ok(outboxes.collect())
 }
 
 /// Groups rows by their first column, keeping their order.

@@ -2,6 +2,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
+use super::published_tables::published_tables;
 use crate::model::{SlotName, TableName};
 use crate::source::postgres::{
     Database, DeliveredRows, RowCondition, SourceError, SourceOptions, quoted,
@@ -143,15 +144,16 @@ pub(super) fn mark_published(outbox: &mut OutboxFacts, publication: Option<&Publ
     }
 }
 
-impl Database {
-    pub(super) async fn publication_facts(
-        &self,
+impl PublicationFacts {
+    /// Inspects the configured publication. Returns `None` if it does not exist.
+    pub(super) async fn read(
+        database: &Database,
         options: &SourceOptions,
         role: Option<&str>,
-    ) -> Result<Option<PublicationFacts>, SourceError> {
+    ) -> Result<Option<Self>, SourceError> {
         const OPERATION: &str = "looking up the publication";
         let publication = &options.publication;
-        let rows = self
+        let rows = database
             .query(
                 OPERATION,
                 // A transaction older than the slot's catalog_xmin is visible to every snapshot
@@ -177,8 +179,8 @@ impl Database {
         let Some(row) = rows.first() else {
             return Ok(None);
         };
-        let tables = self.published_tables(options).await?;
-        Ok(Some(PublicationFacts {
+        let tables = published_tables(database, options).await?;
+        Ok(Some(Self {
             all_tables: row.get(0),
             inserts: row.get(1),
             updates: row.get(2),

@@ -75,68 +75,68 @@ JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
 JOIN unnest($2::text[]) AS name ON ARRAY[n.nspname::text, c.relname::text] = pg_catalog.parse_ident(name)
 WHERE p.pubname = $1";
 
-impl Database {
-    /// Returns the published tables, sorted by name. Their row filters are placeholders until
-    /// [`Self::load_row_filters`] has run.
-    pub(super) async fn published_tables(
-        &self,
-        options: &SourceOptions,
-    ) -> Result<Vec<PublishedTable>, SourceError> {
-        let publication = options.publication.as_str();
-        let rows = self.query(OPERATION, TABLES_QUERY, &[&publication]).await?;
-        let tables = rows.iter().map(|row| PublishedTable {
-            name: TableName {
-                schema: row.get(0),
-                name: row.get(1),
-            },
-            columns: row.get(2),
-            has_column_list: row.get(3),
-            row_filter: row.get::<_, bool>(4).then(|| UNREAD_FILTER.to_owned()),
-            filter_columns: row.get(5),
-        });
-        let mut tables: Vec<PublishedTable> = tables.collect();
-        tables.sort_by(|a, b| a.name.cmp(&b.name));
-        Ok(tables)
-    }
+/// Returns the published tables, sorted by name. Their row filters are placeholders until
+/// [`load_row_filters`] has run.
+pub(super) async fn published_tables(
+    database: &Database,
+    options: &SourceOptions,
+) -> Result<Vec<PublishedTable>, SourceError> {
+    let publication = options.publication.as_str();
+    let rows = database
+        .query(OPERATION, TABLES_QUERY, &[&publication])
+        .await?;
+    let tables = rows.iter().map(|row| PublishedTable {
+        name: TableName {
+            schema: row.get(0),
+            name: row.get(1),
+        },
+        columns: row.get(2),
+        has_column_list: row.get(3),
+        row_filter: row.get::<_, bool>(4).then(|| UNREAD_FILTER.to_owned()),
+        filter_columns: row.get(5),
+    });
+    let mut tables: Vec<PublishedTable> = tables.collect();
+    tables.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(tables)
+}
 
-    /// Reads the row filters of the outboxes and their partitions, if they have any.
-    pub(super) async fn load_row_filters(
-        &self,
-        options: &SourceOptions,
-        publication: &mut PublicationFacts,
-        outboxes: &[OutboxFacts],
-    ) -> Result<(), SourceError> {
-        let names = outboxes.iter().flat_map(|outbox| {
-            let partitions = outbox.partitions.iter().map(|partition| &partition.name);
-            partitions.chain([&outbox.table.name])
-        });
-        let names: HashSet<&TableName> = names.collect();
-        let tables = publication.tables.iter_mut();
-        let filtered: Vec<&mut PublishedTable> = tables
-            .filter(|table| table.row_filter.is_some() && names.contains(&table.name))
-            .collect();
-        if filtered.is_empty() {
-            return Ok(());
-        }
-        let names: Vec<String> = filtered.iter().map(|table| quoted(&table.name)).collect();
-        let rows = self
-            .query(
-                OPERATION,
-                FILTERS_QUERY,
-                &[&options.publication.as_str(), &names],
-            )
-            .await?;
-        let mut filters: HashMap<&str, Option<String>> =
-            rows.iter().map(|row| (row.get(0), row.get(1))).collect();
-        for (table, name) in filtered.into_iter().zip(&names) {
-            // Without its filter, a scan of the table would send rows that belong to another shard.
-            table.row_filter = filters.remove(name.as_str()).ok_or_else(|| {
-                SourceError::NotYet(format!(
-                    "publication {} was changed while it was being inspected",
-                    options.publication
-                ))
-            })?;
-        }
-        Ok(())
+/// Reads the row filters of the outboxes and their partitions, if they have any.
+pub(super) async fn load_row_filters(
+    database: &Database,
+    options: &SourceOptions,
+    publication: &mut PublicationFacts,
+    outboxes: &[OutboxFacts],
+) -> Result<(), SourceError> {
+    let names = outboxes.iter().flat_map(|outbox| {
+        let partitions = outbox.partitions.iter().map(|partition| &partition.name);
+        partitions.chain([&outbox.table.name])
+    });
+    let names: HashSet<&TableName> = names.collect();
+    let tables = publication.tables.iter_mut();
+    let filtered: Vec<&mut PublishedTable> = tables
+        .filter(|table| table.row_filter.is_some() && names.contains(&table.name))
+        .collect();
+    if filtered.is_empty() {
+        return Ok(());
     }
+    let names: Vec<String> = filtered.iter().map(|table| quoted(&table.name)).collect();
+    let rows = database
+        .query(
+            OPERATION,
+            FILTERS_QUERY,
+            &[&options.publication.as_str(), &names],
+        )
+        .await?;
+    let mut filters: HashMap<&str, Option<String>> =
+        rows.iter().map(|row| (row.get(0), row.get(1))).collect();
+    for (table, name) in filtered.into_iter().zip(&names) {
+        // Without its filter, a scan of the table would send rows that belong to another shard.
+        table.row_filter = filters.remove(name.as_str()).ok_or_else(|| {
+            SourceError::NotYet(format!(
+                "publication {} was changed while it was being inspected",
+                options.publication
+            ))
+        })?;
+    }
+    Ok(())
 }

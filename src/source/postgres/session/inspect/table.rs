@@ -1,11 +1,10 @@
-//! Discovery of the outbox tables, and queries on their rows.
+//! Discovery of the outbox tables.
 
 use std::collections::{HashMap, HashSet};
 
-use postgres_protocol::escape::escape_identifier;
-
 use super::PublicationFacts;
-use crate::model::{RelationId, TableName};
+use super::outbox::inspect_outboxes;
+use crate::model::TableName;
 use crate::source::postgres::{
     CapturedTable, Database, IgnoreReason, PublicationAutocreate, SourceError, SourceOptions,
     TableKind,
@@ -32,169 +31,111 @@ impl OutboxFacts {
     }
 }
 
-impl Database {
-    /// Splits the captured tables into outboxes and others. Partitions of an outbox are not listed
-    /// separately.
-    pub(super) async fn outbox_facts(
-        &self,
-        tables: Vec<CapturedTable>,
-        options: &SourceOptions,
-        publication: Option<&PublicationFacts>,
-        role: Option<&str>,
-    ) -> Result<(Vec<OutboxFacts>, Vec<OtherTable>), SourceError> {
-        let (mut outboxes, mut others) = (Vec::new(), Vec::new());
-        for (table, kind, columns) in self.classify_tables(tables, options).await? {
-            let name = table.name.clone();
-            match kind {
-                TableKind::Outbox => outboxes.push(table),
-                TableKind::Foreign => {}
-                kind => others.push((
-                    table,
-                    OtherTable {
-                        name,
-                        kind,
-                        columns,
-                    },
-                )),
-            }
+/// Splits the captured tables into outboxes and others. Partitions of an outbox are not listed
+/// separately.
+pub(super) async fn find_outboxes(
+    database: &Database,
+    tables: Vec<CapturedTable>,
+    options: &SourceOptions,
+    publication: Option<&PublicationFacts>,
+    role: Option<&str>,
+) -> Result<(Vec<OutboxFacts>, Vec<OtherTable>), SourceError> {
+    let (mut outboxes, mut others) = (Vec::new(), Vec::new());
+    for (table, kind, columns) in classify_tables(database, tables, options).await? {
+        let name = table.name.clone();
+        match kind {
+            TableKind::Outbox => outboxes.push(table),
+            TableKind::Foreign => {}
+            kind => others.push((
+                table,
+                OtherTable {
+                    name,
+                    kind,
+                    columns,
+                },
+            )),
         }
-        if outboxes.is_empty() {
-            // One of the explicitly named tables was probably meant to be the outbox.
-            let named = options.tables.plain_names();
-            let named = named.map_err(|error| SourceError::Unusable(error.to_string()))?;
-            let is_named = |name: &TableName| named.iter().any(|(named, _)| named == name);
-            let (intended_outboxes, rest): (Vec<_>, Vec<_>) =
-                others.into_iter().partition(|(_, other)| {
-                    other.kind == TableKind::Unreadable && is_named(&other.name)
-                });
-            outboxes = intended_outboxes
-                .into_iter()
-                .map(|(table, _)| table)
-                .collect();
-            others = rest;
-        }
-        let mut outbox_facts = self.inspect_outboxes(outboxes, role).await?;
-        let would_publish = |name: &TableName| match publication {
-            // In filtered mode, Debezium replaces the publication's table list.
-            Some(publication) => {
-                options.autocreate == PublicationAutocreate::Filtered || publication.has(name)
-            }
-            None => true,
-        };
-        let others = others.into_iter().map(|(_, mut other)| {
-            let is_skipped = matches!(other.kind, TableKind::PassedOver(_));
-            if !is_skipped && !would_publish(&other.name) {
-                other.kind = TableKind::PassedOver(IgnoreReason::Unpublished);
-            }
-            other
-        });
-        let partitions: HashSet<TableName> = outbox_facts
-            .iter()
-            .flat_map(|outbox| &outbox.partitions)
-            .map(|partition| partition.name.clone())
-            .collect();
-        outbox_facts.retain(|outbox| !partitions.contains(&outbox.table.name));
-        // Without an include list, keep only the published outboxes, if there are any.
-        if !options.tables.has_include_list()
-            && options.autocreate != PublicationAutocreate::Filtered
-            && let Some(publication) = publication
-        {
-            let is_published = |outbox: &OutboxFacts| publication.published_as(outbox).is_some();
-            if outbox_facts.iter().any(is_published) {
-                outbox_facts.retain(is_published);
-            }
-        }
-        Ok((outbox_facts, others.collect()))
     }
-
-    /// Returns the tables that match the table lists, each with its kind and columns.
-    async fn classify_tables(
-        &self,
-        tables: Vec<CapturedTable>,
-        options: &SourceOptions,
-    ) -> Result<Vec<(CapturedTable, TableKind, Vec<String>)>, SourceError> {
-        let mut captured_tables = Vec::new();
-        for table in tables {
-            let kind = options.tables.kind_by_name(&table.name);
-            match kind.map_err(|error| SourceError::table_match_failed(&table.name, &error))? {
-                TableKind::Foreign => {}
-                _ => captured_tables.push(table),
-            }
+    if outboxes.is_empty() {
+        // One of the explicitly named tables was probably meant to be the outbox.
+        let named = options.tables.plain_names();
+        let named = named.map_err(|error| SourceError::Unusable(error.to_string()))?;
+        let is_named = |name: &TableName| named.iter().any(|(named, _)| named == name);
+        let (intended_outboxes, rest): (Vec<_>, Vec<_>) = others
+            .into_iter()
+            .partition(|(_, other)| other.kind == TableKind::Unreadable && is_named(&other.name));
+        outboxes = intended_outboxes
+            .into_iter()
+            .map(|(table, _)| table)
+            .collect();
+        others = rest;
+    }
+    let mut outbox_facts = inspect_outboxes(database, outboxes, role).await?;
+    let would_publish = |name: &TableName| match publication {
+        // In filtered mode, Debezium replaces the publication's table list.
+        Some(publication) => {
+            options.autocreate == PublicationAutocreate::Filtered || publication.has(name)
         }
-        let ids: Vec<u32> = captured_tables.iter().map(|table| table.id.0).collect();
-        let rows = self
-            .query(
-                "reading the tables' columns",
-                "SELECT a.attrelid, array_agg(a.attname::text ORDER BY a.attnum)
+        None => true,
+    };
+    let others = others.into_iter().map(|(_, mut other)| {
+        let is_skipped = matches!(other.kind, TableKind::PassedOver(_));
+        if !is_skipped && !would_publish(&other.name) {
+            other.kind = TableKind::PassedOver(IgnoreReason::Unpublished);
+        }
+        other
+    });
+    let partitions: HashSet<TableName> = outbox_facts
+        .iter()
+        .flat_map(|outbox| &outbox.partitions)
+        .map(|partition| partition.name.clone())
+        .collect();
+    outbox_facts.retain(|outbox| !partitions.contains(&outbox.table.name));
+    // Without an include list, keep only the published outboxes, if there are any.
+    if !options.tables.has_include_list()
+        && options.autocreate != PublicationAutocreate::Filtered
+        && let Some(publication) = publication
+    {
+        let is_published = |outbox: &OutboxFacts| publication.published_as(outbox).is_some();
+        if outbox_facts.iter().any(is_published) {
+            outbox_facts.retain(is_published);
+        }
+    }
+    Ok((outbox_facts, others.collect()))
+}
+
+/// Returns the tables that match the table lists, each with its kind and columns.
+async fn classify_tables(
+    database: &Database,
+    tables: Vec<CapturedTable>,
+    options: &SourceOptions,
+) -> Result<Vec<(CapturedTable, TableKind, Vec<String>)>, SourceError> {
+    let mut captured_tables = Vec::new();
+    for table in tables {
+        let kind = options.tables.kind_by_name(&table.name);
+        match kind.map_err(|error| SourceError::table_match_failed(&table.name, &error))? {
+            TableKind::Foreign => {}
+            _ => captured_tables.push(table),
+        }
+    }
+    let ids: Vec<u32> = captured_tables.iter().map(|table| table.id.0).collect();
+    let rows = database
+        .query(
+            "reading the tables' columns",
+            "SELECT a.attrelid, array_agg(a.attname::text ORDER BY a.attnum)
                  FROM pg_catalog.pg_attribute a
                  WHERE a.attrelid = ANY ($1) AND a.attnum > 0 AND NOT a.attisdropped GROUP BY a.attrelid",
-                &[&ids],
-            )
-            .await?;
-        let mut columns: HashMap<u32, Vec<String>> =
-            rows.iter().map(|row| (row.get(0), row.get(1))).collect();
-        let classified_tables = captured_tables.into_iter().map(|table| {
-            let columns = columns.remove(&table.id.0).unwrap_or_default();
-            let has_column = |name: &str| columns.iter().any(|column| column == name);
-            let kind = options.tables.kind(&table.name, has_column);
-            let kind = kind.map_err(|error| SourceError::table_match_failed(&table.name, &error));
-            Ok((table, kind?, columns))
-        });
-        classified_tables.collect()
-    }
-
-    /// Returns distinct values of a column, from a sample of rows if the table is large.
-    ///
-    /// # Errors
-    /// Fails if the role cannot read all rows or the column does not exist.
-    pub async fn sample_values(
-        &self,
-        table: &CapturedTable,
-        column: &str,
-    ) -> Result<Vec<String>, SourceError> {
-        self.distinct_values(table.id, &table.sql_target(), &escape_identifier(column))
-            .await
-    }
-
-    /// Returns distinct values of an expression, using `rows` as the FROM target.
-    pub(in crate::source::postgres) async fn distinct_values(
-        &self,
-        table: RelationId,
-        rows: &str,
-        expression: &str,
-    ) -> Result<Vec<String>, SourceError> {
-        let sql = format!(
-            "SELECT DISTINCT value FROM (SELECT {expression}::text AS value FROM {rows} LIMIT 10000) AS some_rows
-             WHERE value IS NOT NULL ORDER BY value LIMIT 100"
-        );
-        self.require_all_rows_visible(table).await?;
-        let rows = self.query("reading the outbox table", &sql, &[]).await?;
-        Ok(rows.iter().map(|row| row.get(0)).collect())
-    }
-
-    /// Returns whether a table has rows.
-    ///
-    /// # Errors
-    /// Fails if the role cannot read the table.
-    pub async fn has_rows(&self, table: &CapturedTable) -> Result<bool, SourceError> {
-        Ok(self.count_rows(table, 1).await? > 0)
-    }
-
-    /// Returns the outboxes whose files are not empty, using one statement. The others have no rows
-    /// in any current snapshot.
-    pub(crate) async fn outboxes_with_data<'o>(
-        &self,
-        outboxes: &'o [OutboxFacts],
-    ) -> Result<Vec<&'o OutboxFacts>, SourceError> {
-        let ids: Vec<u32> = outboxes.iter().map(|outbox| outbox.table.id.0).collect();
-        // The size of a partitioned table is that of its partitions, which may be locked.
-        let sql = "SELECT oid FROM pg_catalog.pg_class
-                   WHERE oid = ANY ($1) AND (relkind = 'p' OR pg_catalog.pg_relation_size(oid) > 0)";
-        let rows = self
-            .query("inspecting the outbox tables", sql, &[&ids])
-            .await?;
-        let ids: HashSet<u32> = rows.iter().map(|row| row.get(0)).collect();
-        let has_data = |outbox: &&OutboxFacts| ids.contains(&outbox.table.id.0);
-        Ok(outboxes.iter().filter(has_data).collect())
-    }
+            &[&ids],
+        )
+        .await?;
+    let mut columns: HashMap<u32, Vec<String>> =
+        rows.iter().map(|row| (row.get(0), row.get(1))).collect();
+    let classified_tables = captured_tables.into_iter().map(|table| {
+        let columns = columns.remove(&table.id.0).unwrap_or_default();
+        let has_column = |name: &str| columns.iter().any(|column| column == name);
+        let kind = options.tables.kind(&table.name, has_column);
+        let kind = kind.map_err(|error| SourceError::table_match_failed(&table.name, &error));
+        Ok((table, kind?, columns))
+    });
+    classified_tables.collect()
 }

@@ -7,7 +7,7 @@ use postgres_protocol::escape::{escape_identifier, escape_literal};
 use tokio_postgres::SimpleQueryRow;
 
 use super::{OPERATION, RowReader, typed_columns};
-use crate::source::postgres::SourceError;
+use crate::source::postgres::{Sampler, SourceError};
 use crate::source::table::{DeliveredRows, RowCondition, RowSelection, Table};
 
 impl RowReader {
@@ -63,24 +63,20 @@ impl RowReader {
                 "SELECT tableoid, ctid FROM (SELECT tableoid, ctid, * FROM {target}{condition}) AS selected {clause} LIMIT {limit}"
             )
         };
+        let sampler = Sampler(&self.session);
         if !order.is_empty() {
             let sql = query(&format!("ORDER BY {}", order.join(", ")));
-            if let Some(rows) = self.session.search(&sql).await? {
+            if let Some(rows) = sampler.search(&sql).await? {
                 return Ok(Some(rows));
             }
         }
         let mut rows = Vec::new();
-        for clause in self.session.last_pages(table.name()).await? {
-            rows.extend(
-                self.session
-                    .search(&query(&clause))
-                    .await?
-                    .unwrap_or_default(),
-            );
+        for clause in sampler.last_pages(table.name()).await? {
+            rows.extend(sampler.search(&query(&clause)).await?.unwrap_or_default());
         }
         match rows.is_empty() {
             // A large backlog can fill the last pages.
-            true => self.session.search(&query("")).await,
+            true => sampler.search(&query("")).await,
             false => Ok(Some(rows)),
         }
     }
