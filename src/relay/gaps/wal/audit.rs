@@ -255,7 +255,9 @@ async fn open_rows(
             .selection
             .conditions
             .extend(transactions.map(not_written_by));
-        table.selection.order_by.retain(|_| is_ordered);
+        if !is_ordered {
+            table.selection.order_by.clear();
+        }
     }
     Ok(rows)
 }
