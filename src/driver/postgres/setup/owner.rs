@@ -17,7 +17,7 @@ pub(super) fn plan_owner_step(
         None if facts.stream.slot.is_none() || owner.reader.is_some() => true,
         None => return None,
     };
-    let sql = owner_record_sql(source, source.publication.as_str(), &own, true);
+    let sql = owner_record_sql(source, &own, true);
     Some(step(
         format!("the connector's name on publication {}", source.publication),
         is_due.then(|| as_owner(&sql, Some(facts), config)),

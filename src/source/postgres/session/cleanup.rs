@@ -164,7 +164,7 @@ impl Database {
             .await
     }
 
-    /// Deletes these rows unless they have changed since [`for_each_event`](Self::each_event) read
+    /// Deletes these rows unless they have changed since [`for_each_event`](Self::for_each_event) read
     /// them. Returns the number of deleted rows.
     pub(crate) async fn delete_versions(
         &self,

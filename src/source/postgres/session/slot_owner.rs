@@ -58,10 +58,9 @@ impl PublicationFacts {
     }
 }
 
-/// Returns the statement that records a slot's connector in the comment of `publication`.
+/// Returns the statement that records a slot's connector in the publication's comment.
 pub(crate) fn owner_record_sql(
     options: &SourceOptions,
-    publication: &str,
     owner: &ConnectorIdentity,
     may_replace: bool,
 ) -> String {
@@ -78,7 +77,7 @@ BEGIN
   LOOP EXECUTE recording; END LOOP;
 END",
         lock = publication_lock_sql(options),
-        publication = escape_literal(publication),
+        publication = escape_literal(options.publication.as_str()),
         condition = if may_replace {
             ""
         } else {
@@ -165,7 +164,7 @@ impl Database {
         owner: &ConnectorIdentity,
         may_replace: bool,
     ) -> Result<(), SourceError> {
-        let record = owner_record_sql(options, options.publication.as_str(), owner, may_replace);
+        let record = owner_record_sql(options, owner, may_replace);
         // A synchronous commit could be blocked by a standby, and delivery with it.
         let sql = format!("SET LOCAL synchronous_commit = local; {record}");
         let operation = "recording the connector in the publication's comment";
