@@ -36,6 +36,19 @@ use crate::model::{CaptureView, ErrorClass, Problem, RelationId, Timestamp};
 pub(crate) type Result<T> = std::result::Result<T, DatabaseError>;
 
 /// The settings of one connector for reading a change log.
+///
+/// A source outlives its sessions, and several of them can be open at once: one delivers, while
+/// others measure the lag or serve a command.
+///
+/// # Guarantees
+///
+/// - **Connecting claims and changes nothing** (rule R15), and does not disturb the session that
+///   delivers.
+/// - **The source keeps no progress.** A new session depends only on the position that it is given
+///   (rule R7).
+/// - **The [address](Self::address) and the [offset partition](Self::offset_partition) depend only
+///   on the settings.** Stored state is found by them, so they must be the same on every instance
+///   and after an upgrade.
 #[async_trait]
 pub(crate) trait ChangeSource: Send + Sync {
     /// Describes the location of the log, such as "database claims at db.example.com".
@@ -44,6 +57,7 @@ pub(crate) trait ChangeSource: Send + Sync {
     /// Returns a text that differs between any two logs, unlike the location, which has no port.
     fn address(&self) -> String;
 
+    /// Returns the settings of the source that affect its records.
     fn origin(&self) -> SourceOrigin<'_>;
 
     /// Returns the same source for a connector with another `name` and `topic.prefix`.
@@ -55,6 +69,7 @@ pub(crate) trait ChangeSource: Send + Sync {
     /// Returns what `snapshot.mode` says about the rows that a table has when it is first listed.
     fn earlier_rows(&self) -> EarlierRows;
 
+    /// Opens a session, which reads nothing until it is told where to start.
     async fn connect(&self) -> Result<Box<dyn ChangeSession>>;
 
     /// Connects in order to read the outbox tables instead of the log.
@@ -89,7 +104,7 @@ pub(crate) trait ChangeSource: Send + Sync {
     }
 }
 
-/// What a session needs from the connector that uses it.
+/// What a session needs from the connector that uses it. The relay implements this.
 pub(crate) trait ChangeContext: Send {
     /// Registers a table's definition, which applies to the changes that are returned from now on.
     /// Returns for each column whether events use it, or `None` if the table is not an outbox.
@@ -148,6 +163,30 @@ pub(crate) struct ChangeBatch {
 }
 
 /// A connection to a change log. After an error, the caller discards it.
+///
+/// A running connector stands by until it has the [claim](Self::claim), [inspects](Self::inspect)
+/// the tables, and loads the stored position and [checks](Self::check_position) it. It then
+/// [follows](Self::follow) the log from there, and alternates between [`readable`](Self::readable)
+/// and [`read`](Self::read). Once the broker has acknowledged a transaction, the position of its
+/// [`Change::End`] can be stored, and nothing before it is read again.
+///
+/// # Guarantees
+///
+/// - **An `End` never passes an event that was not returned** (rule R8). If the log may have lost or
+///   hidden one, the session first reports an [`Obstacle`], a [`Suspicion`] or an error finding.
+/// - **Only committed transactions appear, whole and in commit order** (rules R2 and R3).
+/// - **A transaction is the same each time it is read:** it has the same commit time, and the same
+///   inserts in the same order. After a lost connection, the caller skips the events that it has
+///   already sent by counting them (rule R4).
+/// - **A row matches the last definition that was [registered](ChangeContext::register)** (rule R6).
+///   The caller translates a batch after `read` has returned, so a batch cannot have rows of one
+///   table from both sides of a schema change.
+/// - **The position advances while the outboxes are idle,** through an `End` without a `Begin`.
+///   Otherwise the log's retention would overtake it.
+/// - **At most one session holds a connector's claim,** and one that has lost it fails (rule R17).
+/// - **Memory is bounded** by the size of a batch, not of a transaction (rule R5).
+/// - **An error's class is right,** because it alone decides whether the connector retries (rule R9).
+///   No error or finding quotes a payload, a key or a header.
 #[async_trait]
 pub(crate) trait ChangeSession: Send + Sync {
     // Checks, in the order in which they run. None of them changes anything.
@@ -165,7 +204,8 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// Connect's offsets topic. The answer does not change after [`inspect`](Self::inspect).
     fn position_store(&mut self) -> Option<&mut dyn PositionStore>;
 
-    /// Converts a position to Debezium's offset, with any further fields named `outboxd_*`.
+    /// Converts a position to Debezium's offset, with any further fields named `outboxd_*`. Decoding
+    /// it must never yield a later position, nor lose the fact that a snapshot is due.
     fn encode_offset(&mut self, position: &SourcePosition) -> Result<Value>;
 
     /// Converts an offset that outboxd or Debezium has stored. Fails if it is not one of this
@@ -198,7 +238,8 @@ pub(crate) trait ChangeSession: Send + Sync {
     ) -> Result<Continuity>;
 
     /// Returns the position after which a new connector starts (`snapshot.mode`), or `None` if the
-    /// log has no position yet.
+    /// log has no position yet. It is stored before any snapshot starts, so every row must be either
+    /// in the log after it, or among the [earlier rows](ChangeSource::earlier_rows).
     async fn first_position(&self) -> Result<Option<SourcePosition>>;
 
     /// Returns the warnings that `run` logs and `check` prints.
@@ -221,19 +262,20 @@ pub(crate) trait ChangeSession: Send + Sync {
 
     // One active instance
 
-    /// Tries to become the connector's only reader, until the session ends.
+    /// Tries to become the connector's only reader, until the session ends. Returns `false` instead
+    /// of waiting if another session has the claim.
     async fn claim(&mut self) -> Result<bool>;
 
     /// Returns whether another session is the connector's reader.
     async fn is_claimed(&self) -> Result<bool>;
 
     /// Describes the reader that the last [`claim`](Self::claim) has found, if it is known to send
-    /// different things than this instance would.
-    fn describe_rival(&self) -> Option<String> {
-        None
-    }
+    /// different things than this instance would. Without this, two connectors with the same name
+    /// would look like a healthy pair of replicas (rule R17).
+    fn describe_rival(&self) -> Option<String>;
 
-    /// Fails if the session, and therefore its claim, is lost.
+    /// Fails if the session, and therefore its claim, is lost. The caller repeats this while it waits
+    /// for the broker, also after [`stop_reading`](Self::stop_reading).
     async fn ping(&self) -> Result<()>;
 
     // Reading
@@ -249,10 +291,12 @@ pub(crate) trait ChangeSession: Send + Sync {
     /// change. This needs no claim, and must not disturb the session that holds it.
     async fn scan(&mut self, after: Option<&SourcePosition>) -> Result<()>;
 
-    /// Waits until [`read`](Self::read) may have something to return. Cancel-safe.
+    /// Waits until [`read`](Self::read) may have something to return. This must be cancel-safe, and
+    /// must return at once if the last batch [had more](ChangeBatch::has_more).
     async fn readable(&mut self);
 
-    /// Returns the next entries, without waiting for new ones.
+    /// Returns the next entries, without waiting for new ones. During a [scan](Self::scan), the
+    /// caller takes the first batch without [`has_more`](ChangeBatch::has_more) for the end of the log.
     async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<ChangeBatch>;
 
     /// Closes any stream that the server would otherwise keep writing to, because the caller is
@@ -265,9 +309,7 @@ pub(crate) trait ChangeSession: Send + Sync {
 
     /// Returns why the server receives no new events, as of the same check. It may always be `None` if
     /// a change of the primary ends the session.
-    fn standstill(&self) -> Option<Problem> {
-        None
-    }
+    fn standstill(&self) -> Option<Problem>;
 
     /// Returns why the last [`read`](Self::read) has withheld entries, once that has lasted too long.
     /// The problem holds until the position moves, also in later sessions.

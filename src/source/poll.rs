@@ -2,7 +2,18 @@
 //!
 //! A database implements `PollSource` and `PollSession` in `interface`. `run`, `check`, `status`,
 //! `peek`, `dead`, `replay`, `audit` and `find` access it only through these traits.
-//! `tests/it/poll/contract.rs` specifies the required behaviour.
+//! `PollSession` states what an implementation must guarantee, and `tests/it/poll/contract.rs` tests
+//! that. The other modules are shared by the implementations:
+//!
+//! - `options`, `mapped` and `mapping` turn the settings into a table's identity, order and row
+//!   states. `problem`, `facts` and `findings` say whether the table can be polled.
+//! - `batch`, `held` and `cursor` are the request, the result and the position of a read.
+//! - `numbered`, `ordered` and `listing` are the strategies from which a source chooses its reads.
+//! - `share` divides a table between instances, and `peer` describes another instance.
+//! - `failing_rows` and `narrowing` single out the rows that make a statement fail.
+//! - `stranded` and `default_mark` find the rows that would never be sent.
+//! - `digest` recognises a row for exactly-once delivery.
+//! - `status` and `transactions` are what the commands report.
 
 mod batch;
 mod cursor;

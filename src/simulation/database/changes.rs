@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::{Database, Launch, execute};
 use crate::config::Settings;
+use crate::model::Problem;
 use crate::model::finding::Finding;
 use crate::relay::changes::{ChangeConfig, skip_obstacle};
 use crate::relay::run::run_changes_unaudited;
@@ -432,6 +433,14 @@ impl ChangeSession for LogSession {
 
     async fn is_claimed(&self) -> Result<bool> {
         self.session.request(|it| execute(it.is_claimed())).await
+    }
+
+    fn describe_rival(&self) -> Option<String> {
+        None
+    }
+
+    fn standstill(&self) -> Option<Problem> {
+        None
     }
 
     async fn ping(&self) -> Result<()> {

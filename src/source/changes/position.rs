@@ -17,6 +17,18 @@ use crate::source::DatabaseError;
 pub(crate) const IDLE_STORE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A source's own type of position. Its text appears in messages.
+///
+/// # Guarantees
+///
+/// The shared code knows a position only through [`covers`](Self::covers), which decides what is
+/// stored and which events count as delivered.
+///
+/// - **Every position covers itself, and covering is transitive.** Two positions that cover each
+///   other are treated as equal.
+/// - **Each position that reading reaches covers the earlier ones,** also after a failover or an
+///   accepted gap. Otherwise the stored position could move backwards (rule R1).
+/// - **In doubt, a position does not cover another** (rule R18). Offsets in the logs of two servers,
+///   for example, say nothing about each other.
 pub(crate) trait LogOrder: Any + fmt::Display + Send + Sync {
     /// Returns whether every transaction up to `other` is also at or before this position. The
     /// order can be partial, as between sets of transaction IDs.
@@ -31,7 +43,8 @@ pub(crate) trait LogOrder: Any + fmt::Display + Send + Sync {
         None
     }
 
-    /// Returns a time before which nothing after this position was committed, if one is certain.
+    /// Returns a time before which nothing after this position was committed, if one is certain. A
+    /// gap starts at this time, so one that is too late would hide missing events from its audit.
     fn time(&self) -> Option<Timestamp> {
         None
     }
@@ -165,7 +178,20 @@ impl SideRecord {
 }
 
 /// The durable record of the position up to which a connector's events are delivered (rule R7).
-/// Only the session that holds the connector's claim writes the position.
+///
+/// Only the session that holds the connector's claim writes the position, and it calls
+/// [`load`](Self::load) first.
+///
+/// # Guarantees
+///
+/// - **A write is committed when it returns.** The caller stores a gap and then the position that
+///   passes it, and relies on that order (rule R8).
+/// - **A write is atomic.** One that fails may have taken effect, but a later load must return either
+///   the old or the new position.
+/// - **"Nothing is stored" is never a guess.** A missing privilege or an invalid value is not the
+///   same as an empty store.
+/// - **Connectors that share a store do not see each other's state,** apart from
+///   [`SideRecord::Name`].
 #[async_trait]
 pub(crate) trait PositionStore: Send + Sync {
     /// Returns the position, or `None` before the first start. A store that is unreadable must

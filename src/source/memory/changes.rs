@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::session::table;
 use super::snapshot::MemorySnapshot;
 use crate::model::finding::Finding;
-use crate::model::{Cause, ErrorClass, TableSelection, Timestamp, advice};
+use crate::model::{Cause, ErrorClass, Problem, TableSelection, Timestamp, advice};
 use crate::source::changes::{
     Change, ChangeBatch, ChangeContext, ChangeSession, ChangeSource, Continuity, EarlierRows,
     LogGap, LogInspection, LogOrder, Obstacle, PositionStore, Result, SideRecord, SnapshotRows,
@@ -385,6 +385,14 @@ impl ChangeSession for MemoryLogSession {
 
     async fn is_claimed(&self) -> Result<bool> {
         self.execute(|state| state.is_claimed)
+    }
+
+    fn describe_rival(&self) -> Option<String> {
+        None
+    }
+
+    fn standstill(&self) -> Option<Problem> {
+        None
     }
 
     async fn ping(&self) -> Result<()> {

@@ -22,6 +22,10 @@ const MAX_LISTED_ROWS: usize = 500;
 const FIRST_SEARCH_ROWS: usize = 8192;
 
 /// A database that evaluates the expressions of a mapping. Each is known by its option's name.
+///
+/// The search repeats [`evaluate`](Self::evaluate) on ever fewer rows. An implementation must
+/// therefore fail there for exactly the rows that make a read fail, with [`RowFailure::Refused`],
+/// and must not evaluate a maskable expression in any other method. No method may change a row.
 #[async_trait]
 pub(crate) trait Evaluator: Sync {
     /// Returns the options whose expressions can fail for one row, and can be masked.
@@ -38,6 +42,7 @@ pub(crate) trait Evaluator: Sync {
         options: &[String],
     ) -> Result<()>;
 
+    /// Returns the ID of the row's event, by which messages name the row.
     async fn event_id(&self, table: &TableMapping, row: &RowId) -> Result<Option<String>>;
 
     /// Returns the condition that selects these rows.

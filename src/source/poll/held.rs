@@ -10,6 +10,10 @@ pub struct HeldRows<'r> {
     /// A row that is excluded together with all earlier rows. It has no effect if it is deleted.
     pub up_to: Option<&'r RowId>,
     /// Whether the keys of the pending rows among those are excluded too.
+    ///
+    /// With no `routes`, this also tells whether rows keep their order within a key at all, even if
+    /// nothing is held. With `routes` it does not, because it is then also unset if only the rows of
+    /// those routes may be overtaken.
     pub blocks_keys: bool,
     /// Whether the keys of all dead rows are excluded.
     pub has_dead_keys: bool,

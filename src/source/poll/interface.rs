@@ -1,6 +1,7 @@
-//! The two traits that a polled database implements.
+//! The two traits that a polled database implements, and what each must guarantee.
 //!
-//! Each call handles a batch of rows, never a single event.
+//! [`PollSource`] opens connections, and [`PollSession`] is one of them. Rows are read and marked
+//! in batches, so that an event does not cost a request of its own.
 
 use std::error::Error;
 use std::future::pending;
@@ -23,6 +24,10 @@ use crate::source::{DatabaseError, HeartbeatTarget, SourceOrigin};
 type Result<T> = std::result::Result<T, DatabaseError>;
 
 /// The connection settings of a database that can be polled.
+///
+/// A source outlives its sessions: after an error, the caller drops the session and connects again.
+/// An implementation must therefore keep the progress of delivery in the database (rule R7), and
+/// must never put a credential into a description.
 #[async_trait]
 pub(crate) trait PollSource: Send + Sync {
     /// Returns the name of the database.
@@ -31,11 +36,14 @@ pub(crate) trait PollSource: Send + Sync {
     /// Describes the location of the tables, such as "database claims at db.example.com".
     fn location(&self) -> String;
 
+    /// Returns the settings of the source that affect its records.
     fn origin(&self) -> SourceOrigin<'_>;
 
     /// Returns the expiry time of the current access token, if authentication uses one.
     fn token_expiry(&self) -> Option<SystemTime>;
 
+    /// Opens a session that has claimed nothing. Commands connect while a connector is running, so
+    /// this must not disturb other sessions.
     async fn connect(&self) -> Result<Box<dyn PollSession>>;
 
     /// Explains an error of this source, with a fix.
@@ -43,6 +51,9 @@ pub(crate) trait PollSource: Send + Sync {
 }
 
 /// A planner that selects the columns from which a table's events are built.
+///
+/// The relay implements this. During [`PollSession::inspect`], a source must pass it each table that
+/// it maps, because only a table that was planned can be translated.
 pub(crate) trait EventPlanner: Send {
     /// Selects the columns. Returns `None` if the table cannot be relayed, and adds the reasons to
     /// `findings`.
@@ -66,6 +77,35 @@ pub struct RequestCharge {
 
 /// A connection to a polled database.
 ///
+/// A running connector calls [`prepare_for_delivery`](Self::prepare_for_delivery),
+/// [`identify`](Self::identify) and [`inspect`](Self::inspect), and [registers](Self::register) for
+/// each table. It then repeats three steps: it [claims](Self::claim) a share of the table,
+/// [reads](Self::read) rows, and [marks](Self::mark_delivered) those that the broker has
+/// acknowledged.
+///
+/// # Guarantees
+///
+/// The loop cannot verify any of these, and a violation loses or reorders events. The contract
+/// tests in `tests/it/poll/contract/cases.rs` run against every implementation.
+///
+/// - **A row is pending because of its state, not its position.** Transactions commit out of order,
+///   so a row can appear before one that was already read. It must still be returned (rule R8). A
+///   position in the [`Cursor`] is only a short cut, and must be given up when the cursor restarts.
+/// - **The committed rows of one key are read in the mapping's order** (rule R3), also across
+///   batches. If a row cannot be returned yet, for example because it is locked, the later rows of
+///   its key must wait too, unless the settings give up that order.
+/// - **A write reaches only the row version that was read** (rule R13). A row that has changed
+///   since then stays pending, and is sent again.
+/// - **A claim is exclusive.** No two sessions own the same part of a table at once. A session that
+///   has lost its claim must fail to claim and to mark, instead of taking it again silently: another
+///   instance may have sent later rows meanwhile.
+/// - **An error says what may happen next** (rule R9). Its class decides whether the connector
+///   retries. If one row has caused it, it has a [row failure](DatabaseError::row_failure) and the
+///   session remains usable, so that other keys can continue (rule R21).
+/// - **Reads are bounded** by the limits of the request, whatever the size of the backlog (rule R5).
+/// - **The times in a SQL table are compared by the database's clock,** in their column's time zone.
+/// - **No error or finding quotes a payload, a key or a header.**
+///
 /// A method has a default only if leaving it out can neither lose, reorder nor hide an event.
 #[async_trait]
 pub(crate) trait PollSession: Send + Sync {
@@ -73,6 +113,10 @@ pub(crate) trait PollSession: Send + Sync {
     fn server(&self) -> String;
 
     /// Discovers the outbox tables and their mappings, without changing anything.
+    ///
+    /// A table that cannot be polled must be reported in a finding, not left out silently (rule R8)
+    /// or returned as an error, so that the other tables can continue. This is called again after
+    /// each migration, and must then return what a new session would.
     async fn inspect(
         &self,
         polling: &Polling,
@@ -80,7 +124,8 @@ pub(crate) trait PollSession: Send + Sync {
     ) -> Result<Inspection>;
 
     /// Returns a value that changes whenever a migration may change the result of
-    /// [`inspect`](Self::inspect), or `None` if the source cannot tell.
+    /// [`inspect`](Self::inspect), or `None` if the source cannot tell. The loop calls this
+    /// regularly, so it must be cheap.
     async fn catalog_version(&self) -> Result<Option<String>>;
 
     // Delivery
@@ -94,7 +139,9 @@ pub(crate) trait PollSession: Send + Sync {
     /// Makes each later mark durable before it returns, which exactly-once delivery requires.
     async fn make_marks_durable(&self) -> Result<()>;
 
-    /// Returns the short versions of rows that were written along with a change of the table's columns.
+    /// Returns the [short versions](RowHandle::short_version) that migrations have given to rows by
+    /// rewriting the table. Exactly-once delivery does not resend a row that has changed only in
+    /// this way, so the result must not include the version of an ordinary update (rule R18).
     async fn migration_versions(&self, _table: &TableMapping) -> Result<Vec<u32>> {
         Ok(Vec::new())
     }
@@ -105,9 +152,13 @@ pub(crate) trait PollSession: Send + Sync {
     }
 
     /// Returns the oldest pending rows of the share that are not dead, blocked, held or in flight.
-    /// Very recent rows may be left for a later read. If the share locks rows, they stay locked
-    /// until [`unlock_rows`](Self::unlock_rows). The caller must pass the rows through
-    /// `TableMapping::cut_at_doubt`.
+    ///
+    /// Only committed rows may be returned, and very recent ones may be left for a later read. If
+    /// the share locks rows, they stay locked until [`unlock_rows`](Self::unlock_rows). Otherwise no
+    /// row lock may outlast the call, because the caller can wait for the broker indefinitely.
+    ///
+    /// The caller must pass the rows through `TableMapping::cut_at_doubt`, which ends the batch
+    /// before the first row whose state is unclear.
     async fn read(
         &self,
         table: &TableMapping,
@@ -117,7 +168,9 @@ pub(crate) trait PollSession: Send + Sync {
     ) -> Result<Batch>;
 
     /// Marks or deletes the rows that are still pending at these versions, and returns their count.
-    /// Can run concurrently with a read.
+    ///
+    /// A row that was changed or deleted is not counted, and is not an error. The call can run
+    /// concurrently with a read on the same session, and must be safe to repeat after a failure.
     ///
     /// If a row is locked, is refused or would remain pending, this fails at once with a
     /// [row failure](DatabaseError::row_failure). Only rows that precede it or have another key can
@@ -133,7 +186,8 @@ pub(crate) trait PollSession: Send + Sync {
         rejection: Rejection<'_>,
     ) -> Result<Option<i32>>;
 
-    /// Returns the keys of dead rows. A source whose reads already exclude such keys returns none.
+    /// Returns up to `limit` keys of dead rows. A shorter list must be complete, because the caller
+    /// unblocks every other key. A source whose reads already exclude such keys returns none.
     async fn dead_keys(&self, table: &TableMapping, limit: usize) -> Result<Vec<String>>;
 
     /// Returns the means to find the rows that make a read fail, or `None` if the database evaluates
@@ -145,6 +199,9 @@ pub(crate) trait PollSession: Send + Sync {
     async fn newest_rows(&self, table: &TableMapping) -> Result<Vec<NewestRow>>;
 
     /// Deletes or counts the expired rows in the next page of delivered rows.
+    ///
+    /// The deletion itself must check that each row is delivered and expired, because a row can be
+    /// made pending again at any time (rule R13).
     async fn purge(
         &self,
         table: &TableMapping,
@@ -153,7 +210,7 @@ pub(crate) trait PollSession: Send + Sync {
     ) -> Result<PurgedPage>;
 
     /// Waits until the database signals new rows, or the connection [closes](Self::is_closed).
-    /// Cancel-safe.
+    /// This must be cancel-safe. A missed signal only delays the rows until the next poll.
     async fn notified(&self) {
         pending().await
     }
@@ -179,13 +236,18 @@ pub(crate) trait PollSession: Send + Sync {
     /// first [`register`](Self::register).
     async fn identify(&self, connector: &ConnectorIdentity) -> Result<()>;
 
-    /// Returns at least those instances that poll any of these tables and are no replicas of `own`.
+    /// Returns the other instances. The list must include each one that polls any of these tables
+    /// and is not a replica of `own` (rule R17).
     async fn peers(&self, own: &ConnectorIdentity, tables: &[RelationId]) -> Result<Vec<Peer>>;
 
     /// Registers as an instance that polls the table, without claiming any of it.
     async fn register(&self, table: &TableMapping, sharing: Sharing) -> Result<Share>;
 
-    /// Claims free parts of the table, up to a fair share. Returns the number of surplus parts.
+    /// Claims free parts of the table, up to a fair share, without waiting for other instances.
+    ///
+    /// Returns the number of parts above a fair share. The session must keep those until they are
+    /// [released](Self::release), because their rows may still be in flight. The loop repeats this
+    /// call regularly, and relies on it to fail if the claim is lost.
     async fn claim(&self, share: &mut Share) -> Result<usize>;
 
     /// Does what [`claim`](Self::claim) does for each of the session's shares.
@@ -229,7 +291,8 @@ pub(crate) trait PollSession: Send + Sync {
     async fn rejected_rows(&self, table: &TableMapping) -> Result<u64>;
 
     /// Counts the stranded rows in the page at `position`, or else in the one that is most likely to
-    /// have the newest rows. The cost is proportional to `scale`, whatever the size of the table.
+    /// have the newest rows. A row is stranded if it is neither pending, delivered nor dead (rule
+    /// R19). The cost must be proportional to `scale`, whatever the size of the table.
     async fn find_stranded_rows(
         &self,
         table: &TableMapping,
@@ -253,6 +316,7 @@ pub(crate) trait PollSession: Send + Sync {
         Ok(None)
     }
 
+    /// Returns up to `limit` of the selected rows, without changing them.
     async fn dead_rows(
         &self,
         table: &TableMapping,
@@ -260,7 +324,8 @@ pub(crate) trait PollSession: Send + Sync {
         limit: usize,
     ) -> Result<Vec<DeadRow>>;
 
-    /// Resets the attempt count of the selected rows and returns them.
+    /// Makes the selected rows pending again, with a new attempt count, and returns them. This must
+    /// fail if a row would remain dead.
     async fn retry(&self, table: &TableMapping, selection: &DeadSelection) -> Result<Vec<DeadRow>>;
 
     /// Marks or deletes rows without sending them, and returns them. If the selection has more than
@@ -311,5 +376,6 @@ pub(crate) trait PollSession: Send + Sync {
         condition
     }
 
+    /// Turns the session into a reader of stored rows, for `replay`, `audit` and `find`.
     async fn into_reader(self: Box<Self>) -> Result<Box<dyn TableReader>>;
 }

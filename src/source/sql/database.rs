@@ -15,15 +15,28 @@ pub(in crate::source) struct RowChange {
     pub(in crate::source) condition: String,
     /// The condition that no changed row may meet afterwards.
     pub(in crate::source) old_state: String,
-    /// The number of rows above which none is changed.
+    /// The number of rows above which [`SqlDatabase::change_rows`] changes none. A mark lists its
+    /// rows itself, so it neither sets nor checks this.
     pub(in crate::source) max_rows: Option<usize>,
 }
 
 /// A session with a SQL database.
+///
+/// `operation` names the work in an error message, such as "retrying dead rows".
+///
+/// # Guarantees
+///
+/// - **A result is complete, or the call fails.** The shared code takes a missing row for one that
+///   does not exist.
+/// - **A row has one [`RowId`].** The IDs of these methods equal those that a read returns.
+/// - **Errors are told apart** (rule R9). A rejected statement becomes a finding about the settings,
+///   and a row failure is blamed on a row (rule R21). A lost connection must be neither. After
+///   either, the session must accept further statements, at the latest once its transaction ends.
 pub(in crate::source) trait SqlDatabase: Sync {
     type Error: Into<DatabaseError> + Send;
     const DIALECT: &'static dyn Dialect;
 
+    /// Runs SQL that has no parameters, and returns its rows. NULL is `None`.
     fn fetch(
         &self,
         operation: &'static str,
@@ -43,6 +56,9 @@ pub(in crate::source) trait SqlDatabase: Sync {
 
     /// Applies a change, and returns `columns` of the affected rows. If a row stays in the old state,
     /// even because of a trigger, its change is undone and the result is `None` (rule R13).
+    ///
+    /// The write itself must check the condition, because another session can change a row after
+    /// it was listed. The changes of other rows need not be undone.
     async fn change_rows(
         &self,
         operation: &'static str,
@@ -60,6 +76,7 @@ pub(in crate::source) trait SqlDatabase: Sync {
     /// Creates an error that only a change of the table or the configuration can fix.
     fn unusable(message: String) -> Self::Error;
 
+    /// Returns the builder of a table's conditions and assignments in this database's syntax.
     fn sql(table: &TableMapping) -> QueueSql<'_> {
         QueueSql::new(Self::DIALECT, table)
     }

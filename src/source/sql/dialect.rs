@@ -4,11 +4,28 @@ use crate::model::{JsonPath, Zone};
 use crate::source::poll::TableMapping;
 use crate::source::table::Table;
 
-/// A database's syntax. A `column` is already quoted, and a `zone` is `None` if the column's values
-/// have their own.
+/// A database's syntax.
+///
+/// A `column` is already quoted, and a `zone` is `None` if the column's values have their own.
+///
+/// # Guarantees
+///
+/// The shared code concatenates the results into the statements that decide which rows are sent,
+/// marked and deleted.
+///
+/// - **Names and values cannot become SQL.** They come from the settings, from rows and from the
+///   command line, and can contain any character.
+/// - **A condition can be joined with `AND`,** so one that contains `OR` has its own parentheses.
+/// - **NULL is treated as each method says.** A condition that is unknown where it should be true
+///   hides a pending row from every read (rule R8).
+/// - **Times come from the database's clock,** never from outboxd's.
+/// - **The text is stable.** Users have created partial indexes that match the condition for pending
+///   rows. `tests/sql/snapshots` shows the effect of a change.
 pub(in crate::source) trait Dialect: Sync {
+    /// Returns a name as a quoted identifier.
     fn quote(&self, name: &str) -> String;
 
+    /// Returns a text as a string literal.
     fn literal(&self, text: &str) -> String;
 
     /// Returns the table as the target of a statement.
@@ -42,14 +59,17 @@ pub(in crate::source) trait Dialect: Sync {
         format!("({condition}) IS NOT TRUE")
     }
 
-    /// Returns whether NULL precedes all values in ascending order.
+    /// Returns whether NULL precedes all values in ascending order. This must agree with the
+    /// server's `ORDER BY`, or a row could overtake a held one (rule R3).
     fn sorts_nulls_first(&self) -> bool;
 
-    /// Returns the current time.
+    /// Returns the current time, as a column in this zone stores it.
     fn now(&self, zone: Option<&Zone>) -> String;
 
+    /// Returns the time that is this many days earlier.
     fn days_before(&self, time: &str, days: u32) -> String;
 
+    /// Returns the time that is this many minutes later, or earlier if they are negative.
     fn add_minutes(&self, time: &str, minutes: i32) -> String;
 
     /// Returns the time since a column's value, in milliseconds.
@@ -63,6 +83,7 @@ pub(in crate::source) trait Dialect: Sync {
         column.to_owned()
     }
 
+    /// Converts an expression of any type to text.
     fn cast_to_text(&self, expression: &str) -> String;
 
     /// Returns a column in a form that can be concatenated.
@@ -94,7 +115,8 @@ pub(in crate::source) trait Dialect: Sync {
     fn has_id(&self, table: &Table, column: &str, ids: &[String]) -> String;
 
     /// Returns the condition that a row's key is NULL, or not that of any row that `from_where`
-    /// selects with the text after `FROM`.
+    /// selects with the text after `FROM`. Unlike a plain `NOT IN`, it must also work if one of
+    /// those rows has a NULL key.
     fn has_other_key(&self, key: &str, from_where: &str) -> String;
 
     /// Returns a column or an expression in a form that the client can decode without loss.

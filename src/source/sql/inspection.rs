@@ -46,9 +46,19 @@ pub(in crate::source) struct PollSettings<'s> {
     pub(in crate::source) mapping: &'s MappingOptions,
 }
 
-/// A database that supplies the facts about its tables. No method has a default, so that a new
-/// fact does not compile until every database supplies it.
+/// A database that supplies the facts about its tables, which `checklist` judges.
+///
+/// The methods are called in order for each table, at the start and after each migration. None has
+/// a default, so that a new fact does not compile until every database supplies it.
+///
+/// # Guarantees
+///
+/// - **An inspection changes nothing** in the database, because `check` runs it too (rule R15).
+/// - **The facts are current.** They come from the catalog, not from an earlier inspection.
+/// - **A table's defect is a result, not an error.** An error ends the inspection of all tables.
+/// - **What the role cannot see is reported as such,** never as absent (rule R8).
 pub(in crate::source) trait Inspector: SqlDatabase {
+    /// The SQL that findings suggest.
     const FIXES: FixSyntax;
 
     /// Builds a table's mapping, with its event columns. `table` has the computed values.
@@ -60,7 +70,10 @@ pub(in crate::source) trait Inspector: SqlDatabase {
         settings: PollSettings<'_>,
     ) -> Result<Mapping, Self::Error>;
 
-    /// Returns the name and the default of each column.
+    /// Returns the name and the default of every column, including those that have none.
+    ///
+    /// The defaults show whether a new row already looks delivered. If one is missing, retention can
+    /// delete rows that were never sent (rule R22).
     async fn column_defaults(
         &self,
         table: &TableMapping,

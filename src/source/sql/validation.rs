@@ -16,7 +16,10 @@ const CONSTRAINT_SAMPLE_ROWS: usize = 1000;
 /// The number of marked rows that show whether a status is constant.
 const STATUS_SAMPLE_ROWS: usize = 1000;
 
-/// The checks of one table that need a particular server. Each returns the reason for a failure.
+/// The checks of one table that need a particular server.
+///
+/// Each returns the reason if the server refuses the configured SQL, and fails only if it cannot
+/// tell. None may change a row, because `check` runs them on the application's table (rule R15).
 pub(in crate::source) trait Validator<D: SqlDatabase> {
     /// The severity of a value that its column cannot hold. Its transition may never be needed.
     const UNFIT_VALUE: Severity;

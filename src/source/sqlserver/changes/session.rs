@@ -13,7 +13,7 @@ use super::{
     access_findings,
 };
 use crate::model::finding::Finding;
-use crate::model::{CaptureView, scale_interval};
+use crate::model::{CaptureView, Problem, scale_interval};
 use crate::source::changes::{
     Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PositionStore,
     Result, SideRecord, SourcePosition,
@@ -299,6 +299,11 @@ impl ChangeSession for ChangeTableSession {
     /// A missing outbox is an error.
     fn has_outbox(&self) -> bool {
         true
+    }
+
+    /// A change of the primary ends the session.
+    fn standstill(&self) -> Option<Problem> {
+        None
     }
 
     async fn measure(&mut self, stored: Option<&SourcePosition>) -> Result<Option<CaptureView>> {
