@@ -234,11 +234,16 @@ enum Command {
     /// the source is missing or unusable, there are open gaps, polled rows are dead, rejected, late
     /// or stranded in a waiting state, or (with --for-upgrade) some events have not been delivered.
     Status(status::StatusArgs),
-    /// Permanently skip an undeliverable event in the WAL, the binlog or a change table.
+    /// Permanently skip an undeliverable event in a log or a polled table.
     ///
-    /// Run this command in place of the outboxd process that failed on the event. The command
-    /// delivers all earlier events, skips the event, and exits once the transaction is confirmed.
-    /// If another outboxd process holds the slot or the connector's lock, the command waits for it.
+    /// With one --id and no position, the command first asks the running instance. If the event
+    /// blocks that instance, it skips the event and continues. If the instance is reading and the
+    /// event does not block it, nothing is skipped.
+    ///
+    /// Otherwise, the command works on the database itself. In a polled table, it discards the row.
+    /// In the WAL, the binlog or a change table, it delivers all earlier events, skips the event,
+    /// and exits once the transaction is confirmed. If an outboxd process holds the slot or the
+    /// connector's lock, the command waits for it.
     ///
     /// Exit codes: 0 skipped; 1 not skipped; 2 invalid configuration; 3 another error must be fixed
     /// first.
