@@ -172,7 +172,7 @@ fn finding_to_json(finding: &Finding) -> Value {
 /// Returns an error for each reason why a configuration cannot be loaded.
 fn load_findings(error: &LoadError) -> Vec<Finding> {
     let mut findings = match error {
-        LoadError::PostgresSettings(errors) => {
+        LoadError::Invalid(errors) => {
             Vec::from_iter(errors.problems().iter().map(ConfigFinding::to_warning))
         }
         _ => vec![Finding::ok(error.to_string())],

@@ -13,7 +13,7 @@ use crate::config::{
     self, ConfigErrors, Connector, EnvFileError, Environment, FileExplanation, Finding,
     LoadedConnector, WorkerConfig,
 };
-use crate::model::{HostPort, SubmittedConfig, registered_name};
+use crate::model::{SubmittedConfig, registered_name};
 use crate::ops::AccessSettings;
 use crate::relay::recovery_command;
 use crate::spelling::Spelling;
@@ -61,7 +61,7 @@ pub(super) enum LoadError {
     EnvFile(#[from] EnvFileError),
     /// The configuration is invalid.
     #[error(transparent)]
-    PostgresSettings(#[from] ConfigErrors),
+    Invalid(#[from] ConfigErrors),
     /// A registered connector cannot be read or selected.
     #[error("{0}")]
     Registered(String),
@@ -193,12 +193,7 @@ impl ConfigArgs {
 
     /// Returns that worker's HTTP address, as this host reaches it.
     pub(super) fn worker_address(&self) -> Option<String> {
-        let http = self.sole_worker()?.settings.http?;
-        Some(
-            HostPort::new(&http.host, http.port)
-                .into_local()
-                .to_string(),
-        )
+        Some(self.sole_worker()?.settings.http?.local_address())
     }
 
     /// Returns the given connectors or, if there are none, the files in the default locations, or else

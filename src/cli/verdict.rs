@@ -18,7 +18,7 @@ use super::http_client::http_get;
 use super::{Exit, connector_info};
 use crate::clock;
 use crate::config::{Connector, Environment};
-use crate::model::{Blocker, Cause, HostPort, Problem, ProblemSeverity, format_age, shell_word};
+use crate::model::{Blocker, Cause, Problem, ProblemSeverity, format_age, shell_word};
 use crate::ops::{BlockerView, ConnectorInfo, ProblemView, Runbook};
 use crate::spelling::spell;
 
@@ -59,11 +59,7 @@ impl InstanceArgs {
 /// Returns the configured HTTP address as this host reaches it.
 pub(super) fn local_address(config: &Connector) -> Option<String> {
     let http = config.http.as_ref().filter(|http| http.port != 0)?;
-    Some(
-        HostPort::new(&http.host, http.port)
-            .into_local()
-            .to_string(),
-    )
+    Some(http.local_address())
 }
 
 /// The part of `/overview` that a command reads.

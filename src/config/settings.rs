@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::model::{TableName, TopicName};
+use crate::model::{HostPort, TableName, TopicName};
 
 /// The settings of the HTTP listener for metrics and health checks.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,6 +14,14 @@ pub struct Http {
     pub port: u16,
     /// Whether remote clients may pause, resume and restart connectors (`outboxd.http.verbs`).
     pub verbs: bool,
+}
+
+impl Http {
+    /// Returns the listener's address, as this host reaches it.
+    pub(crate) fn local_address(&self) -> String {
+        let address = HostPort::new(&self.host, self.port);
+        address.into_local().to_string()
+    }
 }
 
 /// The settings for heartbeat records and their action query (Debezium's `HeartbeatImpl`).
