@@ -1,7 +1,8 @@
 //! Infers a table's mapping from its survey. Nothing here accesses a database.
 //!
 //! - `search` finds the outbox among the tables, and `frameworks` recognises known ones.
-//! - `words`, `definition` and `table` read the evidence, and `role` classifies each column.
+//! - `words`, `definition`, `field` and `table` read the evidence, and `classify` gives each column
+//!   its `role`.
 //! - `status`, `mark` and `state` find what records delivery, and `clock` how times are stored.
 //! - `leftovers` completes the mark.
 //! - `lease` finds a worker's claims, and `workers` tells the marks of several workers apart.
@@ -31,6 +32,7 @@
 //! row shows the status for delivered rows, two values may both mean pending, or a pending row has
 //! had so many attempts that its worker may have given up on it.
 
+mod classify;
 mod clock;
 mod definition;
 pub(crate) mod dialect;
@@ -39,6 +41,7 @@ mod due;
 mod encoding;
 mod exchange;
 mod failure;
+mod field;
 pub(crate) mod frameworks;
 mod ignored;
 mod lease;
@@ -65,38 +68,27 @@ mod workers;
 use self::clock::Clocks;
 use self::dialect::SqlFlavour;
 pub(crate) use self::exchange::choose_exchange;
-pub(crate) use self::message::HEADER_PREFIX;
+use self::field::SurveyedField;
 use self::message::MessageColumns;
+pub(crate) use self::message::{Addressing, HEADER_PREFIX};
 use self::role::InferredRole;
 use self::setting::Setting;
+pub(crate) use self::setting::{
+    DELIVERED_OPTION, DUE_OPTION, KEEP_OPTION, ON_DELIVERED_OPTION, PENDING_OPTION,
+};
 use self::state::StateColumns;
 pub(crate) use self::status::Meaning;
 use self::syntax::QuerySyntax;
 pub(crate) use self::table::CandidateTable;
-use self::table::SurveyedField;
 use crate::model::{ColumnType, TypeOid};
 use crate::router::MessageOptions;
 use crate::source::table::survey::{ColumnKind, SurveyColumn};
-
-pub(crate) const PENDING_OPTION: &str = "outboxd.poll.pending";
-pub(crate) const DUE_OPTION: &str = "outboxd.poll.due";
-pub(crate) const DELIVERED_OPTION: &str = "outboxd.poll.delivered";
-pub(crate) const ON_DELIVERED_OPTION: &str = "outboxd.poll.on.delivered";
-pub(crate) const KEEP_OPTION: &str = "outboxd.poll.keep.days";
 
 /// What happens to a polled row once it is delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Disposal {
     Mark,
     Delete,
-}
-
-/// How the broker is told where a message goes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Addressing {
-    Topic,
-    /// An exchange and a routing key.
-    Exchange,
 }
 
 /// The options that build a container's messages.

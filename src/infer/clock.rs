@@ -1,10 +1,11 @@
 //! Infers the time zone and the unit in which the application writes times.
 
 use super::dialect::SqlFlavour;
+use super::field::{CLOCK_SKEW, SurveyedField, units_per_second};
 use super::role::InferredRole;
 use super::setting::Setting;
 use super::syntax::QuerySyntax;
-use super::table::{CLOCK_SKEW, CandidateTable, SurveyedField, units_per_second};
+use super::table::CandidateTable;
 use crate::model::{Zone, ZoneSetting};
 use crate::source::table::survey::ColumnKind;
 
@@ -51,6 +52,15 @@ pub(super) struct TimeReading {
 }
 
 impl TimeReading {
+    /// Expands the SQL of a [`Framework`](super::frameworks::Framework).
+    pub(super) fn expand(&self, table: &CandidateTable<'_>, template: &str) -> String {
+        table.fields.iter().fold(template.to_owned(), |sql, field| {
+            let name = field.words.joined();
+            sql.replace(&format!("{{{name}}}"), &field.sql)
+                .replace(&format!("{{{name} now}}"), &self.now(table, field))
+        })
+    }
+
     /// Returns the expression for the current time in the column's type.
     pub(super) fn now(&self, table: &CandidateTable<'_>, field: &SurveyedField<'_>) -> String {
         if field.kind == ColumnKind::Integer {

@@ -2,11 +2,11 @@
 
 use super::DUE_OPTION;
 use super::clock::{CLOCK_QUESTION, Clocks, TimeReading};
+use super::field::SurveyedField;
 use super::mark::Mark;
 use super::role::InferredRole;
 use super::setting::Setting;
 use super::state::StateColumns;
-use super::table::SurveyedField;
 
 /// The assumed duration of a lease of which the table records only the start.
 const LEASE_MINUTES: i64 = 5;
@@ -19,7 +19,7 @@ impl StateColumns<'_> {
         if let Some(framework) = table.framework
             && let Some(template) = framework.due
         {
-            let choices = clocks.render(|clock| table.expand(template, clock));
+            let choices = clocks.render(|clock| clock.expand(table, template));
             let times: Vec<_> = table
                 .fields
                 .iter()

@@ -1,7 +1,7 @@
 //! Chooses how to send a key or a payload that is neither text nor bytes.
 
+use super::field::SurveyedField;
 use super::setting::Setting;
-use super::table::SurveyedField;
 use crate::convert::{Column, Converter, Modes, Placeholder};
 
 /// Returns what would be sent instead of the column's content if no converter is set.

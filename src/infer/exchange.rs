@@ -14,11 +14,11 @@
 use std::collections::BTreeSet;
 
 use super::dialect::SqlFlavour;
-use super::message::MessageColumns;
+use super::field::SurveyedField;
 use super::role::InferredRole;
 use super::setting::{Basis, Setting};
 use super::syntax::QuerySyntax;
-use super::table::{CandidateTable, SurveyedField};
+use super::table::CandidateTable;
 use super::words::WordList;
 use crate::router::MessageOptions;
 use crate::source::table::survey::ColumnKind;
@@ -61,10 +61,11 @@ struct Columns<'t> {
 /// Returns the options for the exchange and the routing key. A made-up name starts with `database`.
 pub(super) fn settings<'t>(
     table: &'t CandidateTable<'t>,
-    message: &MessageColumns<'t>,
+    event_type: Option<&'t SurveyedField<'t>>,
+    aggregate_type: Option<&'t SurveyedField<'t>>,
     database: &str,
 ) -> Vec<Setting> {
-    let columns = Columns::find(table, message);
+    let columns = Columns::find(table, event_type, aggregate_type);
     vec![columns.exchange(database), columns.routing_key()]
 }
 
@@ -102,7 +103,11 @@ pub(crate) fn choose_exchange(name: &str) -> Setting {
 }
 
 impl<'t> Columns<'t> {
-    fn find(table: &'t CandidateTable<'t>, message: &MessageColumns<'t>) -> Self {
+    fn find(
+        table: &'t CandidateTable<'t>,
+        event_type: Option<&'t SurveyedField<'t>>,
+        aggregate_type: Option<&'t SurveyedField<'t>>,
+    ) -> Self {
         // A column that is always NULL is not what the worker reads.
         let is_usable = |field: &&SurveyedField<'_>| {
             field.kind == ColumnKind::Text && (!table.has_rows() || field.values().next().is_some())
@@ -124,7 +129,7 @@ impl<'t> Columns<'t> {
         let is_address = |field: &&SurveyedField<'_>| {
             field.words.has("address") || field.values().any(|value| value.contains("://"))
         };
-        let event_type = message.event_type().filter(is_usable);
+        let event_type = event_type.filter(is_usable);
         Self {
             table,
             exchange: named(EXCHANGE_NAMES),
@@ -134,7 +139,7 @@ impl<'t> Columns<'t> {
             destination: destination.filter(|field| !is_address(field)),
             address: vague.into_iter().chain(destination).find(is_address),
             event_type: event_type.filter(|field| !field.words.has(EXCHANGE_NAMES)),
-            aggregate_type: message.aggregate_type().filter(is_usable),
+            aggregate_type: aggregate_type.filter(is_usable),
         }
     }
 

@@ -18,7 +18,7 @@ impl StateColumns<'_> {
         let mut conditions = Vec::from_iter(by_status.into_iter().chain(excluded));
 
         if let Some(template) = self.table.framework.and_then(|framework| framework.ignored) {
-            conditions.extend(clocks.render_record(|clock| self.table.expand(template, clock)));
+            conditions.extend(clocks.render_record(|clock| clock.expand(self.table, template)));
         }
 
         // This suits either answer, because a pending row is sent even if it is listed here.

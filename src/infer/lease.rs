@@ -1,8 +1,9 @@
 //! Finds the columns that show that a worker has claimed a row, and for how long.
 
+use super::field::SurveyedField;
 use super::mark::Mark;
 use super::role::InferredRole;
-use super::table::{CandidateTable, SurveyedField};
+use super::table::CandidateTable;
 use super::words::{IN_PROGRESS, UPDATED};
 use crate::source::table::survey::ColumnKind;
 

@@ -3,10 +3,10 @@
 //! The application's queries and constraints can depend on both.
 
 use super::clock::TimeReading;
+use super::field::SurveyedField;
 use super::role::InferredRole;
 use super::state::StateColumns;
 use super::syntax::QuerySyntax;
-use super::table::SurveyedField;
 use super::words::UPDATED;
 use crate::source::table::survey::{ColumnKind, SampledRow};
 

@@ -1,8 +1,9 @@
 //! A flag or time that is either set or unset, and the SQL that tests and sets it.
 
+use super::classify::flag_values;
 use super::clock::TimeReading;
-use super::role::flag_values;
-use super::table::{CandidateTable, SurveyedField, ZERO_TIME};
+use super::field::{SurveyedField, ZERO_TIME};
+use super::table::CandidateTable;
 use super::words::{FILLER, NEGATION, PENDING};
 use crate::model::quantity;
 use crate::source::table::survey::{ColumnKind, SampledRow};

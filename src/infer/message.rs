@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use super::field::SurveyedField;
 use super::role::InferredRole;
 use super::setting::Setting;
-use super::table::{CandidateTable, SurveyedField};
+use super::table::CandidateTable;
 use super::words::WordList;
-use super::{Addressing, exchange, trace};
+use super::{exchange, trace};
 use crate::model::TopicName;
 use crate::router::MessageOptions;
 use crate::source::table::survey::ColumnKind;
@@ -41,6 +42,14 @@ const HEADER_NAMES: WordList = "correlationid causationid conversationid traceid
     tenantid contenttype";
 /// Columns that are sent as headers under these names, unless they are read as the trace context.
 const TRACE_NAMES: WordList = "traceparent tracestate";
+
+/// How the broker is told where a message goes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Addressing {
+    Topic,
+    /// An exchange and a routing key.
+    Exchange,
+}
 
 /// The columns without which a table is not an outbox.
 pub(super) struct MessageColumns<'t> {
@@ -297,7 +306,12 @@ impl<'t> MessageColumns<'t> {
     pub(super) fn route(&self, database: &str, addressing: Addressing) -> Vec<Setting> {
         match addressing {
             Addressing::Topic => vec![self.topic(database)],
-            Addressing::Exchange => exchange::settings(self.table, self, database),
+            Addressing::Exchange => exchange::settings(
+                self.table,
+                self.event_type(),
+                self.aggregate_type(),
+                database,
+            ),
         }
     }
 

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::field::SurveyedField;
 use super::message::MessageColumns;
 use super::role::InferredRole;
 use super::setting::Setting;
-use super::table::{CandidateTable, SurveyedField};
+use super::table::CandidateTable;
 use crate::model::quantity;
 use crate::source::table::survey::ColumnKind;
 

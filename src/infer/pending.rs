@@ -2,12 +2,12 @@
 
 use super::PENDING_OPTION;
 use super::clock::{CLOCK_QUESTION, Clocks};
+use super::field::SurveyedField;
 use super::mark::Mark;
 use super::role::InferredRole;
 use super::setting::Setting;
 use super::state::StateColumns;
 use super::status::{Meaning, PendingDoubt};
-use super::table::SurveyedField;
 use crate::model::quantity;
 
 /// A worker may have given up on a row that has had this many attempts.
@@ -34,7 +34,7 @@ impl StateColumns<'_> {
         if let Some(framework) = table.framework
             && let Some(template) = framework.pending
         {
-            let choices = clocks.render(|clock| table.expand(template, clock));
+            let choices = clocks.render(|clock| clock.expand(table, template));
             let evidence = format!("This is how {} selects them.", framework.name);
             return Setting::from_choices(PENDING_OPTION, choices)
                 .based_on(self.basis())

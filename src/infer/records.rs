@@ -8,6 +8,8 @@
 //! - `choice`: SQL that selects among references and constants, written with `sql`
 //! - `guess`: a substitute for what is not in the row, such as the time of sending, or a question
 //!
+//! `values` recognises what differs in every record, and `remarks` collects what the user is told.
+//!
 //! A sample cannot tell a constant from a column that has one value in it, so names decide that.
 
 mod choice;
@@ -17,6 +19,7 @@ mod guess;
 mod headers;
 mod partitioner;
 mod reference;
+mod remarks;
 mod sample;
 mod search;
 mod sql;
@@ -24,6 +27,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod text;
+mod values;
 
 use std::collections::BTreeSet;
 

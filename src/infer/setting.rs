@@ -3,6 +3,12 @@
 /// The value of an open question. The configuration loader rejects it as a placeholder.
 pub(crate) const PLACEHOLDER: &str = "<set this line>";
 
+pub(crate) const PENDING_OPTION: &str = "outboxd.poll.pending";
+pub(crate) const DUE_OPTION: &str = "outboxd.poll.due";
+pub(crate) const DELIVERED_OPTION: &str = "outboxd.poll.delivered";
+pub(crate) const ON_DELIVERED_OPTION: &str = "outboxd.poll.on.delivered";
+pub(crate) const KEEP_OPTION: &str = "outboxd.poll.keep.days";
+
 /// What the value of a setting rests on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Basis {

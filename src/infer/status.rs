@@ -6,9 +6,10 @@ mod meaning;
 mod usual;
 
 pub(crate) use self::meaning::Meaning;
+use super::field::SurveyedField;
 use super::mark::Mark;
 use super::role::InferredRole;
-use super::table::{CandidateTable, SurveyedField};
+use super::table::CandidateTable;
 use super::words::Words;
 use crate::source::table::survey::{ColumnKind, SampledRow};
 

@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::field::SurveyedField;
 use super::message::MessageColumns;
 use super::role::InferredRole;
 use super::setting::{Basis, Setting};
-use super::table::{CandidateTable, SurveyedField};
+use super::table::CandidateTable;
 use super::words::{WordList, Words};
 use crate::model::{TopicName, list_names};
 use crate::router::MessageOptions;

@@ -1,7 +1,7 @@
 //! Infers the columns that hold an event's trace context.
 
+use super::field::SurveyedField;
 use super::setting::Setting;
-use super::table::SurveyedField;
 use super::words::WordList;
 use crate::model::{TRACEPARENT_HEADER, TRACESTATE_HEADER, TraceParent};
 use crate::router::TraceOptions;

@@ -6,11 +6,11 @@
 
 use super::clock::Clocks;
 use super::definition::mentions;
+use super::field::SurveyedField;
 use super::mark::Mark;
 use super::role::InferredRole;
 use super::setting::Setting;
 use super::state::StateColumns;
-use super::table::SurveyedField;
 use super::words::{
     DELIVERED, DELIVERY, FILLER, IN_PROGRESS, NEGATION, PENDING, STATUS, TIME, WordList, Words,
 };

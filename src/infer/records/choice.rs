@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::guess::is_volatile;
 use super::reference::{FilteredReference, Reference};
+use super::remarks::Remarks;
 use super::sample::RecordSample;
-use super::search::Remarks;
 use super::sql;
 use super::target::{Affinity, DESTINATION, ExpressionUse, TYPE, Target};
+use super::values::is_volatile;
 use crate::infer::dialect::SqlFlavour;
 use crate::model::quantity;
 use crate::source::table::survey::ColumnKind;

@@ -4,12 +4,12 @@
 
 mod container;
 
-use super::guess::{self, is_time, is_volatile};
-use super::reference::FilteredReference;
+use super::reference::{FilteredReference, TemplatePiece};
+use super::remarks::Remarks;
 use super::sample::RecordSample;
-use super::search::{Remarks, nearest_term};
 use super::target::{ExpressionUse, Target};
-use super::{choice, sql, text};
+use super::values::{is_any_time, is_time, is_volatile};
+use super::{choice, guess, sql, text};
 use crate::infer::dialect::SqlFlavour;
 use crate::model::JsonPath;
 
@@ -117,11 +117,11 @@ fn member(
     if let Some((term, _)) = sample.best_term(target, 0, quote) {
         return Some(Json {
             template: Some(quote(term)),
-            ..Json::of_sql(sql::concatenation(&[text::TemplatePiece::Term(term)]))
+            ..Json::of_sql(sql::concatenation(&[TemplatePiece::Term(term)]))
         });
     }
     let mut own = remarks.clone();
-    let is_nested = depth < MAX_DEPTH && !target.all_present(guess::is_any_time);
+    let is_nested = depth < MAX_DEPTH && !target.all_present(is_any_time);
     let exact = match target.present().next() {
         Some([b'"', ..]) => string(sample, target, &mut own),
         Some([b'{' | b'[', ..]) if is_nested => container::derive(sample, target, depth, &mut own),
@@ -131,7 +131,7 @@ fn member(
         *remarks = own;
         return exact;
     }
-    if let Some((term, fit)) = nearest_term(sample, target) {
+    if let Some((term, fit)) = guess::nearest_term(sample, target) {
         let (name, count) = (&target.name, fit.different);
         remarks.doubt(format!(
             "{name} differs from {term} in {count} of the records."

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::reference::Reference;
 use super::sample::RecordSample;
-use super::search;
 use super::target::{ExpressionUse, PAYLOAD, Target};
+use super::{guess, search};
 use crate::convert::comparison::trace::{is_same_trace, is_trace_header};
 use crate::infer::setting::{Basis, Setting};
 use crate::infer::words::WordList;
@@ -81,7 +81,7 @@ fn setting(sample: &RecordSample<'_>, target: &Target<'_>) -> Option<Setting> {
     let is_secret = words.has(SECRET) && !words.has("type routing partition idempotency");
     if is_trace_header(name) || words.has("trace span") || is_secret {
         // Only a reference copies nothing from the records.
-        search::nearest_term(sample, target)?;
+        guess::nearest_term(sample, target)?;
     }
     search::setting(sample, target, &option(name))
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::guess::is_time;
+use super::values::is_time;
 use crate::infer::dialect::SqlFlavour;
+use crate::infer::field::SurveyedField;
 use crate::infer::role::InferredRole;
 use crate::infer::search::outline;
-use crate::infer::table::{CandidateTable, SurveyedField};
+use crate::infer::table::CandidateTable;
 use crate::infer::words::{UPDATED, Words};
 use crate::model::{JsonPath, JsonValue, Relation, WorkerRecord};
 use crate::router::{NOW, RANDOM_ID, TIME_FORMATS};
@@ -46,6 +47,12 @@ pub(super) struct FilteredReference<'r> {
     pub(super) reference: &'r Reference,
     /// The filters, separated by `|`.
     pub(super) filters: &'static str,
+}
+
+/// A part of a text template.
+pub(super) enum TemplatePiece<'r> {
+    Literal(String),
+    Term(FilteredReference<'r>),
 }
 
 impl Reference {

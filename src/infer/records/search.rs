@@ -1,44 +1,12 @@
 //! Finds the simplest expression for one part of the records, and states the evidence for it.
 
-use super::fit::Fit;
-use super::reference::FilteredReference;
+use super::remarks::Remarks;
 use super::sample::RecordSample;
 use super::target::{ExpressionUse, Target};
 use super::{choice, envelope, guess, text};
 use crate::infer::setting::{Basis, Setting};
 use crate::model::quantity;
 use crate::router::Expression;
-
-/// One in this many records may differ from a guess, because a row was edited or paired wrongly.
-const OUTLIER_RATIO: usize = 10;
-
-/// What the user must know about an expression.
-#[derive(Default, Clone)]
-pub(super) struct Remarks {
-    sentences: Vec<String>,
-    is_guess: bool,
-    is_question: bool,
-}
-
-impl Remarks {
-    pub(super) fn add(&mut self, sentence: String) {
-        if !self.sentences.contains(&sentence) {
-            self.sentences.push(sentence);
-        }
-    }
-
-    /// Adds the reason why only the user can tell whether the expression is right.
-    pub(super) fn ask(&mut self, sentence: String) {
-        self.is_question = true;
-        self.add(sentence);
-    }
-
-    /// Adds the reason why the expression is only a guess.
-    pub(super) fn doubt(&mut self, sentence: String) {
-        self.is_guess = true;
-        self.add(sentence);
-    }
-}
 
 /// Returns the option that gives the target, a guess that comes close, or a question.
 pub(super) fn setting(
@@ -112,16 +80,7 @@ fn expression(
         .or_else(|| envelope::quoted_expression(sample, target, remarks))
         .or_else(|| choice::binary(sample, target))
         .or_else(|| choice::text(sample, target, remarks))
-        .or_else(|| Some(place.spell(nearest_term(sample, target)?.0)))
+        .or_else(|| Some(place.spell(guess::nearest_term(sample, target)?.0)))
         .or_else(|| Some(place.spell(guess::substitute(sample, target, remarks)?)))
 }
 
-/// Finds a term that fits all but a few records.
-pub(super) fn nearest_term<'s>(
-    sample: &'s RecordSample<'_>,
-    target: &Target<'_>,
-) -> Option<(FilteredReference<'s>, Fit)> {
-    // Any constant column fits the records that have the most common value.
-    let tolerance = target.variety() / OUTLIER_RATIO;
-    sample.best_term(target, tolerance, |term| target.place.spell(term))
-}

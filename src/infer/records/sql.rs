@@ -1,7 +1,6 @@
 //! Writes terms as SQL, for the expressions that no template can state.
 
-use super::reference::{FilteredReference, Reference};
-use super::text::TemplatePiece;
+use super::reference::{FilteredReference, Reference, TemplatePiece};
 use crate::infer::dialect::SqlFlavour;
 use crate::model::binary_uuid::UuidOrder;
 use crate::router::TIME_FORMATS;

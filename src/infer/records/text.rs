@@ -3,20 +3,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::guess::is_volatile;
-use super::reference::FilteredReference;
+use super::reference::{FilteredReference, TemplatePiece};
 use super::sample::RecordSample;
 use super::sql;
 use super::target::{Affinity, DESTINATION, ExpressionUse, TYPE, Target};
+use super::values::is_volatile;
 use crate::infer::dialect::SqlFlavour;
 
 /// The number of positions after which the search is abandoned. It also limits the recursion.
 const MAX_STEPS: usize = 400;
-
-pub(super) enum TemplatePiece<'r> {
-    Literal(String),
-    Term(FilteredReference<'r>),
-}
 
 /// A term whose value occurs in each of the texts.
 struct Atom<'r> {

@@ -285,6 +285,16 @@ fn driver_files_have_no_import_cycle() {
 }
 
 #[test]
+fn infer_files_have_no_import_cycle_apart_from_recursion() {
+    // A JSON container's members can be containers.
+    let recursion = [
+        "infer::records::envelope uses infer::records::envelope::container",
+        "infer::records::envelope::container uses infer::records::envelope",
+    ];
+    assert_eq!(find_cycles(&module_graph("infer")), recursion);
+}
+
+#[test]
 fn forbidden_imports_are_reported() {
     for (file, import) in [
         ("relay/poll/table.rs", "crate::relay::wal::findings::Shapes"),
