@@ -73,7 +73,7 @@ pub use settings::{
 };
 pub(crate) use source::{
     BinlogSettings, Connector, CosmosSettings, MySqlSettings, PollConfig, PostgresSettings,
-    SourceSettings, SqlServerSettings,
+    SourceSettings, SqlServerSettings, WalSettings,
 };
 pub(crate) use worker::{WorkerConfig, is_registrable, mask_secrets, reduce_to_slot};
 // Aliases for the released names.

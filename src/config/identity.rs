@@ -45,7 +45,7 @@ impl PostgresSettings {
 impl MySqlSettings {
     /// Returns the binlog as this connector's source, with the names that identify the connector.
     pub(crate) fn binlog_source(&self) -> BinlogSource {
-        let binlog = self.binlog.clone();
+        let binlog = self.capture.clone();
         BinlogSource {
             options: self.source.options.clone(),
             connector: self.name.clone(),

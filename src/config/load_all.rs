@@ -136,8 +136,8 @@ fn report_conflicts(
 fn shared_server_id(config: &Connector, other: &Connector) -> Option<u32> {
     let [config, other] = [config.binlog()?, other.binlog()?];
     let [server, other_server] = [config, other].map(|it| (&it.source.host, it.source.port));
-    let id = config.binlog.server_id?;
-    (server == other_server && other.binlog.server_id == Some(id)).then_some(id)
+    let id = config.capture.server_id?;
+    (server == other_server && other.capture.server_id == Some(id)).then_some(id)
 }
 
 /// Returns the replication slot that both connectors read, if there is one.

@@ -49,8 +49,6 @@ use super::{
 use crate::model::{HostPort, Naming};
 use crate::router::{RouterSettings, TopicMap};
 use naming::naming;
-
-use read::ResolvedSource;
 use selection::{TransformContext, outboxes};
 use sink_type::{ResolvedSink, dead_letter_topic};
 
@@ -90,7 +88,8 @@ pub(super) fn resolve(
     };
     let position_headers = reader.boolean(POSITION_HEADERS);
     let decoding = transforms.read_decoding_options(reader, topic_prefix.as_deref());
-    let source = ResolvedSource::resolve(reader, database, decoding.is_some());
+    let (source, default_topic) = read::resolve(reader, database, decoding.is_some()).unzip();
+    let default_topic = default_topic.flatten();
     let router = router::options(reader, transforms.router_alias());
     let mut router = router.map(|options| RouterSettings::new(options, Arc::default()));
     let message = message::options(reader, transforms.router_alias());
@@ -107,7 +106,7 @@ pub(super) fn resolve(
         router
     });
     if let Some(router) = &mut router {
-        read::apply_router_defaults(reader, database, source.as_ref(), router);
+        read::apply_router_defaults(reader, database, default_topic.clone(), router);
     }
     let is_server = raw.dialect() == KeyConvention::Server;
     if let (true, Some(router), Some(alias)) = (is_server, &mut router, transforms.router_alias()) {
@@ -154,9 +153,8 @@ pub(super) fn resolve(
     let map = match fixed_topic {
         Some(topic) => Some(TopicMap::to_one(topic)),
         None => topic_map?.or_else(|| {
-            let default = source.topic(transforms.router_alias());
-            let default = default.filter(|_| router.message().topic.is_none());
-            default.map(TopicMap::to_one)
+            let is_routed = transforms.router_alias().is_some() || router.message().topic.is_some();
+            default_topic.filter(|_| !is_routed).map(TopicMap::to_one)
         }),
     };
     if let Some(map) = map {
@@ -198,7 +196,7 @@ pub(super) fn resolve(
         written: raw.written().clone(),
         spelling,
     };
-    let mut config = source.into_config(common);
+    let mut config = source.with_common(common);
     exactly_once::apply(reader, &mut config);
     Some(config)
 }

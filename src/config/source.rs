@@ -19,52 +19,79 @@ use crate::source::sqlserver::SqlServerOptions;
 
 /// The configuration of one connector, validated as far as possible without a connection. The
 /// variant depends on the source database.
+///
+/// `C` is `()` only during loading, because the common settings are resolved after the source's.
 #[derive(Clone)]
-pub(crate) enum Connector {
+pub(crate) enum Connector<C = Settings> {
     /// A PostgreSQL connector.
-    Postgres(PostgresSettings),
+    Postgres(ConnectorSettings<SourceOptions, C>),
     /// A SQL Server or Azure SQL connector.
-    SqlServer(SqlServerSettings),
+    SqlServer(ConnectorSettings<SqlServerOptions, C>),
     /// A MySQL or MariaDB connector.
-    MySql(MySqlSettings),
+    MySql(ConnectorSettings<MySqlOptions, C>),
     /// A connector that polls a Cosmos DB container.
-    Cosmos(CosmosSettings),
+    Cosmos(ConnectorSettings<CosmosSource, C>),
 }
 
-/// The configuration of a connector that polls a Cosmos DB container.
+/// The configuration of a connector for the database whose connection options are `D`.
 #[derive(Clone)]
-pub(crate) struct CosmosSettings {
-    /// The source settings.
-    pub(crate) source: Mapped<CosmosSource>,
-    /// The polling settings.
-    pub(crate) polling: Polling,
+pub(crate) struct ConnectorSettings<D: DatabaseOptions, C = Settings> {
+    /// The connection options, and the mapping of the tables.
+    pub(crate) source: Mapped<D>,
+    /// The polling settings, or `None` to read the database's log.
+    pub(crate) polling: D::Polling,
+    /// The settings for reading that log.
+    pub(crate) capture: D::Capture,
     /// The source-independent settings.
-    pub(crate) common: Settings,
+    pub(crate) common: C,
 }
 
-/// The configuration of a SQL Server or Azure SQL connector.
-#[derive(Clone)]
-pub(crate) struct SqlServerSettings {
-    /// The source settings.
-    pub(crate) source: Mapped<SqlServerOptions>,
-    /// The polling settings, or `None` to read the change tables.
-    pub(crate) polling: Option<Polling>,
-    /// The settings for reading change tables.
-    pub(crate) changes: ChangeTables,
-    /// The source-independent settings.
-    pub(crate) common: Settings,
+pub(crate) type PostgresSettings = ConnectorSettings<SourceOptions>;
+pub(crate) type SqlServerSettings = ConnectorSettings<SqlServerOptions>;
+pub(crate) type MySqlSettings = ConnectorSettings<MySqlOptions>;
+pub(crate) type CosmosSettings = ConnectorSettings<CosmosSource>;
+
+/// A database's connection options, which determine the types of its other settings.
+pub(crate) trait DatabaseOptions: MappableSource {
+    const KIND: DatabaseKind;
+    /// `Option<Polling>`, or `Polling` if the database can only be polled.
+    type Polling: Clone;
+    /// The settings for reading the database's log, or `()` if it has none.
+    type Capture: Clone;
 }
 
-/// The configuration of a MySQL or MariaDB connector.
+impl DatabaseOptions for SourceOptions {
+    const KIND: DatabaseKind = DatabaseKind::Postgres;
+    type Polling = Option<Polling>;
+    type Capture = WalSettings;
+}
+
+impl DatabaseOptions for SqlServerOptions {
+    const KIND: DatabaseKind = DatabaseKind::SqlServer;
+    type Polling = Option<Polling>;
+    type Capture = ChangeTables;
+}
+
+impl DatabaseOptions for MySqlOptions {
+    const KIND: DatabaseKind = DatabaseKind::MySql;
+    type Polling = Option<Polling>;
+    type Capture = BinlogSettings;
+}
+
+impl DatabaseOptions for CosmosSource {
+    const KIND: DatabaseKind = DatabaseKind::Cosmos;
+    type Polling = Polling;
+    type Capture = ();
+}
+
+/// The settings for reading PostgreSQL's WAL.
 #[derive(Clone)]
-pub(crate) struct MySqlSettings {
-    /// The source settings.
-    pub(crate) source: Mapped<MySqlOptions>,
-    /// The polling settings, or `None` to read the binlog.
-    pub(crate) polling: Option<Polling>,
-    pub(crate) binlog: BinlogSettings,
-    /// The source-independent settings.
-    pub(crate) common: Settings,
+pub(crate) struct WalSettings {
+    /// The minimum age of a record before its outbox row is deleted, or `None` to keep all rows
+    /// (`outboxd.cleanup.after`).
+    pub(crate) cleanup_after: Option<Duration>,
+    /// The rows that the initial snapshot sends (`outboxd.snapshot.filter`).
+    pub(crate) snapshot_filter: Option<Predicate>,
 }
 
 /// The settings for reading MySQL's binlog.
@@ -87,22 +114,6 @@ impl Default for BinlogSettings {
             column_names: ColumnNames::default(),
         }
     }
-}
-
-/// The configuration of a PostgreSQL connector.
-#[derive(Clone)]
-pub(crate) struct PostgresSettings {
-    /// The source settings.
-    pub(crate) source: Mapped<SourceOptions>,
-    /// The polling settings, or `None` to read the WAL.
-    pub(crate) polling: Option<Polling>,
-    /// The minimum age of a record before its outbox row is deleted, or `None` to keep all rows
-    /// (`outboxd.cleanup.after`).
-    pub(crate) cleanup_after: Option<Duration>,
-    /// The rows that the initial snapshot sends (`outboxd.snapshot.filter`).
-    pub(crate) snapshot_filter: Option<Predicate>,
-    /// The source-independent settings.
-    pub(crate) common: Settings,
 }
 
 /// What is known about any source without a connection.
@@ -224,13 +235,16 @@ impl Settings {
     }
 }
 
-impl SourceSettings for PostgresSettings {
+impl<D: DatabaseOptions> SourceSettings for ConnectorSettings<D>
+where
+    for<'p> &'p D::Polling: Into<Option<&'p Polling>>,
+{
     fn common(&self) -> &Settings {
         &self.common
     }
 
     fn kind(&self) -> SourceKind {
-        DatabaseKind::Postgres.source(self.polling.is_some())
+        D::KIND.source(self.polled().is_some())
     }
 
     fn location(&self) -> String {
@@ -242,85 +256,8 @@ impl SourceSettings for PostgresSettings {
     }
 
     fn polled(&self) -> Option<PollConfig<'_>> {
-        Some(PollConfig::new(
-            &self.common,
-            self.polling.as_ref()?,
-            &self.source,
-        ))
-    }
-}
-
-impl SourceSettings for SqlServerSettings {
-    fn common(&self) -> &Settings {
-        &self.common
-    }
-
-    fn kind(&self) -> SourceKind {
-        DatabaseKind::SqlServer.source(self.polling.is_some())
-    }
-
-    fn location(&self) -> String {
-        self.source.location()
-    }
-
-    fn token_expiry(&self) -> Option<SystemTime> {
-        self.source.token_expiry()
-    }
-
-    fn polled(&self) -> Option<PollConfig<'_>> {
-        Some(PollConfig::new(
-            &self.common,
-            self.polling.as_ref()?,
-            &self.source,
-        ))
-    }
-}
-
-impl SourceSettings for MySqlSettings {
-    fn common(&self) -> &Settings {
-        &self.common
-    }
-
-    fn kind(&self) -> SourceKind {
-        DatabaseKind::MySql.source(self.polling.is_some())
-    }
-
-    fn location(&self) -> String {
-        self.source.options.location()
-    }
-
-    fn token_expiry(&self) -> Option<SystemTime> {
-        None
-    }
-
-    fn polled(&self) -> Option<PollConfig<'_>> {
-        Some(PollConfig::new(
-            &self.common,
-            self.polling.as_ref()?,
-            &self.source,
-        ))
-    }
-}
-
-impl SourceSettings for CosmosSettings {
-    fn common(&self) -> &Settings {
-        &self.common
-    }
-
-    fn kind(&self) -> SourceKind {
-        SourceKind::Cosmos
-    }
-
-    fn location(&self) -> String {
-        self.source.location()
-    }
-
-    fn token_expiry(&self) -> Option<SystemTime> {
-        self.source.token_expiry()
-    }
-
-    fn polled(&self) -> Option<PollConfig<'_>> {
-        Some(PollConfig::new(&self.common, &self.polling, &self.source))
+        let polling: Option<&Polling> = (&self.polling).into();
+        Some(PollConfig::new(&self.common, polling?, &self.source))
     }
 }
 
@@ -346,7 +283,7 @@ impl Deref for Connector {
     }
 }
 
-impl Deref for SqlServerSettings {
+impl<D: DatabaseOptions> Deref for ConnectorSettings<D> {
     type Target = Settings;
 
     fn deref(&self) -> &Settings {
@@ -354,23 +291,7 @@ impl Deref for SqlServerSettings {
     }
 }
 
-impl Deref for MySqlSettings {
-    type Target = Settings;
-
-    fn deref(&self) -> &Settings {
-        &self.common
-    }
-}
-
-impl Deref for PostgresSettings {
-    type Target = Settings;
-
-    fn deref(&self) -> &Settings {
-        &self.common
-    }
-}
-
-impl DerefMut for PostgresSettings {
+impl<D: DatabaseOptions> DerefMut for ConnectorSettings<D> {
     fn deref_mut(&mut self) -> &mut Settings {
         &mut self.common
     }

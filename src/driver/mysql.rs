@@ -59,7 +59,7 @@ impl PolledDatabase for MySqlSettings {
 #[async_trait(?Send)]
 impl ChangeDatabase for MySqlSettings {
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {
-        let Some(table) = &self.binlog.position_table else {
+        let Some(table) = &self.capture.position_table else {
             return Vec::new();
         };
         vec![

@@ -48,7 +48,7 @@ impl PolledDatabase for SqlServerSettings {
 impl ChangeDatabase for SqlServerSettings {
     fn runbook_variables(&self) -> Vec<(&'static str, String)> {
         vec![
-            ("POSITION_TABLE", quoted(&self.changes.kept_in)),
+            ("POSITION_TABLE", quoted(&self.capture.kept_in)),
             ("QUOTED_NAME", literal(&self.name)),
         ]
     }

@@ -81,7 +81,7 @@ impl SourceDriver for WalDriver<'_> {
     }
 
     fn cleanup_after(&self) -> Option<Duration> {
-        self.0.cleanup_after
+        self.0.capture.cleanup_after
     }
 
     fn stored_events(&self) -> StoredEvents<'_> {

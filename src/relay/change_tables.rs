@@ -34,11 +34,11 @@ impl SqlServerSettings {
             options: self.source.options.clone(),
             connector: self.name.clone(),
             identity: self.identity_with(&self.source.options.tables, ""),
-            position_table: self.changes.kept_in.clone(),
+            position_table: self.capture.kept_in.clone(),
             may_use_topic: !self.is_set("outboxd.position.table")
                 && self.sink.capabilities().stores_records,
-            starts_at_oldest: self.changes.first == FirstChange::Oldest,
-            poll_interval: self.changes.pause,
+            starts_at_oldest: self.capture.first == FirstChange::Oldest,
+            poll_interval: self.capture.pause,
         }
     }
 }

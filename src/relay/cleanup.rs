@@ -61,7 +61,7 @@ pub(super) fn start(
     gaps: &Gaps,
 ) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    if let (Some(delay), Ok(_)) = (config.cleanup_after, config.sink.records()) {
+    if let (Some(delay), Ok(_)) = (config.capture.cleanup_after, config.sink.records()) {
         let task = CleanupTask {
             config: config.clone(),
             delay,

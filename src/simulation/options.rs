@@ -214,7 +214,7 @@ impl Options {
         } else {
             PublicationAutocreate::Filtered
         };
-        config.cleanup_after = self.has_cleanup().then_some(CLEANUP_DELAY);
+        config.capture.cleanup_after = self.has_cleanup().then_some(CLEANUP_DELAY);
 
         config.delivery.max_queue_size = self.max_events;
         config.delivery.max_queue_bytes = self.max_bytes;

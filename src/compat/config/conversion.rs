@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{AnyConfig, Common, Config, CosmosConfig, SqlServerConfig};
 use crate::config::{
     ConfigErrors, Connector, CosmosSettings, PostgresSettings, Settings, SqlServerSettings,
-    refuse_connector,
+    WalSettings, refuse_connector,
 };
 use crate::sink::SinkOptions;
 
@@ -15,12 +15,12 @@ pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigError
     Ok(match connector {
         Connector::Postgres(mut it) => {
             let carried = Arc::make_mut(&mut it.source.tables.carried);
-            carried.snapshot_filter = it.snapshot_filter;
+            carried.snapshot_filter = it.capture.snapshot_filter;
             carried.gap_audit = it.common.gap_audit;
             AnyConfig::Postgres(Config {
                 source: it.source.into(),
                 polling: it.polling,
-                cleanup_after: it.cleanup_after,
+                cleanup_after: it.capture.cleanup_after,
                 common: to_common(it.common)?,
             })
         }
@@ -29,7 +29,7 @@ pub(super) fn to_released(connector: Connector) -> Result<AnyConfig, ConfigError
             AnyConfig::SqlServer(SqlServerConfig {
                 source: it.source.into(),
                 polling: it.polling,
-                changes: it.changes,
+                changes: it.capture,
                 common: to_common(it.common)?,
             })
         }
@@ -126,8 +126,10 @@ impl From<&Config> for PostgresSettings {
         Self {
             source: (&config.source).into(),
             polling: config.polling.clone(),
-            cleanup_after: config.cleanup_after,
-            snapshot_filter: config.source.tables.carried.snapshot_filter.clone(),
+            capture: WalSettings {
+                cleanup_after: config.cleanup_after,
+                snapshot_filter: config.source.tables.carried.snapshot_filter.clone(),
+            },
             common: Settings {
                 gap_audit: config.source.tables.carried.gap_audit,
                 ..(&config.common).into()
@@ -141,7 +143,7 @@ impl From<&SqlServerConfig> for SqlServerSettings {
         Self {
             source: (&config.source).into(),
             polling: config.polling.clone(),
-            changes: config.changes.clone(),
+            capture: config.changes.clone(),
             common: Settings {
                 gap_audit: config.source.tables.carried.gap_audit,
                 ..(&config.common).into()
@@ -158,6 +160,7 @@ impl From<&AnyConfig> for Connector {
             AnyConfig::Cosmos(config) => Self::Cosmos(CosmosSettings {
                 source: (&config.source).into(),
                 polling: config.polling.clone(),
+                capture: (),
                 common: (&config.common).into(),
             }),
         }

@@ -80,7 +80,11 @@ fn describe(connector: &Connector) -> String {
     let source = match connector {
         Connector::Postgres(it) => format!(
             "{:?}",
-            (&it.source.mapping, &it.snapshot_filter, it.gap_audit)
+            (
+                &it.source.mapping,
+                &it.capture.snapshot_filter,
+                it.gap_audit
+            )
         ),
         Connector::SqlServer(it) => format!("{:?}", it.source.mapping),
         Connector::Cosmos(it) => format!("{:?}", (&it.source.mapping, &it.source.client)),

@@ -35,7 +35,7 @@ fn sql_server_differences(config: &SqlServerSettings, raw: &RawConfig) -> Vec<St
     };
     let position_message = format!(
         "The delivered position is stored in the table {}, not in Kafka Connect's offsets{condition}.",
-        config.changes.kept_in
+        config.capture.kept_in
     );
     let candidates = [
         (true, position_message.as_str()),
@@ -44,7 +44,7 @@ fn sql_server_differences(config: &SqlServerSettings, raw: &RawConfig) -> Vec<St
             "If an event cannot be sent, outboxd stops, and resumes automatically once the cause is fixed.",
         ),
         (
-            config.changes.first == FirstChange::Oldest,
+            config.capture.first == FirstChange::Oldest,
             "On first startup, outboxd sends the contents of the change tables, whereas Debezium's snapshot sends all rows in the outbox table.",
         ),
         (
@@ -58,7 +58,7 @@ fn sql_server_differences(config: &SqlServerSettings, raw: &RawConfig) -> Vec<St
 }
 
 fn mysql_differences(config: &MySqlSettings, raw: &RawConfig) -> Vec<String> {
-    let position = match &config.binlog.position_table {
+    let position = match &config.capture.position_table {
         Some(table) => format!(
             "The delivered position is stored in the table {table}, not in Kafka Connect's offsets."
         ),

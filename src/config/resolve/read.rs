@@ -1,47 +1,11 @@
 //! Resolves the source selected by `connector.class` and its read options.
 
-use std::time::Duration;
-
 use super::{ConfigReader, cleanup, cosmos, documents, mapping, mysql, polling, source, sqlserver};
-use crate::config::{
-    BinlogSettings, ChangeTables, Connector, CosmosSettings, MySqlSettings, Polling,
-    PostgresSettings, Settings, SqlServerSettings,
-};
-use crate::model::{
-    ConnectorClass, DatabaseKind, Predicate, SourceKind, TableSelection, TopicName,
-};
+use crate::config::source::{ConnectorSettings, DatabaseOptions};
+use crate::config::{BinlogSettings, Connector, Settings, WalSettings};
+use crate::model::{ConnectorClass, DatabaseKind, SourceKind, TableSelection, TopicName};
 use crate::router;
-use crate::source::cosmos::CosmosSource;
-use crate::source::mysql::options::MySqlOptions;
 use crate::source::poll::Mapped;
-use crate::source::postgres::SourceOptions;
-use crate::source::sqlserver::SqlServerOptions;
-
-/// A source and its read options.
-pub(super) enum ResolvedSource {
-    Postgres {
-        source: Box<Mapped<SourceOptions>>,
-        polling: Option<Polling>,
-        cleanup_after: Option<Duration>,
-        snapshot_filter: Option<Predicate>,
-    },
-    SqlServer {
-        source: Box<Mapped<SqlServerOptions>>,
-        polling: Option<Polling>,
-        changes: ChangeTables,
-    },
-    MySql {
-        source: Box<Mapped<MySqlOptions>>,
-        polling: Option<Polling>,
-        binlog: BinlogSettings,
-    },
-    Cosmos {
-        source: Box<Mapped<CosmosSource>>,
-        polling: Polling,
-        /// The default topic for the container's events.
-        topic: TopicName,
-    },
-}
 
 /// Returns the database that `connector.class` selects. An unknown class is reported and treated as
 /// PostgreSQL, so that the other settings are still checked.
@@ -62,90 +26,97 @@ pub(super) fn database(reader: &mut ConfigReader<'_>) -> DatabaseKind {
     reader.raw().source().database()
 }
 
+/// Resolves the source's settings. Also returns its default topic, which only a Cosmos DB container
+/// has. `has_messages` enables reading logical decoding messages.
+pub(super) fn resolve(
+    reader: &mut ConfigReader<'_>,
+    database: DatabaseKind,
+    has_messages: bool,
+) -> Option<(Connector<()>, Option<TopicName>)> {
+    let mut default_topic = None;
+    let connector = match database {
+        DatabaseKind::Postgres => {
+            let polling = polling::options(reader);
+            let mapping = mapping::options(reader, database, polling.iter().flatten().next());
+            let cleanup_after = cleanup::retention(reader);
+            let snapshot_filter = mapping::snapshot_filter(reader, database);
+            let options = source::options(reader, has_messages)?;
+            Connector::Postgres(ConnectorSettings {
+                source: Mapped { options, mapping },
+                polling: polling?,
+                capture: WalSettings {
+                    cleanup_after: cleanup_after?,
+                    snapshot_filter,
+                },
+                common: (),
+            })
+        }
+        DatabaseKind::SqlServer => {
+            let polling = polling::options(reader);
+            let options = sqlserver::options(reader);
+            let changes = sqlserver::changes(reader);
+            let mapping = mapping::options(reader, database, polling.iter().flatten().next());
+            let options = options?;
+            Connector::SqlServer(ConnectorSettings {
+                source: Mapped { options, mapping },
+                polling: polling?,
+                capture: changes?,
+                common: (),
+            })
+        }
+        DatabaseKind::MySql => {
+            let polling = polling::options(reader);
+            let is_polled = reader.raw().source() == SourceKind::MySqlPoll;
+            let options = mysql::options(reader, is_polled);
+            let binlog = if is_polled {
+                Some(BinlogSettings::default())
+            } else {
+                mysql::binlog(reader, options.as_ref())
+            };
+            let mapping = mapping::options(reader, database, polling.iter().flatten().next());
+            let options = options?;
+            Connector::MySql(ConnectorSettings {
+                source: Mapped { options, mapping },
+                polling: polling?,
+                capture: binlog?,
+                common: (),
+            })
+        }
+        DatabaseKind::Cosmos => {
+            let polling = polling::cosmos_options(reader);
+            let (source, topic) = cosmos::options(reader, polling.as_ref())?;
+            default_topic = Some(topic);
+            Connector::Cosmos(ConnectorSettings {
+                source,
+                polling: polling?,
+                capture: (),
+                common: (),
+            })
+        }
+    };
+    Some((connector, default_topic))
+}
+
 /// Applies the database's own defaults for the event router's columns.
 pub(super) fn apply_router_defaults(
     reader: &ConfigReader<'_>,
     database: DatabaseKind,
-    source: Option<&ResolvedSource>,
+    default_topic: Option<TopicName>,
     router: &mut router::RouterSettings,
 ) {
     if database == DatabaseKind::Cosmos {
-        let topic = source.and_then(|source| source.topic(None));
-        documents::apply_router_defaults(reader, topic, router);
+        documents::apply_router_defaults(reader, default_topic, router);
     }
 }
 
-impl ResolvedSource {
-    /// Resolves the source settings. `has_messages` enables reading logical decoding messages.
-    pub(super) fn resolve(
-        reader: &mut ConfigReader<'_>,
-        database: DatabaseKind,
-        has_messages: bool,
-    ) -> Option<Self> {
-        Some(match database {
-            DatabaseKind::Postgres => {
-                let polling = polling::options(reader);
-                let mapping = mapping::options(reader, database, polling.iter().flatten().next());
-                let cleanup_after = cleanup::retention(reader);
-                let snapshot_filter = mapping::snapshot_filter(reader, database);
-                let options = source::options(reader, has_messages)?;
-                let source = Mapped { options, mapping };
-                Self::Postgres {
-                    source: Box::new(source),
-                    polling: polling?,
-                    cleanup_after: cleanup_after?,
-                    snapshot_filter,
-                }
-            }
-            DatabaseKind::SqlServer => {
-                let polling = polling::options(reader);
-                let (source, changes) = (sqlserver::options(reader), sqlserver::changes(reader));
-                let mapping = mapping::options(reader, database, polling.iter().flatten().next());
-                let source = Mapped {
-                    options: source?,
-                    mapping,
-                };
-                Self::SqlServer {
-                    source: Box::new(source),
-                    polling: polling?,
-                    changes: changes?,
-                }
-            }
-            DatabaseKind::MySql => {
-                let polling = polling::options(reader);
-                let is_polled = reader.raw().source() == SourceKind::MySqlPoll;
-                let options = mysql::options(reader, is_polled);
-                let binlog = match is_polled {
-                    true => Some(BinlogSettings::default()),
-                    false => mysql::binlog(reader, options.as_ref()),
-                };
-                let mapping = mapping::options(reader, database, polling.iter().flatten().next());
-                let options = options?;
-                Self::MySql {
-                    source: Box::new(Mapped { options, mapping }),
-                    polling: polling?,
-                    binlog: binlog?,
-                }
-            }
-            DatabaseKind::Cosmos => {
-                let polling = polling::cosmos_options(reader);
-                let (source, topic) = cosmos::options(reader, polling.as_ref())?;
-                Self::Cosmos {
-                    source: Box::new(source),
-                    polling: polling?,
-                    topic,
-                }
-            }
-        })
-    }
-
+impl Connector<()> {
     /// Returns the captured tables.
     pub(super) fn tables_mut(&mut self) -> &mut TableSelection {
         match self {
-            Self::Postgres { source, .. } => &mut source.tables,
-            Self::SqlServer { source, .. } => &mut source.tables,
-            Self::MySql { source, .. } => &mut source.tables,
-            Self::Cosmos { source, .. } => &mut source.tables,
+            Self::Postgres(config) => &mut config.source.tables,
+            Self::SqlServer(config) => &mut config.source.tables,
+            Self::MySql(config) => &mut config.source.tables,
+            Self::Cosmos(config) => &mut config.source.tables,
         }
     }
 
@@ -156,34 +127,20 @@ impl ResolvedSource {
         router: &router::RouterSettings,
     ) {
         let mapping = match self {
-            Self::Postgres {
-                source,
-                polling: Some(_),
-                ..
-            } => Some(&mut source.mapping),
-            Self::SqlServer {
-                source,
-                polling: Some(_),
-                ..
-            } => Some(&mut source.mapping),
-            Self::MySql {
-                source,
-                polling: Some(_),
-                ..
-            } => Some(&mut source.mapping),
-            Self::Postgres {
-                cleanup_after: Some(_),
-                ..
-            } => {
+            Self::Postgres(config) if config.polling.is_some() => Some(&mut config.source.mapping),
+            Self::SqlServer(config) if config.polling.is_some() => Some(&mut config.source.mapping),
+            Self::MySql(config) if config.polling.is_some() => Some(&mut config.source.mapping),
+            Self::Postgres(config) if config.capture.cleanup_after.is_some() => {
                 cleanup::check_message(reader, router.message());
                 None
             }
-            Self::Cosmos { source, .. } => {
-                documents::set_columns(reader, source, router);
+            Self::Cosmos(config) => {
+                documents::set_columns(reader, &mut config.source, router);
                 None
             }
-            Self::Postgres { .. } | Self::SqlServer { .. } | Self::MySql { .. } => None,
+            Self::Postgres(_) | Self::SqlServer(_) | Self::MySql(_) => None,
         };
+
         let database = mapping.is_some().then(|| reader.raw().source().database());
         let computations = super::message::computations(reader, router.message(), database);
         if let Some(mapping) = mapping {
@@ -191,55 +148,24 @@ impl ResolvedSource {
         }
     }
 
-    /// Returns the source's default topic, if it has one and no event router is configured.
-    pub(super) fn topic(&self, alias: Option<&str>) -> Option<TopicName> {
+    /// Completes the connector with the settings that do not depend on its source.
+    pub(super) fn with_common(self, common: Settings) -> Connector {
         match self {
-            Self::Cosmos { topic, .. } if alias.is_none() => Some(topic.clone()),
-            _ => None,
+            Self::Postgres(config) => Connector::Postgres(config.with_common(common)),
+            Self::SqlServer(config) => Connector::SqlServer(config.with_common(common)),
+            Self::MySql(config) => Connector::MySql(config.with_common(common)),
+            Self::Cosmos(config) => Connector::Cosmos(config.with_common(common)),
         }
     }
+}
 
-    pub(super) fn into_config(self, common: Settings) -> Connector {
-        match self {
-            Self::Postgres {
-                source,
-                polling,
-                cleanup_after,
-                snapshot_filter,
-            } => Connector::Postgres(PostgresSettings {
-                source: *source,
-                polling,
-                cleanup_after,
-                snapshot_filter,
-                common,
-            }),
-            Self::SqlServer {
-                source,
-                polling,
-                changes,
-            } => Connector::SqlServer(SqlServerSettings {
-                source: *source,
-                polling,
-                changes,
-                common,
-            }),
-            Self::MySql {
-                source,
-                polling,
-                binlog,
-            } => Connector::MySql(MySqlSettings {
-                source: *source,
-                polling,
-                binlog,
-                common,
-            }),
-            Self::Cosmos {
-                source, polling, ..
-            } => Connector::Cosmos(CosmosSettings {
-                source: *source,
-                polling,
-                common,
-            }),
+impl<D: DatabaseOptions> ConnectorSettings<D, ()> {
+    fn with_common(self, common: Settings) -> ConnectorSettings<D> {
+        ConnectorSettings {
+            source: self.source,
+            polling: self.polling,
+            capture: self.capture,
+            common,
         }
     }
 }

@@ -174,7 +174,7 @@ fn input_at_the_limits_loads() {
     let settings = MINIMAL_SETTINGS.map(|(key, value)| {
         format!(
             "{}={value}\n",
-            crate::config::dialect::Dialect::Server.spell_key(key)
+            crate::config::dialect::KeyConvention::Server.spell_key(key)
         )
     });
     let text = format!(

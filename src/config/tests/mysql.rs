@@ -166,7 +166,7 @@ fn snapshot_modes_select_the_start() {
         ("never", BinlogStart::Oldest),
     ] {
         let config = binlog(&[("snapshot.mode", mode)]).load().unwrap().config;
-        assert_eq!(into_mysql(config).binlog.start, start, "{mode}");
+        assert_eq!(into_mysql(config).capture.start, start, "{mode}");
     }
 }
 
@@ -309,7 +309,7 @@ fn password_from_a_file_is_reloaded() {
 fn sink_without_an_offsets_topic_gets_a_position_table() {
     const TABLE: &str = "outboxd.position.table";
     let table = |changes: &[(&str, &str)]| {
-        let table = settings(&binlog(changes)).binlog.position_table;
+        let table = settings(&binlog(changes)).capture.position_table;
         table.unwrap().to_string()
     };
     let stdout = ("outboxd.sink.type", "stdout");

@@ -167,5 +167,5 @@ fn multiple_databases_and_read_only_intent_are_reported() {
         panic!("expected a SQL Server configuration");
     };
     assert_eq!(config.source.intent, ApplicationIntent::ReadOnly);
-    assert_eq!(config.changes.pause.as_millis(), 100);
+    assert_eq!(config.capture.pause.as_millis(), 100);
 }

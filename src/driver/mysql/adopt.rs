@@ -51,7 +51,7 @@ pub(super) async fn adopt(config: &MySqlSettings) -> Result<Takeover, CommandErr
         && stored.is_some_and(|it| it.after_snapshot().is_some());
     let mut blockers = common_blockers(&adoption.offset, |_| is_in_snapshot, &adoption.obstacles);
     if continuation == Continuation::FirstStart {
-        blockers.extend(describe_first_start(config.binlog.start).err());
+        blockers.extend(describe_first_start(config.capture.start).err());
     }
     // A reader beside a running outboxd belongs to another connector, or one would be disconnected.
     if !readers.is_empty() && !adoption.is_claimed {
@@ -132,7 +132,7 @@ fn format_summary(
         let writer = if is_own(offset) { ", from outboxd" } else { "" };
         BinlogPosition::from_offset(offset).map_or("invalid".into(), |it| format!("{it}{writer}"))
     });
-    let position = match (&adoption.stored, &config.binlog.position_table) {
+    let position = match (&adoption.stored, &config.capture.position_table) {
         (None, _) => "none".to_owned(),
         _ if continuation == Continuation::FromDebezium => "Debezium's offset".to_owned(),
         (Some(stored), Some(table)) => format!("{stored}, in {table}"),
@@ -140,7 +140,7 @@ fn format_summary(
     };
     let duplicates = match continuation {
         Continuation::FirstStart => {
-            (describe_first_start(config.binlog.start).unwrap_or("unknown")).to_owned()
+            (describe_first_start(config.capture.start).unwrap_or("unknown")).to_owned()
         }
         Continuation::FromDebezium => describe_duplicates(adoption.repeats),
         Continuation::FromOwn if matches!(adoption.offset, OffsetLookup::Unknown(_)) => {
@@ -163,7 +163,7 @@ fn takeover_steps(config: &MySqlSettings, continuation: Continuation) -> String 
         "Stop Debezium permanently, then rerun this command: the offset changes while Debezium runs.\n\n{}\n",
         stop_instructions(config)
     )];
-    if let (Continuation::FromStale, Some(table)) = (continuation, &config.binlog.position_table) {
+    if let (Continuation::FromStale, Some(table)) = (continuation, &config.capture.position_table) {
         steps.push(format!(
             "To avoid the duplicates, delete outboxd's older position:\n\n    DELETE FROM {} WHERE connector = {} AND topic_prefix = {};\n",
             quote_table(table),
@@ -180,7 +180,7 @@ fn rollback_steps(config: &MySqlSettings, stored: Option<&BinlogPosition>) -> St
     let name = &config.name;
     let mut steps = vec!["Stop outboxd with SIGTERM so that it saves its position.".to_owned()];
     let uses_topic = matches!(config.offsets, OffsetStore::Topic(_));
-    if uses_topic && config.binlog.position_table.is_some() {
+    if uses_topic && config.capture.position_table.is_some() {
         let adopt = command(config, "adopt", "");
         steps.push(format!("Run {adopt} again to get the final position."));
         steps.push(match stored {

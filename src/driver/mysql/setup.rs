@@ -112,7 +112,7 @@ impl<'c> Script<'c> {
         let MySqlSettings {
             source,
             polling,
-            binlog,
+            capture,
             ..
         } = self.config;
         let comment = |text: &str| output.line(&sql_comment(text));
@@ -153,7 +153,7 @@ impl<'c> Script<'c> {
         for table in self.existing.iter().chain(&self.missing) {
             grant(privileges, table);
         }
-        if let Some(table) = &binlog.position_table {
+        if let Some(table) = &capture.position_table {
             output.line(&"\n-- Stores the position up to which events have been delivered.");
             let statement = position_table::create_statement(table);
             output.line(&format_args!("{};", statement.trim_end_matches(';')));

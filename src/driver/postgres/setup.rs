@@ -233,7 +233,7 @@ async fn inspect_rows(
     config: &PostgresSettings,
 ) -> Result<RowFacts, SourceError> {
     let mut deletable = Vec::new();
-    if config.cleanup_after.is_some() && facts.role.is_some() {
+    if config.capture.cleanup_after.is_some() && facts.role.is_some() {
         for outbox in &facts.stream.tables {
             let cleanup = database.cleaning_facts(outbox, &config.source.user).await?;
             deletable.extend(cleanup.may_delete.then(|| outbox.table.name.clone()));

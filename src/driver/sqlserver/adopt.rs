@@ -17,7 +17,7 @@ pub(super) async fn adopt(config: &SqlServerSettings) -> Result<Takeover, Comman
     let (offset, obstacles) = (&adoption.offset, &adoption.obstacles);
     let mut blockers = common_blockers(offset, |offset| offset.in_snapshot, obstacles);
     let is_offset_unknown = !matches!(offset, OffsetLookup::There(_)) && adoption.stored.is_none();
-    if is_offset_unknown && config.changes.first == FirstChange::Next {
+    if is_offset_unknown && config.capture.first == FirstChange::Next {
         blockers.push(
             "Debezium's offset is unknown. With the current snapshot.mode, outboxd starts at the next change, so \
              events that Debezium has not delivered would be lost. Set snapshot.mode=initial to start at the \
@@ -45,7 +45,7 @@ fn format_summary(
 ) -> String {
     let position_table = match uses_topic {
         true => "the offsets topic".to_owned(),
-        false => config.changes.kept_in.to_string(),
+        false => config.capture.kept_in.to_string(),
     };
     let offset = describe_offset(config, &adoption.offset, |offset| offset.commit.to_string());
     let stored_position = match adoption.stored {

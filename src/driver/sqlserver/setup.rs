@@ -135,7 +135,7 @@ pub(super) fn write_cdc_script(config: &SqlServerSettings, output: &dyn Output) 
             let names = [
                 (TEMPLATE_TABLE, quoted(table)),
                 (TEMPLATE_TABLE_ARGS, table_args),
-                (TEMPLATE_POSITION_TABLE, quoted(&config.changes.kept_in)),
+                (TEMPLATE_POSITION_TABLE, quoted(&config.capture.kept_in)),
                 ("TO outboxd", format!("TO {user}")),
                 ("USER outboxd", format!("USER {user}")),
                 ("LOGIN outboxd", format!("LOGIN {user}")),

@@ -17,7 +17,7 @@ pub(crate) async fn check_cleanup(
     stream: &StreamFacts,
 ) -> Result<Vec<Finding>, SourceError> {
     let mut findings = Vec::new();
-    if config.cleanup_after.is_none() {
+    if config.capture.cleanup_after.is_none() {
         return Ok(findings);
     }
     if config.router.timestamp_column.is_some() {

@@ -195,7 +195,7 @@ fn plan_grant_steps(
             (!existing.is_some_and(|outbox| outbox.may_select))
                 .then(|| substitute_role(select_sql)),
         ));
-        if config.cleanup_after.is_some() {
+        if config.capture.cleanup_after.is_some() {
             let delete_sql = format!("GRANT DELETE ON {} TO debezium;", quoted(table));
             steps.push(step(
                 format!("DELETE on table {table}, for outboxd.cleanup.after"),

@@ -93,7 +93,7 @@ pub(super) async fn find_doubt(
     {
         return Ok(Some(result.summary.clone()));
     }
-    if config.cleanup_after.is_none()
+    if config.capture.cleanup_after.is_none()
         && let Some(reason) = find_empty_table(database, &tables).await?
     {
         return Ok(Some(reason));
