@@ -47,6 +47,7 @@ pub async fn skipped_id_is_used_again_and_lost(source: Box<dyn Source>) {
         .await;
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.start_with_printed_fix().await;
+    deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.wait_for_last_event().await;
 
     let on_call = deployment.relay.on_call();

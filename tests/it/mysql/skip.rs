@@ -85,3 +85,21 @@ async fn missing_event_of_a_table_without_order_is_sent_by_an_audit() {
         (0, vec![2, 1])
     );
 }
+
+/// The binlog and `SELECT` spell a document differently.
+#[tokio::test(flavor = "multi_thread")]
+async fn audit_recognises_a_skipped_row_with_a_json_payload() {
+    let outbox = Outbox::new().await;
+    assert_eq!(outbox.start().await.stop().await, 0);
+    let id = outbox.insert("k", r#"{"a": [1, 0.1], "b": "c"}"#).await;
+
+    let arguments = ["--id", &id.to_string(), "--reason", "test"];
+    let skip = outbox.setup.run_command("skip", &arguments);
+    skip.assert_exit(0, &[]);
+
+    let audit = || outbox.setup.run_command("audit", &["--all"]);
+    audit().assert_exit(0, &["discarded      1"]);
+
+    outbox.execute("UPDATE outbox SET payload = '{}'").await;
+    audit().assert_exit(1, &["unknown        1"]);
+}
