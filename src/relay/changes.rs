@@ -4,14 +4,14 @@
 //!
 //! - `config` is what the loop needs from a configuration.
 //! - `lifecycle` manages the connector's lifecycle.
-//! - `change_loop` runs one connection attempt.
+//! - `change_loop` reads, sends and stores during one attempt.
 //! - `progress` maps the ack window's checkpoints to the source's positions.
 //! - `store` loads and stores the position, and `gaps` the gaps, in a table or through `topic`.
 //! - `predecessor` finds them again after the connector or its topic was renamed.
 //! - `abandoned` finds the position that a switch to polling has left behind.
 //! - `writer` stores both in the right order, and `recorder` decides when.
 //! - `snapshot` sends the rows that predate the position.
-//! - `obstacle` reports the places at which delivery stops.
+//! - `obstacle` reports the unreadable places in the log, at which delivery stops.
 //! - `planner` registers the source's tables with the translator.
 //! - `preflight` runs the source's checks, for `check`, `run` and the other commands.
 //! - `watch` measures lag.

@@ -7,10 +7,9 @@ mod start;
 
 use std::sync::Arc;
 
-use tokio::time::Instant;
-
-use super::change_loop::ChangeLoop;
+use super::change_loop::{AttemptState, ChangeLoop};
 use super::gaps::ChangeLedger;
+use super::preflight::ChangePreflight;
 use super::progress::Progress;
 use super::recorder::Recorder;
 use super::skip::ChangeSkip;
@@ -22,7 +21,7 @@ use crate::relay::error::Failure;
 use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};
-use crate::source::changes::ChangeSource;
+use crate::source::changes::{ChangeSession, ChangeSource, SourcePosition};
 
 /// A connector that reads a change log, with the state that outlives an attempt.
 pub(in crate::relay) struct ChangeRelay<'c> {
@@ -35,7 +34,8 @@ pub(in crate::relay) struct ChangeRelay<'c> {
     writer: StateWriter<'c>,
     /// `None` until a position has been loaded.
     progress: Option<Progress>,
-    /// The obstacle that has ended the last attempt. A retry is not healthy until it has passed it.
+    /// The unreadable place in the log that has ended the last attempt. A retry is not healthy until it
+    /// has passed that place.
     obstacle: Option<Problem>,
     /// Whether a position has been stored since the supervisor last checked.
     has_progressed: bool,
@@ -66,10 +66,52 @@ impl<'c> ChangeRelay<'c> {
         self.writer.ledger.clone()
     }
 
+    /// Runs the loop, from `start` or from the later position that an earlier attempt has read.
+    async fn follow_log(
+        &mut self,
+        mut session: Box<dyn ChangeSession>,
+        preflight: ChangePreflight<'c>,
+        start: SourcePosition,
+        stop: &Stop,
+    ) -> Result<(), Failure> {
+        let RunContext { config, status, .. } = self.context;
+        let progress = self.progress.get_or_insert_with(|| Progress::new(start));
+        let delivery = self.producer.open(&config.delivery, status).await?;
+
+        let follow = session.follow(progress.read(), config.delivery.max_read_bytes());
+        status.alive_during(follow).await?;
+        if std::mem::replace(&mut self.has_started, true) {
+            status.metrics().reconnects.increment(1);
+        }
+
+        let reason = delivery.stall_reason().or_else(|| self.obstacle.clone());
+        let health = DeliveryHealth::start_stream(status, None, reason);
+        if health.is_start_notable() {
+            log_start(&*session, &preflight, progress.read());
+        }
+
+        let change_loop = ChangeLoop {
+            session,
+            planner: preflight.planner,
+            delivery,
+            progress,
+            recorder: Recorder::new(&self.writer, &self.watch, &mut self.has_progressed),
+            ledger: &self.writer.ledger,
+            health,
+            stop,
+            status,
+            obstacle: &mut self.obstacle,
+            skip: self.skip.as_mut(),
+            state: AttemptState::new(),
+        };
+        Box::pin(change_loop.run()).await
+    }
+
     /// Forgets what was sent, because the position is not the one that this instance has reached.
     async fn forget_progress(&mut self) {
         self.producer.reset().await;
-        (self.progress, self.obstacle) = (None, None);
+        self.progress = None;
+        self.obstacle = None;
     }
 
     /// Rewinds so that undelivered events are read again.
@@ -94,64 +136,28 @@ impl<'c> Relay<'c> for ChangeRelay<'c> {
 
     /// Runs one attempt. Returns `Ok` only if a stop was requested or a skip is complete.
     async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure> {
-        let RunContext { config, status, .. } = self.context;
-        let open_future = Box::pin(self.open());
+        let status = self.context.status;
+        let open = Box::pin(self.open());
         let (mut session, mut preflight, mut start) = tokio::select! {
             biased;
-            result = status.alive_during(open_future) => result?,
+            result = status.alive_during(open) => result?,
             () = stop.requested() => return Ok(()),
         };
+
         // A gap is passed by now, and another instance may have passed the events to skip.
-        if (self.skip.as_ref()).is_some_and(|skip| skip.ends_by(&start)) {
+        if self.skip.as_ref().is_some_and(|skip| skip.ends_by(&start)) {
             self.progress = Some(Progress::new(start));
             return Ok(());
         }
+
         Box::pin(self.send_backfills(&mut *session, &mut preflight, &start, stop)).await?;
         if let Some(end) = start.after_snapshot() {
             let planner = &mut preflight.planner;
-            Box::pin(self.send_snapshot(&mut *session, planner, (&start, &end), stop)).await?;
+            Box::pin(self.send_snapshot(&mut *session, planner, &start, &end, stop)).await?;
             start = end;
         }
-        let progress = self.progress.get_or_insert_with(|| Progress::new(start));
-        let delivery = self.producer.open(&config.delivery, status).await?;
-        let follow = session.follow(progress.read(), config.delivery.max_read_bytes());
-        status.alive_during(follow).await?;
-        if std::mem::replace(&mut self.has_started, true) {
-            status.metrics().reconnects.increment(1);
-        }
-        let reason = delivery.stall_reason().or_else(|| self.obstacle.clone());
-        let health = DeliveryHealth::start_stream(status, None, reason);
-        if health.is_start_notable() {
-            tracing::info!(
-                connector = %config.name,
-                "Reading {} and sending to {}, starting after {}.",
-                session.describe(),
-                config.sink,
-                progress.read(),
-            );
-            let placeholders = preflight.planner.check_placeholders(&preflight.tables);
-            for finding in placeholders.iter().chain(&session.warnings()) {
-                tracing::warn!("{finding}.");
-            }
-        }
-        let read_loop = ChangeLoop {
-            recorder: Recorder::new(&self.writer, &self.watch, &mut self.has_progressed),
-            ledger: &self.writer.ledger,
-            has_outbox: None,
-            session,
-            planner: preflight.planner,
-            delivery,
-            progress,
-            transaction: None,
-            health,
-            stop,
-            status,
-            obstacle: &mut self.obstacle,
-            skip: self.skip.as_mut(),
-            next_tick: Instant::now(),
-            next_ping: Instant::now().into(),
-        };
-        Box::pin(read_loop.run()).await
+
+        Box::pin(self.follow_log(session, preflight, start, stop)).await
     }
 
     fn has_started(&self) -> bool {
@@ -182,5 +188,21 @@ impl<'c> Relay<'c> for ChangeRelay<'c> {
         self.producer
             .shut_down("events will be resent after a restart")
             .await;
+    }
+}
+
+/// Logs where reading starts, and the warnings about the tables and the server.
+fn log_start(session: &dyn ChangeSession, preflight: &ChangePreflight<'_>, start: &SourcePosition) {
+    let config = preflight.planner.settings;
+    tracing::info!(
+        connector = %config.name,
+        "Reading {} and sending to {}, starting after {start}.",
+        session.describe(),
+        config.sink,
+    );
+
+    let placeholders = preflight.planner.check_placeholders(&preflight.tables);
+    for finding in placeholders.iter().chain(&session.warnings()) {
+        tracing::warn!("{finding}.");
     }
 }

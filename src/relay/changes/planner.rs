@@ -43,15 +43,19 @@ impl<'c> ChangePlanner<'c> {
     pub(super) fn check_columns(&self, tables: &[Table]) -> Vec<Finding> {
         let translator = &self.translator;
         let relations = || tables.iter().map(|table| &table.relation);
-        let ids = relations().find_map(|it| translator.check_message_ids(it));
-        let traces = relations().filter_map(|it| translator.check_trace_columns(it));
+        let ids = relations().find_map(|relation| translator.check_message_ids(relation));
+        let traces = relations().filter_map(|relation| translator.check_trace_columns(relation));
+
         let findings = ids.into_iter().chain(traces);
         findings.chain(self.check_placeholders(tables)).collect()
     }
 
     /// Returns the warnings about columns that are sent as placeholders.
     pub(super) fn check_placeholders(&self, tables: &[Table]) -> Vec<Finding> {
-        let check = |it: &Table| self.translator.check_placeholders(&it.relation, &it.facts);
+        let check = |table: &Table| {
+            self.translator
+                .check_placeholders(&table.relation, &table.facts)
+        };
         tables.iter().flat_map(check).collect()
     }
 }
@@ -62,11 +66,13 @@ impl ChangeContext for ChangePlanner<'_> {
         let result = self.translator.register_relation(relation, &table.facts);
         let failure = result.map_err(Failure::from);
         failure.map_err(|failure| DatabaseError::new(failure.class(), failure))?;
-        let columns = 0..relation.columns.len();
+
         let plan = self.translator.plan(relation.id);
         if let Some(ledger) = self.ledger.as_ref().filter(|_| plan.is_some()) {
             ledger.change(|record| record.on_outbox(table.name()));
         }
+
+        let columns = 0..relation.columns.len();
         Ok(plan.map(|plan| columns.map(|index| plan.uses_column(index)).collect()))
     }
 

@@ -62,11 +62,13 @@ impl Progress {
         self.in_flight.push_back(end);
     }
 
-    /// Records that there are no more events up to `position`. Returns whether that is news.
+    /// Records that there are no more events up to `position`. Returns whether it is a new position.
     pub(super) fn advance_to(&mut self, position: SourcePosition) -> bool {
         if self.read.covers(&position) {
             return false;
         }
+
+        // It is delivered as soon as the last transaction before it is.
         self.read = position.clone();
         *self.in_flight.back_mut().unwrap_or(&mut self.delivered) = position;
         true
@@ -95,8 +97,9 @@ impl Progress {
         self.stored_count < self.delivered_count || self.delivered.supersedes(&self.stored)
     }
 
-    pub(super) fn on_stored(&mut self, Delivered { position, count }: Delivered) {
-        (self.stored, self.stored_count) = (position, count);
+    pub(super) fn on_stored(&mut self, delivered: Delivered) {
+        self.stored = delivered.position;
+        self.stored_count = delivered.count;
     }
 
     /// Takes over a position that was loaded again, if this instance can have written it. A write

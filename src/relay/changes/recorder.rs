@@ -32,8 +32,7 @@ pub(super) struct Recorder<'r, 'c> {
     writer: &'r StateWriter<'c>,
     watch: &'r CaptureMonitor,
     has_stored: &'r mut bool,
-    /// The write in progress, with its position unless it stores only gaps.
-    write: Option<(TopicRequest<()>, Option<Delivered>)>,
+    write: Option<PendingWrite>,
     /// The read of the gaps that is in progress, and the time at which it began.
     reload: Option<(TopicRequest<Loaded>, Instant)>,
     next_reload: Instant,
@@ -41,6 +40,13 @@ pub(super) struct Recorder<'r, 'c> {
     next_store: Instant,
     /// The time at which the last write has started.
     last_write: Instant,
+}
+
+/// A write that is in progress.
+struct PendingWrite {
+    request: TopicRequest<()>,
+    /// `None` if it stores only gaps.
+    position: Option<Delivered>,
 }
 
 impl<'r, 'c> Recorder<'r, 'c> {
@@ -75,6 +81,7 @@ impl<'r, 'c> Recorder<'r, 'c> {
     ) -> Result<(), Failure> {
         let now = Instant::now();
         self.next_store = now + scale_interval(STORE_INTERVAL);
+
         let is_stale = now >= self.last_write + scale_interval(idle_interval(session));
         let ledger = &self.writer.ledger;
         let has_unstored_gaps = ledger.unstored().is_some();
@@ -100,7 +107,8 @@ impl<'r, 'c> Recorder<'r, 'c> {
 
         // A read that overlaps a write of the gaps would show neither state reliably.
         self.reload.take_if(|_| writer.ledger.unstored().is_some());
-        let write = match &delivered {
+
+        let request = match &delivered {
             Some(delivered) => {
                 self.last_write = Instant::now();
                 let previous = progress.stored();
@@ -110,7 +118,10 @@ impl<'r, 'c> Recorder<'r, 'c> {
             }
             None => writer.start_storing_gaps(session).await?,
         };
-        self.write = Some((write, delivered));
+        self.write = Some(PendingWrite {
+            request,
+            position: delivered,
+        });
         Ok(())
     }
 
@@ -121,11 +132,15 @@ impl<'r, 'c> Recorder<'r, 'c> {
     pub(super) fn collect(&mut self, progress: &mut Progress) -> Result<(), Failure> {
         self.collect_reload();
 
-        let outcome = self.write.as_mut().and_then(|(it, _)| it.now_or_never());
-        match outcome.and_then(|outcome| Some((outcome, self.write.take()?.1))) {
-            None => {}
-            Some((Ok(()), delivered)) => self.on_stored(progress, delivered),
-            Some((Err(TransactionSetupError::Transient(reason)), _)) => {
+        let write = self.write.as_mut();
+        let Some(outcome) = write.and_then(|write| write.request.as_mut().now_or_never()) else {
+            return Ok(());
+        };
+        let position = self.write.take().and_then(|write| write.position);
+
+        match outcome {
+            Ok(()) => self.on_stored(progress, position),
+            Err(TransactionSetupError::Transient(reason)) => {
                 if !self.has_failed {
                     tracing::warn!(
                         "Retrying in the background: {reason}. Until then, a restart causes duplicates."
@@ -133,7 +148,7 @@ impl<'r, 'c> Recorder<'r, 'c> {
                 }
                 self.has_failed = true;
             }
-            Some((Err(error), _)) => return Err(error.into()),
+            Err(error) => return Err(error.into()),
         }
         Ok(())
     }
@@ -149,6 +164,7 @@ impl<'r, 'c> Recorder<'r, 'c> {
         let pause = started.elapsed() * RELOAD_PAUSE_FACTOR;
         self.next_reload = Instant::now() + pause.max(scale_interval(RELOAD_INTERVAL));
         self.reload = None;
+
         // After a failure, a closed gap is only reported for a little longer.
         if let Ok(loaded) = outcome {
             self.writer.ledger.on_reloaded(loaded);
@@ -169,15 +185,17 @@ impl<'r, 'c> Recorder<'r, 'c> {
     }
 
     async fn finish(&mut self, progress: &mut Progress, stop: &Stop) -> Result<(), Failure> {
-        let Some((write, delivered)) = self.write.take() else {
+        let Some(write) = self.write.take() else {
             return Ok(());
         };
+
         tokio::select! {
             biased;
-            outcome = write => outcome?,
+            outcome = write.request => outcome?,
             () = stop.overdue().then(|()| sleep(OVERDUE_GRACE)) => return Err(Failure::Overdue),
         }
-        self.on_stored(progress, delivered);
+
+        self.on_stored(progress, write.position);
         Ok(())
     }
 
@@ -185,8 +203,10 @@ impl<'r, 'c> Recorder<'r, 'c> {
         let Some(delivered) = delivered else {
             return;
         };
+
         self.watch.set_stored(Some(&delivered.position));
         progress.on_stored(delivered);
-        (*self.has_stored, self.has_failed) = (true, false);
+        *self.has_stored = true;
+        self.has_failed = false;
     }
 }

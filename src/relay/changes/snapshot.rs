@@ -29,7 +29,9 @@ impl SnapshotTables {
         backfill: Option<&Gap>,
         planner: &mut ChangePlanner<'_>,
     ) -> Result<Self, Failure> {
-        let (rows, mut outboxes) = (source.open_snapshot(position).await?, Vec::new());
+        let rows = source.open_snapshot(position).await?;
+
+        let mut outboxes = Vec::new();
         for (table, selection) in rows.tables() {
             let is_wanted = backfill.is_none_or(|gap| gap.covers(table.name()));
             if is_wanted && planner.register(&table).map_err(to_failure)?.is_some() {
@@ -62,12 +64,14 @@ pub(super) async fn send(
     backfill: Option<&Gap>,
     planner: &mut ChangePlanner<'_>,
     delivery: &mut Delivery,
-    RunContext {
+    context: RunContext<'_>,
+) -> Result<(), Failure> {
+    let RunContext {
         config,
         stop,
         status,
-    }: RunContext<'_>,
-) -> Result<(), Failure> {
+    } = context;
+
     let open = Box::pin(async {
         let mut snapshot = SnapshotTables::open(source, Some(position), backfill, planner).await?;
         snapshot.wait_for_commits().await.map(|()| snapshot)
@@ -79,6 +83,7 @@ pub(super) async fn send(
     };
     // Until now, a long wait counts as a blocked start.
     status.set_snapshot_running(true);
+
     let rows = snapshot.scan(planner);
     let sender = EventSender {
         delivery,
@@ -91,13 +96,18 @@ pub(super) async fn send(
             status,
         },
     };
+
     let mut rows_read = 0;
     let mut on_progress = |progress: ScanProgress<'_>| {
         let earlier = std::mem::replace(&mut rows_read, progress.rows_read);
-        (status.metrics().snapshot_rows).increment(rows_read - earlier);
+        status
+            .metrics()
+            .snapshot_rows
+            .increment(rows_read - earlier);
     };
     let sender = ScanSender::new(sender, EventLocation::Snapshot, None);
     sender.send_all(rows, &mut on_progress, None).await?;
+
     let rows = quantity(rows_read, "row", "rows");
     tracing::info!("Snapshot: {rows} sent and acknowledged.");
     Ok(())

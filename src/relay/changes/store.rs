@@ -102,35 +102,46 @@ impl<'c> Positions<'c> {
                 if self.is_in_table {
                     return Ok(position);
                 }
-                if findings.iter().any(|it| it.severity == Severity::Error) {
+
+                let is_error = |finding: &Finding| finding.severity == Severity::Error;
+                if findings.iter().any(is_error) {
                     return Ok(None);
                 }
+
                 let continues_debezium = store.continues_debezium();
                 match session.former_offset().await? {
                     Some(offset) => Some(offset),
                     None => self.read_before_table(continues_debezium, findings).await?,
                 }
             }
-            None => {
-                let offset = self
-                    .read_topic(&self.topic_name, &*self.own_topic()?)
-                    .await?;
-                self.is_in_topic = offset.is_some();
-                self.is_inspected &= self.is_in_topic;
-                match offset {
-                    Some(offset) => Some(offset),
-                    None => match session.former_offset().await? {
-                        Some(offset) => Some(offset),
-                        None => self.read_worker_store(findings).await?,
-                    },
-                }
-            }
+            None => self.load_from_topic(session, findings).await?,
         };
         let Some(offset) = offset else {
             return Ok(None);
         };
+
         findings.extend(self.check_writer(&offset));
         Ok(Some(session.decode_offset(&offset).await?))
+    }
+
+    /// Reads the connector's topic, and then the stores that it can have used before.
+    async fn load_from_topic(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        findings: &mut Vec<Finding>,
+    ) -> Result<Option<Value>, Failure> {
+        let topic = self.own_topic()?;
+        let offset = self.read_topic(&self.topic_name, &*topic).await?;
+        self.is_in_topic = offset.is_some();
+        self.is_inspected &= self.is_in_topic;
+        if self.is_in_topic {
+            return Ok(offset);
+        }
+
+        match session.former_offset().await? {
+            Some(offset) => Ok(Some(offset)),
+            None => self.read_worker_store(findings).await,
+        }
     }
 
     /// Returns whether any table or the topic has a position, for a connector that needs none now.
@@ -190,6 +201,7 @@ impl<'c> Positions<'c> {
                 })?
             }
         };
+
         let offset = value.map(|value| serde_json::from_slice(&value));
         offset.transpose().map_err(|_| {
             TransactionSetupError::Unsupported(format!(
@@ -242,7 +254,8 @@ impl<'c> Positions<'c> {
                 format!("{}, which does not exist", path.display())
             }
             OffsetStore::File(path) => {
-                let offset = offsets::search_file(self.settings, path, |it| self.matches(it));
+                let offset =
+                    offsets::search_file(self.settings, path, |partition| self.matches(partition));
                 return offset.map_err(|reason| {
                     Failure::from(Finding::wait(
                         format!("Cannot read Debezium's offset: {reason}."),
@@ -311,21 +324,31 @@ impl<'c> Positions<'c> {
         if self.is_prepared && self.is_in_topic {
             return Ok(());
         }
+
         self.prepare_topic(session).await?;
         let topic = self.own_topic()?;
+
         // A broker that has just started can report an existing topic as missing.
-        if !self.is_in_topic && topic.read().await?.is_some_and(|it| it.value.is_some()) {
+        if !self.is_in_topic
+            && topic
+                .read()
+                .await?
+                .is_some_and(|stored| stored.value.is_some())
+        {
             let name = &self.topic_name;
             let message = format!("topic {name} has a position after all; loading it again");
             return Err(Failure::NotYet(message));
         }
+
         self.debezium_topic = session.debezium_partition().and_then(|fields| {
             let partition = source_partition(self.settings, fields);
             open_position(self.settings, &self.topic_name, &partition)
         });
+
         self.start_store(session, start, start).await?.await?;
         tracing::info!("The position is stored in topic {}.", self.topic_name);
-        (self.is_prepared, self.is_in_topic) = (true, true);
+        self.is_prepared = true;
+        self.is_in_topic = true;
         Ok(())
     }
 
@@ -357,13 +380,17 @@ impl<'c> Positions<'c> {
             store.store(previous, position).await?;
             return Ok(Box::pin(ready(Ok(()))));
         }
+
         // The topic cannot compare positions, so only the claim keeps writers apart.
         session.ping().await?;
-        let (topic, mut offset) = (self.own_topic()?, session.encode_offset(position)?);
+
+        let topic = self.own_topic()?;
+        let mut offset = session.encode_offset(position)?;
         if let Some(fields) = offset.as_object_mut() {
             fields.insert(LOCATION_FIELD.to_owned(), json!(self.location));
         }
         let value = offset.to_string().into_bytes();
+
         let debezium_topic = self.debezium_topic.clone();
         Ok(Box::pin(async move {
             if let Some(debezium_topic) = debezium_topic {

@@ -21,7 +21,8 @@ impl ChangeRelay<'_> {
         &mut self,
         session: &mut dyn ChangeSession,
         planner: &mut ChangePlanner<'_>,
-        (position, backfill): (&SourcePosition, Option<&Gap>),
+        position: &SourcePosition,
+        backfill: Option<&Gap>,
         stop: &Stop,
     ) -> Result<(), Failure> {
         let RunContext { config, status, .. } = self.context;
@@ -42,6 +43,7 @@ impl ChangeRelay<'_> {
         );
         let outcome = while_claimed(session, Box::pin(rows)).await;
         status.set_snapshot_running(false);
+
         if outcome.is_err() {
             // Another instance may have the claim, so nothing more may arrive (rule R3).
             self.producer.reset().await;
@@ -73,7 +75,7 @@ impl ChangeRelay<'_> {
                 tracing::info!("Snapshot: sending the rows of {}.", list_names(&gap.tables));
                 let planner = &mut preflight.planner;
                 match self
-                    .send_rows(session, planner, (position, Some(gap)), stop)
+                    .send_rows(session, planner, position, Some(gap), stop)
                     .await
                 {
                     Err(error) if error.class() == ErrorClass::Poison => {
@@ -103,21 +105,22 @@ impl ChangeRelay<'_> {
         &mut self,
         session: &mut dyn ChangeSession,
         planner: &mut ChangePlanner<'_>,
-        (start, end): (&SourcePosition, &SourcePosition),
+        start: &SourcePosition,
+        end: &SourcePosition,
         stop: &Stop,
     ) -> Result<(), Failure> {
         let status = self.context.status;
         tracing::info!(
             "Snapshot: sending the rows that exist at {end}. If interrupted, the snapshot will restart from the beginning."
         );
-        self.send_rows(session, planner, (start, None), stop)
-            .await?;
+        self.send_rows(session, planner, start, None, stop).await?;
 
         // If the write fails, the next attempt repeats it instead of the snapshot.
         let progress = self.progress.insert(Progress::new(start.clone()));
         progress.advance_to(end.clone());
         let write = self.writer.store(session, start, end);
         status.alive_during(write).await?;
+
         self.progress = None;
         self.watch.set_stored(Some(end));
         self.has_progressed = true;

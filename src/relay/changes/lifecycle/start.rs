@@ -1,11 +1,13 @@
 //! Takes the connector's claim, and finds the position at which an attempt starts.
+//!
+//! The claim is a lock in the database. The replica that holds it delivers, and the others stand by.
 
 use std::time::Duration;
 
 use tokio::time::sleep;
 
 use super::ChangeRelay;
-use crate::model::finding::Severity;
+use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, Problem};
 use crate::relay::changes::gaps::ListedOutboxes;
 use crate::relay::changes::obstacle::record_skip;
@@ -29,6 +31,7 @@ impl<'c> ChangeRelay<'c> {
         let settings = self.context.config;
         let mut session = self.source.connect().await?;
         self.claim(&mut *session).await?;
+
         let inspection =
             ChangePreflight::inspect(settings, &*self.source, &mut *session, &self.run_id);
         let mut preflight = inspection.await?;
@@ -42,6 +45,7 @@ impl<'c> ChangeRelay<'c> {
         }
         preflight.report_gap();
         ensure_readable(&preflight.findings)?;
+
         let Some(start) = preflight.start.take() else {
             let location = self.source.location();
             let message = format!("{location} has no log position to start from yet");
@@ -53,6 +57,7 @@ impl<'c> ChangeRelay<'c> {
                  with other settings, such as other brokers, run it with those until it has caught up."
             );
         }
+
         Box::pin(self.check_expiry(&mut *session, preflight.stored.is_some())).await?;
         Box::pin(self.writer.positions.initialise(&mut *session, &start)).await?;
         self.watch.set_stored(Some(&start));
@@ -127,17 +132,13 @@ impl<'c> ChangeRelay<'c> {
         preflight: &mut ChangePreflight<'_>,
     ) -> Result<(), Failure> {
         let mut store_findings = Vec::new();
-        let mut stored = self
-            .writer
-            .positions
-            .load(session, &mut store_findings)
-            .await?;
-        store_findings.extend(self.writer.positions.check_writable(session).await?);
+        let positions = &mut self.writer.positions;
+        let mut stored = positions.load(session, &mut store_findings).await?;
+        store_findings.extend(positions.check_writable(session).await?);
+
         let is_writable = ensure_readable(&store_findings).is_ok();
-        for finding in store_findings.iter().filter(|_| !self.has_started) {
-            if finding.severity < Severity::Wait {
-                tracing::warn!("{finding}.");
-            }
+        if !self.has_started {
+            log_warnings(&store_findings);
         }
         preflight.findings.extend(store_findings);
 
@@ -149,14 +150,7 @@ impl<'c> ChangeRelay<'c> {
         }
         if let Some(stored) = stored.as_ref().filter(|_| is_writable) {
             let bypass = preflight.bypass.as_deref();
-            self.writer
-                .ledger
-                .change(|record| record.set_bypass(bypass, stored.time()));
-            // The attempt is about to fail, and the process may exit.
-            if bypass.is_some() {
-                self.writer.positions.initialise(session, stored).await?;
-                self.writer.start_storing_gaps(session).await?.await?;
-            }
+            self.record_bypass(session, bypass, stored).await?;
         }
         if preflight.is_disabled {
             return Ok(());
@@ -171,9 +165,28 @@ impl<'c> ChangeRelay<'c> {
             }
             stored => preflight.check_position(stored, session).await?,
         }
+
         if let Some(resume) = self.pass_gap(session, preflight).await? {
             preflight.findings.truncate(checked);
             preflight.check_position(Some(resume), session).await?;
+        }
+        Ok(())
+    }
+
+    /// Records whether a setting of the server keeps events out of the log. If one does, the gap is
+    /// stored at once, because the attempt is about to fail and the process may exit.
+    async fn record_bypass(
+        &mut self,
+        session: &mut dyn ChangeSession,
+        bypass: Option<&str>,
+        stored: &SourcePosition,
+    ) -> Result<(), Failure> {
+        let ledger = &self.writer.ledger;
+        ledger.change(|record| record.set_bypass(bypass, stored.time()));
+
+        if bypass.is_some() {
+            self.writer.positions.initialise(session, stored).await?;
+            self.writer.start_storing_gaps(session).await?.await?;
         }
         Ok(())
     }
@@ -236,14 +249,17 @@ impl<'c> ChangeRelay<'c> {
                 return Ok(loaded);
             }
         }
+
         let is_held = self.writer.ledger.holds_position();
         if let Some(delivered) = progress.position_to_store().filter(|_| !is_held) {
             self.writer
                 .positions
                 .initialise(session, progress.stored())
                 .await?;
-            let (previous, position) = (progress.stored(), &delivered.position);
-            self.writer.store(session, previous, position).await?;
+            let previous = progress.stored();
+            self.writer
+                .store(session, previous, &delivered.position)
+                .await?;
             progress.on_stored(delivered);
         }
         Ok(Some(progress.stored().clone()))
@@ -263,6 +279,7 @@ impl<'c> ChangeRelay<'c> {
         if skip.is_none() && !gap.is_accepted {
             return Ok(None);
         }
+
         ensure_readable(&preflight.findings)?;
         self.writer.positions.initialise(session, stored).await?;
 
@@ -276,6 +293,7 @@ impl<'c> ChangeRelay<'c> {
                 "snapshot.mode or a new name accepts the gap",
             );
         }
+
         self.writer.store(session, stored, &gap.resume).await?;
         self.forget_progress().await;
         Ok(Some(gap.resume.clone()))
@@ -285,6 +303,7 @@ impl<'c> ChangeRelay<'c> {
     async fn claim(&self, session: &mut dyn ChangeSession) -> Result<(), Failure> {
         let RunContext { config, status, .. } = self.context;
         status.set_standstill(None);
+
         let mut try_claim = async || {
             let is_claimed = session.claim().await?;
             status.set_replica_difference(session.describe_rival().filter(|_| !is_claimed));
@@ -306,12 +325,22 @@ impl<'c> ChangeRelay<'c> {
         let _broker_check = standby_check::start(&config.sink, status);
         status.report_standby(Problem::new(Cause::Standby, &reason));
         tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
+
         loop {
             sleep(CLAIM_INTERVAL).await;
             if try_claim().await? {
                 status.set_starting();
                 return Ok(());
             }
+        }
+    }
+}
+
+/// Logs the findings that do not end the attempt.
+fn log_warnings(findings: &[Finding]) {
+    for finding in findings {
+        if finding.severity < Severity::Wait {
+            tracing::warn!("{finding}.");
         }
     }
 }
