@@ -64,6 +64,13 @@ impl<'s> Guide<'s> {
         panic!("{}: no remaining block contains '{fragment}'", self.path);
     }
 
+    /// Like [`Self::run_through`], but drops the remaining blocks, for a reader who continues on
+    /// another page.
+    pub async fn leave_after(mut self, fragment: &str) {
+        self.run_through(fragment).await;
+        self.steps.clear();
+    }
+
     /// Runs the remaining blocks.
     pub async fn finish(mut self) {
         while let Some(step) = self.steps.pop_front() {

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::support::guide::{Guide, Shell};
-use crate::support::services::{dev_script_path, scratch_dir};
+use crate::support::services::{Services, dev_script_path, scratch_dir, skip_test};
 use crate::support::{eventually, free_port, topic};
 
 const GUIDES: [&str; 3] = [
@@ -16,7 +16,9 @@ const GUIDES: [&str; 3] = [
 struct LocalServers {
     dir: String,
     postgres: String,
+    mysql: String,
     kafka: String,
+    rabbitmq: String,
     service_bus: String,
     worker: String,
 }
@@ -26,7 +28,9 @@ impl LocalServers {
         Self {
             dir: scratch_dir("services").display().to_string(),
             postgres: free_port().to_string(),
+            mysql: free_port().to_string(),
             kafka: free_port().to_string(),
+            rabbitmq: free_port().to_string(),
             service_bus: free_port().to_string(),
             worker: free_port().to_string(),
         }
@@ -37,24 +41,34 @@ impl LocalServers {
             ("OUTBOXD_HTTP_PORT", http_port),
             ("SERVICES_DIR", &self.dir),
             ("SERVICES_POSTGRES_PORT", &self.postgres),
+            ("SERVICES_MYSQL_PORT", &self.mysql),
             ("SERVICES_KAFKA_PORT", &self.kafka),
+            ("SERVICES_RABBITMQ_PORT", &self.rabbitmq),
             ("SERVICES_SERVICEBUS_PORT", &self.service_bus),
         ])
     }
 
-    async fn follow(&self, page: &'static str, shell: &mut Shell) {
-        let replacements = [
+    /// Returns the texts of the pages that differ in a test, and what replaces them.
+    fn replacements(&self) -> Vec<(&'static str, String)> {
+        vec![
             ("15432", self.postgres.clone()),
             (":9092", format!(":{}", self.kafka)),
+            (":5672", format!(":{}", self.rabbitmq)),
             (":5673", format!(":{}", self.service_bus)),
             (":8083", format!(":{}", self.worker)),
+            ("HTTP_PORT=$port", "HTTP_PORT=0".into()),
             // The binary under test is already in the PATH.
             (
                 r#"cargo build && export PATH="$PWD/target/debug:$PATH""#,
                 "outboxd --version".into(),
             ),
-        ];
-        Guide::open(page, &replacements, shell).finish().await;
+        ]
+    }
+
+    async fn follow(&self, page: &'static str, shell: &mut Shell) {
+        Guide::open(page, &self.replacements(), shell)
+            .finish()
+            .await;
     }
 
     async fn follow_worker_guide(&self) {
@@ -93,6 +107,46 @@ async fn readme_and_guides_work_in_sequence_and_on_their_own() {
 
     servers.follow("docs/start/install.md", &mut shell).await;
     assert!(!std::fs::exists(&servers.dir).unwrap());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn binlog_guide_delivers_across_a_restart() {
+    if cfg!(not(target_arch = "x86_64")) {
+        skip_test("MySQL is available only for x86-64");
+    }
+    let servers = LocalServers::reserve();
+    let mut shell = servers.open_shell("0");
+
+    // The shared broker saves the start of another one.
+    let replacements = [
+        ("start mysql kafka", "start mysql".to_owned()),
+        ("13306", servers.mysql.clone()),
+        ("localhost:9092", Services::without_postgres().kafka),
+    ];
+    let guide = Guide::open("docs/start/binlog-to-kafka.md", &replacements, &mut shell);
+    guide.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rabbitmq_guide_delivers_to_a_bound_queue() {
+    let servers = LocalServers::reserve();
+    // `outboxd status` must find the running instance.
+    let mut shell = servers.open_shell(&free_port().to_string());
+    servers
+        .follow("docs/start/wal-to-rabbitmq.md", &mut shell)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exercises_continue_from_the_service_bus_guide() {
+    let servers = LocalServers::reserve();
+    let mut shell = servers.open_shell("0");
+
+    let page = "docs/start/polling-to-service-bus.md";
+    let preparation = Guide::open(page, &servers.replacements(), &mut shell);
+    preparation.leave_after("outboxd check").await;
+
+    servers.follow("docs/start/exercises.md", &mut shell).await;
 }
 
 #[test]
