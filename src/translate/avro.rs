@@ -99,16 +99,17 @@ impl EventTranslator {
     /// Returns the Avro converters that the registered tables use. A delegate is not among them if
     /// the rows bypass it, even though their bytes may be Avro that the application wrote.
     pub(crate) fn avro_in_use(&self) -> AvroConverters {
+        let configured = &self.settings.avro_converters;
         let mut converters = AvroConverters::default();
-        for table in self.tables.values() {
+        for table in self.tables.described.values() {
             let StreamTable::Outbox(table) = table else {
                 continue;
             };
             if matches!(table.key, KeyEncoder::Avro(..)) {
-                converters.key.clone_from(&self.avro_converters.key);
+                converters.key.clone_from(&configured.key);
             }
             if matches!(table.payload, Payload::Avro(_)) {
-                converters.value.clone_from(&self.avro_converters.value);
+                converters.value.clone_from(&configured.value);
             }
         }
         converters

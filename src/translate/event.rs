@@ -25,13 +25,12 @@ pub(crate) enum Event<'a> {
 /// A value before conversion, or `None` for NULL.
 type RawValue<'r> = Option<Cow<'r, [u8]>>;
 
-/// Event accessors.
 impl EventTranslator {
     /// Returns an event's display ID and outbox, or `None` if it is not from a configured outbox.
     pub(crate) fn identify(&self, event: &Event<'_>) -> Option<(String, Outbox)> {
         let (id, outbox) = match event {
             Event::Row(row) => {
-                let table = self.outbox_table(row)?;
+                let table = self.tables.outbox(row.relation)?;
                 let id = event_id(table, row).map(|id| String::from_utf8_lossy(id).into_owned());
                 (id, Outbox::Table(table.name.clone()))
             }
@@ -60,7 +59,7 @@ impl EventTranslator {
     /// Returns the raw ID of an outbox row.
     pub(crate) fn row_id<'r>(&self, event: &Event<'r>) -> Option<&'r [u8]> {
         match event {
-            Event::Row(row) => event_id(self.outbox_table(row)?, row),
+            Event::Row(row) => event_id(self.tables.outbox(row.relation)?, row),
             Event::Message(_) => None,
         }
     }
@@ -69,7 +68,7 @@ impl EventTranslator {
     /// whose `route.by.field` column equals `route`.
     pub(crate) fn destinations(&mut self, table: RelationId, route: &str) -> Vec<Arc<TopicName>> {
         let (Some(StreamTable::Outbox(table)), Ok(topic)) = (
-            self.tables.get_mut(&table),
+            self.tables.described.get_mut(&table),
             self.router.resolve_topic(route),
         ) else {
             return Vec::new();
@@ -77,6 +76,7 @@ impl EventTranslator {
         let Some(transforms) = &mut table.transforms else {
             return vec![topic];
         };
+
         let destinations = [false, true].map(|is_tombstone| {
             let result = transforms
                 .get_or_compute(&topic, is_tombstone, false)
@@ -88,19 +88,16 @@ impl EventTranslator {
 
     /// Returns whether a record's value depends on whether its row came from a log or from SELECT.
     pub(crate) fn has_two_texts(&self) -> bool {
-        let mut tables = self.tables.values();
-        tables.any(|table| matches!(table, StreamTable::Outbox(it) if it.has_two_texts))
+        let mut tables = self.tables.described.values();
+        tables.any(|table| matches!(table, StreamTable::Outbox(outbox) if outbox.has_two_texts))
     }
 
     /// Returns whether an `id` header holds the content of a binary id, not a placeholder.
     pub(crate) fn sends_binary_ids(&self) -> bool {
-        let has_text = self.converters.modes.binary != BinaryMode::Bytes;
-        has_text
-            || (self
-                .converters
-                .header
-                .placeholder(&Schema::required(Kind::Bytes)))
-            .is_none()
+        let converters = &self.settings.converters;
+        let has_text = converters.modes.binary != BinaryMode::Bytes;
+        let bytes = Schema::required(Kind::Bytes);
+        has_text || converters.header.placeholder(&bytes).is_none()
     }
 
     /// Returns how a record's key is derived from the key column.
@@ -120,10 +117,11 @@ impl EventTranslator {
 
     /// Returns the routing key of an event that has no record, if it does not depend on one.
     pub(crate) fn raw_routing_key(&self, event: &Event<'_>) -> Option<Vec<u8>> {
-        match (self.routing_key.as_ref()?, event) {
+        match (self.addressing.routing_key.as_ref()?, event) {
             (RoutingKey::Constant(key), _) => Some(key.clone().into_bytes()),
             (RoutingKey::Computed, Event::Row(row)) => {
-                (self.outbox_table(row)?.computed.as_ref())?.raw_routing_key(&row.row)
+                let table = self.tables.outbox(row.relation)?;
+                table.computed.as_ref()?.raw_routing_key(&row.row)
             }
             (RoutingKey::Computed, Event::Message(message)) => {
                 self.messages.as_ref()?.raw_routing_key(message)
@@ -137,20 +135,22 @@ impl EventTranslator {
         &self,
         event: &Event<'r>,
     ) -> (RawValue<'r>, RawValue<'r>) {
-        match event {
-            Event::Row(row) => match self.outbox_table(row) {
-                Some(table) => (
-                    raw_value(table, row, table.plan.key_column(), |it| {
-                        table.key.raw_key(it)
-                    }),
-                    raw_value(table, row, table.plan.payload_column(), |it| {
-                        it.map(Cow::from)
-                    }),
-                ),
-                None => (None, None),
-            },
-            Event::Message(message) => (None, Some(message.content.into())),
-        }
+        let row = match event {
+            Event::Row(row) => row,
+            Event::Message(message) => return (None, Some(message.content.into())),
+        };
+        let Some(table) = self.tables.outbox(row.relation) else {
+            return (None, None);
+        };
+
+        let plan = &table.plan;
+        let key = raw_value(table, row, plan.key_column(), |text| {
+            table.key.raw_key(text)
+        });
+        let payload = raw_value(table, row, plan.payload_column(), |text| {
+            text.map(Cow::from)
+        });
+        (key, payload)
     }
 
     /// Returns the checksum of an outbox row, which is the same in the log and in the table.
@@ -158,7 +158,7 @@ impl EventTranslator {
         let Event::Row(row) = event else {
             return None;
         };
-        let table = self.outbox_table(row)?;
+        let table = self.tables.outbox(row.relation)?;
 
         let used_columns = (0..row.row.len()).filter(|column| table.plan.uses_column(*column));
         let values = used_columns.map(|column| text(row, column));
@@ -167,13 +167,6 @@ impl EventTranslator {
         } else {
             RowChecksum::of(values)
         })
-    }
-
-    fn outbox_table(&self, row: &EventRow<'_>) -> Option<&OutboxTable> {
-        match self.tables.get(&row.relation) {
-            Some(StreamTable::Outbox(table)) => Some(table),
-            _ => None,
-        }
     }
 }
 
@@ -189,11 +182,12 @@ fn raw_value<'r>(
     column: usize,
     extract: impl FnOnce(Option<&'r [u8]>) -> RawValue<'r>,
 ) -> RawValue<'r> {
-    let computed = table.computed.as_deref();
-    match computed.and_then(|it| Some((it, it.expression(column)?))) {
-        Some((computed, expression)) => computed.raw_value(expression, &event.row),
-        None => extract(text(event, column)),
+    if let Some(computed) = &table.computed
+        && let Some(expression) = computed.expression(column)
+    {
+        return computed.raw_value(expression, &event.row);
     }
+    extract(text(event, column))
 }
 
 fn text<'r>(event: &EventRow<'r>, column: usize) -> Option<&'r [u8]> {

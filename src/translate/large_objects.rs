@@ -80,7 +80,7 @@ impl LargeObjectColumn {
 impl EventTranslator {
     /// Declares that the source's database can have large objects.
     pub(crate) fn expect_large_objects(&mut self) {
-        self.has_large_objects = true;
+        self.settings.has_large_objects = true;
     }
 
     /// Returns the payload column, if it is sent whole and can hold the number of a large object.
@@ -96,7 +96,7 @@ impl EventTranslator {
         let columns = TableColumns {
             relation,
             facts,
-            modes: &self.converters.modes,
+            modes: &self.settings.converters.modes,
         };
         let column_type = columns.column_type(index).ok()?;
         LargeObjectColumn::new(&relation.table, &column_name(relation, index), &column_type)
@@ -109,7 +109,7 @@ impl EventTranslator {
         facts: &TableFacts,
     ) -> Option<LargeObjectColumn> {
         let column = self.large_object_column(relation, facts);
-        column.filter(|column| self.has_large_objects && column.is_text())
+        column.filter(|column| self.settings.has_large_objects && column.is_text())
     }
 }
 

@@ -6,16 +6,18 @@ mod selected;
 use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::avro::AvroSerializer;
 use super::envelope::{EnvelopeMember, build_envelope};
 use super::numeric::validate_partition;
 use super::payload::{TranslationState, is_blank, warn_expansion_failed, write, write_part};
 use super::problem::{EventProblem, MessageProblem, TranslationFailure};
 use super::record::{EncodedRecord, Headers};
+use super::selected::SelectedHeaders;
 use super::transform::{TransformResult, transform};
 use crate::convert::{
     self, Column, Converter, Data, Expansion, ExpansionError, Field, Kind, Piece, Schema,
 };
-use crate::model::{JsonPath, MatchError, NameFilter, Outbox, TopicName};
+use crate::model::{JsonPath, MatchError, NameFilter, Outbox, SchemaMetadata, TopicName};
 use crate::router::{
     self, Chain, MessageOptions, MissingColumn, Place, Router, Selector, SelectorError,
     TransformRecord,
@@ -81,114 +83,88 @@ impl MessageOutbox {
         arena: &mut Vec<u8>,
     ) -> Result<EncodedRecord<'a>, TranslationFailure> {
         let options = &self.router;
+        let parts = options.part_columns();
         let mut event = self.decode(message)?;
         event.add_computed(&options.message().computed, message)?;
-        let parts = options.part_columns();
+
+        // A message has no fixed schema, so each one must be searched for the configured fields.
         let selected_value = self.select_value(message)?;
-        let payload = event.require(parts.payload.0, parts.payload.1)?;
-        let payload = selected_value
-            .as_ref()
-            .map_or(payload, |(schema, data)| (schema, data));
+        let (field, option) = parts.payload;
+        let whole_payload = event.require(field, option)?;
+        let payload = selected_value.as_ref().map_or(whole_payload, as_typed);
         let route = match parts.route {
+            Some((field, option)) => self.read_route(&event, field, option)?,
             None => Cow::Owned(options.topic_pattern()),
-            Some((field, option)) => match event.require(field, option)? {
-                (_, Data::Text(route)) => Cow::Borrowed(route.as_str()),
-                (_, Data::Null) if options.message().accepts_null_route() => Cow::Borrowed(""),
-                (_, Data::Integer(route)) if options.message().topic.is_some() => {
-                    Cow::Owned(route.to_string())
-                }
-                _ => {
-                    let field = field.to_owned();
-                    return Err(MessageProblem::RouteNotText { field }.into());
-                }
-            },
         };
-        if let Some(field) = &options.timestamp_column {
-            event.require(field, "table.field.event.timestamp")?;
-            let field = field.clone();
-            return Err(MessageProblem::NotATimestamp { field }.into());
-        }
+        self.refuse_timestamp(&event)?;
         let selected_key = self.select_key(message)?;
         let key = match parts.key {
             Some((field, option)) if options.message().key_field().is_none() => {
                 Some(event.require(field, option)?)
             }
-            _ => selected_key.as_ref().map(|(schema, data)| (schema, data)),
+            _ => selected_key.as_ref().map(as_typed),
         };
         let id = event.require(&options.id_column, "table.field.event.id")?;
 
         let (mut headers, partition, members) = self.apply_placements(&event, id, arena)?;
         headers.retain(|(name, _)| !options.message().names_header(name));
         let selected = &mut state.selected_headers;
-        selected.clear();
-        for (name, field) in &options.message().named_headers {
-            if let Some((_, Data::Text(text))) = field.as_ref().and_then(|it| event.get(it)) {
-                selected.add(name, Some(text.as_bytes()), &self.converters.header, arena)?;
-            }
-        }
-        if let Some(selector) = &options.message().headers {
-            let json = message.field_text(selector)?;
-            let source = (selector, json.as_deref().map(str::as_bytes));
-            selected.select(source, &headers, &self.converters.header, arena)?;
-        }
+        self.select_headers(message, &event, &headers, selected, arena)?;
+
+        // The transforms come before the key and the value, whose schemas they can rename.
         let topic = router.resolve_topic(&route)?;
-        let has_envelope = options.has_envelope();
-        let is_omitted = options.tombstone_on_empty
-            && match payload.1 {
-                Data::Text(text) => is_blank(text.as_bytes()),
-                data => data.is_null(),
-            };
-        let is_tombstone = is_omitted || payload.1.is_null() && !has_envelope;
-        let added_headers = headers.iter().map(|(name, _)| *name);
-        let added_headers = added_headers.chain(state.selected_headers.names());
-        let transform_result = self.apply_transforms(&topic, added_headers, is_tombstone)?;
-        let metadata = transform_result.as_ref().map(|it| &it.metadata);
-        let key_metadata = metadata.and_then(|it| it.key.as_ref());
-        let metadata = metadata.and_then(|it| it.value.as_ref());
-        let key = match (key.zip(parts.key), state.avro.key.as_deref_mut()) {
-            (None, _) => Piece::Null,
-            (Some((key, (field, _))), Some(avro))
-                if avro.selects_schema() && avro.accepts(key.0) =>
-            {
-                let input = self.field_input(message, field, key, avro.needs_exact_schema(false));
-                avro.set_input(input.with_metadata(key_metadata))?;
-                Piece::Null
+        let (_, payload_data) = payload;
+        let is_omitted = options.tombstone_on_empty && is_empty(payload_data);
+        let is_tombstone = is_omitted || payload_data.is_null() && !options.has_envelope();
+        let header_names = headers.iter().map(|(name, _)| *name);
+        let header_names = header_names.chain(selected.names());
+        let transform_result = self.apply_transforms(&topic, header_names, is_tombstone)?;
+        let metadata = transform_result.as_ref().map(|result| &result.metadata);
+        let key_metadata = metadata.and_then(|metadata| metadata.key.as_ref());
+        let value_metadata = metadata.and_then(|metadata| metadata.value.as_ref());
+
+        let key = match (key, parts.key) {
+            (Some(key), Some((field, _))) => {
+                let avro = state.avro.key.as_deref_mut();
+                self.encode_key(message, field, key, key_metadata, avro, arena)?
             }
-            (Some(((schema, data), _)), avro) => {
-                let schema = schema.clone().with_metadata(key_metadata);
-                write_part((&self.converters.key, avro), (&schema, data), arena)?
-            }
+            _ => Piece::Null,
         };
-        let selects_schema = (state.avro.value.as_deref())
-            .is_some_and(|avro| avro.selects_schema() && (has_envelope || avro.accepts(payload.0)));
+
         let value = if is_omitted {
             Piece::Null
-        } else if selects_schema {
-            self.set_selected_value((message, &event), (&route, payload), metadata, state)?;
+        } else if self.selects_value_schema(payload, state) {
+            self.set_selected_value(message, &event, &route, payload, value_metadata, state)?;
             Piece::Null
         } else {
             let mut value = self.payload(message, payload, state);
-            if has_envelope {
+            if options.has_envelope() {
                 let version = self.version(&event)?;
-                let name = (state.names).get_or_insert(version, &value.0, || route.into_owned());
+                let name = state
+                    .names
+                    .get_or_insert(version, &value.0, || route.into_owned());
                 value = build_envelope(name, version, value, members);
             }
+
+            let (schema, data) = value;
             let converter = (&self.converters.value, state.avro.value.as_deref_mut());
             write_part(
                 converter,
-                (&value.0.with_metadata(metadata), &value.1),
+                (&schema.with_metadata(value_metadata), &data),
                 arena,
             )?
         };
-        for column in &self.router.message().computed {
+
+        for column in &options.message().computed {
             if let Some(property) = MessageOptions::property(&column.name) {
                 state.properties.set(property, event.property(&column.name));
             }
         }
+
         Ok(EncodedRecord {
-            topic: transform_result.as_ref().map_or(topic, |transform_result| {
-                Arc::clone(&transform_result.topic)
-            }),
+            topic: transform_result
+                .as_ref()
+                .map_or(topic, |result| Arc::clone(&result.topic)),
             partition,
             timestamp: None,
             key,
@@ -196,6 +172,96 @@ impl MessageOutbox {
             headers,
             has_context: false,
             transform_result,
+        })
+    }
+
+    /// Returns the text of the field that determines the topic.
+    fn read_route<'e>(
+        &self,
+        event: &'e DecodedEvent,
+        field: &str,
+        option: &'static str,
+    ) -> Result<Cow<'e, str>, MessageProblem> {
+        let options = self.router.message();
+        let (_, data) = event.require(field, option)?;
+        match data {
+            Data::Text(route) => Ok(Cow::Borrowed(route)),
+            Data::Null if options.accepts_null_route() => Ok(Cow::Borrowed("")),
+            Data::Integer(route) if options.topic.is_some() => Ok(Cow::Owned(route.to_string())),
+            _ => Err(MessageProblem::RouteNotText {
+                field: field.to_owned(),
+            }),
+        }
+    }
+
+    /// Fails if the options name a timestamp field, because decoded JSON has no timestamp type.
+    fn refuse_timestamp(&self, event: &DecodedEvent) -> Result<(), MessageProblem> {
+        let Some(field) = &self.router.timestamp_column else {
+            return Ok(());
+        };
+        event.require(field, "table.field.event.timestamp")?;
+        Err(MessageProblem::NotATimestamp {
+            field: field.clone(),
+        })
+    }
+
+    /// Collects the headers that the message options add to the event's `own`.
+    fn select_headers(
+        &self,
+        message: &EventMessage<'_>,
+        event: &DecodedEvent,
+        own: &Headers<'_>,
+        selected: &mut SelectedHeaders,
+        arena: &mut Vec<u8>,
+    ) -> Result<(), TranslationFailure> {
+        let options = self.router.message();
+        let converter = &self.converters.header;
+        selected.clear();
+
+        for (name, field) in &options.named_headers {
+            if let Some(field) = field
+                && let Some((_, Data::Text(text))) = event.get(field)
+            {
+                selected.add(name, Some(text.as_bytes()), converter, arena)?;
+            }
+        }
+
+        if let Some(selector) = &options.headers {
+            let json = message.field_text(selector)?;
+            let json = json.as_deref().map(str::as_bytes);
+            selected.select((selector, json), own, converter, arena)?;
+        }
+        Ok(())
+    }
+
+    /// Encodes the key, which was read from `field`. An Avro key is completed later.
+    fn encode_key<'a>(
+        &self,
+        message: &EventMessage<'_>,
+        field: &str,
+        key: TypedValue<'_>,
+        metadata: Option<&SchemaMetadata>,
+        avro: Option<&mut AvroSerializer>,
+        arena: &mut Vec<u8>,
+    ) -> Result<Piece<'a>, TranslationFailure> {
+        let (schema, data) = key;
+        match avro {
+            Some(avro) if avro.selects_schema() && avro.accepts(schema) => {
+                let input = self.field_input(message, field, key, avro.needs_exact_schema(false));
+                avro.set_input(input.with_metadata(metadata))?;
+                Ok(Piece::Null)
+            }
+            avro => {
+                let schema = schema.clone().with_metadata(metadata);
+                write_part((&self.converters.key, avro), (&schema, data), arena)
+            }
+        }
+    }
+
+    /// Returns whether the value is written with an Avro schema that is selected from the registry.
+    fn selects_value_schema(&self, (schema, _): TypedValue<'_>, state: &TranslationState) -> bool {
+        state.avro.value.as_ref().is_some_and(|avro| {
+            avro.selects_schema() && (self.router.has_envelope() || avro.accepts(schema))
         })
     }
 
@@ -231,17 +297,13 @@ impl MessageOutbox {
         Ok(Some((Column::json().schema().clone(), data)))
     }
 
+    /// Decodes the message's content, which must be a JSON object.
     fn decode(&self, message: &EventMessage<'_>) -> Result<DecodedEvent, MessageProblem> {
-        match self.decoder.decode(message.content) {
-            Ok((
-                Schema {
-                    kind: Kind::Struct(fields),
-                    ..
-                },
-                Data::Struct(values),
-            )) => Ok(DecodedEvent { fields, values }),
-            Ok(_) => Err(MessageProblem::NoEvent(ExpansionError::NoStructure)),
-            Err(reason) => Err(MessageProblem::NoEvent(reason)),
+        let decoded = self.decoder.decode(message.content);
+        let (schema, data) = decoded.map_err(MessageProblem::NoEvent)?;
+        match (schema.kind, data) {
+            (Kind::Struct(fields), Data::Struct(values)) => Ok(DecodedEvent { fields, values }),
+            _ => Err(MessageProblem::NoEvent(ExpansionError::NoStructure)),
         }
     }
 
@@ -256,7 +318,9 @@ impl MessageOutbox {
         let converter = &self.converters.header;
         let mut headers = Headers::new();
         headers.push((router::ID_HEADER, write(converter, id, arena)?));
-        let (mut partition, mut members) = (None, Vec::new());
+
+        let mut partition = None;
+        let mut members = Vec::new();
         for placement in &self.router.placements {
             let name = placement.name.as_str();
             let (schema, data) = match event.require(&placement.column, OPTION) {
@@ -285,11 +349,7 @@ impl MessageOutbox {
         (schema, data): TypedValue<'_>,
         state: &mut TranslationState,
     ) -> (Schema, Data) {
-        let text = match data {
-            Data::Text(text) => Some(text.as_str()),
-            _ => None,
-        };
-        if let (Some(expansion), Some(text)) = (&self.expansion, text) {
+        if let (Some(expansion), Data::Text(text)) = (&self.expansion, data) {
             match expansion.expand_named(self.router.part_columns().payload.0, text) {
                 Ok(expanded_payload) => return expanded_payload,
                 Err(reason) => warn_expansion_failed(
@@ -302,6 +362,7 @@ impl MessageOutbox {
         (schema.clone(), data.clone())
     }
 
+    /// Returns the version of the envelope's schema, if the options name a field for it.
     fn version(&self, event: &DecodedEvent) -> Result<Option<i64>, MessageProblem> {
         const OPTION: &str = "table.field.event.schema.version";
         match &self.router.version_column {
@@ -323,6 +384,18 @@ impl MessageOutbox {
         let record = TransformRecord::bare(self.source_topic.clone());
         let result = transform(&self.chain, record, added_headers, topic, is_tombstone)?;
         Ok(Some(Arc::new(result)))
+    }
+}
+
+fn as_typed((schema, data): &(Schema, Data)) -> TypedValue<'_> {
+    (schema, data)
+}
+
+/// Returns whether a payload is null or a blank string.
+fn is_empty(payload: &Data) -> bool {
+    match payload {
+        Data::Text(text) => is_blank(text.as_bytes()),
+        data => data.is_null(),
     }
 }
 
@@ -359,6 +432,7 @@ impl DecodedEvent {
         Some((&field.schema, value))
     }
 
+    /// Returns a field that must exist. The error names the `option` that asks for it.
     fn require(&self, name: &str, option: &'static str) -> Result<TypedValue<'_>, MessageProblem> {
         self.get(name).ok_or_else(|| MessageProblem::MissingField {
             field: name.to_owned(),
@@ -369,12 +443,7 @@ impl DecodedEvent {
     /// Returns the value of a nullable 32-bit integer field.
     fn integer(&self, name: &str, option: &'static str) -> Result<Option<i64>, MessageProblem> {
         match self.require(name, option)? {
-            (
-                Schema {
-                    kind: Kind::Int32, ..
-                },
-                Data::Integer(number),
-            ) => Ok(Some(*number)),
+            (schema, Data::Integer(number)) if schema.kind == Kind::Int32 => Ok(Some(*number)),
             (_, Data::Null) => Ok(None),
             _ => Err(MessageProblem::NotAnInteger {
                 field: name.to_owned(),

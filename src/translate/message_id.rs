@@ -82,7 +82,7 @@ impl RecentIds {
 impl EventTranslator {
     /// Gives every event a message ID that it has not had before.
     pub(crate) fn use_new_message_ids(&mut self) {
-        if let Some(ids) = &mut self.message_ids {
+        if let Some(ids) = &mut self.addressing.message_ids {
             ids.source = MessageId::Digest;
             ids.salt = uuid::Uuid::new_v4().to_string();
         }
@@ -90,7 +90,7 @@ impl EventTranslator {
 
     /// Returns a warning if the table's event IDs are numbers, which other outboxes use as well.
     pub(crate) fn check_message_ids(&self, relation: &Relation) -> Option<Finding> {
-        let ids = self.message_ids.as_ref();
+        let ids = self.addressing.message_ids.as_ref();
         ids.filter(|ids| ids.source == MessageId::Default)?;
         let plan = self.router.plan(relation).ok()?;
         let column = relation.columns.get(plan.id_column())?;
@@ -115,7 +115,7 @@ impl EventTranslator {
     /// Computes the digest of the event that is about to be translated. Consumers deduplicate by
     /// it, so its definition must not change between releases.
     pub(super) fn set_digest(&mut self, event: &Event<'_>) {
-        let Some(ids) = &self.message_ids else {
+        let Some(ids) = &self.addressing.message_ids else {
             return;
         };
         let Some((id, outbox)) = self.identify(event) else {
@@ -135,7 +135,7 @@ impl EventTranslator {
         }
         let bytes = hasher.finish().first_chunk().copied().unwrap_or_default();
         let digest = uuid::Builder::from_custom_bytes(bytes).into_uuid();
-        if let Some(ids) = &mut self.message_ids {
+        if let Some(ids) = &mut self.addressing.message_ids {
             digest.hyphenated().encode_lower(&mut ids.digest);
         }
     }

@@ -51,12 +51,12 @@ impl EventTranslator {
     /// insert that is discarded from a table.
     pub(crate) fn report_omission(&mut self, event: &Event<'_>) -> UnsentReason {
         let table = match event {
-            Event::Row(row) => self.tables.get(&row.relation),
+            Event::Row(row) => self.tables.described.get(&row.relation),
             Event::Message(_) => None,
         };
         match (table, &self.last_transform) {
             (Some(StreamTable::Foreign(table)), _) => {
-                self.discard_log.on_insert(table);
+                self.tables.discard_log.on_insert(table);
                 UnsentReason::OtherTable
             }
             (Some(StreamTable::Ignored), _) => UnsentReason::IgnoredTable,

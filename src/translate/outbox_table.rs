@@ -43,7 +43,7 @@ pub(crate) struct OutboxTable {
     pub(super) is_traced: bool,
     /// The payload column, until a payload shows whether it may refer to large objects.
     pub(super) watched_payload: Option<LargeObjectColumn>,
-    /// Whether the same row can give different values, depending on how it was read.
+    /// Whether a column that the record uses has one text in the log and another in a query's result.
     pub(super) has_two_texts: bool,
     old_key: OldKey,
     partition: Option<NumericColumn>,
@@ -81,26 +81,28 @@ impl OutboxTableBuilder<'_> {
         facts: &TableFacts,
     ) -> Result<OutboxTable, TranslateError> {
         self.try_build(relation, facts)
-            .map_err(|error| table_error(relation, error).into())
+            .map_err(|error| table_error(&relation.table, error))
     }
 
     /// Returns all problems that prevent this table from being relayed.
     pub(crate) fn problems(&self, relation: &Relation, facts: &TableFacts) -> Vec<TranslateError> {
         let plan = match self.router.plan(relation) {
             Ok(plan) => plan,
-            Err(error) => return vec![table_error(relation, error.into()).into()],
+            Err(error) => return vec![table_error(&relation.table, error.into())],
         };
-        let column_problems: Vec<TableProblem> = self
+
+        // Building stops at the first problem, so the columns are first examined one by one.
+        let mut problems: Vec<TableProblem> = self
             .encoded_columns(&plan)
             .filter_map(|(converter, index)| self.encoder(converter, relation, index, facts).err())
             .collect();
-        let problems = match column_problems.is_empty() {
-            true => self.try_build(relation, facts).err().into_iter().collect(),
-            false => column_problems,
-        };
-        let problems = problems.into_iter();
+        if problems.is_empty() {
+            problems.extend(self.try_build(relation, facts).err());
+        }
+
         problems
-            .map(|error| table_error(relation, error).into())
+            .into_iter()
+            .map(|error| table_error(&relation.table, error))
             .collect()
     }
 
@@ -111,38 +113,37 @@ impl OutboxTableBuilder<'_> {
     ) -> Result<OutboxTable, TableProblem> {
         let plan = self.router.plan(relation)?;
         let converters = self.converters;
-        let column = |index| self.columns(relation, facts).column(index);
-        let adjustments = self.router.settings().message().adjustments;
+        let columns = self.columns(relation, facts);
+        let message = self.router.settings().message();
+
+        // Schemas and their fields are named after the table and its columns.
+        let adjustments = message.adjustments;
         let source = self.source_topics.topic(self.topic_prefix, &relation.table);
         let source = adjustments.adjust_schema(&source);
-        let field_name = |index| (adjustments.columns.adjust(&column_name(relation, index))).into();
-        let headers = plan.headers().iter();
-        let envelope = self.envelope(relation, facts, &plan, &source)?;
-        if envelope.is_some() {
-            let check = converters
-                .value
-                .check(&Schema::required(Kind::Struct([].into())));
-            check.map_err(|error| converter_problem(relation, plan.payload_column(), error))?;
-        }
-        let key_fields = relation.columns.iter().enumerate().filter(|(_, column)| {
-            let catalog_facts = facts.column(&column.name);
-            catalog_facts.map_or(column.is_key, |catalog_facts| catalog_facts.in_primary_key)
-        });
-        // An unsupported primary key type does not disqualify the table, because the old key is
-        // rarely needed.
-        let key_fields = key_fields.filter_map(|(index, _)| Some((index, column(index).ok()?)));
-        let message = self.router.settings().message();
-        self.columns(relation, facts).check_types(&plan, message)?;
-        let key = self.key_encoder(relation, facts, &plan)?;
-        let payload = match message.value_field() {
-            Some(_) => Column::json(),
-            None => (self.columns(relation, facts))
-                .column_for(&converters.value, plan.payload_column())?,
+        let field_name = |index| {
+            adjustments
+                .columns
+                .adjust(&column_name(relation, index))
+                .into()
         };
+
+        let envelope = self.envelope(relation, facts, &plan, &source)?;
+        columns.check_types(&plan, message)?;
+
+        let key = self.key_encoder(relation, facts, &plan)?;
+        let payload_column = match message.value_field() {
+            Some(_) => Column::json(),
+            None => columns.column_for(&converters.value, plan.payload_column())?,
+        };
+        let payload_name = field_name(plan.payload_column());
+
+        // Selected headers are text, so the header converter must accept that.
         let selected_headers = plan.selected_headers_column();
         if let Some(index) = selected_headers {
             bind(&converters.header, &Column::text(), relation, index)?;
         }
+        let header_names = plan.headers().iter().map(|header| header.name.clone());
+
         Ok(OutboxTable {
             name: relation.table.clone(),
             computed: ComputedColumns::new(message, &plan, (relation, facts)).map(Box::new),
@@ -153,7 +154,8 @@ impl OutboxTableBuilder<'_> {
             payload: self.payload_encoder(
                 relation,
                 &plan,
-                (payload, field_name(plan.payload_column())),
+                payload_column,
+                payload_name,
                 envelope,
             )?,
             headers: plan
@@ -165,20 +167,20 @@ impl OutboxTableBuilder<'_> {
                 self.chain,
                 self.source_topic(&relation.table),
                 self.context_headers.clone(),
-                headers.map(|header| header.name.clone()).collect(),
+                header_names.collect(),
             )?,
             without_defaults: None,
             watched_payload: None,
             has_two_texts: has_two_texts(relation, facts, &plan),
             is_traced: self.chain.is_traced(self.source_topic(&relation.table)),
-            old_key: OldKey::new(key_fields.collect(), field_name, &source),
+            old_key: OldKey::new(primary_key(&columns), field_name, &source),
             partition: plan
                 .partition_column()
-                .map(|index| partition(relation, index, column(index)?))
+                .map(|index| partition(relation, index, columns.column(index)?))
                 .transpose()?,
             timestamp: plan
                 .timestamp_column()
-                .map(|index| timestamp(relation, index, column(index)?))
+                .map(|index| timestamp(relation, index, columns.column(index)?))
                 .transpose()?,
             plan,
         })
@@ -186,9 +188,11 @@ impl OutboxTableBuilder<'_> {
 
     /// Returns the topic with which a table's changes enter the transforms.
     pub(crate) fn source_topic(&self, table: &TableName) -> String {
-        (self.chain).source_topic(self.source_topics, self.topic_prefix, table)
+        self.chain
+            .source_topic(self.source_topics, self.topic_prefix, table)
     }
 
+    /// Returns the envelope that wraps the payload and further columns, if one is configured.
     fn envelope(
         &self,
         relation: &Relation,
@@ -199,6 +203,7 @@ impl OutboxTableBuilder<'_> {
         if !self.router.settings().has_envelope() {
             return Ok(None);
         }
+
         let columns = self.columns(relation, facts);
         let mut fields = Vec::with_capacity(plan.envelope().len());
         for field in plan.envelope() {
@@ -208,6 +213,7 @@ impl OutboxTableBuilder<'_> {
                 column: columns.column_for(&self.converters.value, field.column)?,
             });
         }
+
         let version = match plan.version_column() {
             None => None,
             Some(index) => {
@@ -221,6 +227,13 @@ impl OutboxTableBuilder<'_> {
                 Some((index, column))
             }
         };
+
+        // An envelope is a struct, which not every converter can write.
+        self.converters
+            .value
+            .check(&Schema::required(Kind::Struct([].into())))
+            .map_err(|error| converter_problem(relation, plan.payload_column(), error))?;
+
         Ok(Some(Envelope::new(source.to_owned(), fields, version)))
     }
 
@@ -280,6 +293,19 @@ impl OutboxTableBuilder<'_> {
     }
 }
 
+/// Returns the primary key's columns with their indexes. A column of an unsupported type is left out
+/// instead of disqualifying the table, because the old key is rarely needed.
+fn primary_key(columns: &TableColumns<'_>) -> Vec<(usize, Column)> {
+    let described = columns.relation.columns.iter().enumerate();
+    described
+        .filter(|(_, column)| {
+            let facts = columns.facts.column(&column.name);
+            facts.map_or(column.is_key, |facts| facts.in_primary_key)
+        })
+        .filter_map(|(index, _)| Some((index, columns.column(index).ok()?)))
+        .collect()
+}
+
 fn has_two_texts(relation: &Relation, facts: &TableFacts, plan: &Plan) -> bool {
     let mut columns = relation.columns.iter().enumerate();
     columns.any(|(index, column)| {
@@ -296,9 +322,10 @@ fn bind(
 ) -> Result<Encoder, TableProblem> {
     // A computed column holds bytes as readily as text.
     let is_computed = index >= relation.columns.len();
-    let encoder = match is_computed && converter.check(values.schema()).is_err() {
-        true => Converter::Plain.encoder(values),
-        false => converter.encoder(values),
+    let encoder = if is_computed && converter.check(values.schema()).is_err() {
+        Converter::Plain.encoder(values)
+    } else {
+        converter.encoder(values)
     };
     encoder.map_err(|error| converter_problem(relation, index, error))
 }
@@ -371,9 +398,9 @@ fn converter_problem(
     }
 }
 
-fn table_error(relation: &Relation, error: TableProblem) -> Box<TableError> {
-    Box::new(TableError {
-        table: relation.table.clone(),
-        why: error,
-    })
+pub(super) fn table_error(table: &TableName, problem: TableProblem) -> TranslateError {
+    TranslateError::from(Box::new(TableError {
+        table: table.clone(),
+        why: problem,
+    }))
 }

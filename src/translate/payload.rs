@@ -12,8 +12,7 @@ use crate::convert::avro::{self, AvroError, Input};
 use crate::convert::{
     Column, ConvertError, Converter, Data, Encoder, Expansion, Kind, Piece, Schema,
 };
-use crate::model::RateLimit;
-use crate::model::{Outbox, Properties, Row, SchemaMetadata, TableName, Value};
+use crate::model::{Outbox, Properties, RateLimit, Row, SchemaMetadata, TableName, Value};
 
 /// The way in which a table's record values are written.
 pub(crate) enum Payload {
@@ -56,7 +55,18 @@ pub(crate) struct PayloadOptions {
     pub(crate) has_metadata: bool,
 }
 
-/// State that is carried across events.
+/// A row's payload, with the rest of what its record's value can be built from.
+pub(super) struct PayloadInput<'i, 'r> {
+    /// The table, which a warning names.
+    pub(super) table: &'i TableName,
+    /// The row, from which an envelope takes its other fields.
+    pub(super) row: &'i Row<'r>,
+    /// The value that determined the topic. It becomes part of an envelope's schema name.
+    pub(super) route: Value<'i>,
+    pub(super) payload: Value<'r>,
+}
+
+/// The caches and buffers that the encoders of all tables share, and keep between events.
 #[derive(Debug)]
 pub(crate) struct TranslationState {
     pub(crate) names: EnvelopeNames,
@@ -101,25 +111,25 @@ impl PayloadEncoder {
 
     /// Returns the record value, and whether Kafka Connect would treat it as null regardless of its
     /// encoded bytes.
-    pub(crate) fn write<'a>(
+    pub(super) fn write<'a>(
         &self,
-        (table, row): (&TableName, &Row<'a>),
-        routed_values: (Value<'_>, Value<'a>),
+        input: &PayloadInput<'_, 'a>,
         metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
         arena: &mut Vec<u8>,
     ) -> Result<(Piece<'a>, bool), EventProblem> {
-        let (_, payload) = routed_values;
+        let payload = input.payload;
         let is_null = payload == Value::Null && !self.has_default;
         let Some(processing) = &self.processing else {
             return Ok((self.encoder.encode(payload, arena)?, is_null));
         };
-        if processing.tombstone_on_empty && processing.is_empty(payload)? {
+
+        if processing.is_tombstone(payload)? {
             return Ok((Piece::Null, true));
         }
+
         let metadata = metadata.filter(|_| processing.converter.has_schemas());
-        let value = processing.build((table, row), routed_values, metadata, state)?;
-        let Some((schema, data)) = value else {
+        let Some((schema, data)) = processing.build(input, metadata, state)? else {
             return Ok((self.encoder.encode(payload, arena)?, is_null));
         };
         let piece = write(&processing.converter, (&schema, &data), arena)?;
@@ -130,11 +140,12 @@ impl PayloadEncoder {
 impl AvroPayload {
     pub(super) fn new(
         column: Column,
-        (converter, avro): (&Converter, &AvroSerializer),
+        converter: &Converter,
+        avro: &AvroSerializer,
         options: PayloadOptions,
     ) -> Result<Self, AvroError> {
-        let (expansion, fields) = (options.expansion, options.envelope.as_ref());
-        let fields = fields.map(Envelope::avro_columns);
+        let expansion = options.expansion;
+        let fields = options.envelope.as_ref().map(Envelope::avro_columns);
         Ok(Self {
             encoder: avro::AvroPayloadEncoder::new(
                 (&column, &options.name),
@@ -156,55 +167,69 @@ impl AvroPayload {
     /// Passes the record's value to the serialiser. Returns whether it is a tombstone.
     pub(super) fn write(
         &mut self,
-        (table, row): (&TableName, &Row<'_>),
-        (route, payload): (Value<'_>, Value<'_>),
+        input: &PayloadInput<'_, '_>,
         metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
     ) -> Result<bool, TranslationFailure> {
         let processing = &self.processing;
-        if processing.tombstone_on_empty && processing.is_empty(payload)? {
+        if processing.is_tombstone(input.payload)? {
             return Ok(true);
         }
-        let envelope = processing.envelope.as_ref();
-        if let Some(avro) = (state.avro.value.as_mut()).filter(|avro| avro.selects_schema()) {
-            let is_exact = avro.needs_exact_schema(envelope.is_some());
-            let mut input = Input::from_column(&processing.column, payload)?;
-            if let Some(expansion) = processing.expansion {
-                input = input.expand(expansion, &processing.name, is_exact);
-            }
-            if let Some(envelope) = envelope {
-                input =
-                    envelope.wrap_input(row, route, input, is_exact.then_some(&mut state.names))?;
-            }
-            let is_null = input.is_null()?;
-            avro.set_input(input.with_metadata(metadata))?;
+
+        // A schema that is selected from the registry is not known yet, so the serialiser keeps the
+        // value and encodes it later.
+        if let Some(avro) = &mut state.avro.value
+            && avro.selects_schema()
+        {
+            let is_exact = avro.needs_exact_schema(processing.envelope.is_some());
+            let value = processing.build_avro_input(input, is_exact, &mut state.names)?;
+            let is_null = value.is_null()?;
+            avro.set_input(value.with_metadata(metadata))?;
             return Ok(is_null);
         }
-        // The encoder's cache of shapes is independent of the topic, but the metadata is not.
+
+        // The encoder caches its schemas regardless of the topic. Metadata depends on the topic, so
+        // a value that has any must bypass the encoder.
         if metadata.is_some()
-            && let Some((schema, data)) =
-                processing.build((table, row), (route, payload), metadata, state)?
+            && let Some((schema, data)) = processing.build(input, metadata, state)?
             && let Some(avro) = &mut state.avro.value
         {
             avro.set_data(&schema, &data)?;
             return Ok(data.is_null());
         }
-        let names = &mut state.names;
-        let version = envelope.map_or(Ok(None), |envelope| envelope.version(row))?;
+
+        self.write_body(input, state)
+    }
+
+    /// Encodes the value directly from the row. Returns whether it is a tombstone.
+    fn write_body(
+        &mut self,
+        input: &PayloadInput<'_, '_>,
+        state: &mut TranslationState,
+    ) -> Result<bool, TranslationFailure> {
+        let envelope = self.processing.envelope.as_ref();
+        let version = envelope.map_or(Ok(None), |envelope| envelope.version(input.row))?;
         let mut name = |schema: &Schema| {
-            envelope.map_or("".into(), |it| it.name(version, schema, route, names))
+            envelope.map_or("".into(), |envelope| {
+                envelope.name(version, schema, input.route, &mut state.names)
+            })
         };
         let version = version.and_then(|version| i32::try_from(version).ok());
-        let (mut is_null, mut expansion_error) = (true, None);
+
+        let mut is_null = true;
+        let mut expansion_error = None;
         if let Some(avro) = &mut state.avro.value {
             avro.set_body(|body| {
-                let encoded = (self.encoder).encode(payload, row, version, &mut name, body)?;
-                (is_null, expansion_error) = (encoded.schema.is_none(), encoded.expansion_error);
+                let encoder = &mut self.encoder;
+                let encoded = encoder.encode(input.payload, input.row, version, &mut name, body)?;
+                is_null = encoded.schema.is_none();
+                expansion_error = encoded.expansion_error;
                 Ok(encoded.schema)
             })?;
         }
+
         if let Some(reason) = expansion_error {
-            let outbox = || Outbox::Table(table.clone());
+            let outbox = || Outbox::Table(input.table.clone());
             warn_expansion_failed(outbox, &reason, &mut state.expansion_warnings);
         }
         Ok(is_null)
@@ -215,23 +240,48 @@ impl PayloadProcessing {
     /// Returns the record's value, or `None` if it is the column as it is.
     fn build(
         &self,
-        (table, row): (&TableName, &Row<'_>),
-        (route, payload): (Value<'_>, Value<'_>),
+        input: &PayloadInput<'_, '_>,
         metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
     ) -> Result<Option<(Schema, Data)>, EventProblem> {
-        let mut value = match self.expand(table, payload, &mut state.expansion_warnings) {
-            Some(expanded_payload) => expanded_payload,
+        let expanded = self.expand(input.table, input.payload, &mut state.expansion_warnings);
+        let mut value = match expanded {
+            Some(expanded) => expanded,
             None if self.envelope.is_none() && metadata.is_none() => return Ok(None),
             None => (
                 self.column.schema().clone(),
-                read_or_default(&self.column, payload)?,
+                read_or_default(&self.column, input.payload)?,
             ),
         };
         if let Some(envelope) = &self.envelope {
-            value = envelope.wrap(row, route, value, &mut state.names)?;
+            value = envelope.wrap(input.row, input.route, value, &mut state.names)?;
         }
-        Ok(Some((value.0.with_metadata(metadata), value.1)))
+
+        let (schema, data) = value;
+        Ok(Some((schema.with_metadata(metadata), data)))
+    }
+
+    /// Like [`Self::build`], for a serialiser that selects its schema from the registry.
+    fn build_avro_input(
+        &self,
+        input: &PayloadInput<'_, '_>,
+        is_exact: bool,
+        names: &mut EnvelopeNames,
+    ) -> Result<Input, TranslationFailure> {
+        let mut value = Input::from_column(&self.column, input.payload)?;
+        if let Some(expansion) = self.expansion {
+            value = value.expand(expansion, &self.name, is_exact);
+        }
+        if let Some(envelope) = &self.envelope {
+            let names = is_exact.then_some(names);
+            value = envelope.wrap_input(input.row, input.route, value, names)?;
+        }
+        Ok(value)
+    }
+
+    /// Returns whether the options turn this payload into a tombstone.
+    fn is_tombstone(&self, payload: Value<'_>) -> Result<bool, EventProblem> {
+        Ok(self.tombstone_on_empty && self.is_empty(payload)?)
     }
 
     /// Returns whether the payload is null or a blank string
@@ -247,6 +297,7 @@ impl PayloadProcessing {
         if self.column.schema().kind != Kind::String {
             return Ok(false);
         }
+
         // An empty `bytea` converts to an empty string.
         let may_be_bytea = text == br"\x";
         Ok(is_blank(text)
@@ -267,6 +318,7 @@ impl PayloadProcessing {
             (Value::Null, Some(Data::Text(default))) => default,
             _ => return None,
         };
+
         let reason = if self.column.schema().kind == Kind::String {
             match expansion.expand_named(&self.name, text) {
                 Ok(expanded_payload) => return Some(expanded_payload),
@@ -296,12 +348,13 @@ pub(crate) fn write<'a>(
     arena: &mut Vec<u8>,
 ) -> Result<Piece<'a>, EventProblem> {
     converter.check(schema)?;
+
     let start = arena.len();
-    let is_present = converter.write(Some(schema), data, arena)?;
-    Ok(match is_present {
-        true => Piece::Arena(start..arena.len()),
-        false => Piece::Null,
-    })
+    if converter.write(Some(schema), data, arena)? {
+        Ok(Piece::Arena(start..arena.len()))
+    } else {
+        Ok(Piece::Null)
+    }
 }
 
 /// Like [`write`], for a key or value. If it is Avro, the serialiser completes it later.

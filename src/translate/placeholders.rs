@@ -24,7 +24,7 @@ impl EventTranslator {
         let columns = TableColumns {
             relation,
             facts,
-            modes: &self.converters.modes,
+            modes: &self.settings.converters.modes,
         };
         let options = self.router.settings();
         let schema = |index| Some(columns.column(index).ok()?.schema().clone());
@@ -33,7 +33,7 @@ impl EventTranslator {
             None => schema(plan.payload_column()),
         };
         let value = payload.map(|payload| {
-            let is_expanded = self.expansion.is_some() && payload.kind == Kind::String;
+            let is_expanded = self.settings.expansion.is_some() && payload.kind == Kind::String;
             match is_expanded || options.has_envelope() {
                 true => Schema::required(Kind::Struct([].into())),
                 false => payload,
@@ -70,10 +70,11 @@ impl EventTranslator {
 
     /// Returns the name of a part of the record, and its converter.
     fn converter(&self, role: Role) -> (&'static str, &Converter) {
+        let converters = &self.settings.converters;
         match role {
-            Role::Key => ("key", &self.converters.key),
-            Role::Value => ("value", &self.converters.value),
-            Role::Header => ("header", &self.converters.header),
+            Role::Key => ("key", &converters.key),
+            Role::Value => ("value", &converters.value),
+            Role::Header => ("header", &converters.header),
         }
     }
 }

@@ -1,18 +1,21 @@
 //! Encodes an outbox row into the parts of a record.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use smallvec::SmallVec;
 
+use super::headers::HeaderList;
+use super::large_objects::warn_about_number;
 use super::outbox_table::OutboxTable;
-use super::payload::{Payload, TranslationState, read_or_default, write, write_part};
-use super::problem::TranslationFailure;
+use super::payload::{Payload, PayloadInput, TranslationState, read_or_default, write, write_part};
+use super::problem::{EventProblem, TranslationFailure};
 use super::selected::column_text;
-use super::transform::{HeaderValue, OLD_KEY_HEADER, TransformResult, TransformedHeader};
+use super::transform::{OLD_KEY_HEADER, TransformResult};
 use crate::convert::{Converter, Piece};
-use crate::model::{Header, Properties, Record, RelationId, Row, RowDefect, TopicName, Value};
-use crate::router::{EventTrace, Router, SelectorError};
+use crate::model::{
+    Properties, Record, RelationId, Row, RowDefect, SchemaMetadata, TopicName, Value,
+};
+use crate::router::{EventTrace, Plan, Routed, Router, SelectorError};
 
 /// A row that represents an event if its table is an outbox.
 pub(crate) struct EventRow<'a> {
@@ -30,13 +33,14 @@ pub(crate) struct TranslatedRecord<'a> {
     pub(crate) timestamp: Option<i64>,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
-    pub(crate) headers: SmallVec<[Header<'a>; 12]>,
+    pub(crate) headers: HeaderList<'a>,
     pub(crate) properties: &'a Properties,
     /// The event's trace, if the connector is configured for tracing.
     pub(crate) trace: Option<&'a EventTrace>,
 }
 
 impl TranslatedRecord<'_> {
+    /// Returns the record in the form that a sink accepts.
     pub(crate) fn record(&self) -> Record<'_> {
         Record {
             topic: self.topic.as_str(),
@@ -63,21 +67,188 @@ pub(crate) struct EncodedRecord<'a> {
     pub(crate) headers: Headers<'a>,
     /// Whether the context headers precede these headers.
     pub(crate) has_context: bool,
+    /// The effect of the transforms, unless the router is the only one.
     pub(crate) transform_result: Option<Arc<TransformResult>>,
 }
 
-/// Encodes the parts of an event's record, appending any converted bytes to `arena`.
-///
-/// # Errors
-/// Fails if the event is invalid and cannot be sent.
-pub(crate) fn encode<'a, 'r: 'a>(
-    table: &'a mut OutboxTable,
-    (row, old_key_row): (&Row<'r>, Option<&Row<'_>>),
-    router: &mut Router,
-    header_converter: &Converter,
-    state: &mut TranslationState,
-    arena: &mut Vec<u8>,
-) -> Result<EncodedRecord<'a>, TranslationFailure> {
+/// The parts of the translator that encoding one row uses.
+pub(super) struct RowEncoder<'t> {
+    pub(super) router: &'t mut Router,
+    pub(super) header_converter: &'t Converter,
+    pub(super) state: &'t mut TranslationState,
+    pub(super) arena: &'t mut Vec<u8>,
+}
+
+impl RowEncoder<'_> {
+    /// Encodes the parts of an event's record. The text of any computed columns is appended to
+    /// `computed_text`, and any converted bytes to the arena.
+    ///
+    /// # Errors
+    /// Fails if the event is invalid and cannot be sent.
+    pub(super) fn encode<'a>(
+        &mut self,
+        table: &'a mut OutboxTable,
+        event: &'a EventRow<'_>,
+        computed_text: &'a mut Vec<u8>,
+    ) -> Result<EncodedRecord<'a>, TranslationFailure> {
+        if let Some(column) = table.watch_payload(&event.row) {
+            warn_about_number(&column);
+        }
+
+        let old_key_row = event.old_key_row.as_deref();
+        match &table.computed {
+            None => self.encode_row(table, &event.row, old_key_row),
+            Some(computed) => {
+                let row = computed.extend(&event.row, computed_text)?;
+                self.encode_row(table, &row, old_key_row)
+            }
+        }
+    }
+
+    /// Encodes a row that includes its computed columns.
+    fn encode_row<'a, 'r: 'a>(
+        &mut self,
+        table: &'a mut OutboxTable,
+        row: &Row<'r>,
+        old_key_row: Option<&Row<'_>>,
+    ) -> Result<EncodedRecord<'a>, TranslationFailure> {
+        check_defects(&table.plan, row)?;
+        let Routed {
+            topic,
+            key,
+            value,
+            route,
+            ..
+        } = self.router.route(&table.plan, row)?;
+
+        let has_old_key = old_key_row.is_some();
+        let early_result = transform_for_metadata(table, &topic, value, has_old_key)?;
+        let metadata = early_result.as_ref().map(|result| &result.metadata);
+        let key_metadata = metadata.and_then(|metadata| metadata.key.as_ref());
+        let value_metadata = metadata.and_then(|metadata| metadata.value.as_ref());
+
+        let key = self.encode_key(table, key, key_metadata)?;
+
+        let input = PayloadInput {
+            table: &table.name,
+            row,
+            route: if table.plan.has_fixed_topic() {
+                Value::Text(topic.as_str().as_bytes())
+            } else {
+                route
+            },
+            payload: select_payload(table, value)?,
+        };
+        let (value, is_tombstone) = match &mut table.payload {
+            Payload::Converted(encoder) => {
+                encoder.write(&input, value_metadata, self.state, self.arena)?
+            }
+            Payload::Avro(encoder) => {
+                let is_tombstone = encoder.write(&input, value_metadata, self.state)?;
+                (Piece::Null, is_tombstone)
+            }
+        };
+
+        let mut headers = Headers::new();
+        if let Some(old_key_row) = old_key_row {
+            let (schema, data) = table.old_key(old_key_row)?;
+            let old_key = write(self.header_converter, (schema, &data), self.arena)?;
+            headers.push((OLD_KEY_HEADER, old_key));
+        }
+        for (header, encoder) in table.plan.headers().iter().zip(&table.headers) {
+            let encoded = encoder.encode(value_at(row, header.column), self.arena)?;
+            headers.push((&header.name, encoded));
+        }
+        self.select_headers(table, row, &headers)?;
+
+        self.set_properties(table, row)?;
+        let partition = table.partition(row)?;
+        let timestamp = table.timestamp(row)?;
+
+        let selected = &self.state.selected_headers;
+        let transform_result = match &mut table.transforms {
+            None => None,
+            Some(transforms) if selected.is_empty() => {
+                Some(transforms.get_or_compute(&topic, is_tombstone, has_old_key)?)
+            }
+            Some(transforms) => {
+                Some(transforms.compute(&topic, is_tombstone, has_old_key, selected.names())?)
+            }
+        };
+
+        Ok(EncodedRecord {
+            topic: transform_result
+                .as_ref()
+                .map_or(topic, |result| Arc::clone(&result.topic)),
+            partition,
+            timestamp,
+            key,
+            value,
+            headers,
+            has_context: true,
+            transform_result,
+        })
+    }
+
+    /// Encodes the key. The table's prepared encoder is bypassed only if a transform changes the
+    /// key's schema, and the converter's output depends on that schema.
+    fn encode_key<'r>(
+        &mut self,
+        table: &OutboxTable,
+        key: Value<'r>,
+        metadata: Option<&SchemaMetadata>,
+    ) -> Result<Piece<'r>, TranslationFailure> {
+        let avro = self.state.avro.key.as_deref_mut();
+        if metadata.is_some()
+            && let Some((converter, column)) = table.key_with_schema.as_deref()
+        {
+            let schema = column.schema().clone().with_metadata(metadata);
+            let data = read_or_default(column, key)?;
+            return write_part((converter, avro), (&schema, &data), self.arena);
+        }
+        table.key.encode(key, avro, self.arena)
+    }
+
+    /// Collects the headers that the message options add to the event's `own`.
+    fn select_headers(
+        &mut self,
+        table: &OutboxTable,
+        row: &Row<'_>,
+        own: &Headers<'_>,
+    ) -> Result<(), TranslationFailure> {
+        let selected = &mut self.state.selected_headers;
+        selected.clear();
+
+        for (name, index) in table.computed.iter().flat_map(|columns| &columns.headers) {
+            let text = column_text(value_at(row, *index))?;
+            selected.add(name, text, self.header_converter, self.arena)?;
+        }
+
+        if let Some((index, selector)) = &table.selected_headers {
+            let json = column_text(value_at(row, *index))?;
+            selected.select((selector, json), own, self.header_converter, self.arena)?;
+        }
+        Ok(())
+    }
+
+    /// Sets the message properties that are computed from the row, such as its routing key.
+    fn set_properties(
+        &mut self,
+        table: &OutboxTable,
+        row: &Row<'_>,
+    ) -> Result<(), TranslationFailure> {
+        if let Some(computed) = &table.computed {
+            for (property, index) in &computed.properties {
+                let text = column_text(value_at(row, *index))?;
+                self.state.properties.set(*property, text);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Fails if the source could not supply a value that the record needs.
+fn check_defects(plan: &Plan, row: &Row<'_>) -> Result<(), TranslationFailure> {
     for defect in row.defects() {
         match defect {
             RowDefect::MissingPayload(property) => {
@@ -87,141 +258,49 @@ pub(crate) fn encode<'a, 'r: 'a>(
                 index,
                 column,
                 reason,
-            } if table.plan.uses_column(*index) => {
+            } if plan.uses_column(*index) => {
                 return Err(SelectorError::inconvertible(column, reason).into());
             }
             RowDefect::Inconvertible { .. } => {}
         }
     }
-    // Borrow only this field, because `transforms` is mutated below.
-    let plan = &table.plan;
-    let routing = router.route(plan, row)?;
-    // The schemas are needed before the value exists, so a tombstone is recognised by its column.
-    let early_result = match table.transforms.as_mut().filter(|it| it.has_metadata()) {
-        Some(transforms) => {
-            let is_null = routing.value == Value::Null && plan.envelope().is_empty();
-            Some(transforms.get_or_compute(&routing.topic, is_null, old_key_row.is_some())?)
-        }
-        None => None,
-    };
-    let metadata = early_result.as_ref().map(|it| &it.metadata);
-    let avro_key = state.avro.key.as_deref_mut();
-    let key = match (
-        metadata.and_then(|it| it.key.as_ref()),
-        table.key_with_schema.as_deref(),
-    ) {
-        (Some(metadata), Some((converter, column))) => {
-            let schema = column.schema().clone().with_metadata(Some(metadata));
-            write_part(
-                (converter, avro_key),
-                (&schema, &read_or_default(column, routing.key)?),
-                arena,
-            )?
-        }
-        _ => table.key.encode(routing.key, avro_key, arena)?,
-    };
-    let metadata = metadata.and_then(|it| it.value.as_ref());
-    let payload = match &table.value_field {
-        None => routing.value,
-        Some(selector) => {
-            let json = selector.value(column_text(routing.value)?)?;
-            json.map_or(Value::Null, |json| Value::Text(json.as_bytes()))
-        }
-    };
-    // The route value becomes part of an envelope's schema name.
-    let values = match plan.has_fixed_topic() {
-        true => (Value::Text(routing.topic.as_str().as_bytes()), payload),
-        false => (routing.route, payload),
-    };
-    let (value, is_tombstone) = match &mut table.payload {
-        Payload::Converted(encoder) => {
-            encoder.write((&table.name, row), values, metadata, state, arena)?
-        }
-        Payload::Avro(encoder) => (
-            Piece::Null,
-            encoder.write((&table.name, row), values, metadata, state)?,
-        ),
-    };
-    let mut headers = Headers::new();
-    if let Some(old_key_row) = old_key_row {
-        let (schema, data) = table.old_key(old_key_row)?;
-        headers.push((
-            OLD_KEY_HEADER,
-            write(header_converter, (schema, &data), arena)?,
-        ));
-    }
-    let value_at = |index| row.get(index).unwrap_or(Value::Unchanged);
-    for (header, encoder) in plan.headers().iter().zip(&table.headers) {
-        headers.push((
-            &header.name,
-            encoder.encode(value_at(header.column), arena)?,
-        ));
-    }
-    let selected = &mut state.selected_headers;
-    selected.clear();
-    for (name, index) in table.computed.iter().flat_map(|it| &it.headers) {
-        selected.add(
-            name,
-            column_text(value_at(*index))?,
-            header_converter,
-            arena,
-        )?;
-    }
-    if let Some((index, selector)) = &table.selected_headers {
-        let json = column_text(value_at(*index))?;
-        selected.select((selector, json), &headers, header_converter, arena)?;
-    }
-    for (property, index) in table
-        .computed
-        .iter()
-        .flat_map(|columns| &columns.properties)
-    {
-        state
-            .properties
-            .set(*property, column_text(value_at(*index))?);
-    }
-    let (partition, timestamp) = (table.partition(row)?, table.timestamp(row)?);
-    let routing = routing.topic;
-    let transform_result = match &mut table.transforms {
-        None => None,
-        Some(transforms) => {
-            let has_old_key = old_key_row.is_some();
-            Some(match selected.is_empty() {
-                true => transforms.get_or_compute(&routing, is_tombstone, has_old_key)?,
-                false => {
-                    transforms.compute(&routing, is_tombstone, has_old_key, selected.names())?
-                }
-            })
-        }
-    };
-    Ok(EncodedRecord {
-        topic: transform_result
-            .as_ref()
-            .map_or(routing, |transform_result| {
-                Arc::clone(&transform_result.topic)
-            }),
-        partition,
-        timestamp,
-        key,
-        value,
-        headers,
-        has_context: true,
-        transform_result,
-    })
+    Ok(())
 }
 
-/// Returns the headers that remain after the transforms, including those they add.
-pub(crate) fn transformed_headers<'a>(
-    transform_result: &'a TransformResult,
-    input: &[Header<'a>],
-    literals: &'a HashMap<String, Option<Vec<u8>>>,
-) -> SmallVec<[Header<'a>; 12]> {
-    let header = |header: &'a TransformedHeader| Header {
-        name: &header.name,
-        value: match &header.source {
-            HeaderValue::Input(index) => input.get(*index).and_then(|input| input.value),
-            HeaderValue::Literal(text) => literals.get(text).and_then(|value| value.as_deref()),
-        },
+/// Applies the transforms ahead of time, if any of them sets a schema's name or version.
+///
+/// The schemas are needed before the value exists, so a tombstone is recognised by its column.
+fn transform_for_metadata(
+    table: &mut OutboxTable,
+    topic: &Arc<TopicName>,
+    payload: Value<'_>,
+    has_old_key: bool,
+) -> Result<Option<Arc<TransformResult>>, EventProblem> {
+    match &mut table.transforms {
+        Some(transforms) if transforms.has_metadata() => {
+            let is_null = payload == Value::Null && table.plan.envelope().is_empty();
+            Ok(Some(transforms.get_or_compute(
+                topic,
+                is_null,
+                has_old_key,
+            )?))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Returns the payload, which is the whole column unless an option selects one of its JSON fields.
+fn select_payload<'r>(
+    table: &OutboxTable,
+    column: Value<'r>,
+) -> Result<Value<'r>, TranslationFailure> {
+    let Some(selector) = &table.value_field else {
+        return Ok(column);
     };
-    transform_result.headers.iter().map(header).collect()
+    let json = selector.value(column_text(column)?)?;
+    Ok(json.map_or(Value::Null, |json| Value::Text(json.as_bytes())))
+}
+
+fn value_at<'r>(row: &Row<'r>, index: usize) -> Value<'r> {
+    row.get(index).unwrap_or(Value::Unchanged)
 }

@@ -4,9 +4,11 @@
 //! resolved by the stream's OID. Defaults and NOT NULL come from the current column of that name,
 //! once the transaction's own changes are visible.
 
-use super::omission::ForeignTable;
-use super::outbox_table::{OutboxTable, OutboxTableBuilder};
-use super::problem::{TableError, TableProblem, TranslateError};
+use std::collections::HashSet;
+
+use super::omission::{DiscardLog, ForeignTable};
+use super::outbox_table::{OutboxTable, OutboxTableBuilder, table_error};
+use super::problem::{TableProblem, TranslateError};
 use super::{Event, EventTranslator};
 use crate::model::{
     Relation, RelationId, TableFacts, TableKind, TableName, TypeName, TypeNames, TypeOid,
@@ -27,25 +29,64 @@ pub(super) enum StreamTable {
     },
 }
 
+/// What the translator knows about the tables of one stream.
+#[derive(Default)]
+pub(super) struct StreamTables {
+    /// The tables that the stream has described, each as of its latest description.
+    pub(super) described: foldhash::HashMap<RelationId, StreamTable>,
+    /// The tables that are or were outboxes.
+    known_outboxes: HashSet<RelationId>,
+    /// The outboxes in which an event has had a NULL, so that their defaults are needed.
+    with_nulls: HashSet<RelationId>,
+    type_names: TypeNames,
+    pub(super) discard_log: DiscardLog,
+}
+
+impl StreamTables {
+    /// Returns the table if the stream has described it as an outbox.
+    pub(super) fn outbox(&self, id: RelationId) -> Option<&OutboxTable> {
+        match self.described.get(&id) {
+            Some(StreamTable::Outbox(table)) => Some(table),
+            _ => None,
+        }
+    }
+
+    /// Returns the outbox that encodes a table's rows, or `None` if they are not events.
+    ///
+    /// # Errors
+    /// Fails if the rows may be events but cannot be encoded, so that none is discarded (rule R12).
+    pub(super) fn outbox_to_encode(
+        &mut self,
+        id: RelationId,
+    ) -> Result<Option<&mut OutboxTable>, TranslateError> {
+        match self.described.get_mut(&id) {
+            Some(StreamTable::Outbox(table)) => Ok(Some(table)),
+            Some(StreamTable::Foreign(_) | StreamTable::Ignored) => Ok(None),
+            Some(StreamTable::PossiblyRenamed { current, known }) => {
+                let known = known.clone();
+                Err(table_error(current, TableProblem::Renamed { known }))
+            }
+            None => Err(TranslateError::Undescribed(id)),
+        }
+    }
+}
+
 impl EventTranslator {
     /// Registers the known outbox tables before the stream describes them.
     pub(crate) fn register_outboxes(&mut self, outboxes: impl Iterator<Item = RelationId>) {
-        self.outboxes.extend(outboxes);
+        self.tables.known_outboxes.extend(outboxes);
     }
 
     /// Returns whether this table requires metadata that only the catalog provides (rule R6).
     pub(crate) fn needs_facts(&self, relation: &Relation) -> Result<bool, TranslateError> {
-        let converters = [
-            &self.converters.key,
-            &self.converters.value,
-            &self.converters.header,
-        ];
+        let converters = &self.settings.converters;
+        let converters = [&converters.key, &converters.value, &converters.header];
         let mut columns = relation.columns.iter();
         let is_needed = converters
             .iter()
             .any(|converter| converter.needs_column_metadata())
             || columns.any(|column| column.type_oid.is_user_defined())
-            || self.tables_with_nulls.contains(&relation.id);
+            || self.tables.with_nulls.contains(&relation.id);
         Ok(is_needed && self.kind(relation)? == TableKind::Outbox)
     }
 
@@ -56,38 +97,40 @@ impl EventTranslator {
         let Event::Row(event) = event else {
             return None;
         };
-        let Some(StreamTable::Outbox(table)) = self.tables.get(&event.relation) else {
-            return None;
-        };
+        let table = self.tables.outbox(event.relation)?;
         let relation = table.without_defaults.as_ref()?;
-        table.has_null(&event.row).then(|| {
-            self.tables_with_nulls.insert(relation.id);
-            relation.clone()
-        })
+        if !table.has_null(&event.row) {
+            return None;
+        }
+
+        let relation = relation.clone();
+        self.tables.with_nulls.insert(relation.id);
+        Some(relation)
     }
 
     /// Registers the name that the stream reports for a user-defined type.
     pub(crate) fn register_type(&mut self, oid: TypeOid, schema: &str, name: &str) {
-        let (schema, name) = (schema.to_owned(), name.to_owned());
-        self.type_names.insert(oid, TypeName { schema, name });
+        let name = TypeName {
+            schema: schema.to_owned(),
+            name: name.to_owned(),
+        };
+        self.tables.type_names.insert(oid, name);
     }
 
     /// Returns the names of the user-defined types in a table description.
     pub(crate) fn type_names(&self, relation: &Relation) -> TypeNames {
         let oids = relation.columns.iter().map(|column| column.type_oid);
-        oids.filter_map(|oid| Some((oid, self.type_names.get(&oid)?.clone())))
+        oids.filter_map(|oid| Some((oid, self.tables.type_names.get(&oid)?.clone())))
             .collect()
     }
 
     /// Classifies a table. A known outbox remains an outbox as long as its name matches, so that
     /// dropped columns are reported as missing.
     fn kind(&self, relation: &Relation) -> Result<TableKind, TranslateError> {
-        let has_column = |name: &str| relation.columns.iter().any(|column| column.name == name);
         let table = &relation.table;
-        let result = match self.outboxes.contains(&relation.id) {
-            true => self.selection.kind(table, |_| true),
-            false => self.selection.kind(table, has_column),
-        };
+        let is_known = self.tables.known_outboxes.contains(&relation.id);
+        let selection = &self.settings.selection;
+        let result = selection.kind(table, |name| is_known || has_column(relation, name));
         result.map_err(|reason| TranslateError::TableName {
             table: table.clone(),
             why: reason,
@@ -100,34 +143,36 @@ impl EventTranslator {
         relation: &Relation,
         facts: &TableFacts,
     ) -> Result<(), TranslateError> {
+        let selection = &self.settings.selection;
         let table = match self.kind(relation)? {
             // For an unreadable table, this reports the missing required columns.
             TableKind::Outbox | TableKind::Unreadable => {
                 let mut outbox = self.table_builder().build(relation, facts)?;
-                let is_requested = self.tables_with_nulls.contains(&relation.id);
-                outbox.without_defaults =
-                    (facts.is_empty() && !is_requested).then(|| relation.clone());
                 outbox.watched_payload = self.column_to_watch(relation, facts);
-                self.outboxes.insert(relation.id);
+                if facts.is_empty() && !self.tables.with_nulls.contains(&relation.id) {
+                    outbox.without_defaults = Some(relation.clone());
+                }
+
+                self.tables.known_outboxes.insert(relation.id);
                 StreamTable::Outbox(Box::new(outbox))
             }
             TableKind::SentAsItIs => {
                 let topic = self.table_builder().source_topic(&relation.table);
-                return Err(TranslateError::from(Box::new(TableError {
-                    table: relation.table.clone(),
-                    why: TableProblem::Bypassed { topic },
-                })));
+                return Err(table_error(
+                    &relation.table,
+                    TableProblem::Bypassed { topic },
+                ));
             }
-            TableKind::Foreign if !self.selection.is_ignored(&relation.table) => {
-                let has_column = |name: &str| relation.columns.iter().any(|it| it.name == name);
+            TableKind::Foreign if !selection.is_ignored(&relation.table) => {
                 StreamTable::Foreign(ForeignTable {
                     name: relation.table.clone(),
-                    resembles_outbox: self.selection.resembles_outbox(has_column),
+                    resembles_outbox: selection.resembles_outbox(|name| has_column(relation, name)),
                 })
             }
             TableKind::PassedOver(_) | TableKind::Foreign => StreamTable::Ignored,
         };
-        self.tables.insert(relation.id, table);
+
+        self.tables.described.insert(relation.id, table);
         Ok(())
     }
 
@@ -137,14 +182,11 @@ impl EventTranslator {
         relation: &Relation,
         previous_name: TableName,
     ) {
-        let current_name = relation.table.clone();
-        self.tables.insert(
-            relation.id,
-            StreamTable::PossiblyRenamed {
-                current: current_name,
-                known: previous_name,
-            },
-        );
+        let table = StreamTable::PossiblyRenamed {
+            current: relation.table.clone(),
+            known: previous_name,
+        };
+        self.tables.described.insert(relation.id, table);
     }
 
     /// Returns the name of the outbox table with this `id`, or `None` if it is not an outbox.
@@ -152,7 +194,7 @@ impl EventTranslator {
     /// # Errors
     /// Fails if the stream has not described the table.
     pub(crate) fn outbox_name(&self, id: RelationId) -> Result<Option<&TableName>, TranslateError> {
-        match self.tables.get(&id) {
+        match self.tables.described.get(&id) {
             Some(StreamTable::Outbox(table)) => Ok(Some(&table.name)),
             Some(_) => Ok(None),
             None => Err(TranslateError::Undescribed(id)),
@@ -161,10 +203,7 @@ impl EventTranslator {
 
     /// Returns the column plan of an outbox table, once the stream has described it.
     pub(crate) fn plan(&self, id: RelationId) -> Option<&Plan> {
-        match self.tables.get(&id) {
-            Some(StreamTable::Outbox(table)) => Some(&table.plan),
-            _ => None,
-        }
+        Some(&self.tables.outbox(id)?.plan)
     }
 
     /// Returns all problems that prevent this table from being relayed.
@@ -184,16 +223,21 @@ impl EventTranslator {
     }
 
     pub(super) fn table_builder(&self) -> OutboxTableBuilder<'_> {
-        let context = self.context_headers.iter();
+        let settings = &self.settings;
+        let context = self.headers.context.iter();
         OutboxTableBuilder {
             router: &self.router,
-            converters: &self.converters,
+            converters: &settings.converters,
             avro: &self.state.avro,
-            expansion: self.expansion,
-            chain: &self.chain,
-            topic_prefix: &self.topic_prefix,
-            source_topics: self.selection.source_topics(),
+            expansion: settings.expansion,
+            chain: &settings.chain,
+            topic_prefix: &settings.topic_prefix,
+            source_topics: settings.selection.source_topics(),
             context_headers: context.map(|(name, _)| name.clone()).collect(),
         }
     }
+}
+
+fn has_column(relation: &Relation, name: &str) -> bool {
+    relation.columns.iter().any(|column| column.name == name)
 }

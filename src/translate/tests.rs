@@ -7,7 +7,9 @@ mod trace;
 
 use super::*;
 use crate::convert::{Converter, DecimalFormat, Modes, Role};
-use crate::model::{Column, Naming, Relation, Row, TableFacts, TableFilter, TypeOid, Value};
+use crate::model::{
+    Column, Naming, Relation, Row, TableFacts, TableFilter, TableName, TypeOid, Value,
+};
 use crate::router::{
     Action, Condition, MessageKey, MessageOptions, Predicate, Selector, Step, TopicTemplate,
     parse_placements,

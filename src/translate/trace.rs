@@ -1,9 +1,8 @@
 //! Adds an event's trace context to its record.
 
-use smallvec::SmallVec;
-
+use super::headers::HeaderList;
 use super::selected::column_text;
-use super::{Event, EventTranslator, StreamTable, TranslatedRecord};
+use super::{Event, EventTranslator, TranslatedRecord};
 use crate::model::finding::Finding;
 use crate::model::{
     DIAGNOSTIC_ID_HEADER, Header, Relation, TRACEPARENT_HEADER, TRACESTATE_HEADER, TraceParent,
@@ -65,7 +64,7 @@ impl TraceHeaders {
 
     /// Inserts the headers before `id`, as Debezium does. They replace any others of the same name,
     /// because consumers differ in which of several they read.
-    pub(super) fn apply<'a>(&'a self, headers: &mut SmallVec<[Header<'a>; 12]>) {
+    pub(super) fn apply<'a>(&'a self, headers: &mut HeaderList<'a>) {
         match self.current.problem {
             None => {}
             Some(TraceProblem::State) => headers.retain(|it| it.name != TRACESTATE_HEADER),
@@ -89,28 +88,28 @@ fn has_parent(header: &Header<'_>) -> bool {
 impl EventTranslator {
     /// Returns whether events can carry a trace context.
     pub(crate) fn is_tracing(&self) -> bool {
-        self.trace.is_some()
+        self.headers.trace.is_some()
     }
 
     /// Returns the trace headers of the last event, even if its translation failed.
     pub(crate) fn trace_headers(&self) -> impl Iterator<Item = Header<'_>> {
-        self.trace.iter().flat_map(|trace| trace.headers())
+        self.headers.trace.iter().flat_map(|trace| trace.headers())
     }
 
     /// Returns why the last event's trace context, or a part of it, was dropped.
     pub(crate) fn trace_problem(&self) -> Option<TraceProblem> {
-        self.trace.as_ref()?.current.problem
+        self.headers.trace.as_ref()?.current.problem
     }
 
     /// Reads the trace context of the event that is about to be translated.
     pub(super) fn read_trace(&mut self, event: &Event<'_>) {
-        let Some(trace) = &mut self.trace else {
+        let Some(trace) = &mut self.headers.trace else {
             return;
         };
         let options = &trace.options;
         trace.current = match event {
-            Event::Row(event) => match self.tables.get(&event.relation) {
-                Some(StreamTable::Outbox(table)) if table.is_traced => {
+            Event::Row(event) => match self.tables.outbox(event.relation) {
+                Some(table) if table.is_traced => {
                     let text = |index: Option<usize>| column_text(event.row.get(index?)?).ok()?;
                     let [context, state] = table.plan.trace_columns().map(text);
                     options.read(context, state)
@@ -134,7 +133,7 @@ impl EventTranslator {
     /// Returns a warning if the table lacks a trace column, which is not an error in Debezium
     /// either, or has one that is not read.
     pub(crate) fn check_trace_columns(&self, relation: &Relation) -> Option<Finding> {
-        let Some(trace) = &self.trace else {
+        let Some(trace) = &self.headers.trace else {
             return self.check_unread_column(relation);
         };
         let options = Some(&trace.options).filter(|it| !it.is_implied)?;
@@ -142,7 +141,7 @@ impl EventTranslator {
         let plan = self.router.plan(relation).ok()?;
         let mut columns = options.selectors().zip(plan.trace_columns());
         let (Selector { column, option, .. }, _) = columns.find(|(_, index)| index.is_none())?;
-        self.chain.is_traced(source_topic).then(|| {
+        self.settings.chain.is_traced(source_topic).then(|| {
             Finding::warning(
                 format!(
                     "Column '{column}' ({option}) does not exist in table {} or is excluded, so \

@@ -25,6 +25,7 @@ pub(crate) struct TransformCache {
     initial_headers: Vec<String>,
     /// The names of the headers that the router adds.
     added_headers: Vec<String>,
+    /// The results, by topic, whether the record is a tombstone, and whether it has an old key.
     results: HashMap<(Arc<TopicName>, bool, bool), Arc<TransformResult>>,
 }
 
@@ -36,23 +37,30 @@ pub(crate) struct TransformResult {
     pub(crate) headers: Vec<TransformedHeader>,
     /// Whether a transform dropped the record.
     pub(crate) is_dropped: bool,
+    /// The names and versions that transforms give to the schemas of the key and the value.
     pub(crate) metadata: RecordMetadata,
 }
 
+/// A header that remains after the transforms.
 pub(crate) struct TransformedHeader {
     pub(crate) name: String,
     pub(crate) source: HeaderValue,
 }
 
+/// The origin of a header's value. A result is shared between events, so it cannot hold their values.
 pub(crate) enum HeaderValue {
     /// An index into the input headers, which are ordered as follows: the initial headers, the old
     /// key, then the headers added by the router.
     Input(usize),
+    /// A constant that a transform inserts.
     Literal(String),
 }
 
 impl TransformCache {
     /// Creates the cache for a table, or returns `None` if the router is the only transform.
+    ///
+    /// # Errors
+    /// Fails if the transforms before the router fail, or keep the table's rows from reaching it.
     pub(crate) fn new(
         chain: &Arc<Chain>,
         source_topic: String,
@@ -62,6 +70,7 @@ impl TransformCache {
         if chain.is_router_only() {
             return Ok(None);
         }
+
         let transforms = Self {
             chain: Arc::clone(chain),
             source_topic,
@@ -69,8 +78,8 @@ impl TransformCache {
             added_headers,
             results: HashMap::new(),
         };
+
         let mut record = transforms.initial_record(false);
-        let chain = Arc::clone(&transforms.chain);
         let outcome = chain.apply_before_router(&mut record);
         match outcome.map_err(|error| TableProblem::Plan(router::PlanError::Transforms(error)))? {
             PreRouteOutcome::Router => Ok(Some(transforms)),
@@ -80,10 +89,12 @@ impl TransformCache {
         }
     }
 
+    /// Returns whether any transform sets a schema's name or version.
     pub(crate) fn has_metadata(&self) -> bool {
         self.chain.has_metadata()
     }
 
+    /// Returns a row's record as it enters the first transform.
     fn initial_record(&self, has_old_key: bool) -> TransformRecord<'_> {
         let names = self.initial_headers.iter().map(String::as_str);
         let old_key = has_old_key.then_some(OLD_KEY_HEADER);
@@ -113,6 +124,7 @@ impl TransformCache {
         if let Some(result) = self.results.get(&key) {
             return Ok(Arc::clone(result));
         }
+
         let result = self.compute(topic, is_tombstone, has_old_key, std::iter::empty())?;
         if self.results.len() >= MAX_CACHED_RESULTS {
             self.results.clear();
@@ -150,6 +162,8 @@ pub(crate) fn transform<'n>(
     chain
         .apply_before_router(&mut record)
         .map_err(RouteError::Transforms)?;
+
+    // The router has already run, so only its effect on the record is reproduced here.
     record.topic = topic.as_str().to_owned();
     record.is_tombstone = is_tombstone;
     for (index, name) in added_headers.enumerate() {
@@ -158,11 +172,18 @@ pub(crate) fn transform<'n>(
             source: HeaderSource::Given(first_added_index + index),
         });
     }
+
     let metadata = chain.metadata(&record).map_err(RouteError::Transforms)?;
     let mut routed_topic = String::new();
     let is_sent = chain
         .apply_and_map(&mut record, &mut routed_topic)
         .map_err(RouteError::Transforms)?;
+
+    let topic = if is_sent {
+        chain.destination(record.topic)?
+    } else {
+        topic.clone()
+    };
     let headers = record.headers.into_iter().map(|header| TransformedHeader {
         name: header.name.to_owned(),
         source: match header.source {
@@ -172,10 +193,7 @@ pub(crate) fn transform<'n>(
     });
     Ok(TransformResult {
         headers: headers.collect(),
-        topic: Arc::new(match is_sent {
-            true => chain.destination(record.topic)?,
-            false => topic.clone(),
-        }),
+        topic: Arc::new(topic),
         routed_topic,
         is_dropped: !is_sent,
         metadata,

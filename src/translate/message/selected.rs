@@ -13,8 +13,10 @@ impl MessageOutbox {
     /// Sets the value to the payload, in an envelope if one is configured.
     pub(super) fn set_selected_value(
         &self,
-        (message, event): (&EventMessage<'_>, &DecodedEvent),
-        (route, payload): (&str, TypedValue<'_>),
+        message: &EventMessage<'_>,
+        event: &DecodedEvent,
+        route: &str,
+        payload: TypedValue<'_>,
         metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
     ) -> Result<(), TranslationFailure> {
@@ -23,25 +25,32 @@ impl MessageOutbox {
         };
         let has_envelope = self.router.has_envelope();
         let is_exact = avro.needs_exact_schema(has_envelope);
-        let field = self.router.part_columns().payload.0;
+
+        let (field, _) = self.router.part_columns().payload;
         let mut input = self.field_input(message, field, payload, is_exact);
         if let Some(expansion) = self.expansion {
             input = input.expand(expansion, field, is_exact);
         }
+
         if has_envelope {
             let placements = self.router.placements.iter();
-            let members = placements.filter(|it| it.place == Place::Envelope);
-            let members = members.filter_map(|it| {
-                let input = self.field_input(message, &it.column, event.get(&it.column)?, is_exact);
-                Some((it.name.as_str().into(), input))
+            let members = placements.filter(|placement| placement.place == Place::Envelope);
+            let members = members.filter_map(|placement| {
+                let field = &placement.column;
+                let input = self.field_input(message, field, event.get(field)?, is_exact);
+                Some((placement.name.as_str().into(), input))
             });
             let version = self.version(event)?;
-            let name = match is_exact {
-                true => (state.names).get_or_insert(version, input.schema(), || route.to_owned()),
-                false => UNUSED_NAME.into(),
+            let name = if is_exact {
+                state
+                    .names
+                    .get_or_insert(version, input.schema(), || route.to_owned())
+            } else {
+                UNUSED_NAME.into()
             };
             input = input.wrap([name, route.into()], version, members.collect());
         }
+
         Ok(avro.set_input(input.with_metadata(metadata))?)
     }
 

@@ -19,8 +19,10 @@ impl OutboxTableBuilder<'_> {
         facts: &TableFacts,
         plan: &Plan,
     ) -> Result<KeyEncoder, TableProblem> {
-        let (converter, index) = (&self.converters.key, plan.key_column());
+        let converter = &self.converters.key;
+        let index = plan.key_column();
         let message = self.router.settings().message();
+
         if let Some(avro) = &self.avro.key
             && message.key_source() != KeySource::None
         {
@@ -35,6 +37,7 @@ impl OutboxTableBuilder<'_> {
                 return Ok(KeyEncoder::Avro(selector, Box::new(encoder)));
             }
         }
+
         Ok(match message.key_field() {
             Some(selector) => KeyEncoder::Field(
                 Box::new(selector.clone()),
@@ -56,7 +59,10 @@ impl OutboxTableBuilder<'_> {
         if !(is_column && self.chain.has_metadata() && converter.has_schemas()) {
             return Ok(None);
         }
-        let column = (self.columns(relation, facts)).column_for(converter, plan.key_column())?;
+
+        let column = self
+            .columns(relation, facts)
+            .column_for(converter, plan.key_column())?;
         Ok(Some(Box::new((converter.clone(), column))))
     }
 
@@ -64,10 +70,12 @@ impl OutboxTableBuilder<'_> {
         &self,
         relation: &Relation,
         plan: &Plan,
-        (column, name): (Column, Arc<str>),
+        column: Column,
+        name: Arc<str>,
         envelope: Option<Envelope>,
     ) -> Result<Payload, TableProblem> {
-        let (converter, index) = (&self.converters.value, plan.payload_column());
+        let converter = &self.converters.value;
+        let index = plan.payload_column();
         let avro = self.avro.value.as_deref();
         let avro = avro.filter(|avro| envelope.is_some() || avro.accepts(column.schema()));
         let options = PayloadOptions {
@@ -77,12 +85,13 @@ impl OutboxTableBuilder<'_> {
             envelope,
             has_metadata: self.chain.has_metadata(),
         };
+
         let Some(avro) = avro else {
             let encoder = bind(converter, &column, relation, index)?;
             let encoder = PayloadEncoder::new(encoder, converter, column, options);
             return Ok(Payload::Converted(encoder));
         };
-        let encoder = AvroPayload::new(column, (converter, avro), options);
+        let encoder = AvroPayload::new(column, converter, avro, options);
         let encoder = encoder.map_err(|error| avro_problem(relation, index, error))?;
         Ok(Payload::Avro(Box::new(encoder)))
     }

@@ -1,7 +1,7 @@
 //! Tests for the exchange and the routing key.
 
 use super::*;
-use crate::router::{ComputedColumn, Expression, TopicMap};
+use crate::router::{ComputedColumn, Expression, RoutingKey, TopicMap};
 
 /// Returns a configuration with these templates, as the resolver builds it.
 fn addressed(exchange: &str, routing_key: &str) -> TranslatorConfig<'static> {

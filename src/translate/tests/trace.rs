@@ -1,7 +1,7 @@
 //! Tests for the trace headers.
 
 use super::*;
-use crate::model::Propagation;
+use crate::model::{MessageProperty, Propagation};
 use crate::router::{MessageId, TraceOptions, TraceProblem};
 
 const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";

@@ -1,0 +1,127 @@
+//! Assembles a record's headers from the event's own and those that outboxd adds.
+
+use std::collections::HashMap;
+
+use smallvec::SmallVec;
+
+use super::TranslatorConfig;
+use super::avro::AvroSerializers;
+use super::position::PositionHeaders;
+use super::record::EncodedRecord;
+use super::selected::SelectedHeaders;
+use super::trace::TraceHeaders;
+use super::transform::{HeaderValue, TransformResult, TransformedHeader};
+use crate::convert::{self, ConvertError, Schema};
+use crate::model::Header;
+
+/// The headers of a finished record. The usual number of them needs no allocation.
+pub(super) type HeaderList<'a> = SmallVec<[Header<'a>; 12]>;
+
+/// The headers that do not come from an event's columns, and the rules for combining them.
+pub(super) struct HeaderAssembler {
+    /// The names and encoded values of the headers that are prepended to the record of every row.
+    pub(super) context: Vec<(String, Option<Vec<u8>>)>,
+    /// The encoded values that transforms insert, keyed by literal.
+    literals: HashMap<String, Option<Vec<u8>>>,
+    /// The position headers, if enabled.
+    pub(super) position: Option<PositionHeaders>,
+    /// The trace headers, if the connector is configured for tracing.
+    pub(super) trace: Option<Box<TraceHeaders>>,
+    /// Whether headers with a null value are sent.
+    sends_nulls: bool,
+}
+
+impl HeaderAssembler {
+    /// Encodes the values that are the same for every record.
+    pub(super) fn new(config: &TranslatorConfig<'_>) -> Result<Self, ConvertError> {
+        let converter = &config.converters.header;
+
+        let mut context = Vec::with_capacity(config.context_headers.len());
+        for (name, text) in config.context_headers {
+            let value = converter.bytes(&Schema::text(), &text.as_str().into())?;
+            context.push(((*name).to_owned(), value));
+        }
+
+        let mut literals = HashMap::new();
+        for literal in config.chain.literals() {
+            let (schema, data) = convert::literal(literal);
+            literals.insert(literal.to_string(), converter.bytes(&schema, &data)?);
+        }
+
+        let trace = TraceHeaders::new(&config.router, &config.chain, &config.topic_prefix);
+        Ok(Self {
+            context,
+            literals,
+            position: config.position_headers.then(PositionHeaders::default),
+            trace: trace.map(Box::new),
+            sends_nulls: config.null_headers,
+        })
+    }
+
+    /// Returns all headers of the current record, in the order in which they are sent.
+    #[inline]
+    pub(super) fn assemble<'a>(
+        &'a self,
+        record: &EncodedRecord<'a>,
+        transform: Option<&'a TransformResult>,
+        selected: &'a SelectedHeaders,
+        avro: &'a AvroSerializers,
+        arena: &'a [u8],
+    ) -> HeaderList<'a> {
+        // A transform's result refers to these headers by index, so their order is fixed.
+        let context = if record.has_context {
+            self.context.as_slice()
+        } else {
+            &[]
+        };
+        let context = context.iter().map(|(name, value)| Header {
+            name,
+            value: value.as_deref(),
+        });
+        let own = record.headers.iter().map(|(name, piece)| Header {
+            name,
+            value: piece.bytes(arena),
+        });
+        let mut headers: HeaderList<'a> = context.chain(own).collect();
+        if !selected.is_empty() {
+            headers.extend(selected.headers(arena));
+        }
+
+        if let Some(transform) = transform {
+            headers = self.apply_transform(transform, &headers);
+        }
+
+        // The transforms see none of the headers that are added from here on.
+        for header in selected.displaced(arena) {
+            headers.insert(0, header);
+        }
+        if !self.sends_nulls {
+            headers.retain(|header| header.value.is_some());
+        }
+
+        if avro.is_enabled() {
+            headers.extend(avro.headers());
+        }
+        if let Some(trace) = &self.trace {
+            trace.apply(&mut headers);
+        }
+        headers.extend(self.position.iter().flat_map(PositionHeaders::headers));
+        headers
+    }
+
+    /// Returns the headers that remain after the transforms, including those that they add.
+    fn apply_transform<'a>(
+        &'a self,
+        transform: &'a TransformResult,
+        input: &[Header<'a>],
+    ) -> HeaderList<'a> {
+        let resolve = |header: &'a TransformedHeader| Header {
+            name: &header.name,
+            value: match &header.source {
+                HeaderValue::Input(index) => input.get(*index).and_then(|input| input.value),
+                HeaderValue::Literal(text) => self.literals.get(text).and_then(Option::as_deref),
+            },
+        };
+        transform.headers.iter().map(resolve).collect()
+    }
+}
