@@ -47,6 +47,7 @@ impl ProbeSchedule {
         turn
     }
 
+    /// Returns a route's latest pause, which may have ended.
     pub(super) fn pause(&self, destination: &str, route: &str) -> Option<Pause> {
         self.0.lock().pauses.get(&hash(destination, route)).copied()
     }
@@ -55,6 +56,8 @@ impl ProbeSchedule {
         !self.0.lock().pauses.is_empty()
     }
 
+    /// Replaces or removes a route's pause. A pause is kept after its end, because its count sets the
+    /// length of the next one, and because the route must still be tried with one message first.
     pub(super) fn set_pause(&self, destination: &str, route: &str, pause: Option<Pause>) {
         let key = hash(destination, route);
         let pauses = &mut self.0.lock().pauses;

@@ -4,12 +4,18 @@
 //! only within an atomic batch. Transient errors are retried here, with the same messages, because
 //! a rewind would duplicate the events of all other keys.
 //!
+//! A record is encoded when it is enqueued, and then belongs to the task of its destination. That
+//! task works in *rounds*: it sends all the batches that may be in flight together, waits for their
+//! outcomes, and reports or retries each. While the broker refuses a destination or a route, the
+//! task retries with a single message, a *probe*, and keeps the others back.
+//!
 //! - `transport` is what a broker implements.
+//! - `sender` is the task, with its timeouts and backoff.
 //! - `pending` groups one destination's messages into batches, and `lanes` schedules them for a
 //!   broker that has none.
-//! - `held_routes` retries what such a broker has refused, and `key_order` orders a key across destinations.
-//! - `sender` sends them, with timeouts and backoff, and isolates a rejected message.
-//! - `health` and `probe` record and report errors.
+//! - `held_routes` retries what such a broker has refused, and `key_order` orders a key across
+//!   destinations.
+//! - `health` records errors, and `probe` is the health check that reports them.
 
 mod health;
 mod held_routes;
@@ -57,9 +63,11 @@ pub(crate) struct QueuedProducer<T: Transport> {
     transport: Arc<T>,
     reports: Arc<Reports>,
     health: Arc<BrokerState>,
+    /// The sender task of each destination that has had a record.
     queues: HashMap<String, Queue<T::Message>>,
     key_order: Arc<KeyOrder<T::Message>>,
     probe_schedule: ProbeSchedule,
+    /// One permit for each further message that may be pending, whatever its destination.
     capacity: Arc<Semaphore>,
     runtime: Handle,
     tasks: JoinSet<()>,
@@ -80,6 +88,7 @@ impl<T: Transport> QueuedProducer<T> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(SinkError::Thread)?;
         let mut producer = Self::on_runtime(transport, reports, runtime.handle().clone());
+
         let (stop_tx, stop_rx) = oneshot::channel();
         let transport = Arc::clone(&producer.transport);
         let thread = std::thread::Builder::new()
@@ -94,6 +103,7 @@ impl<T: Transport> QueuedProducer<T> {
                 runtime.shutdown_background();
             })
             .map_err(SinkError::Thread)?;
+
         producer.thread = Some((stop_tx, thread));
         Ok(producer)
     }
@@ -114,6 +124,7 @@ impl<T: Transport> QueuedProducer<T> {
         }
     }
 
+    /// Starts the task that sends a destination's messages.
     fn spawn_sender(&mut self, destination: &str) -> Queue<T::Message> {
         let (channel, incoming) = channel(MAX_PENDING_MESSAGES);
         let max_message_bytes = Arc::new(AtomicUsize::new(usize::MAX));
@@ -146,6 +157,7 @@ impl<T: Transport> SinkProducer for QueuedProducer<T> {
         let Ok(permit) = Arc::clone(&self.capacity).try_acquire_owned() else {
             return Err(SinkError::Full);
         };
+
         let message = self.transport.encode(record)?;
         let queue = match self.queues.get(record.topic) {
             Some(queue) => queue,
@@ -154,10 +166,9 @@ impl<T: Transport> SinkProducer for QueuedProducer<T> {
                 self.queues.entry(record.topic.to_owned()).or_insert(queue)
             }
         };
-        let (size, limit) = (
-            message.size(),
-            queue.max_message_bytes.load(Ordering::Relaxed),
-        );
+
+        let size = message.size();
+        let limit = queue.max_message_bytes.load(Ordering::Relaxed);
         if size > limit {
             return Err(T::size_rejection(record.topic, size, limit).into());
         }

@@ -29,11 +29,8 @@ impl BrokerState {
         &self,
         outcome: Result<T, TransportError>,
     ) -> Result<T, TransportError> {
-        if outcome
-            .as_ref()
-            .err()
-            .is_none_or(|it| it.kind.is_response())
-        {
+        let error = outcome.as_ref().err();
+        if error.is_none_or(|error| error.kind.is_response()) {
             self.0.lock().last_response = Some(Instant::now());
         }
         outcome
@@ -48,6 +45,8 @@ impl BrokerState {
     pub(super) fn mark_responsive(&self, destination: &str, refusal: Option<&TransportError>) {
         let mut state = self.0.lock();
         state.last_response = Some(Instant::now());
+
+        // This runs after every round, so it allocates only if something has changed.
         if state.destinations.get(destination).map(Option::as_ref) != Some(refusal) {
             state
                 .destinations

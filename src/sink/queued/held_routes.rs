@@ -1,7 +1,8 @@
 //! The routes on which the broker has refused a message.
 //!
-//! If one of several queues refuses a message, each attempt leaves a copy in the others. A route is
-//! therefore retried with one message at a time, and each success releases a few more.
+//! A route is what selects the queues behind a destination, such as RabbitMQ's routing key. If one
+//! of several queues refuses a message, each attempt leaves a copy in the others. A route is
+//! therefore retried with one message at a time, a *probe*, and each success releases a few more.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -32,7 +33,9 @@ pub(super) struct HeldRoutes<M> {
 
 /// A route is either paused, or has a message in flight whose outcome releases the next ones.
 struct HeldRoute<M> {
+    /// The messages that the broker has refused.
     refused: VecDeque<PendingMessage<M>>,
+    /// The messages that arrived while the route was held, and have not been sent.
     untried: VecDeque<PendingMessage<M>>,
     refusal: RouteRefusal,
     is_paused: bool,
@@ -64,6 +67,7 @@ impl<M: EncodedMessage> HeldRoutes<M> {
             return Some(pending);
         }
 
+        // An earlier producer may have paused the route.
         let name = pending.message.route();
         if !self.routes.contains_key(name)
             && let Some(inherited) = self.schedule.pause(&self.destination, name)
@@ -106,7 +110,9 @@ impl<M: EncodedMessage> HeldRoutes<M> {
         self.pause(name, pause, refusal).refused.push_back(pending);
     }
 
+    /// Starts a route's backoff, and keeps any messages that it already holds.
     fn pause(&mut self, name: &str, pause: Pause, refusal: RouteRefusal) -> &mut HeldRoute<M> {
+        // Later producers inherit the pause only if an attempt can leave a copy in some queue.
         let lasting = (refusal == RouteRefusal::Unavailable).then_some(pause);
         self.schedule.set_pause(&self.destination, name, lasting);
         self.paused.insert((pause.end, name.into()));
@@ -125,6 +131,7 @@ impl<M: EncodedMessage> HeldRoutes<M> {
         })
     }
 
+    /// Returns the queues of all held messages.
     pub(super) fn queues(&mut self) -> impl Iterator<Item = &mut VecDeque<PendingMessage<M>>> {
         self.routes
             .values_mut()
@@ -133,19 +140,27 @@ impl<M: EncodedMessage> HeldRoutes<M> {
 
     /// Returns the time at which [`Self::take_probe`] has to be called again.
     pub(super) fn next_probe(&self) -> Option<Instant> {
-        let (due, _) = self
-            .paused
-            .first()
-            .filter(|_| !self.reports.is_withdrawing())?;
+        let (due, _) = self.paused.first()?;
+        if self.reports.is_withdrawing() {
+            return None;
+        }
         Some(self.turn.map_or(*due, |turn| turn.max(*due)))
     }
 
     /// Returns a message for a route whose backoff has ended, if it is this destination's turn.
     pub(super) fn take_probe(&mut self) -> Option<Released<M>> {
-        self.next_probe().filter(|due| *due <= Instant::now())?;
-        self.turn
+        if self.next_probe()? > Instant::now() {
+            return None;
+        }
+
+        // All destinations share one rate of probes, so a due route may still have to wait.
+        let turn = *self
+            .turn
             .get_or_insert_with(|| self.schedule.reserve_turn());
-        self.turn.take_if(|turn| *turn <= Instant::now())?;
+        if turn > Instant::now() {
+            return None;
+        }
+        self.turn = None;
 
         let (_, name) = self.paused.pop_first()?;
         let route = self.routes.get_mut(&name)?;

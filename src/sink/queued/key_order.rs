@@ -20,6 +20,7 @@ pub(super) struct Destination<M> {
     pub(super) channel: Sender<PendingMessage<M>>,
 }
 
+/// The order of each key's messages, which the producer and all its sender tasks share.
 pub(super) struct KeyOrder<M>(Mutex<State<M>>);
 
 struct State<M> {
@@ -31,7 +32,9 @@ struct State<M> {
 
 /// The pending messages of one key.
 struct KeyMessages<M> {
+    /// The destinations that have been given messages with this key, and have not finished them.
     started: SmallVec<[Started<M>; 1]>,
+    /// The later messages, in order.
     waiting: VecDeque<(Arc<Destination<M>>, PendingMessage<M>)>,
 }
 
@@ -90,6 +93,7 @@ impl<M> KeyOrder<M> {
         self.0.lock().missing.contains(destination)
     }
 
+    /// Records whether a destination is missing. If it is, the messages that wait for it are released.
     pub(super) fn set_missing(&self, destination: &str, is_missing: bool) {
         let State { keys, missing } = &mut *self.0.lock();
         if !is_missing {
@@ -100,6 +104,7 @@ impl<M> KeyOrder<M> {
         }
     }
 
+    /// Changes a key's state at one destination, and passes on the messages that this releases.
     fn update(&self, key: &[u8], destination: &str, change: impl FnOnce(&mut Started<M>)) {
         let State { keys, missing } = &mut *self.0.lock();
         let Some(messages) = keys.get_mut(key) else {
@@ -134,6 +139,7 @@ impl<M> KeyMessages<M> {
         }
     }
 
+    /// Returns whether a message for `destination` must wait for one at another destination.
     fn holds_back(&self, destination: &Destination<M>, missing: &BTreeSet<String>) -> bool {
         self.started.iter().any(|other| {
             let name = &other.destination.name;

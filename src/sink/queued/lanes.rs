@@ -24,8 +24,9 @@ const MAX_ROUND_BYTES: usize = 4 * 1024 * 1024;
 pub(super) struct Lanes<M> {
     /// First messages that can be sent together.
     ready: VecDeque<PendingMessage<M>>,
-    /// First messages that must each be sent alone.
-    suspects: VecDeque<PendingMessage<M>>,
+    /// First messages that must each be sent alone, because the response to them could be mistaken
+    /// for another's, or because their refusal closes the link.
+    isolated: VecDeque<PendingMessage<M>>,
     /// First messages whose route is held.
     held: HeldRoutes<M>,
     /// The later messages of each key that has a first one, which may be in flight.
@@ -38,13 +39,14 @@ impl<M: EncodedMessage> Lanes<M> {
     pub(super) fn new(held: HeldRoutes<M>) -> Self {
         Self {
             ready: VecDeque::new(),
-            suspects: VecDeque::new(),
+            isolated: VecDeque::new(),
             held,
             followers: HashMap::default(),
             refusals: BTreeMap::new(),
         }
     }
 
+    /// Adds a message behind any others with its key.
     pub(super) fn push(&mut self, pending: PendingMessage<M>) {
         if let Some(key) = pending.message.ordering_key() {
             if let Some(followers) = self.followers.get_mut(key) {
@@ -55,8 +57,9 @@ impl<M: EncodedMessage> Lanes<M> {
         self.ready.extend(self.held.admit(pending));
     }
 
+    /// Removes a message that is the first of its key, and is not in flight.
     pub(super) fn remove(&mut self, sequence: Sequence) -> Option<PendingMessage<M>> {
-        let mut queues = [&mut self.ready, &mut self.suspects]
+        let mut queues = [&mut self.ready, &mut self.isolated]
             .into_iter()
             .chain(self.held.queues());
         queues.find_map(|queue| remove_from(queue, sequence))
@@ -64,7 +67,7 @@ impl<M: EncodedMessage> Lanes<M> {
 
     /// Returns whether a message can be sent now.
     pub(super) fn has_ready(&self) -> bool {
-        !self.ready.is_empty() || !self.suspects.is_empty()
+        !self.ready.is_empty() || !self.isolated.is_empty()
     }
 
     /// Returns the time at which [`Self::release_probe`] has to be called again.
@@ -76,7 +79,7 @@ impl<M: EncodedMessage> Lanes<M> {
     pub(super) fn release_probe(&mut self) {
         match self.held.take_probe() {
             Some(Released::WithOthers(probe)) => self.ready.push_back(probe),
-            Some(Released::Alone(probe)) => self.suspects.push_back(probe),
+            Some(Released::Alone(probe)) => self.isolated.push_back(probe),
             None => {}
         }
     }
@@ -84,10 +87,12 @@ impl<M: EncodedMessage> Lanes<M> {
     /// Removes up to `limit` messages that can be in flight together. Each must then be finished,
     /// requeued, isolated or held.
     pub(super) fn take_round(&mut self, limit: usize) -> Vec<PendingMessage<M>> {
-        if let Some(suspect) = self.suspects.pop_front() {
-            return vec![suspect];
+        if let Some(isolated) = self.isolated.pop_front() {
+            return vec![isolated];
         }
-        let (mut round, mut bytes) = (Vec::new(), 0);
+
+        let mut round = Vec::new();
+        let mut bytes = 0;
         while round.len() < limit.min(MAX_ROUND_MESSAGES)
             && bytes < MAX_ROUND_BYTES
             && let Some(next) = self.ready.pop_front()
@@ -120,7 +125,7 @@ impl<M: EncodedMessage> Lanes<M> {
 
     /// Has a message sent alone, so that the response can only be about it.
     pub(super) fn isolate(&mut self, pending: PendingMessage<M>) {
-        self.suspects.push_back(pending);
+        self.isolated.push_back(pending);
     }
 
     /// Holds back a refused message, and with it its key and its route.

@@ -17,6 +17,7 @@ pub(super) struct PendingMessage<M> {
     pub(super) _permit: Option<OwnedSemaphorePermit>,
 }
 
+/// Removes the message with this sequence number, wherever in the queue it is.
 pub(super) fn remove_from<M>(
     queue: &mut VecDeque<PendingMessage<M>>,
     sequence: Sequence,
@@ -44,6 +45,7 @@ pub(super) struct PendingMessages<M> {
     pub(super) is_probing: bool,
 }
 
+/// The way in which messages are grouped. Each rejection of a batch selects a finer one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BatchMode {
     /// Messages are batched regardless of their keys.
@@ -78,6 +80,7 @@ impl<M: EncodedMessage> Batch<M> {
     fn add(&mut self, next: PendingMessage<M>) -> Option<PendingMessage<M>> {
         let size = next.message.size() + self.limits.framing_bytes;
         self.bytes = self.bytes.saturating_add(size);
+
         let is_full = self.bytes > self.limits.max_batch_bytes
             || self.messages.len() >= self.limits.max_batch_messages;
         if is_full && !self.messages.is_empty() {
@@ -122,8 +125,11 @@ impl<M: EncodedMessage> PendingMessages<M> {
     pub(super) fn take_transfers(&mut self, limits: DestinationLimits) -> Vec<TransferGroup<M>> {
         if limits.max_batch_messages == 1 {
             self.mode = BatchMode::Unbatched;
-            self.queue.drain(..).for_each(|it| self.lanes.push(it));
+            for message in self.queue.drain(..) {
+                self.lanes.push(message);
+            }
         }
+
         match self.mode {
             BatchMode::Unbatched => {
                 let limit = if self.is_probing { 1 } else { usize::MAX };
@@ -164,10 +170,13 @@ impl<M: EncodedMessage> PendingMessages<M> {
     fn take_groups_by_key(&mut self, limits: DestinationLimits) -> Vec<TransferGroup<M>> {
         let mut batches: Vec<Batch<M>> = Vec::new();
         let mut indexes: HashMap<Vec<u8>, usize> = HashMap::new();
+
+        // Each message is visited once. Those that stay go to the back, which keeps their order.
         for _ in 0..self.queue.len() {
             let Some(next) = self.queue.pop_front() else {
                 break;
             };
+
             let key = next.message.ordering_key();
             let mut index = key.and_then(|key| indexes.get(key).copied());
             if index.is_none() && batches.len() < Self::MAX_IN_FLIGHT_TRANSFERS {
@@ -175,12 +184,14 @@ impl<M: EncodedMessage> PendingMessages<M> {
                 indexes.extend(key.map(|key| (key.to_owned(), batches.len())));
                 batches.push(Batch::new(limits));
             }
+
             let surplus = match index.and_then(|index| batches.get_mut(index)) {
                 Some(batch) => batch.add(next),
                 None => Some(next),
             };
             self.queue.extend(surplus);
         }
+
         batches.into_iter().map(|batch| batch.messages).collect()
     }
 

@@ -34,18 +34,22 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
         if self.health.has_recent_response() {
             return Ok(());
         }
+
         let Some(transport) = self.transport.upgrade() else {
             let detail = format!("the connection to {} was closed", T::NAME);
             return Err(Problem::new(Cause::BrokerUnavailable, detail));
         };
-        let health = Arc::clone(&self.health);
+
         // The request outlives the timeout, because cancelling it could disturb the connection.
+        let health = Arc::clone(&self.health);
         let request = self.runtime.spawn(async move {
             let destination = health.any_healthy_destination();
             // A refusal must not count as a recent response, or the next check would pass.
             transport.ping(destination.as_deref()).await?;
             health.observe(Ok(()))
         });
+
+        // The timer also runs on the producer's runtime, because the caller may have none.
         let response = async move { tokio::time::timeout(timeout, request).await };
         match self.runtime.spawn(response).await {
             Ok(Ok(Ok(outcome))) => outcome.map_err(|error| error.to_problem()),

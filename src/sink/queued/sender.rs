@@ -31,6 +31,25 @@ pub(super) struct DestinationSender<T: Transport> {
     pub(super) max_message_bytes: Arc<AtomicUsize>,
 }
 
+/// The link to the destination and its limits, or `None` until the next round attaches one.
+type LinkSlot<T> = Option<(<T as Transport>::Link, DestinationLimits)>;
+
+/// A batch of the current round, and how far it has come.
+enum Transfer<R> {
+    /// The batch was written, and its outcome can be requested with this receipt.
+    Sent(R),
+    Failed(TransportError),
+    /// The batch was not tried, because an earlier one of the round could not be written.
+    Skipped,
+}
+
+/// What a round leaves for the next one.
+struct Retries<M> {
+    groups: Vec<TransferGroup<M>>,
+    /// The first error that concerns the whole destination. It determines the backoff.
+    first_error: Option<TransportError>,
+}
+
 /// The time limit of the transfers that are in flight together.
 struct Deadline {
     at: Instant,
@@ -49,25 +68,29 @@ impl<T: Transport> DestinationSender<T> {
         );
         let mut pending = PendingMessages::new(held);
         let mut link = None;
-        let mut errors = 0;
-        while self.wait_for_messages(&mut pending, &mut link).await && !self.reports.is_finished() {
-            let outcome = self.send(&mut pending, &mut link).await;
-            let is_missing = outcome.as_ref().is_err_and(|error| error.is_missing);
-            self.key_order.set_missing(&self.destination, is_missing);
-            pending.is_probing = outcome
-                .as_ref()
-                .is_err_and(TransportError::blocks_destination);
+        let mut consecutive_errors = 0;
 
-            let Err(error) = outcome else {
-                errors = 0;
+        while self.wait_for_messages(&mut pending, &mut link).await && !self.reports.is_finished() {
+            let error = self.send_round(&mut pending, &mut link).await.err();
+
+            let is_missing = error.as_ref().is_some_and(|error| error.is_missing);
+            self.key_order.set_missing(&self.destination, is_missing);
+            pending.is_probing = error
+                .as_ref()
+                .is_some_and(TransportError::blocks_destination);
+
+            let Some(error) = error else {
+                consecutive_errors = 0;
                 self.health
                     .mark_responsive(&self.destination, pending.lanes.refusal());
                 continue;
             };
+
             tracing::debug!(entity = self.destination, "{}", error.message);
-            let delay = backoff(error.kind, errors);
-            errors += 1;
+            let delay = backoff(error.kind, consecutive_errors);
+            consecutive_errors += 1;
             self.health.mark_blocked(&self.destination, error);
+
             sleep(delay).await;
             if pending.is_probing {
                 sleep_until(schedule.reserve_turn()).await;
@@ -79,7 +102,7 @@ impl<T: Transport> DestinationSender<T> {
     async fn wait_for_messages(
         &mut self,
         pending: &mut PendingMessages<T::Message>,
-        slot: &mut Option<(T::Link, DestinationLimits)>,
+        slot: &mut LinkSlot<T>,
     ) -> bool {
         loop {
             self.drop_skipped(pending);
@@ -110,6 +133,8 @@ impl<T: Transport> DestinationSender<T> {
                 None => return false,
             }
         }
+
+        // Take whatever else has arrived, so that it can join the round.
         while let Ok(pending_message) = self.incoming.try_recv() {
             pending.push(pending_message);
         }
@@ -137,7 +162,7 @@ impl<T: Transport> DestinationSender<T> {
     /// Returns a link that is ready for sending.
     async fn prepare_link<'s>(
         &self,
-        slot: &'s mut Option<(T::Link, DestinationLimits)>,
+        slot: &'s mut LinkSlot<T>,
     ) -> Result<&'s mut (T::Link, DestinationLimits), TransportError> {
         match slot {
             Some(attached) => match self.transport.refresh(&mut attached.0).await {
@@ -155,38 +180,48 @@ impl<T: Transport> DestinationSender<T> {
         }
     }
 
-    /// Sends all transfers that may be in flight together and waits for the responses.
-    async fn send(
+    /// Sends all transfers that may be in flight together, and acts on the outcome of each.
+    ///
+    /// # Errors
+    /// Fails if the destination as a whole needs a backoff. Its messages then remain pending.
+    async fn send_round(
         &self,
         pending: &mut PendingMessages<T::Message>,
-        slot: &mut Option<(T::Link, DestinationLimits)>,
+        slot: &mut LinkSlot<T>,
     ) -> Result<(), TransportError> {
         let (link, limits) = self.prepare_link(slot).await?;
         let mut deadline = Deadline {
             at: Instant::now() + self.transport.timeout(),
             has_expired: false,
         };
+
         let mut transfers = Vec::new();
         let mut can_continue = true;
         for group in pending.take_transfers(*limits) {
-            let receipt = match can_continue {
-                true => Some(self.start_transfer(link, &group, &mut deadline).await),
-                false => None,
+            let transfer = if can_continue {
+                self.start_transfer(link, &group, &mut deadline).await
+            } else {
+                Transfer::Skipped
             };
-            can_continue = matches!(receipt, Some(Ok(_)));
-            transfers.push((group, receipt));
+            can_continue = matches!(transfer, Transfer::Sent(_));
+            transfers.push((group, transfer));
         }
+
         // Each batch has an outcome of its own, whatever this returns.
         self.wait(self.transport.settle(link), &mut deadline).await;
-        let has_lanes = limits.max_batch_messages == 1;
-        let mut first_error = None;
-        let mut to_retry = Vec::new();
-        for (group, receipt) in transfers {
-            let outcome = match receipt {
-                Some(Ok(receipt)) => self.confirm_transfer(link, receipt, &mut deadline).await,
-                Some(Err(error)) => Err(error),
-                None => {
-                    to_retry.push(group);
+
+        let mut retries = Retries {
+            groups: Vec::new(),
+            first_error: None,
+        };
+        for (group, transfer) in transfers {
+            let outcome = match transfer {
+                Transfer::Sent(receipt) => {
+                    self.confirm_transfer(link, receipt, &mut deadline).await
+                }
+                Transfer::Failed(error) => Err(error),
+                Transfer::Skipped => {
+                    retries.groups.push(group);
                     continue;
                 }
             };
@@ -195,54 +230,77 @@ impl<T: Transport> DestinationSender<T> {
                     group.iter().for_each(|sent| self.finish(pending, sent));
                     self.report(group, &Ok(()));
                 }
-                Err(TransportError {
-                    kind: ErrorKind::Omitted(reason),
-                    ..
-                }) => {
-                    for omitted in group {
-                        self.finish(pending, &omitted);
-                        self.reports.put_unsent(omitted.sequence, reason);
-                    }
-                }
-                Err(error) if has_lanes && error.kind == ErrorKind::Ambiguous => {
-                    group.into_iter().for_each(|it| pending.lanes.isolate(it));
-                }
-                Err(error) if has_lanes && error.is_for_one_message => {
-                    let breaks_link = self.transport.is_broken(link);
-                    for refused in group {
-                        self.on_refused(&refused, error.kind);
-                        pending.lanes.hold(refused, &error, breaks_link);
-                    }
-                }
-                Err(error) if !error.kind.is_rejection() => {
-                    first_error.get_or_insert(error);
-                    to_retry.push(group);
-                }
-                Err(_) if group.len() > 1 => {
-                    pending.split_batches(group.len());
-                    to_retry.push(group);
-                }
-                Err(error) => {
-                    let is_too_large = error.kind == ErrorKind::MessageTooLarge;
-                    let size = group.iter().map(|it| it.message.size()).sum();
-                    let limit = limits.max_message_bytes;
-                    let failure = match is_too_large && size > limit {
-                        true => T::size_rejection(&self.destination, size, limit),
-                        false => T::rejection(&self.destination, error.message, is_too_large),
-                    };
-                    self.report(group, &Err(failure));
-                    self.reports.wake();
-                }
+                Err(error) => self.on_error(pending, group, error, link, limits, &mut retries),
             }
         }
-        pending.requeue(to_retry);
+
+        pending.requeue(retries.groups);
         if deadline.has_expired || self.transport.is_broken(link) {
             *slot = None;
         }
-        first_error.map_or(Ok(()), Err)
+        retries.first_error.map_or(Ok(()), Err)
     }
 
-    /// Lets the messages follow that have waited for this one.
+    /// Decides what becomes of a batch that the broker has not confirmed.
+    fn on_error(
+        &self,
+        pending: &mut PendingMessages<T::Message>,
+        group: TransferGroup<T::Message>,
+        error: TransportError,
+        link: &T::Link,
+        limits: &DestinationLimits,
+        retries: &mut Retries<T::Message>,
+    ) {
+        let has_lanes = limits.max_batch_messages == 1;
+        match error.kind {
+            ErrorKind::Omitted(reason) => {
+                for omitted in group {
+                    self.finish(pending, &omitted);
+                    self.reports.put_unsent(omitted.sequence, reason);
+                }
+            }
+            ErrorKind::Ambiguous if has_lanes => {
+                for message in group {
+                    pending.lanes.isolate(message);
+                }
+            }
+            // Only this message's key and route have to wait.
+            kind if has_lanes && error.is_for_one_message => {
+                let breaks_link = self.transport.is_broken(link);
+                for refused in group {
+                    self.on_refused(&refused, kind);
+                    pending.lanes.hold(refused, &error, breaks_link);
+                }
+            }
+            // The same batch can succeed later.
+            kind if !kind.is_rejection() => {
+                retries.first_error.get_or_insert(error);
+                retries.groups.push(group);
+            }
+            // Smaller batches will show which message is at fault, if any.
+            _ if group.len() > 1 => {
+                pending.split_batches(group.len());
+                retries.groups.push(group);
+            }
+            _ => self.reject(group, error, limits.max_message_bytes),
+        }
+    }
+
+    /// Reports a message that was rejected on its own, which ends the producer.
+    fn reject(&self, group: TransferGroup<T::Message>, error: TransportError, limit: usize) {
+        let is_too_large = error.kind == ErrorKind::MessageTooLarge;
+        let size = group.iter().map(|rejected| rejected.message.size()).sum();
+        let failure = if is_too_large && size > limit {
+            T::size_rejection(&self.destination, size, limit)
+        } else {
+            T::rejection(&self.destination, error.message, is_too_large)
+        };
+
+        self.report(group, &Err(failure));
+        self.reports.wake();
+    }
+
+    /// Releases the messages that have waited for this one, which is no longer pending.
     fn finish(
         &self,
         pending: &mut PendingMessages<T::Message>,
@@ -254,6 +312,7 @@ impl<T: Transport> DestinationSender<T> {
         }
     }
 
+    /// Tells the other destinations whether their messages with the same key must keep waiting.
     fn on_refused(&self, refused: &PendingMessage<T::Message>, refusal: ErrorKind) {
         let is_unroutable = refusal == ErrorKind::Unroutable;
         if let Some(key) = T::key_across_destinations(&refused.message) {
@@ -262,22 +321,30 @@ impl<T: Transport> DestinationSender<T> {
         }
     }
 
+    /// Writes one batch, without waiting for the broker's response.
     async fn start_transfer(
         &self,
         link: &mut T::Link,
         group: &TransferGroup<T::Message>,
         deadline: &mut Deadline,
-    ) -> Result<T::Receipt, TransportError> {
+    ) -> Transfer<T::Receipt> {
         let batch: Vec<&T::Message> = group.iter().map(|pending| &pending.message).collect();
         let request = self.transport.send(link, &batch);
-        self.wait(request, deadline).await.unwrap_or_else(|| {
-            let (broker, destination) = (T::NAME, &self.destination);
-            let message =
-                format!("timed out waiting for {broker} to accept more events for {destination}");
-            Err(TransportError::new(ErrorKind::Closed, message))
-        })
+        match self.wait(request, deadline).await {
+            Some(Ok(receipt)) => Transfer::Sent(receipt),
+            Some(Err(error)) => Transfer::Failed(error),
+            None => {
+                let message = format!(
+                    "timed out waiting for {} to accept more events for {}",
+                    T::NAME,
+                    self.destination
+                );
+                Transfer::Failed(TransportError::new(ErrorKind::Closed, message))
+            }
+        }
     }
 
+    /// Waits for the response to one batch.
     async fn confirm_transfer(
         &self,
         link: &mut T::Link,
@@ -289,8 +356,8 @@ impl<T: Transport> DestinationSender<T> {
         outcome.unwrap_or_else(|| Err(TransportError::unacknowledged(T::NAME, &self.destination)))
     }
 
-    /// Waits for a request until the deadline, which is extended while the broker is paused. A
-    /// response that has already arrived is returned even after the deadline.
+    /// Waits for a request until the deadline, which is extended while the broker is paused. Returns
+    /// `None` after a timeout. A response that has already arrived is returned even then.
     async fn wait<R>(
         &self,
         request: impl Request<R>,
@@ -302,6 +369,7 @@ impl<T: Transport> DestinationSender<T> {
             if let Ok(outcome) = timeout_at(next_check, &mut request).await {
                 return Some(outcome);
             }
+
             if !deadline.has_expired && self.transport.pause_reason().is_some() {
                 deadline.at = Instant::now() + PAUSE_CHECK_INTERVAL + self.transport.timeout();
             } else if next_check == deadline.at {
