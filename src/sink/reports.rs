@@ -61,12 +61,15 @@ pub struct Reports {
 
 #[derive(Debug, Default)]
 struct ReportState {
+    /// The reports that the relay has not taken yet.
     pending: Vec<DeliveryReport>,
     /// The records that are reported as delivered, although their destination does not have them.
     unsent: Vec<(Sequence, UnsentReason)>,
-    /// The records whose route is held.
+    /// The records that the producer keeps back, because the broker refuses their route.
     held: BTreeMap<Sequence, RouteRefusal>,
+    /// Whether the relay is about to close the producer, in order to take the held records back.
     is_withdrawing: bool,
+    /// The record that an operator has skipped, until it is reported.
     to_drop: Option<Sequence>,
     failure: Option<TerminalFailure>,
     connection_error: Option<String>,
@@ -86,7 +89,9 @@ struct TerminalFailure {
 const ROOT_CAUSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Reports {
-    /// Adds a report.
+    /// Adds a report. A failure also marks the producer as [finished](Self::is_finished).
+    ///
+    /// This does not [wake](Self::wake) the relay, which collects the reports periodically.
     pub fn put(&self, report: DeliveryReport) {
         let mut state = self.state();
         match &report.outcome {
@@ -96,6 +101,7 @@ impl Reports {
             }
             Err(failure) => self.record_failure(&mut state, failure.clone()),
         }
+
         state.held.remove(&report.sequence);
         state
             .to_drop
@@ -109,7 +115,8 @@ impl Reports {
         self.put(DeliveryReport::delivered(sequence));
     }
 
-    /// Takes the records of [`Self::put_unsent`]. They include those of all reports taken earlier.
+    /// Takes the records of [`Self::put_unsent`]. Each is stored before its report, so a caller that
+    /// takes the reports first finds every unsent record among them here.
     pub(crate) fn take_unsent(&self) -> Vec<(Sequence, UnsentReason)> {
         std::mem::take(&mut self.state().unsent)
     }
@@ -129,6 +136,7 @@ impl Reports {
         self.state().to_drop = Some(sequence);
     }
 
+    /// Returns the record of [`Self::request_drop`], unless it has been reported since.
     pub(super) fn record_to_drop(&self) -> Option<Sequence> {
         self.state().to_drop
     }
@@ -171,8 +179,7 @@ impl Reports {
         if !self.has_statistics.swap(false, Ordering::AcqRel) {
             return None;
         }
-        let mut slot = self.statistics.lock();
-        slot.take()
+        self.statistics.lock().take()
     }
 
     /// Records a fatal producer error, whether or not any records are pending.
@@ -192,6 +199,7 @@ impl Reports {
         if !self.is_finished() {
             return None;
         }
+
         let state = self.state();
         let terminal = state.failure.as_ref()?;
         (terminal.root_cause_deadline <= Instant::now()).then(|| terminal.failure.clone())
@@ -252,6 +260,7 @@ impl Reports {
                 .as_ref()
                 .map(|terminal| terminal.root_cause_deadline)
         };
+
         match root_cause_deadline {
             None => self.notify.notified().await,
             // The caller must check the state after both a wake-up and a timeout.
@@ -267,10 +276,12 @@ impl Reports {
     fn record_failure(&self, state: &mut ReportState, failure: DeliveryFailure) {
         // Set this first: records after a failed record must not be sent (rule R3).
         self.has_failed.store(true, Ordering::Release);
+
         let current = state.failure.as_ref();
         if current.is_some_and(|current| current.failure.rank() >= failure.rank()) {
             return;
         }
+
         let mut root_cause_deadline = Instant::now();
         if failure.rank() < FailureRank::Cause {
             root_cause_deadline += ROOT_CAUSE_TIMEOUT;

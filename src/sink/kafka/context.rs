@@ -30,6 +30,7 @@ use crate::sink::{DeliveryFailure, DeliveryReport, Reports, Silence};
 #[cfg(not(target_pointer_width = "64"))]
 compile_error!("a sequence number must fit in librdkafka's opaque pointer");
 
+/// Returns the value that librdkafka keeps with a record, and returns with its report.
 pub(super) fn to_opaque(sequence: Sequence) -> usize {
     sequence.0 as usize
 }
@@ -104,7 +105,8 @@ impl DeliveryContext {
         }
     }
 
-    /// Handles the report of a record, which has its offset if it was delivered.
+    /// Passes the client's report of a record on to the relay. Every acknowledgement from Kafka
+    /// takes this path. A delivered record has an offset, and any other has an error.
     pub(crate) fn on_report(
         &self,
         opaque: usize,
@@ -212,9 +214,10 @@ impl DeliveryContext {
     pub(super) fn outage_cause(&self) -> Cause {
         // A delivery or a response clears the connection error, and makes the last error outdated.
         let is_current = self.reports.connection_error().is_some();
-        match is_current && self.errors().is_login_failure {
-            true => Cause::AuthenticationFailed,
-            false => Cause::BrokerUnavailable,
+        if is_current && self.errors().is_login_failure {
+            Cause::AuthenticationFailed
+        } else {
+            Cause::BrokerUnavailable
         }
     }
 
@@ -247,25 +250,17 @@ impl ClientErrors {
 
     /// Returns `true` if an error with this code should be logged now.
     fn should_log(&mut self, code: RDKafkaErrorCode, now: Instant) -> bool {
-        match self
-            .last_logged
-            .iter_mut()
-            .find(|(logged_code, _)| *logged_code == code)
-        {
-            Some((_, timestamp))
-                if now.saturating_duration_since(*timestamp) < ERROR_LOG_INTERVAL =>
-            {
-                false
-            }
-            Some((_, timestamp)) => {
-                *timestamp = now;
-                true
-            }
-            None => {
-                self.last_logged.push((code, now));
-                true
-            }
+        let mut entries = self.last_logged.iter_mut();
+        let Some((_, logged_at)) = entries.find(|(logged_code, _)| *logged_code == code) else {
+            self.last_logged.push((code, now));
+            return true;
+        };
+
+        let is_due = now.saturating_duration_since(*logged_at) >= ERROR_LOG_INTERVAL;
+        if is_due {
+            *logged_at = now;
         }
+        is_due
     }
 }
 
@@ -356,11 +351,13 @@ impl ClientContext for DeliveryContext {
         let mut throttles = self.throttles();
         throttles.update(&statistics, now);
         self.are_statistics_outdated.store(false, Ordering::Relaxed);
+
         let are_dropped = lookups::are_all_dropped(&statistics);
         self.are_lookups_dropped
             .store(are_dropped, Ordering::Relaxed);
         self.reports
             .set_statistics(convert_statistics(&statistics, &throttles));
+
         if let Some(throttle) = throttles.longest()
             && self.throttle_log_limit.lock().check(now).is_some()
         {
@@ -371,6 +368,7 @@ impl ClientContext for DeliveryContext {
 
     fn log(&self, level: RDKafkaLogLevel, facility: &str, message: &str) {
         let _guard = self.span.enter();
+
         let (_thread, text) = message.split_once("]: ").unwrap_or_default();
         match facility {
             // These two conditions are not always reported to the error callback.
@@ -386,6 +384,7 @@ impl ClientContext for DeliveryContext {
             }
             _ => {}
         }
+
         match level {
             RDKafkaLogLevel::Emerg
             | RDKafkaLogLevel::Alert
@@ -411,6 +410,7 @@ impl ClientContext for DeliveryContext {
             .rdkafka_error_code()
             .unwrap_or(RDKafkaErrorCode::Unknown);
         self.auth.record_error(code, reason);
+
         let reason = strip_attempt_details(reason);
         let mut errors = self.errors();
         errors.record_broker_error(reason);
@@ -419,6 +419,7 @@ impl ClientContext for DeliveryContext {
             errors.is_login_failure =
                 matches!(code, Authentication | SaslAuthenticationFailed | SSL);
         }
+
         match code {
             // The last broker's error is more useful than the count, which is also often wrong
             // ("0/1 brokers are down").
@@ -435,6 +436,7 @@ impl ClientContext for DeliveryContext {
             }
             _ => errors.last_broker_error = Some(reason.to_owned()),
         }
+
         self.reports.request_fatal_error_check();
         if code != RDKafkaErrorCode::AllBrokersDown && errors.should_log(code, clock::now()) {
             tracing::info!(error = %code, "Kafka client error: {reason}. Retrying.");

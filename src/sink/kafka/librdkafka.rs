@@ -93,6 +93,7 @@ impl KafkaClient for Librdkafka {
     fn prepare_topic(&mut self, topic: &str) -> Option<i32> {
         match &mut self.topics {
             Some(topics) => topics.partitions(topic),
+            // No record has to wait, and nothing needs the partition count.
             None => Some(0),
         }
     }

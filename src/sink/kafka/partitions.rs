@@ -62,6 +62,7 @@ impl OrderedPartitioner {
             Some(state) => state,
             None => topics.entry(topic.to_owned()).or_default(),
         };
+
         let partition = partition.or_else(|| state.partition_of(key?, self.algorithm));
         let is_admitted = state.admit(partition);
         if state.is_unresolved() {
@@ -104,21 +105,21 @@ impl OrderedPartitioner {
 
     /// Cancels the admission of a record that was not sent.
     pub(super) fn withdraw(&self, topic: &str, partition: Option<i32>, key: Option<&[u8]>) {
-        if let Some(topic) = self.topics().get_mut(topic) {
-            topic.is_awaiting_metadata = false;
-            if let Some(partition) = partition.or_else(|| topic.partition_of(key?, self.algorithm))
-            {
-                topic.release(partition);
+        if let Some(state) = self.topics().get_mut(topic) {
+            state.is_awaiting_metadata = false;
+            let partition = partition.or_else(|| state.partition_of(key?, self.algorithm));
+            if let Some(partition) = partition {
+                state.release(partition);
             }
         }
     }
 
     /// Records that the broker acknowledged a record for this partition.
     pub(super) fn on_delivered(&self, topic: &str, partition: i32) {
-        if let Some(topic) = self.topics().get_mut(topic) {
-            topic.is_awaiting_metadata = false;
-            topic.has_delivered = true;
-            topic.first_record_acked.insert(partition, true);
+        if let Some(state) = self.topics().get_mut(topic) {
+            state.is_awaiting_metadata = false;
+            state.has_delivered = true;
+            state.first_record_acked.insert(partition, true);
         }
     }
 
@@ -128,31 +129,35 @@ impl OrderedPartitioner {
 }
 
 impl TopicState {
+    /// Returns whether a record has been admitted, but nothing shows yet that the topic exists.
     fn is_unresolved(&self) -> bool {
         !self.has_delivered
             && self.partition_count.is_none()
             && (self.is_awaiting_metadata || !self.first_record_acked.is_empty())
     }
 
+    /// Returns whether a record may be sent now. If it is its partition's first, this reserves the
+    /// partition until it is acknowledged.
     fn admit(&mut self, partition: Option<i32>) -> bool {
         // The record in flight could be assigned to any partition.
         if self.is_awaiting_metadata {
             return false;
         }
+
         if let Some(partition) = partition {
-            return match self.first_record_acked.get(&partition) {
-                Some(is_acknowledged) => *is_acknowledged,
-                None => self.first_record_acked.insert(partition, false).is_none(),
-            };
+            if let Some(is_acknowledged) = self.first_record_acked.get(&partition) {
+                return *is_acknowledged;
+            }
+            self.first_record_acked.insert(partition, false);
+            return true;
         }
+
         // The client chooses the partition, and could choose one whose first record is in flight.
-        if self
-            .first_record_acked
-            .values()
-            .any(|is_acknowledged| !is_acknowledged)
-        {
+        let mut first_records = self.first_record_acked.values();
+        if first_records.any(|is_acknowledged| !is_acknowledged) {
             return false;
         }
+
         self.is_awaiting_metadata = self.partition_count.is_none();
         true
     }
@@ -180,24 +185,24 @@ impl Partitioner for OrderedPartitioner {
         _: impl Fn(i32) -> bool,
     ) -> i32 {
         let count = u32::try_from(count).unwrap_or_default().max(1);
-        let selected_partition = key.and_then(|key| self.algorithm.partition_of(key, count));
-        let selected_partition = selected_partition.unwrap_or_else(|| fastrand::u32(..count));
-        let selected_partition = i32::try_from(selected_partition).unwrap_or_default();
-        if let Some(topic) = self.topics().get_mut(topic) {
+        let selected = key
+            .and_then(|key| self.algorithm.partition_of(key, count))
+            .unwrap_or_else(|| fastrand::u32(..count));
+        let selected = i32::try_from(selected).unwrap_or_default();
+
+        if let Some(state) = self.topics().get_mut(topic) {
             // If partitions were added, `admit` reserved a partition that this record will not use.
-            if let Some(expected) = key.and_then(|key| topic.partition_of(key, self.algorithm))
-                && expected != selected_partition
+            if let Some(expected) = key.and_then(|key| state.partition_of(key, self.algorithm))
+                && expected != selected
             {
-                topic.release(expected);
+                state.release(expected);
             }
-            topic.partition_count = Some(count);
-            topic.is_awaiting_metadata = false;
-            topic
-                .first_record_acked
-                .entry(selected_partition)
-                .or_insert(false);
+
+            state.partition_count = Some(count);
+            state.is_awaiting_metadata = false;
+            state.first_record_acked.entry(selected).or_insert(false);
         }
-        selected_partition
+        selected
     }
 }
 

@@ -10,6 +10,7 @@ use super::partitions::OrderedPartitioner;
 use crate::model::Record;
 use crate::sink::SinkError;
 
+/// The size of the largest record that is gathered.
 const MAX_GATHERED_BYTES: usize = 2048;
 
 /// Pending records, queued per topic so that each topic keeps its order without blocking others.
@@ -20,6 +21,7 @@ pub(super) struct PendingRecords {
     max_value_bytes: usize,
 }
 
+/// A copy of a record, without its topic.
 struct QueuedKafkaRecord {
     partition: Option<i32>,
     key: Option<Vec<u8>>,
@@ -77,12 +79,12 @@ impl PendingRecords {
         {
             return Ok(Some(record));
         }
-        if record
-            .payload
-            .is_some_and(|value| value.len() > self.max_value_bytes)
-        {
+
+        let value_bytes = record.payload.map_or(0, <[u8]>::len);
+        if value_bytes > self.max_value_bytes {
             return Err(SinkError::Full);
         }
+
         let pending = QueuedKafkaRecord {
             partition: record.partition,
             key: record.key.map(<[u8]>::to_vec),

@@ -1,4 +1,8 @@
 //! The Kafka producer, which decides when each record is passed to the client.
+//!
+//! Most records go straight to the client. One waits in `pending` instead if it is being gathered
+//! into a larger batch, if `partitions` does not admit it yet, or if an earlier record of its topic
+//! is waiting. The client's acknowledgements arrive in `context`, during a poll.
 
 use std::sync::Arc;
 
@@ -19,6 +23,7 @@ use crate::sink::{DeliveryFailure, DeliveryReport, Reports, SinkError, SinkProbe
 pub(crate) struct OrderedProducer<C: KafkaClient> {
     client: C,
     reports: Arc<Reports>,
+    /// The partition that replaces partitioning by key, if any.
     placement: Option<FixedPartition>,
     pending: PendingRecords,
     /// Whether records are queued even if they could be sent. The client starts a request as soon as
@@ -64,6 +69,7 @@ impl<C: KafkaClient> OrderedProducer<C> {
             let sequence = from_opaque(outgoing.delivery_opaque);
             match send(&self.client, outgoing) {
                 Ok(()) => Ok(()),
+                // The record was accepted earlier, so its rejection can only be a report.
                 Err((SinkError::Refused(failure), _)) => {
                     let outcome = Err(failure);
                     self.reports.put(DeliveryReport { sequence, outcome });
@@ -80,6 +86,7 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
     fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError> {
         let should_gather = self.is_gathering && self.pending.can_gather(record);
         if self.is_gathering && !should_gather {
+            // This record can go straight to the client only after those gathered before it.
             self.release_pending();
         }
 
@@ -94,11 +101,12 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
             .partition
             .or_else(|| self.fixed_partition(partition_count));
         let outgoing = to_kafka_record(sequence, record, partition);
+
         let partitions = &self.client.context().partitions;
-        match self
+        let admitted = self
             .pending
-            .admit_or_queue(outgoing, partitions, should_gather)?
-        {
+            .admit_or_queue(outgoing, partitions, should_gather)?;
+        match admitted {
             Some(outgoing) => send(&self.client, outgoing).map_err(|(error, _)| error),
             None => Ok(()),
         }
@@ -133,6 +141,7 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
     }
 
     fn terminal_failure(&self) -> Option<DeliveryFailure> {
+        // Failing makes the relay open another producer, which loads the new credentials.
         if self.client.has_new_credentials() {
             self.reports
                 .fail_producer(DeliveryFailure::from_producer_error(
@@ -140,6 +149,7 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
                     "the brokers rejected the current credentials, and new credentials are available",
                 ));
         }
+
         if self.reports.take_fatal_error_check()
             && let Some(failure) = self.client.fatal_error()
         {
@@ -150,6 +160,7 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
     }
 
     fn is_topic_unavailable(&self, topic: &str) -> bool {
+        // The cluster ID shows that a broker has responded, so the topic itself is the problem.
         self.reports.has_cluster_id()
             && self.reports.connection_error().is_none()
             && self.client.context().partitions.is_unresolved(topic)
