@@ -17,12 +17,14 @@ use crate::model::{ERROR_HEADER_PREFIX, Header, MessageProperty, Record};
 use crate::sink::headers::{self, HeaderTarget, JSON_CONTENT_TYPE};
 use crate::sink::{MessagePreview, queued};
 
+/// The delivery mode with which a durable queue writes a message to disk.
 const PERSISTENT: u8 = 2;
 /// The size of a header frame without properties.
 const EMPTY_FRAME_BYTES: usize = 22;
 
 /// A record converted to a message.
 pub(super) struct RabbitMessage {
+    /// The record's key, within which order is kept.
     key: Option<Box<[u8]>>,
     pub(super) content: Arc<Content>,
 }
@@ -70,10 +72,11 @@ impl RabbitMessage {
             is_dead_letter: headers::is_dead_letter(record),
             ..Builder::default()
         };
+
         let (delivery_mode, null_value) = match format {
             Format::Plain => {
                 for (header, text, target) in headers::map_headers(record) {
-                    builder.add(header, text, target)?;
+                    builder.add_header(header, text, target)?;
                 }
                 builder.add_defaults(record.timestamp);
                 (PERSISTENT, "")
@@ -81,7 +84,7 @@ impl RabbitMessage {
             Format::Debezium(debezium) => {
                 for header in record.headers {
                     let text = header.value.map(String::from_utf8_lossy);
-                    builder.add(*header, text, HeaderTarget::Other)?;
+                    builder.add_header(*header, text, HeaderTarget::Other)?;
                 }
                 (debezium.delivery_mode, debezium.null_value.as_str())
             }
@@ -106,6 +109,7 @@ impl RabbitMessage {
     }
 }
 
+/// The routing key, properties and headers of a message that is being converted.
 #[derive(Default)]
 struct Builder {
     is_dead_letter: bool,
@@ -116,7 +120,8 @@ struct Builder {
 }
 
 impl Builder {
-    fn add(
+    /// Adds a header, and sets the property that it stands for, if any.
+    fn add_header(
         &mut self,
         header: Header<'_>,
         text: Option<Cow<'_, str>>,
@@ -139,7 +144,8 @@ impl Builder {
             (None, Some(bytes)) => AMQPValue::ByteArray(bytes.into()),
             (None, None) => AMQPValue::Void,
         };
-        if let Some(name) = self.tolerate(name)? {
+
+        if let Some(name) = self.omit_from_dead_letter(name)? {
             self.headers.insert(name, value);
         }
         Ok(())
@@ -156,14 +162,17 @@ impl Builder {
             HeaderTarget::ContentType => ("the content type", BasicProperties::with_content_type),
             HeaderTarget::Other => return Ok(()),
         };
-        if let Some(value) = self.tolerate(short_string(subject, text))? {
+
+        if let Some(value) = self.omit_from_dead_letter(short_string(subject, text))? {
             self.properties = set(std::mem::take(&mut self.properties), value);
         }
         Ok(())
     }
 
+    /// Sets a property that the record carries apart from its headers.
     fn add_property(&mut self, property: MessageProperty, value: &[u8]) -> Result<(), String> {
         let text = short_string("a property", property.validate(value)?)?;
+
         let mut properties = std::mem::take(&mut self.properties);
         match property {
             MessageProperty::RoutingKey => self.routing_key = text,
@@ -179,11 +188,16 @@ impl Builder {
         Ok(())
     }
 
+    /// Sets the timestamp, and the content type unless a header has given one.
     fn add_defaults(&mut self, millis: Option<i64>) {
         let seconds = match millis {
             Some(millis) => u64::try_from(millis / 1000).unwrap_or_default(),
-            None => (clock::wall_time().duration_since(UNIX_EPOCH)).map_or(0, |it| it.as_secs()),
+            None => {
+                let since_epoch = clock::wall_time().duration_since(UNIX_EPOCH);
+                since_epoch.unwrap_or_default().as_secs()
+            }
         };
+
         let properties = std::mem::take(&mut self.properties).with_timestamp(seconds);
         self.properties = match properties.content_type() {
             Some(_) => properties,
@@ -191,11 +205,12 @@ impl Builder {
         };
     }
 
-    /// Passes an error on, unless the record is a dead letter.
-    fn tolerate<T>(&self, result: Result<T, String>) -> Result<Option<T>, String> {
-        match self.is_dead_letter {
-            true => Ok(result.ok()),
-            false => result.map(Some),
+    /// Turns an error into `None` if the record is a dead letter, which goes without the invalid part.
+    fn omit_from_dead_letter<T>(&self, result: Result<T, String>) -> Result<Option<T>, String> {
+        if self.is_dead_letter {
+            Ok(result.ok())
+        } else {
+            result.map(Some)
         }
     }
 }
@@ -218,9 +233,10 @@ fn header_bytes((name, value): (&ShortString, &AMQPValue)) -> usize {
 impl Content {
     /// Returns a noun phrase for the routing key.
     pub(super) fn describe_routing_key(&self) -> String {
-        match self.is_routed_by_key {
-            true => "the event's key as routing key".to_owned(),
-            false => format!("routing key {:?}", self.routing_key.as_str()),
+        if self.is_routed_by_key {
+            "the event's key as routing key".to_owned()
+        } else {
+            format!("routing key {:?}", self.routing_key.as_str())
         }
     }
 
@@ -284,8 +300,8 @@ impl Content {
     pub(super) fn within_frame(mut self: Arc<Self>, limit: usize) -> Result<Arc<Self>, String> {
         let mut omitted = 0;
         while self.frame_bytes() > limit {
-            let largest = self.headers().max_by_key(|it| header_bytes(*it));
-            let Some((name, size)) = largest.map(|it| (it.0.clone(), header_bytes(it))) else {
+            let Some((name, value)) = self.headers().max_by_key(|header| header_bytes(*header))
+            else {
                 return Err(format!("the properties exceed a frame of {limit} bytes"));
             };
             if !self.is_dead_letter {
@@ -295,7 +311,9 @@ impl Content {
                     headers::display_name(name.as_str())
                 ));
             }
-            omitted += size;
+
+            omitted += header_bytes((name, value));
+            let name = name.clone();
             Arc::make_mut(&mut self).edit_headers(|headers| {
                 headers.extend([error_header("header.size", omitted.to_string())]);
                 headers.remove(&name);
@@ -321,7 +339,9 @@ impl Content {
 
     fn edit_headers(&mut self, edit: impl FnOnce(&mut BTreeMap<ShortString, AMQPValue>)) {
         let headers = self.properties.headers().as_ref();
-        let mut headers = headers.map(|it| it.inner().clone()).unwrap_or_default();
+        let mut headers = headers
+            .map(|table| table.inner().clone())
+            .unwrap_or_default();
         edit(&mut headers);
         self.properties = std::mem::take(&mut self.properties).with_headers(headers.into());
     }

@@ -1,12 +1,13 @@
 //! The messages that are in flight together on one channel, and what became of each.
 //!
-//! Their confirms are interpreted together, because each can carry the return of another message.
+//! RabbitMQ confirms a message even if no queue receives it, but first *returns* it. The client can
+//! attach that return to the confirm of another message, so all confirms are interpreted together.
 
 use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, MaybeDone, maybe_done};
-use lapin::message::Delivery;
+use lapin::message::{BasicReturnMessage, Delivery};
 use lapin::options::BasicPublishOptions;
 use lapin::types::ShortString;
 use lapin::{Channel, Confirmation};
@@ -16,7 +17,7 @@ use super::returns::{Returned, find_returned};
 use super::{CAPABILITIES, error};
 use crate::sink::queued::{ErrorKind, TransportError};
 
-/// The response to one message.
+/// The response to one message. A confirm can carry a returned message.
 enum Response {
     Ack(Option<Box<Delivery>>),
     Nack(Option<Box<Delivery>>),
@@ -48,25 +49,32 @@ impl Round {
         exchange: &ShortString,
         content: Arc<Content>,
     ) -> usize {
-        let (channel, exchange) = (Arc::clone(channel), exchange.clone());
+        let channel = Arc::clone(channel);
+        let exchange = exchange.clone();
         self.contents.push(Arc::clone(&content));
+
         let response = async move {
             let options = BasicPublishOptions {
                 mandatory: true,
                 immediate: false,
             };
-            let (key, properties) = (content.routing_key.clone(), content.to_properties());
+            let key = content.routing_key.clone();
+            let properties = content.to_properties();
             let written = channel.basic_publish(exchange, key, options, &content.body, properties);
             let confirmation = match written.await {
                 Ok(confirm) => confirm.await,
                 Err(error) => Err(error),
             };
+
+            let boxed = |returned: BasicReturnMessage| Box::new(returned.delivery);
             match confirmation {
-                Ok(Confirmation::Ack(it)) => Response::Ack(it.map(|it| Box::new(it.delivery))),
-                Ok(other) => Response::Nack(other.take_message().map(|it| Box::new(it.delivery))),
+                Ok(Confirmation::Ack(returned)) => Response::Ack(returned.map(boxed)),
+                Ok(other) => Response::Nack(other.take_message().map(boxed)),
                 Err(error) => Response::Failed(error),
             }
         };
+
+        // A future does nothing until it is polled, so this first poll is what passes the message on.
         let mut response = maybe_done(response.boxed());
         (&mut response).now_or_never();
         self.responses.push(response);
@@ -92,16 +100,18 @@ impl Round {
             contents,
             mut responses,
         } = std::mem::take(self);
+
         // Repeat until nothing changes, so that no response is seen without all earlier ones.
         let mut arrived = 0;
         loop {
-            let ready = responses.iter_mut().filter_map(|it| it.now_or_never());
+            let ready = responses.iter_mut().filter_map(FutureExt::now_or_never);
             let count = ready.count();
             if count == arrived || count == responses.len() {
                 break;
             }
             arrived = count;
         }
+
         let responses = responses.into_iter().map(|response| match response {
             MaybeDone::Done(response) => Some(response),
             _ => None,
@@ -110,18 +120,22 @@ impl Round {
     }
 }
 
+/// Derives each message's outcome from all responses. `None` is a response that has not arrived.
 fn interpret(
     exchange: &str,
     contents: Vec<Arc<Content>>,
     mut responses: Vec<Option<Response>>,
 ) -> Results {
-    let (mut returns, mut unconfirmed, mut closure) = (Vec::new(), Vec::new(), None);
+    // Separate the returns from the confirms that carried them, and find why the channel closed.
+    let mut returns = Vec::new();
+    let mut unconfirmed_sizes = Vec::new();
+    let mut closure = None;
     let mut had_return = Vec::with_capacity(responses.len());
     for (content, response) in contents.iter().zip(&mut responses) {
         let returned = match response {
             Some(Response::Ack(returned) | Response::Nack(returned)) => returned.take(),
             other => {
-                unconfirmed.push(content.body.len());
+                unconfirmed_sizes.push(content.body.len());
                 // The client's own errors only say that the channel was closed, not why.
                 if let Some(Response::Failed(error)) = other
                     && (closure.is_none() || error.is_amqp_error())
@@ -132,35 +146,42 @@ fn interpret(
             }
         };
         had_return.push(returned.is_some());
-        returns.extend(returned.map(|it| *it));
+        returns.extend(returned.map(|delivery| *delivery));
     }
+
+    // The messages without a confirm share one error.
     let body_limit = closure.as_ref().and_then(error::body_limit);
-    let body_limit = body_limit.filter(|limit| unconfirmed.iter().any(|size| size > limit));
+    let body_limit = body_limit.filter(|limit| unconfirmed_sizes.iter().any(|size| size > limit));
     let unacknowledged = || TransportError::unacknowledged(CAPABILITIES.name, exchange);
     let failure = || match &closure {
         // The next channel refuses that body without sending it.
         Some(error) if body_limit.is_some() => error::from_connection(error),
-        Some(error) => error::from_closure(error, exchange, unconfirmed.len() == 1),
+        Some(error) => error::from_closure(error, exchange, unconfirmed_sizes.len() == 1),
         None => unacknowledged(),
     };
+
     let verdicts = find_returned(&Vec::from_iter(contents.iter().map(Arc::as_ref)), &returns);
     let evidence = responses.into_iter().zip(verdicts).zip(had_return);
-    let outcomes = (contents.into_iter().zip(evidence)).map(|(content, evidence)| {
-        let key = || content.describe_routing_key();
-        let outcome = match evidence {
-            ((None | Some(Response::Failed(_)), _), _) => Err(failure()),
-            ((Some(Response::Nack(_)), _), _) => Err(error::nack(exchange, &key())),
-            ((_, Returned::Yes), _) => Err(error::unroutable(exchange, &key())),
-            ((_, Returned::Perhaps), _) => Err(TransportError::new(
-                ErrorKind::Ambiguous,
-                "RabbitMQ returned one of several similar messages",
-            )),
-            // Its own return may still be waiting in the client for a confirm that never came.
-            (_, true) if !unconfirmed.is_empty() => Err(unacknowledged()),
-            _ => Ok(()),
-        };
-        (content, outcome)
-    });
+    let outcomes = contents
+        .into_iter()
+        .zip(evidence)
+        .map(|(content, evidence)| {
+            let ((response, returned), had_return) = evidence;
+            let key = || content.describe_routing_key();
+            let outcome = match (response, returned) {
+                (None | Some(Response::Failed(_)), _) => Err(failure()),
+                (Some(Response::Nack(_)), _) => Err(error::nack(exchange, &key())),
+                (_, Returned::Yes) => Err(error::unroutable(exchange, &key())),
+                (_, Returned::Perhaps) => Err(TransportError::new(
+                    ErrorKind::Ambiguous,
+                    "RabbitMQ returned one of several similar messages",
+                )),
+                // Its own return may still be waiting in the client for a confirm that never came.
+                _ if had_return && !unconfirmed_sizes.is_empty() => Err(unacknowledged()),
+                _ => Ok(()),
+            };
+            (content, outcome)
+        });
     Results {
         outcomes: outcomes.collect(),
         body_limit,

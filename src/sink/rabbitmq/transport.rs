@@ -20,6 +20,7 @@ use crate::sink::queued::{DestinationLimits, ErrorKind, Transport, TransportErro
 /// The time after which an unused channel is closed, because a connection has only so many.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// What became of one message. Success means that a queue has stored it.
 type Outcome = Result<(), TransportError>;
 
 /// A channel in confirm mode. Each exchange has its own, because a refusal closes it.
@@ -33,16 +34,19 @@ struct Publisher {
 /// What the sender of one exchange holds.
 pub(super) struct Link {
     events: Publisher,
+    /// The channel to the dead letter exchange, once an event has been unroutable.
     dead_letters: Option<Publisher>,
     /// The messages of the last round, and what became of them.
     outcomes: Vec<(Arc<Content>, Outcome)>,
 }
 
 impl Publisher {
-    /// Returns the message's index in the round.
+    /// Adds a message to the current round, and returns its index there.
     fn publish(&mut self, content: Arc<Content>) -> Result<usize, TransportError> {
-        let content = content.within_frame(self.connection.max_frame_bytes());
-        let content = content.map_err(|it| TransportError::new(ErrorKind::InvalidMessage, it))?;
+        // The connection may have negotiated smaller frames than the message was encoded for.
+        let content = content
+            .within_frame(self.connection.max_frame_bytes())
+            .map_err(|reason| TransportError::new(ErrorKind::InvalidMessage, reason))?;
         Ok(self.round.publish(&self.channel, &self.exchange, content))
     }
 
@@ -52,7 +56,7 @@ impl Publisher {
 }
 
 fn is_unroutable(outcome: &Outcome) -> bool {
-    (outcome.as_ref()).is_err_and(|error| error.kind == ErrorKind::Unroutable)
+    matches!(outcome, Err(error) if error.kind == ErrorKind::Unroutable)
 }
 
 fn omitted(reason: UnsentReason) -> Outcome {
@@ -64,13 +68,19 @@ impl Client {
         let exchange = error::short_string("the name of the exchange", exchange)
             .map_err(|reason| TransportError::new(ErrorKind::Configuration, reason))?;
         let connection = self.connect().await?;
-        if self.options.declares_exchanges {
-            let outcome = declare_exchange(&connection, &exchange).await;
-            outcome.or_else(|error| self.ignores(&error).then_some(()).ok_or(error))?;
+
+        if self.options.declares_exchanges
+            && let Err(error) = declare_exchange(&connection, &exchange).await
+            && !self.ignores(&error)
+        {
+            return Err(error);
         }
+
         let channel = connection.open_channel().await?;
         let request = channel.confirm_select(ConfirmSelectOptions::default());
-        (connection.request(request).await?).map_err(|it| error::from_connection(&it))?;
+        let response = connection.request(request).await?;
+        response.map_err(|cause| error::from_connection(&cause))?;
+
         Ok(Publisher {
             connection,
             channel: Arc::new(channel),
@@ -85,18 +95,19 @@ impl Client {
             && matches!(error.kind, ErrorKind::Unroutable | ErrorKind::Configuration)
     }
 
-    /// Ends the round, unless that has been done, and drops what may be dropped.
+    /// Stores the outcomes of the round in the link, unless that has been done. A message that the
+    /// options allow to be dropped counts as omitted instead of failed.
     fn finish_round(&self, link: &mut Link) {
-        let Publisher {
-            round, exchange, ..
-        } = &mut link.events;
-        if round.is_empty() {
+        let publisher = &mut link.events;
+        if publisher.round.is_empty() {
             return;
         }
-        let results = round.finish(exchange.as_str());
+
+        let results = publisher.round.finish(publisher.exchange.as_str());
         if let Some(limit) = results.body_limit {
             self.max_body_bytes.store(limit, Ordering::Relaxed);
         }
+
         link.outcomes = results.outcomes;
         for (content, outcome) in &mut link.outcomes {
             let mut is_dropped = outcome.as_ref().is_err_and(|error| self.ignores(error));
@@ -113,45 +124,48 @@ impl Client {
 
     /// Sends a dead letter for each unroutable event. An event whose letter fails stays unroutable.
     async fn send_dead_letters(&self, link: &mut Link, exchange: &str) {
-        let events = link.outcomes.iter_mut();
-        let events = events.filter(|(it, outcome)| is_unroutable(outcome) && !it.is_dead_letter);
-        let events = Vec::from_iter(events);
+        let events: Vec<_> = link
+            .outcomes
+            .iter_mut()
+            .filter(|(content, outcome)| is_unroutable(outcome) && !content.is_dead_letter)
+            .collect();
         if events.is_empty() {
             return;
         }
+
+        // If the channel cannot be opened, its error becomes that of each letter.
         let mut publisher = match link.dead_letters.take().filter(Publisher::is_open) {
             Some(publisher) => Ok(publisher),
             None => self.open_publisher(exchange).await,
         };
         let origin = link.events.exchange.as_str();
-        let receipts = Vec::from_iter(events.iter().map(|event| {
+        let receipts = Vec::from_iter(events.iter().map(|(content, _)| {
             let publisher = publisher.as_mut().map_err(|error| error.clone())?;
-            publisher.publish(Arc::new(event.0.to_dead_letter(origin)))
+            publisher.publish(Arc::new(content.to_dead_letter(origin)))
         }));
+
         let mut letters = Vec::new();
         if let Ok(mut publisher) = publisher {
             publisher.round.wait().await;
             letters = publisher.round.finish(exchange).outcomes;
             link.dead_letters = Some(publisher);
         }
+
         for ((_, outcome), receipt) in events.into_iter().zip(receipts) {
-            match (
-                receipt.and_then(|it| outcome_at(&letters, it, exchange)),
-                outcome,
-            ) {
-                (Ok(()), outcome) => *outcome = omitted(UnsentReason::DeadLetter),
-                (Err(failure), outcome) if failure.kind == ErrorKind::Ambiguous => {
-                    *outcome = Err(failure);
+            match receipt.and_then(|index| outcome_at(&letters, index, exchange)) {
+                Ok(()) => *outcome = omitted(UnsentReason::DeadLetter),
+                Err(failure) if failure.kind == ErrorKind::Ambiguous => *outcome = Err(failure),
+                Err(failure) => {
+                    if let Err(error) = outcome {
+                        error.message = error::with_dead_letter(&error.message, &failure.message);
+                    }
                 }
-                (Err(failure), Err(error)) => {
-                    error.message = error::with_dead_letter(&error.message, &failure.message);
-                }
-                (Err(_), Ok(())) => {}
             }
         }
     }
 }
 
+/// Returns the outcome of a round's message. One that has none counts as unacknowledged.
 fn outcome_at(outcomes: &[(Arc<Content>, Outcome)], index: usize, exchange: &str) -> Outcome {
     match outcomes.get(index) {
         Some((_, outcome)) => outcome.clone(),
@@ -203,20 +217,21 @@ impl Transport for Client {
             let message = "RabbitMQ has no atomic batches";
             return Err(TransportError::new(ErrorKind::Service, message));
         };
-        let (size, limit) = (
-            content.body.len(),
-            self.max_body_bytes.load(Ordering::Relaxed),
-        );
+
+        let size = content.body.len();
+        let limit = self.max_body_bytes.load(Ordering::Relaxed);
         if size > limit {
             let reason = format!("the message size is {size} bytes, but the limit is {limit}");
             return Err(TransportError::new(ErrorKind::MessageTooLarge, reason));
         }
+
         if let Format::Debezium(debezium) = &self.options.format
             && let Some(kind) = debezium.declared_queue
         {
             let connection = &link.events.connection;
             Box::pin(self.declare_queue(connection, &content.routing_key, kind)).await?;
         }
+
         link.events.publish(Arc::clone(content))
     }
 
@@ -224,6 +239,7 @@ impl Transport for Client {
         link.outcomes.clear();
         link.events.round.wait().await;
         self.finish_round(link);
+
         if let Unroutable::DeadLetter(exchange) = &self.options.unroutable {
             self.send_dead_letters(link, exchange.as_str()).await;
         }
@@ -231,8 +247,10 @@ impl Transport for Client {
     }
 
     async fn confirm(&self, link: &mut Link, index: usize) -> Outcome {
+        // The round is still open if `settle` was cancelled.
         self.finish_round(link);
         let outcome = outcome_at(&link.outcomes, index, link.events.exchange.as_str());
+
         // An idle link must not keep the bodies.
         if index + 1 == link.outcomes.len() {
             link.outcomes = Vec::new();

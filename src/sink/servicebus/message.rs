@@ -28,18 +28,21 @@ impl AmqpMessage {
     /// Returns an error if the record exceeds a limit that applies to all queues and topics.
     pub(super) fn from_record(record: &Record<'_>) -> Result<Self, DeliveryFailure> {
         let (properties, application_properties) = properties::from_record(record)?;
+
         // Sessions use the group ID and partitioning uses the partition key. The two must be equal.
         let annotations = properties.group_id.clone().map(|key| {
             MessageAnnotations::builder()
                 .insert(PARTITION_KEY, key)
                 .build()
         });
+
         let message = Message {
             header: Some(durable_header()),
             delivery_annotations: None,
             message_annotations: annotations,
             properties: Some(properties),
-            application_properties: Some(application_properties).filter(|it| !it.is_empty()),
+            application_properties: (!application_properties.is_empty())
+                .then_some(application_properties),
             body: Data::from(record.value.unwrap_or_default()),
             footer: None,
         };
@@ -52,6 +55,7 @@ impl AmqpMessage {
         self.message.properties.as_ref()?.group_id.as_deref()
     }
 
+    /// Returns the encoded message as a data section, which is how a batch contains it.
     fn encode(&self) -> Data {
         let message = &self.message;
         let mut bytes = Vec::with_capacity(self.size);
@@ -77,20 +81,21 @@ impl queued::EncodedMessage for AmqpMessage {
 /// Combines messages into a batch, which the service accepts or rejects atomically. The batch uses
 /// the message ID, session ID and partition key of the first message.
 pub(super) fn build_batch(messages: &[&AmqpMessage]) -> Message<Batch<Data>> {
-    let first = messages.first().map(|item| &item.message);
+    let first = messages.first().map(|first| &first.message);
     let first_properties = first.and_then(|message| message.properties.as_ref());
     let properties = first_properties.map(|properties| Properties {
         message_id: properties.message_id.clone(),
         group_id: properties.group_id.clone(),
         ..Properties::default()
     });
+
     Message {
         header: Some(durable_header()),
         delivery_annotations: None,
         message_annotations: first.and_then(|message| message.message_annotations.clone()),
         properties,
         application_properties: None,
-        body: messages.iter().map(|item| item.encode()).collect(),
+        body: messages.iter().map(|message| message.encode()).collect(),
         footer: None,
     }
 }
@@ -104,6 +109,7 @@ fn durable_header() -> Header {
     }
 }
 
+/// Returns the encoded size of a message, without encoding it.
 fn size(message: &Message<Data>) -> usize {
     fn section_size(section: Option<&impl Serialize>) -> usize {
         section.map_or(0, |item| serialized_size(item).unwrap_or_default())

@@ -43,6 +43,7 @@ impl Transport for NamespaceClient {
 
     async fn attach(&self, entity: &str) -> Result<(Link, DestinationLimits), TransportError> {
         let link = self.attach_link(entity).await?;
+
         let max_message_bytes = link.max_message_bytes();
         let max_batch_bytes = max_message_bytes.min(MAX_BATCH_BYTES);
         let limits = DestinationLimits {
@@ -82,22 +83,24 @@ impl Transport for NamespaceClient {
         outcome.map_err(|error| handle_send_error(link, error))
     }
 
-    /// No disposition arrives if the connection is lost, so this also returns when the link
-    /// detaches.
+    /// Waits for the service's response, which AMQP calls a disposition. None arrives if the
+    /// connection is lost, so this also returns when the link detaches.
     async fn confirm(
         &self,
         link: &mut Link,
         mut disposition: Self::Receipt,
     ) -> Result<(), TransportError> {
-        let detach_error = match link.is_broken {
-            true => None,
-            false => tokio::select! {
+        let detach_error = if link.is_broken {
+            None
+        } else {
+            tokio::select! {
                 biased;
                 outcome = &mut disposition => return check_outcome(link, outcome),
                 detach_error = link.sender.on_detach() => Some(detach_error),
-            },
+            }
         };
         link.is_broken = true;
+
         // The disposition may have arrived just before the detach.
         match (disposition.now_or_never(), detach_error) {
             (Some(Ok(outcome)), _) => check_outcome(link, Ok(outcome)),
@@ -123,18 +126,22 @@ impl Transport for NamespaceClient {
     }
 }
 
+/// Succeeds only if the service has accepted the transfer.
 fn check_outcome(
     link: &mut Link,
     outcome: Result<Outcome, SendError>,
 ) -> Result<(), TransportError> {
     match outcome {
         Ok(Outcome::Accepted(_)) => Ok(()),
-        Ok(Outcome::Rejected(it)) => Err(error::from_rejection(it.error.as_ref(), &link.entity)),
+        Ok(Outcome::Rejected(rejected)) => {
+            Err(error::from_rejection(rejected.error.as_ref(), &link.entity))
+        }
         Ok(_) => Err(error::from_rejection(None, &link.entity)),
         Err(error) => Err(handle_send_error(link, error)),
     }
 }
 
+/// Classifies the client's error. Any other than an oversized message leaves the link unusable.
 fn handle_send_error(link: &mut Link, error: SendError) -> TransportError {
     link.is_broken |= !matches!(error, SendError::MessageSizeExceeded(_));
     error::from_send_error(error, &link.entity)
