@@ -1,23 +1,43 @@
 //! The relay for polled tables, which accesses databases only through [`crate::source::poll`].
 //!
-//! - `lifecycle` manages the lifecycle of one instance.
+//! A pending row is read, sent, and marked or deleted once the broker has acknowledged it. Start
+//! with `poll_loop`, which does that.
+//!
+//! The path of a row:
+//!
+//! - `lifecycle` runs one instance through its sessions and producers.
 //! - `poll_loop` reads, sends and marks rows during one session.
-//! - `table` holds the state of one table, and `table_guard` excludes those of other connectors.
-//! - `unmarked` tracks the rows in flight.
-//! - `blocked` tracks blocked rows and keys, and `discard` gives one up.
-//! - `doubts` tracks the rows that a mapping detected by name cannot deliver.
-//! - `backoff` schedules the polls of an idle table, and `upkeep` the checks between them.
-//! - `backlog` judges the undelivered rows for `check` and `status`.
-//! - `retention` deletes old rows, and `stranded` searches for rows in no known state.
-//! - `change_log` limits how often dead and stranded rows are logged.
-//! - `first_delivery` logs the first delivered row.
+//! - `table` holds the state of one table, and `backoff` schedules its reads.
+//! - `unmarked` tracks the rows between their read and their mark, and `marking` writes the marks.
+//!
+//! Rows that cannot proceed:
+//!
+//! - `blocked` tracks rejected and dead rows and their keys. `retry_scan` retries the rejected ones
+//!   if they are too many to list, and `discard` gives one up.
+//! - `held_topics` keeps the rows of an unavailable topic in the table.
+//! - `refused_marks` remembers the delivered rows that the database does not let outboxd mark.
+//! - `doubts` tracks the rows of which it is unclear whether they should be sent.
+//!
+//! The set of tables:
+//!
 //! - `outboxes` discovers the tables for `run`, `check` and `peek`.
+//! - `tables` follows migrations, and `event_columns` stops a table whose events they would change.
+//! - `table_guard` excludes the tables of other connectors.
+//! - `upkeep` schedules the checks for migrations and for other instances.
+//!
+//! Maintenance and reports:
+//!
+//! - `retention` deletes old rows, and `stranded` searches for rows in no known state.
+//! - `count_log` limits how often dead and stranded rows are logged, and `first_delivery` logs the
+//!   first delivered row.
+//! - `check` and `peek` are those commands, and `backlog` judges the undelivered rows for `check`
+//!   and `status`.
 
 mod backlog;
 mod backoff;
 mod blocked;
-mod change_log;
 mod check;
+mod count_log;
 mod discard;
 mod doubts;
 mod event_columns;

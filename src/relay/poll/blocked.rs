@@ -1,4 +1,9 @@
 //! Rejected, dead and withdrawn rows, and the keys that they block.
+//!
+//! - A *rejected* row has an event that could not be sent. It is retried with a growing delay.
+//! - A *dead* row was rejected too many times, and is no longer retried.
+//! - A *withdrawn* row was taken back from the producer because its route accepts no events. It is
+//!   retried like a rejected row, but sooner, and its retries do not count as attempts.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::{Duration, Instant};
@@ -53,6 +58,7 @@ pub(super) struct BlockedRows {
     rejected: HashMap<RowId, RejectedRow>,
     /// The rejected rows that wait for a retry.
     schedule: BTreeMap<RetrySlot, RowId>,
+    /// The number of the latest [`RetrySlot`].
     last_slot: u64,
     /// The keys of the rows in `schedule`, each of which has only one such row. During a scan, the
     /// keys of the rows that were rejected since the last read.
@@ -60,14 +66,22 @@ pub(super) struct BlockedRows {
     scan: Option<RetryScan>,
     /// Whether any of the rows was rejected, rather than withdrawn. A scan cannot tell which.
     has_rejections: bool,
-    /// Whether any of the rows blocks its key, likewise.
+    /// Whether any of the rows blocks its key. A scan cannot tell which.
     has_blocked_keys: bool,
     /// Keys of dead rows.
     dead_keys: HashSet<String>,
     /// Whether `dead_keys` is incomplete, because there are too many to keep in memory.
     has_unlisted_dead_keys: bool,
-    /// The last row whose record or dead letter was withdrawn, the reason, and the time until which it applies.
-    stuck_letter: Option<(RowId, Problem, Instant)>,
+    last_withdrawal: Option<Withdrawal>,
+}
+
+/// A row whose record or dead letter was withdrawn from the producer.
+#[derive(Debug)]
+struct Withdrawal {
+    row: RowId,
+    reason: Problem,
+    /// The time until which the reason is reported.
+    until: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -100,7 +114,7 @@ impl BlockedRows {
             has_blocked_keys: false,
             dead_keys: HashSet::new(),
             has_unlisted_dead_keys: false,
-            stuck_letter: None,
+            last_withdrawal: None,
         }
     }
 
@@ -121,6 +135,7 @@ impl BlockedRows {
         self.block(row, key, false, now);
     }
 
+    /// Blocks a row until its retry, together with `key` if one is given.
     fn block(&mut self, row: &RowId, key: Option<String>, is_withdrawn: bool, now: Instant) {
         if self.scan.is_none() && self.rejected.is_empty() {
             self.has_rejections = false;
@@ -136,29 +151,39 @@ impl BlockedRows {
         };
         self.unschedule(row);
         self.waiting_keys.extend(key.clone());
+
         self.last_slot += 1;
-        let (number, has_schedule) = (self.last_slot, self.scan.is_none());
+        let number = self.last_slot;
+        let has_schedule = self.scan.is_none();
         let slot = self.entry(row).and_then(|rejected| {
             rejected.slot = has_schedule.then(|| (now + backoff(rejected.rejections), number));
-            (rejected.key, rejected.is_recent) = (key, true);
+            rejected.key = key;
+            rejected.is_recent = true;
             rejected.rejections += 1;
             rejected.is_withdrawn = is_withdrawn;
             rejected.slot
         });
-        match (slot, &mut self.scan) {
-            (Some(slot), _) => drop(self.schedule.insert(slot, row.clone())),
-            (None, Some(scan)) => scan.on_rejected(row),
-            (None, None) => {
-                let rows = std::mem::take(&mut self.schedule).len() + 1;
-                self.rejected.values_mut().for_each(|row| row.slot = None);
-                self.scan = Some(RetryScan::new(row.clone(), rows, now, backoff));
-            }
+
+        if let Some(slot) = slot {
+            self.schedule.insert(slot, row.clone());
+        } else if let Some(scan) = &mut self.scan {
+            scan.on_rejected(row);
+        } else {
+            // The rows have become too many to list, so a scan replaces the schedule.
+            let rows = std::mem::take(&mut self.schedule).len() + 1;
+            self.rejected.values_mut().for_each(|row| row.slot = None);
+            self.scan = Some(RetryScan::new(row.clone(), rows, now, backoff));
         }
     }
 
     /// Schedules a retry for a row whose dead letter has nowhere to go, and reports the reason
     /// until then.
-    pub(super) fn on_letter_stuck(&mut self, row: &RowId, key: Option<String>, reason: Problem) {
+    pub(super) fn on_dead_letter_stuck(
+        &mut self,
+        row: &RowId,
+        key: Option<String>,
+        reason: Problem,
+    ) {
         self.on_rejected(row, key, clock::now());
         self.report_until_retry(row, reason);
     }
@@ -181,7 +206,8 @@ impl BlockedRows {
     fn report_until_retry(&mut self, row: &RowId, reason: Problem) {
         let slot = self.rejected.get(row).and_then(|rejected| rejected.slot);
         let until = slot.map_or_else(clock::now, |(due, _)| due) + RETRY_DURATION;
-        self.stuck_letter = Some((row.clone(), reason, until));
+        let row = row.clone();
+        self.last_withdrawal = Some(Withdrawal { row, reason, until });
     }
 
     /// Records why a rejected or withdrawn row waits.
@@ -192,10 +218,12 @@ impl BlockedRows {
         }
     }
 
-    /// Returns those reasons. A row whose retry has started may no longer exist.
+    /// Returns why each row waits. A row whose retry has started is left out, because it may no longer
+    /// exist.
     pub(super) fn problems(&self) -> impl Iterator<Item = &Problem> {
         let rows = self.rejected.values();
-        let waiting = rows.filter(|row| row.slot.is_some() || self.scan.is_some() && row.is_recent);
+        let waiting =
+            rows.filter(|row| row.slot.is_some() || (self.scan.is_some() && row.is_recent));
         waiting.filter_map(|row| row.problem.as_ref())
     }
 
@@ -227,7 +255,7 @@ impl BlockedRows {
     }
 
     fn remove(&mut self, row: &RowId) -> Option<RejectedRow> {
-        self.stuck_letter.take_if(|(stuck, ..)| stuck == row);
+        self.last_withdrawal.take_if(|last| last.row == *row);
         self.unschedule(row);
         self.rejected.remove(row)
     }
@@ -252,6 +280,7 @@ impl BlockedRows {
         if self.has_unlisted_dead_keys {
             keys.clear();
         }
+
         let previous_keys = std::mem::replace(&mut self.dead_keys, keys.into_iter().collect());
         was_incomplete || !previous_keys.is_subset(&self.dead_keys)
     }
@@ -261,13 +290,17 @@ impl BlockedRows {
         let up_to = self.scan.as_ref().and_then(RetryScan::position);
         let routes = topics.routes();
         let are_bypassed = !routes.is_empty() && topics.are_bypassed();
+
+        // One flag covers the rows of a scan and those of held topics. A scan decides it, because
+        // its rows may have blocked keys even if a held topic may be overtaken.
+        let blocks_keys = match up_to {
+            Some(_) => self.blocks_keys() || self.has_blocked_keys,
+            None => self.blocks_keys() && !are_bypassed,
+        };
         HeldRows {
             routes,
             up_to,
-            blocks_keys: match up_to {
-                Some(_) => self.blocks_keys() || self.has_blocked_keys,
-                None => self.blocks_keys() && !are_bypassed,
-            },
+            blocks_keys,
             has_dead_keys: self.has_unlisted_dead_keys,
         }
     }
@@ -321,21 +354,26 @@ impl BlockedRows {
                 break;
             }
         }
+
         due.iter().for_each(|row| self.unschedule(row));
         !due.is_empty()
     }
 
+    /// Lets the scan switch between retries and new rows, and returns whether reading must restart.
     fn advance_scan(&mut self, now: Instant, may_retry: bool) -> bool {
         let Some(scan) = &mut self.scan else {
             return false;
         };
+
         match scan.advance(now, may_retry) {
             ScanStep::Unchanged => return false,
             ScanStep::Switched => {}
             ScanStep::RoundStarted { rejected_rows } => {
-                // The others were deleted or marked by another session.
+                // A row that the last round did not reject was deleted or marked by another session.
                 self.rejected
                     .retain(|_, row| std::mem::take(&mut row.is_recent));
+
+                // The rows are few enough to be listed again.
                 if rejected_rows <= max_rejected_rows() / 2 {
                     self.scan = None;
                     self.waiting_keys.clear();
@@ -376,20 +414,22 @@ impl BlockedRows {
         scan.map_or(self.schedule.len(), RetryScan::rejected_rows)
     }
 
-    /// Returns why a dead letter cannot be sent, or why rows that are not blocked can be delayed.
+    /// Returns why a record or a dead letter was withdrawn, or why rows that are not blocked can be
+    /// delayed.
     pub(super) fn problem(&self, table: impl std::fmt::Display) -> Option<Problem> {
-        if let Some((_, reason, until)) = &self.stuck_letter
-            && clock::now() < *until
+        if let Some(withdrawal) = &self.last_withdrawal
+            && clock::now() < withdrawal.until
         {
-            return Some(reason.clone());
+            return Some(withdrawal.reason.clone());
         }
+
         self.scan.as_ref().map(|_| {
             let detail = format!(
                 "too many rows of {table} were rejected to track each one; new rows are delivered, but a row \
                  that commits late or becomes due among them waits for the next round of retries; fix the \
                  cause in the log, or discard the rows with outboxd dead discard"
             );
-Problem::new(Cause::RowsRejected, detail)
+            Problem::new(Cause::RowsRejected, detail)
         })
     }
 }

@@ -12,6 +12,7 @@ use crate::source::poll::RowId;
 /// The pause between a trial that was withdrawn and the next.
 const TRIAL_INTERVAL: Duration = Duration::from_secs(5);
 
+/// The topics whose rows are not sent, by name.
 #[derive(Debug, Default)]
 pub(super) struct HeldTopics {
     topics: BTreeMap<String, HeldTopic>,
@@ -29,11 +30,14 @@ struct HeldTopic {
     is_bypassed: bool,
 }
 
+/// The state of the attempt that shows whether a held topic accepts events again.
 #[derive(Debug, PartialEq, Eq)]
 enum Trial {
+    /// No row is sent to the topic until this time.
     NotBefore(Instant),
     /// The topic's rows are read, and the first becomes the trial.
     Wanted,
+    /// This row has been sent.
     InFlight(RelationId, RowId),
 }
 
@@ -76,8 +80,9 @@ impl HeldTopics {
         });
         held.is_bypassed = is_bypassed;
         held.trial = Trial::NotBefore(now + scale_interval(TRIAL_INTERVAL));
+
         // A new producer inherits the rejection that ended the last, which is not this topic's fault.
-        if let Some(reason) = reason.filter(|it| it.cause != Cause::EventRejected) {
+        if let Some(reason) = reason.filter(|reason| reason.cause != Cause::EventRejected) {
             held.reason = reason;
         }
     }
@@ -114,6 +119,7 @@ impl HeldTopics {
             return true;
         };
         held.routes.insert(route.to_owned());
+
         let is_wanted = held.trial == Trial::Wanted;
         if is_wanted {
             held.trial = Trial::InFlight(table, row.clone());
@@ -132,7 +138,8 @@ impl HeldTopics {
         for held in self.topics.values_mut() {
             match &held.trial {
                 Trial::NotBefore(time) if *time <= now => {
-                    (held.trial, is_any_wanted) = (Trial::Wanted, true);
+                    held.trial = Trial::Wanted;
+                    is_any_wanted = true;
                 }
                 Trial::InFlight(table, row) if !is_unmarked(*table, row) => {
                     held.trial = Trial::NotBefore(now + scale_interval(TRIAL_INTERVAL));
@@ -158,7 +165,9 @@ impl HeldTopics {
     }
 
     /// Forgets the topics for which no row was found, after every table has been read to its end.
-    /// `awaited` is the topic of the oldest record in flight. A dead letter is there without a trial.
+    ///
+    /// `awaited` is the topic of the oldest record in flight. It stays held, because that record can
+    /// be a dead letter, which is sent without being a trial.
     pub(super) fn on_caught_up(&mut self, awaited: Option<&str>) {
         self.topics
             .retain(|topic, held| held.trial != Trial::Wanted || awaited == Some(topic));

@@ -1,4 +1,8 @@
 //! The lifecycle of a polling instance across successive sessions.
+//!
+//! Each attempt opens a session, inspects the tables and runs the loop. The tables and their unmarked
+//! rows outlive the attempt, so that an acknowledged row is marked through the next session instead
+//! of being sent again (rule R4).
 
 use std::time::Duration;
 
@@ -39,6 +43,7 @@ pub(in crate::relay) struct PollRelay<'c> {
     held_topics: HeldTopics,
     /// Whether any rows have been marked since the supervisor last checked.
     has_progressed: bool,
+    /// Whether an attempt has inspected the tables and opened a producer.
     has_started: bool,
     first_delivery: FirstDelivery,
 }
@@ -67,7 +72,8 @@ impl<'c> PollRelay<'c> {
         is_same_session: bool,
         stop: &Stop,
     ) -> Result<Option<(CatalogWatch, EventTranslator)>, Failure> {
-        let (status, run_id) = (self.context.status, self.run_id.to_string());
+        let status = self.context.status;
+        let run_id = self.run_id.to_string();
         let inspection = Box::pin(self.tables.inspect(InspectionContext {
             session,
             config: self.config,
@@ -77,6 +83,7 @@ impl<'c> PollRelay<'c> {
             is_same_session,
             has_started: self.has_started,
         }));
+
         tokio::select! {
             biased;
             result = status.alive_during(inspection) => result.map(Some),
@@ -86,12 +93,15 @@ impl<'c> PollRelay<'c> {
 
     /// Runs the loop on one session, through migrations and held topics, until a stop or an error.
     async fn publish(&mut self, session: &dyn PollSession, stop: &Stop) -> Result<(), Failure> {
-        let (config, status) = (self.config.common, self.context.status);
+        let config = self.config.common;
+        let status = self.context.status;
+
         let Some((mut catalog, mut translator)) = self.inspect(session, false, stop).await? else {
             return Ok(());
         };
         let _heartbeats = self.start_heartbeats(session)?;
         self.log_start(session);
+
         let delivery = self.producer.open(&config.delivery, status).await?;
         if std::mem::replace(&mut self.has_started, true) {
             status.metrics().reconnects.increment(1);
@@ -99,6 +109,7 @@ impl<'c> PollRelay<'c> {
         self.tables.unmarked.is_order_kept_by_sink = delivery.sink().orders_across_topics();
         let stall_reason = delivery.stall_reason();
         let mut health = DeliveryHealth::start_stream(status, None, self.problem(stall_reason));
+
         let initial_marking = Marking::new(self.config.polling.sharing());
         let mut marking = initial_marking;
         let mut skip = None;
@@ -124,6 +135,7 @@ impl<'c> PollRelay<'c> {
                 marking: std::mem::replace(&mut marking, initial_marking),
                 timers: Timers::new(clock::now()),
             };
+
             match poll_loop.run().await {
                 Ok(LoopExit::Stopped) => return Ok(()),
                 Ok(LoopExit::Withdrawal) => {
@@ -143,22 +155,25 @@ impl<'c> PollRelay<'c> {
                     continue;
                 }
                 Ok(LoopExit::CatalogChanged) => {}
-                Err(error)
-                    if self
+                Err(error) => {
+                    let is_migration = self
                         .is_caused_by_migration(&error, session, &mut catalog)
-                        .await =>
-                {
+                        .await;
+                    if !is_migration {
+                        return Err(error);
+                    }
                     tracing::debug!("A statement failed during a migration: {error}.");
                 }
-                Err(error) => return Err(error),
             }
+
             tracing::info!("Inspecting the outbox tables again.");
             let Some(inspection) = self.inspect(session, true, stop).await? else {
                 return Ok(());
             };
             (catalog, translator) = inspection;
+
             if self.has_untracked_rows() {
-                // They are read again, and only the stored position tells which are committed.
+                // Such rows are read again, and only the stored position tells which are committed.
                 let outcome = self.producer.close().await;
                 self.on_producer_closed(outcome);
             }
@@ -175,31 +190,30 @@ impl<'c> PollRelay<'c> {
 
     /// Returns whether a migration has invalidated the IDs of rows that were sent exactly once.
     fn has_untracked_rows(&mut self) -> bool {
-        let journal = self
-            .producer
-            .current()
-            .and_then(|it| it.journal::<RowJournal>());
-        let mut rows = journal
-            .into_iter()
-            .flat_map(|journal| RowJournal::unmarked(journal));
+        let delivery = self.producer.current();
+        let Some(journal) = delivery.and_then(|delivery| delivery.journal::<RowJournal>()) else {
+            return false;
+        };
+
+        let mut rows = journal.unmarked();
         rows.any(|(table, row)| !self.tables.unmarked.rows(*table).contains(row))
     }
 
     /// Replaces the producer with a transactional one, and resumes from the stored position.
     async fn fence(&mut self, session: &dyn PollSession) -> Result<(), Failure> {
-        let (limits, status) = (&self.config.common.delivery, self.context.status);
-        if let Err(error) = self.producer.fence(limits, status).await {
+        let limits = &self.config.common.delivery;
+        if let Err(error) = self.producer.fence(limits, self.context.status).await {
             // A refusal at the first claim is a failure to start.
             self.has_started &= self.producer.has_fenced() || error.class() != ErrorClass::Fatal;
             return Err(error);
         }
+
         if let Some(delivery) = self.producer.current() {
             delivery.start_journal(RowJournal::resume)?;
             session.make_marks_durable().await?;
         }
-        let now = clock::now();
-        let tables = self.tables.list.iter_mut();
-        tables.for_each(|table| table.restart(now));
+
+        self.restart_tables();
         Ok(())
     }
 
@@ -213,10 +227,13 @@ impl<'c> PollRelay<'c> {
         if error.database_error().is_none() || session.is_closed() {
             return false;
         }
+
         if let Some(delivery) = self.producer.current() {
             delivery.on_disconnected();
         }
+
         let check = async {
+            // The failed statement may have aborted the transaction that holds the row locks.
             if self.config.polling.instances == Instances::Any {
                 session.unlock_rows().await?;
             }
@@ -231,21 +248,32 @@ impl<'c> PollRelay<'c> {
         let Some(outcome) = outcome else {
             return;
         };
-        let PolledTables { list, unmarked, .. } = &mut self.tables;
+
+        let unmarked = &mut self.tables.unmarked;
         unmarked.set_acknowledgements(&outcome.acknowledgements);
         unmarked.set_withdrawn(&outcome.held_indexes);
         unmarked.abandon_sent(outcome.suspect_indexes);
-        // A row has another position when it is read again.
+
+        // The producer knows the records that the broker may have rejected by their position, but a
+        // row has another position when it is read again. `unmarked` now has those rows instead.
         self.producer.forget_suspects();
+        self.restart_tables();
+    }
+
+    /// Makes the next read of each table start at its beginning.
+    fn restart_tables(&mut self) {
         let now = clock::now();
-        list.iter_mut().for_each(|table| table.restart(now));
+        for table in &mut self.tables.list {
+            table.restart(now);
+        }
     }
 
     /// Reports the backlog as unknown until it is counted again.
     fn clear_backlog(&self) {
         self.context.status.set_blocking_rows(Vec::new());
-        let tables = self.tables.list.iter();
-        tables.for_each(|table| table.metrics.clear_backlog());
+        for table in &self.tables.list {
+            table.metrics.clear_backlog();
+        }
     }
 
     fn start_heartbeats(&self, session: &dyn PollSession) -> Result<Option<Heartbeats>, Failure> {
@@ -259,12 +287,8 @@ impl<'c> PollRelay<'c> {
 
     fn log_start(&self, session: &dyn PollSession) {
         let config = self.config.common;
-        let names = self
-            .tables
-            .list
-            .iter()
-            .map(|table| table.mapping.name().to_string());
-        let names: Vec<String> = names.collect();
+        let tables = self.tables.list.iter();
+        let names = Vec::from_iter(tables.map(|table| table.mapping.name().to_string()));
         tracing::info!(
             connector = %config.name,
             "Polling {} in database {} at {} and sending to {}.",
@@ -300,6 +324,7 @@ impl<'c> Relay<'c> for PollRelay<'c> {
             result = self.context.status.alive_during(connect) => result?,
             () = stop.requested() => return Ok(()),
         };
+
         self.publish(&*session, stop).await
     }
 

@@ -1,4 +1,7 @@
 //! Writes the marks of delivered rows, and singles out the rows that the database refuses.
+//!
+//! A table's rows are normally marked with one call. If a row makes that fail, it is repeated on ever
+//! smaller parts until the row is found, so that the other keys are still marked (rule R21).
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -26,6 +29,7 @@ pub(super) struct Marks {
     pub(super) outcome: Option<MarkOutcome>,
 }
 
+/// The result of writing one group of [`Marks`].
 #[derive(Default)]
 pub(super) struct MarkOutcome {
     /// The number of rows that the successful statements have marked.
@@ -60,6 +64,7 @@ pub(super) async fn write_marks(
     Ok(())
 }
 
+/// Marks each group with one call, and stops at the first failure.
 async fn write_all_or_fail(
     session: &dyn PollSession,
     marks: &mut [Marks],
@@ -106,6 +111,7 @@ impl Marks {
                 }
                 Err(error) => error,
             };
+
             let Some(failure) = error.row_failure().cloned() else {
                 return Err(error);
             };
@@ -114,6 +120,7 @@ impl Marks {
                 ineffective_mark = Some(error);
             }
 
+            // The search yields an index once the failing part is a single row.
             if let Some(index) = narrowing.on_failure(range) {
                 outcome.failures.insert(index, failure);
                 let keys = part.iter().map(|row| &row.key);
@@ -125,6 +132,7 @@ impl Marks {
         if let Some(error) = ineffective_mark.filter(|_| !self.is_proven && outcome.count == 0) {
             return Err(error);
         }
+
         outcome.duration = clock::elapsed(started);
         Ok(outcome)
     }

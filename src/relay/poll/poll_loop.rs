@@ -2,15 +2,24 @@
 //!
 //! The database marks one batch while the next is being sent. If the connection is lost, a producer
 //! with rows in flight is closed, because another instance may now publish them.
+//!
+//! - `action` decides whether to read, mark or wait.
+//! - `send` reads a batch and sends it, and `marks` marks the rows that the broker has acknowledged.
+//! - `committed` skips the rows that exactly-once delivery has already sent.
+//! - `rejection` handles a rejected row, and `withdrawal` a destination that accepts no events.
+//! - `refresh`, `claims` and `blockers` do the periodic work between reads.
 
 mod action;
 mod blockers;
 mod claims;
 mod committed;
 mod marks;
+mod refresh;
+mod rejection;
 mod send;
+mod withdrawal;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tokio::time::sleep_until;
 
@@ -24,9 +33,8 @@ use super::unmarked::UnmarkedRows;
 use super::upkeep::Activity;
 use crate::clock;
 use crate::config::{PoisonPolicy, Polling};
-use crate::model::{ErrorClass, Problem, scale_interval};
+use crate::model::{ErrorClass, Problem};
 use crate::ops;
-use crate::relay::delivery::exactly_once::RowJournal;
 use crate::relay::delivery::{Delivery, DeliveryHealth, Fencing};
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
@@ -35,7 +43,6 @@ use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
 use crate::translate::EventTranslator;
 use action::{LoopAction, LoopState, MAX_LOCK_TIME, REORDERING_DELAY, next_action};
-use send::{must_withdraw_held, topic_to_hold};
 
 pub(super) use action::{Marking, Timers};
 
@@ -44,13 +51,16 @@ pub(super) enum LoopExit {
     Stopped,
     /// The tables must be inspected again.
     CatalogChanged,
-    /// The records for a held topic or route, or one that is to be skipped, must be withdrawn from the producer.
+    /// The records in flight must be withdrawn from the producer, because a destination does not
+    /// accept them or an operator skips an event.
     Withdrawal,
     /// This instance has claimed all tables, and must fence other producers before it reads.
     Claimed,
 }
 
 /// The loop of a running instance, which reads, sends and marks rows until it is stopped.
+///
+/// It borrows its state from the lifecycle, which handles a [`LoopExit`] and then starts a new loop.
 pub(super) struct PollLoop<'t, 'c> {
     pub(super) session: &'t dyn PollSession,
     pub(super) tables: &'t mut Vec<PolledTable>,
@@ -65,6 +75,7 @@ pub(super) struct PollLoop<'t, 'c> {
     pub(super) health: &'t mut DeliveryHealth<'c>,
     pub(super) stop: &'t Stop,
     pub(super) status: &'t ops::ConnectorStatus,
+    /// Set when a row is marked, which shows the supervisor that the attempt has made progress.
     pub(super) has_marked: &'t mut bool,
     pub(super) first_delivery: &'t mut FirstDelivery,
     /// An operator's order that waits for the withdrawal of its record.
@@ -74,43 +85,25 @@ pub(super) struct PollLoop<'t, 'c> {
     pub(super) timers: Timers,
 }
 
-/// The interval between refreshes of the backlog metrics.
-const METRICS_INTERVAL: Duration = Duration::from_secs(10);
-
 impl PollLoop<'_, '_> {
+    /// Delivers rows until a stop is requested, or until the lifecycle has to intervene.
     pub(super) async fn run(mut self) -> Result<LoopExit, Failure> {
         while !self.stop.is_requested() {
             let started = clock::now();
             self.status.record_alive();
             self.delivery.tick();
             self.collect()?;
-            if self.hold_topic(self.is_out_of_capacity()) || self.accept_skip() {
-                return Ok(LoopExit::Withdrawal);
-            }
-            self.apply_skip().await;
 
-            let activity = Activity::of(self.tables, started);
-            if started >= self.catalog.next_check(activity) && !self.marking.holds_locks() {
-                let check = self.catalog.is_outdated(self.session);
-                if self
-                    .health
-                    .watch_stall(self.session.stall_timeout(), check)
-                    .await?
-                {
-                    return Ok(LoopExit::CatalogChanged);
-                }
-            }
-            self.refresh().await?;
-            if self.fencing == Fencing::Pending && self.tables.iter().all(|it| !it.share.is_empty())
-            {
-                return Ok(LoopExit::Claimed);
+            if let Some(exit) = self.prepare(started).await? {
+                return Ok(exit);
             }
             let now = clock::now();
             if now >= self.timers.metrics {
                 self.check_peers().await?;
                 self.refresh_metrics().await?;
             }
-            let (should_mark, next) = match next_action(&self.state(now), now) {
+
+            let (should_mark, table_to_read) = match next_action(&self.state(now), now) {
                 LoopAction::Mark { read } => {
                     self.timers.on_mark(now);
                     (true, read)
@@ -128,15 +121,64 @@ impl PollLoop<'_, '_> {
                     continue;
                 }
             };
-            match self.mark_and_send(should_mark, next).await {
+
+            match self.mark_and_send(should_mark, table_to_read).await {
                 Err(Failure::Overdue) if self.stop.is_requested() => break,
+                // The send has given up waiting for a record that can be withdrawn.
                 Err(Failure::Sink(SinkError::Full)) if self.hold_topic(true) => {
                     return Ok(LoopExit::Withdrawal);
                 }
                 outcome => outcome?,
             }
         }
-        self.finish().await.map(|()| LoopExit::Stopped)
+
+        self.finish().await?;
+        Ok(LoopExit::Stopped)
+    }
+
+    /// Collects the delivery reports, which makes the acknowledged rows ready to be marked.
+    fn collect(&mut self) -> Result<(), Failure> {
+        let outcome = self.delivery.collect();
+        // Record progress even if collecting failed.
+        self.unmarked.set_in_flight(self.delivery.in_flight());
+        outcome?;
+
+        // A slow record must not delay the marks of other keys for long.
+        if let Some(oldest) = self.delivery.oldest()
+            && clock::now() >= self.timers.reordering.max(oldest + REORDERING_DELAY)
+        {
+            self.unmarked
+                .set_acknowledgements(&self.delivery.acknowledgements());
+            self.timers.reordering = clock::now() + REORDERING_DELAY;
+        }
+
+        self.report_health();
+        Ok(())
+    }
+
+    fn report_health(&mut self) {
+        let shared = [self.held_topics.reason(), self.catalog.problem()];
+        let tables = self.tables.iter().map(|table| table.problem(self.unmarked));
+        let blockage = Problem::most_urgent(shared.into_iter().chain(tables));
+        self.health.set_blockage(blockage);
+        self.health.report(self.delivery.stall_reason());
+    }
+
+    /// Does the work that precedes each read or mark. Returns the reason if the loop must end.
+    async fn prepare(&mut self, started: Instant) -> Result<Option<LoopExit>, Failure> {
+        if self.hold_topic(self.is_out_of_capacity()) || self.accept_skip() {
+            return Ok(Some(LoopExit::Withdrawal));
+        }
+        self.apply_skip().await;
+
+        if self.is_catalog_outdated(started).await? {
+            return Ok(Some(LoopExit::CatalogChanged));
+        }
+        self.refresh().await?;
+
+        let must_fence = self.fencing == Fencing::Pending
+            && self.tables.iter().all(|table| !table.share.is_empty());
+        Ok(must_fence.then_some(LoopExit::Claimed))
     }
 
     fn state(&self, now: Instant) -> LoopState {
@@ -150,175 +192,68 @@ impl PollLoop<'_, '_> {
         }
     }
 
-    /// Returns whether the records in flight keep a table from being read.
-    fn is_out_of_capacity(&self) -> bool {
-        let lacks_capacity = |table: &PolledTable| {
-            !table.is_readable() && self.unmarked.has_rows(table.id())
-                || self.delivery.capacity_for(table.fetch_size.rows()) == 0
-        };
-        (!self.held_topics.is_empty() || self.delivery.is_oldest_held())
-            && (self.marking.holds_locks() || self.tables.iter().any(lacks_capacity))
-    }
-
-    /// Holds the topic of the oldest record if it does not accept events. Returns whether the
-    /// records in flight must be withdrawn, for that reason or because its route is held.
-    fn hold_topic(&mut self, is_in_the_way: bool) -> bool {
-        let Some(topic) = topic_to_hold(self.delivery, self.held_topics, is_in_the_way) else {
-            return must_withdraw_held(self.delivery, is_in_the_way);
-        };
-        let is_bypassed = self.delivery.sink().is_topic_bypassed(&topic);
-        self.held_topics.hold(
-            &topic,
-            self.delivery.stall_reason(),
-            is_bypassed,
-            clock::now(),
-        );
-        true
-    }
-
-    /// Collects delivery reports and updates the unmarked rows.
-    fn collect(&mut self) -> Result<(), Failure> {
-        let outcome = self.delivery.collect();
-        // Record progress even if collecting failed.
-        self.unmarked.set_in_flight(self.delivery.in_flight());
-        outcome?;
-        if let Some(oldest) = self.delivery.oldest()
-            && clock::now() >= self.timers.reordering.max(oldest + REORDERING_DELAY)
-        {
-            self.unmarked
-                .set_acknowledgements(&self.delivery.acknowledgements());
-            self.timers.reordering = clock::now() + REORDERING_DELAY;
-        }
-        let reports = [self.held_topics.reason(), self.catalog.problem()];
-        let tables = self.tables.iter().map(|table| table.problem(self.unmarked));
-        let blockage = Problem::most_urgent(reports.into_iter().chain(tables));
-        self.health.set_blockage(blockage);
-        self.health.report(self.delivery.stall_reason());
-        Ok(())
-    }
-
-    async fn refresh(&mut self) -> Result<(), Failure> {
-        if clock::now() >= self.timers.claim {
-            self.claim().await?;
-        }
-        let has_read_every_row = |table: &PolledTable| {
-            table.has_read_every_row() && self.unmarked.refused(table.id()).is_none()
-        };
-        if let Some(journal) = self.delivery.journal::<RowJournal>()
-            && self.held_topics.is_empty()
-            && self.tables.iter().all(has_read_every_row)
-        {
-            journal.on_caught_up();
-        }
-        if !self.held_topics.is_empty() {
-            if self.tables.iter().all(PolledTable::has_nothing_to_read) {
-                let awaited = self.delivery.oldest_record().map(|(topic, _)| topic);
-                self.held_topics.on_caught_up(awaited);
-            }
-            let now = clock::now();
-            // Without a share, this instance will never mark its trial.
-            let has_share = |id| {
-                self.tables
-                    .iter()
-                    .any(|it| it.id() == id && !it.share.is_empty())
-            };
-            let is_unmarked = |id, row: &_| has_share(id) && self.unmarked.rows(id).contains(row);
-            if self.held_topics.schedule_trials(now, is_unmarked) {
-                self.tables.iter_mut().for_each(|table| table.restart(now));
-            }
-        }
-        for table in self.tables.iter_mut() {
-            let has_rows = self.unmarked.has_rows(table.id());
-            let refresh = table.refresh(self.session, has_rows);
-            self.health
-                .watch_stall(self.session.stall_timeout(), refresh)
-                .await?;
-            // An error would abort the transaction that holds the locks.
-            if table.is_readable() && !self.marking.holds_locks() {
-                self.health
-                    .watch_stall(self.session.stall_timeout(), table.maintain(self.session))
-                    .await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the index of the table to read next, if any is due.
+    /// Returns the index of the readable table that has been due for longest, if any.
     fn next_table(&self, now: Instant) -> Option<usize> {
-        let is_ready = |(_, table): &(usize, &PolledTable)| {
-            table.backoff.next() <= now
-                && self.fencing != Fencing::Pending
-                && table.is_readable()
-                && !(self.unmarked.refused(table.id())).is_some_and(RefusedMarks::is_full)
-                && self.delivery.capacity_for(table.fetch_size.rows()) > 0
-                && (!table.share.locks_rows() || !self.unmarked.has_rows(table.id()))
-        };
-        let tables = self.tables.iter().enumerate().filter(is_ready);
-        let longest_waiting = tables.min_by_key(|(_, table)| table.backoff.next());
+        let tables = self.tables.iter().enumerate();
+        let due = tables.filter(|(_, table)| table.backoff.next() <= now && self.can_read(table));
+        let longest_waiting = due.min_by_key(|(_, table)| table.backoff.next());
         longest_waiting.map(|(index, _)| index)
     }
 
-    /// Refreshes the backlog and request charge metrics.
-    async fn refresh_metrics(&mut self) -> Result<(), Failure> {
-        for table in self.tables.iter_mut() {
-            let measure = async {
-                table.report_rows(self.session, self.polling).await?;
-                table.check_default_mark(self.session).await?;
-                table.check_other_instances(self.session).await
-            };
-            self.health
-                .watch_stall(self.session.stall_timeout(), measure)
-                .await?;
-        }
-        self.report_blocking_rows();
-
-        // The interval starts now, so that a slow count leaves time for delivery.
-        self.timers.metrics = clock::now() + scale_interval(METRICS_INTERVAL);
-        if let Some(charge) = self.session.take_request_charge() {
-            self.status.metrics().request_units.increment(charge.units);
-            self.status
-                .metrics()
-                .throttled_requests
-                .increment(charge.throttled_requests);
-        }
-        Ok(())
+    /// Returns whether another batch of this table may be sent now.
+    fn can_read(&self, table: &PolledTable) -> bool {
+        let refused = self.unmarked.refused(table.id());
+        self.fencing != Fencing::Pending
+            && table.is_readable()
+            && !refused.is_some_and(RefusedMarks::is_full)
+            && self.delivery.capacity_for(table.fetch_size.rows()) > 0
+            && (!table.share.locks_rows() || !self.unmarked.has_rows(table.id()))
     }
 
-    /// Waits for an event or the next deadline. Deadlines that had passed when the iteration
-    /// started are ignored, because that work is waiting for something else, such as capacity.
+    /// Waits for new rows, a delivery report, a stop or the next deadline, at most until `until`.
     async fn wait(&mut self, started: Instant, until: Instant) {
-        let is_held_up = |table: &PolledTable| {
+        let awaits_capacity = |table: &PolledTable| {
             table.backoff.next() <= started
                 && self.delivery.capacity_for(table.fetch_size.rows()) == 0
         };
-        if self.tables.iter().any(is_held_up) {
+        if self.tables.iter().any(awaits_capacity) {
             self.delivery.hurry();
         }
-        let deadlines = self.tables.iter().flat_map(PolledTable::deadlines);
-        let next_check = self.catalog.next_check(Activity::of(self.tables, started));
-        let refused = self
+
+        // A deadline that had passed when the iteration started is ignored, because its work is
+        // waiting for something else, such as capacity.
+        let table_deadlines = self.tables.iter().flat_map(PolledTable::deadlines);
+        let catalog_check = self.catalog.next_check(Activity::of(self.tables, started));
+        let mark_retries = self
             .tables
             .iter()
-            .filter_map(|table| self.unmarked.refused(table.id()));
-        let until = deadlines
-            .chain(refused.filter_map(RefusedMarks::next_retry))
-            .chain([next_check, self.timers.claim])
-            .filter(|at| *at > started)
+            .filter_map(|table| self.unmarked.refused(table.id())?.next_retry());
+        let until = table_deadlines
+            .chain(mark_retries)
+            .chain([catalog_check, self.timers.claim])
+            .filter(|deadline| *deadline > started)
             .fold(until, Instant::min);
+
         tokio::select! {
             biased;
-            () = self.session.notified() => {
-                let now = clock::now();
-                self.tables.iter_mut().for_each(|table| table.backoff.on_notified(now));
-                if self.session.is_closed() {
-                    // Force a query, which fails with the reason for the disconnect. In-flight rows
-                    // are then withdrawn before another instance takes them over.
-                    self.timers.metrics = now;
-                }
-            }
+            () = self.session.notified() => self.on_notified(),
             () = self.delivery.wait_for_report() => {}
             () = self.stop.requested() => {}
             () = sleep_until(until.into()) => {}
+        }
+    }
+
+    /// Handles the database's signal that it has new rows, or that the connection is closed.
+    fn on_notified(&mut self) {
+        let now = clock::now();
+        for table in self.tables.iter_mut() {
+            table.backoff.on_notified(now);
+        }
+
+        if self.session.is_closed() {
+            // Force a query, which fails with the reason for the disconnect. In-flight rows are then
+            // withdrawn before another instance takes them over.
+            self.timers.metrics = now;
         }
     }
 
@@ -328,18 +263,17 @@ impl PollLoop<'_, '_> {
         loop {
             self.collect()?;
             self.mark_and_send(true, None).await?;
+
             // An idle session would be taken for that of a frozen instance.
             if self.delivery.in_flight() > 0 && clock::now() >= self.timers.metrics {
                 self.refresh_metrics().await?;
             }
+
             if self.delivery.in_flight() == 0
                 && !self.has_rows_to_mark()
                 && !self.delivery.has_transaction()
             {
-                if self.marking.holds_locks() {
-                    self.session.unlock_rows().await?;
-                }
-                return Ok(self.session.deregister().await?);
+                break;
             }
             tokio::select! {
                 biased;
@@ -347,6 +281,11 @@ impl PollLoop<'_, '_> {
                 () = self.delivery.wait_for_report_eagerly() => {}
             }
         }
+
+        if self.marking.holds_locks() {
+            self.session.unlock_rows().await?;
+        }
+        Ok(self.session.deregister().await?)
     }
 }
 

@@ -30,9 +30,11 @@ const MAX_ROWS: usize = 10_000;
 pub(super) struct SentRow {
     pub(super) handle: RowHandle,
     pub(super) key: Option<InlineText>,
+    /// The event's ID, by which messages name the row.
     pub(super) event: InlineText,
 }
 
+/// A row whose mark has failed, with the latest reason.
 #[derive(Debug)]
 struct Refusal {
     row: SentRow,
@@ -57,10 +59,12 @@ impl RefusedMarks {
         self.count
     }
 
+    /// Returns whether the table must no longer be read, so that memory stays bounded (rule R5).
     pub(super) fn is_full(&self) -> bool {
         self.count >= scale_limit(MAX_ROWS)
     }
 
+    /// Returns the keys that reads must leave out.
     pub(super) fn keys(&self) -> impl Iterator<Item = &str> {
         self.held_keys.keys().map(|key| &**key)
     }
@@ -70,6 +74,7 @@ impl RefusedMarks {
         if let Some(key) = row.key.clone().filter(|_| holds_key) {
             self.held_keys.insert(key, Vec::new());
         }
+
         self.refusals.push(Refusal {
             row,
             failure,
@@ -100,11 +105,13 @@ impl RefusedMarks {
         } else {
             Duration::ZERO
         };
+
         let refusals = self.refusals.iter();
         let due = refusals.filter(move |refusal| refusal.next_retry + postponement <= now);
         due.map(|refusal| &refusal.row).take(MAX_RETRIES)
     }
 
+    /// Schedules the next retry. Its delay is the time since the first refusal, within bounds.
     pub(super) fn on_refused_again(&mut self, row: &RowId, failure: RowFailure, now: Instant) {
         let max_delay = MAX_DELAY + DELAY_PER_ROW * self.refusals.len() as u32;
         let mut refusals = self.refusals.iter_mut();
@@ -117,6 +124,7 @@ impl RefusedMarks {
     /// Forgets a row that has been marked, changed or deleted. Returns the rows that waited for it.
     pub(super) fn release(&mut self, row: &SentRow) -> Vec<SentRow> {
         self.refusals.retain(|refusal| refusal.row != *row);
+
         let waiting = row.key.as_ref().and_then(|key| self.held_keys.remove(key));
         let waiting = waiting.unwrap_or_default();
         self.count -= 1 + waiting.len();
@@ -147,6 +155,7 @@ impl RefusedMarks {
                 "check that no trigger or rule undoes the mark, and that outboxd.poll.pending does not match it"
             }
         };
+
         let detail = format!(
             "event {} from {table} was delivered, but its row cannot be marked: {failure}. {effect}; {fix}",
             &*row.event

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::backlog::failed_search;
-use super::change_log::CountLog;
+use super::count_log::CountLog;
 use crate::clock;
 use crate::model::{ErrorClass, scale_interval};
 use crate::source::DatabaseError;

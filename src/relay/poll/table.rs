@@ -1,4 +1,7 @@
 //! The state that an instance keeps for each polled table.
+//!
+//! `failures` handles the rows that make a query fail, and `blockers` names the rows that hold back
+//! others.
 
 mod blockers;
 mod failures;
@@ -10,7 +13,7 @@ use std::time::{Duration, Instant};
 use super::backlog::dead_rows_finding;
 use super::backoff::PollBackoff;
 use super::blocked::{BlockedRows, max_dead_keys};
-use super::change_log::CountLog;
+use super::count_log::CountLog;
 use super::doubts::{DefaultMark, StoppedRow};
 use super::held_topics::HeldTopics;
 use super::marking::MarkOutcome;
@@ -37,32 +40,45 @@ use failures::Hold;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest time for which rows that were never tried postpone all retries.
 const MAX_RETRY_POSTPONEMENT: Duration = Duration::from_secs(30);
-/// The time for which a row in doubt can stop delivery without being reported. A due time that the
-/// application takes from its own clock can be slightly in the future.
+/// The time for which a row whose state is unclear can stop delivery without being reported. A due
+/// time that the application takes from its own clock can be slightly in the future.
 const DOUBT_GRACE_PERIOD: Duration = Duration::from_secs(1);
 
+/// A polled table: where its next read starts, when that is due, and which rows it must leave out.
 pub(super) struct PolledTable {
     pub(super) mapping: Arc<TableMapping>,
     pub(super) metrics: QueueMetrics,
+
+    // Claims
     pub(super) share: Share,
+    /// The number of claimed parts to release once no rows are in flight.
+    surplus: usize,
     /// The role last logged: true for publishing, false for standby.
     logged_role: Option<bool>,
+    /// The description of another instance that holds rows but has stopped working.
+    frozen_instance: Option<Problem>,
+
+    // Reads and marks
     cursor: Cursor,
     pub(super) fetch_size: FetchSize,
     pub(super) backoff: PollBackoff,
-    pub(super) blocked: BlockedRows,
-    /// The number of claimed parts to release once no rows are in flight.
-    surplus: usize,
+    /// The time of the next rescan from the beginning of the table.
     next_sweep: Instant,
     /// Whether rows changed while in flight. Reading then pauses until nothing is in flight, and
     /// restarts at the beginning of the table.
     is_stale: bool,
     /// Whether the last read found the end of the pending rows. Retries wait for that.
     has_reached_end: bool,
+    /// Whether this process has marked any row of the table.
+    pub(super) has_marked: bool,
+
+    // Rows that cannot be sent
+    pub(super) blocked: BlockedRows,
+    /// The last time at which blocked rows were released for a retry, or could have been.
     last_release: Instant,
-    /// The description of another instance that holds rows but has stopped working.
-    frozen_instance: Option<Problem>,
+    /// The row at which reads stop, because it is unclear whether it should be sent.
     stopped_row: StoppedRow,
+    /// The row that reads cannot see, because another session has locked it.
     locked_row: StoppedRow,
     /// Set while a row whose key is unknown holds back the whole table.
     hold: Option<Hold>,
@@ -70,8 +86,8 @@ pub(super) struct PolledTable {
     waits_for_unknown_keys: bool,
     /// Whether the failing rows have been examined since the last read.
     are_failures_current: bool,
-    /// Whether this process has marked any row of the table.
-    pub(super) has_marked: bool,
+
+    // Maintenance and reports
     default_mark: DefaultMark,
     retention: Retention,
     stranded: StrandedWatch,
@@ -89,7 +105,8 @@ impl PolledTable {
         metrics: QueueMetrics,
         search_budget: SearchBudget,
     ) -> Self {
-        let (polling, now) = (config.polling, clock::now());
+        let polling = config.polling;
+        let now = clock::now();
         Self {
             share: share.unwrap_or_else(|| Share::unclaimed(mapping.relation().id)),
             logged_role: None,
@@ -127,25 +144,30 @@ impl PolledTable {
     /// of its rows are still valid.
     pub(super) fn inherit(&mut self, previous: Self, is_same_session: bool) -> bool {
         if is_same_session {
-            (self.share, self.logged_role) = (previous.share, previous.logged_role);
+            self.share = previous.share;
+            self.logged_role = previous.logged_role;
         }
         if self.mapping.name() == previous.mapping.name() {
             // They include a series for each state that has been seen.
             self.metrics = previous.metrics;
         }
-        let has_same_rows = self.mapping.has_same_row_ids(&previous.mapping);
-        if has_same_rows {
-            (self.blocked, self.last_release) = (previous.blocked, previous.last_release);
-            self.stopped_row = previous.stopped_row;
-            self.has_marked = previous.has_marked;
-            (self.stranded, self.dead_log) = (previous.stranded, previous.dead_log);
-            // Without the claim, another instance may have marked rows.
-            let is_current = is_same_session || previous.default_mark == DefaultMark::InEffect;
-            if is_current && previous.mapping.has_default_mark() {
-                self.default_mark = previous.default_mark;
-            }
+        if !self.mapping.has_same_row_ids(&previous.mapping) {
+            return false;
         }
-        has_same_rows
+
+        self.blocked = previous.blocked;
+        self.last_release = previous.last_release;
+        self.stopped_row = previous.stopped_row;
+        self.has_marked = previous.has_marked;
+        self.stranded = previous.stranded;
+        self.dead_log = previous.dead_log;
+
+        // Without the claim, another instance may have marked rows.
+        let is_current = is_same_session || previous.default_mark == DefaultMark::InEffect;
+        if is_current && previous.mapping.has_default_mark() {
+            self.default_mark = previous.default_mark;
+        }
+        true
     }
 
     pub(super) fn id(&self) -> RelationId {
@@ -155,11 +177,12 @@ impl PolledTable {
     /// Returns the value of the column that selects the row's topic.
     pub(super) fn route<'r>(&self, row: &'r PolledRow) -> Result<&'r str, Failure> {
         let mut names = self.mapping.table().value_names();
-        let index = names.position(|it| it == self.mapping.event_columns().route);
+        let index = names.position(|name| name == self.mapping.event_columns().route);
         let value = index.map(|index| row.values.get(index)).transpose()?;
         Ok(value.flatten().unwrap_or_default())
     }
 
+    /// Returns the key within which the row keeps its order, if it has one.
     pub(super) fn key<'r>(&self, row: &'r PolledRow) -> Result<Option<Cow<'r, str>>, Failure> {
         let columns = self.mapping.event_columns();
         let value = row.values.get(columns.key_index)?;
@@ -247,13 +270,14 @@ impl PolledTable {
         times.into_iter().flatten()
     }
 
-    /// Reads up to `limit` rows, and returns those to send. `unmarked` has the rows that have been sent,
-    /// and the keys that wait for a mark.
+    /// Reads up to `limit` rows, and returns those to send. The read leaves out `in_flight`, which
+    /// have been sent, and `blocked_keys`, which wait for a refused mark.
     pub(super) async fn read(
         &mut self,
         session: &dyn PollSession,
         limit: usize,
-        (in_flight, mut blocked_keys): (&RowSet, Vec<&str>),
+        in_flight: &RowSet,
+        mut blocked_keys: Vec<&str>,
         held_topics: &HeldTopics,
     ) -> Result<Vec<PolledRow>, Failure> {
         if self.hold_for_other_share(session).await? {
@@ -262,10 +286,11 @@ impl PolledTable {
 
         let limit = self.limit_read(limit);
         let held = self.blocked.held(held_topics);
-        // Such rows can be released at any time, and must not be overtaken then.
+        // Held rows can be released at any time, and must not be overtaken then.
         if !held.is_empty() {
             self.cursor.rewind();
         }
+
         blocked_keys.extend(self.blocked.keys());
         let request = ReadRequest {
             limit,
@@ -289,6 +314,7 @@ impl PolledTable {
         self.confirm_failures(session, rows).await
     }
 
+    /// Lowers the size of a read whose rows are unlikely to be sent as one batch.
     fn limit_read(&self, limit: usize) -> usize {
         if self.stopped_row.is_reported() || self.hold.is_some() {
             // The rows after the first would probably be discarded.
@@ -306,20 +332,27 @@ impl PolledTable {
             self.is_stale = true;
             return Vec::new();
         };
-        let (had_rows, now) = (!rows.is_empty(), clock::now());
+
+        let had_rows = !rows.is_empty();
+        let now = clock::now();
+        // A pending row shows that new rows do not all look delivered (rule R22).
         if had_rows {
             self.default_mark = DefaultMark::Trusted;
         }
         self.fetch_size.learn(rows.iter().map(|row| &row.values));
-        let doubtful_row = self.mapping.cut_at_doubt(&mut rows);
-        let is_stopped = doubtful_row.is_some();
+
+        // The batch ends before the first row of which it is unclear whether it should be sent.
+        let unclear_row = self.mapping.cut_at_doubt(&mut rows);
+        let is_stopped = unclear_row.is_some();
         if is_stopped {
             self.on_rows_held();
         }
-        self.stopped_row.on_read(doubtful_row, now);
+        self.stopped_row.on_read(unclear_row, now);
         self.locked_row.on_read(self.cursor.locked_row.take(), now);
+
         self.has_reached_end = !has_more && !is_stopped && !self.blocked.is_retrying();
         self.blocked.on_read(had_rows, has_more || is_stopped);
+
         let is_active = had_rows && !self.stopped_row.is_reported();
         self.backoff
             .on_polled(is_active, has_more && !is_stopped, now);
@@ -332,6 +365,7 @@ impl PolledTable {
         self.is_stale |= missing > 0;
         self.has_marked |= outcome.count > 0;
 
+        // After a failed statement the count can be too low, so it proves no change by others.
         let unmatched = if outcome.was_repeated { 0 } else { missing };
         self.metrics.record_marked(outcome.duration, unmatched);
         if unmatched > 0 {
@@ -342,8 +376,10 @@ impl PolledTable {
                 self.mapping.name()
             );
         }
-        rows.iter()
-            .for_each(|row| self.blocked.on_delivered(row.id()));
+
+        for row in rows {
+            self.blocked.on_delivered(row.id());
+        }
     }
 
     /// Refreshes the backlog metrics, and returns the number of dead rows.
@@ -356,6 +392,7 @@ impl PolledTable {
             dead,
             oldest,
         } = session.backlog(&self.mapping).await?;
+
         self.metrics
             .set_backlog(pending, dead, oldest, !self.share.is_empty());
         self.metrics.set_rejected_rows(self.blocked.count());
@@ -375,6 +412,7 @@ impl PolledTable {
             self.metrics.clear_backlog();
             return Ok(());
         };
+
         let finding = dead_rows_finding(&self.mapping, dead, polling);
         self.dead_log.report(self.mapping.name(), "dead", finding);
         if dead == 0 {
@@ -382,6 +420,7 @@ impl PolledTable {
         } else {
             self.name_dead_rows(session).await?;
         }
+
         if self.share.is_empty() {
             self.stranded.reset(clock::now());
         }
@@ -412,7 +451,7 @@ impl PolledTable {
     ) -> Result<(), Failure> {
         if !self.share.is_empty() {
             let result = self.default_mark.examine(session, &self.mapping).await;
-            self.outlast_refusal(session, result).await?;
+            self.tolerate_row_failure(session, result).await?;
         }
         Ok(())
     }
@@ -431,6 +470,7 @@ impl PolledTable {
     /// Records the outcome of a claim, before which the share had this size.
     pub(super) fn on_claimed(&mut self, previous_size: usize, surplus: usize) {
         self.surplus = surplus;
+        // The rows of new parts may precede the cursor, and may have dead keys.
         if self.share.size() > previous_size {
             self.next_sweep = clock::now();
         }
@@ -448,36 +488,58 @@ impl PolledTable {
             session.release(&mut self.share, self.surplus).await?;
             self.surplus = 0;
         }
-        let may_retry = self.has_reached_end || now >= self.last_release + MAX_RETRY_POSTPONEMENT;
-        let mut is_released = self.blocked.release(now, may_retry);
-        if is_released || self.has_reached_end {
-            self.last_release = now;
-        }
-        if self.is_stale && !has_unmarked_rows {
-            self.cursor.reset();
-            (self.is_stale, is_released) = (false, true);
-        }
-        is_released |= self.hold.as_mut().is_some_and(|hold| hold.release(now));
+
+        let mut is_released = self.release_rows(now, has_unmarked_rows);
+
         if now >= self.next_sweep && !self.share.is_empty() && !self.is_held() {
             if self.blocked.blocks_keys() {
-                // No row may be read until the keys are known, so this is repeated after a failure.
-                let keys = loop {
-                    let keys = session.dead_keys(&self.mapping, max_dead_keys() + 1).await;
-                    match self.isolate_failure(session, keys).await? {
-                        Some(keys) => break keys,
-                        None if self.is_held() => return Ok(()),
-                        None => {}
-                    }
+                let Some(keys) = self.fetch_dead_keys(session).await? else {
+                    return Ok(());
                 };
                 is_released |= self.blocked.set_dead_keys(keys);
             }
             self.cursor.rewind();
             self.next_sweep = now + scale_interval(SWEEP_INTERVAL);
         }
+
         if is_released {
             self.restart(now);
         }
         Ok(())
+    }
+
+    /// Ends the waits that are over, and returns whether any rows have become eligible again.
+    fn release_rows(&mut self, now: Instant, has_unmarked_rows: bool) -> bool {
+        // Retries are slow, so the rows that were never tried come first.
+        let may_retry = self.has_reached_end || now >= self.last_release + MAX_RETRY_POSTPONEMENT;
+        let mut is_released = self.blocked.release(now, may_retry);
+        if is_released || self.has_reached_end {
+            self.last_release = now;
+        }
+
+        if self.is_stale && !has_unmarked_rows {
+            self.cursor.reset();
+            self.is_stale = false;
+            is_released = true;
+        }
+
+        is_released |= self.hold.as_mut().is_some_and(|hold| hold.release(now));
+        is_released
+    }
+
+    /// Returns the keys of the dead rows, or `None` if the query fails and the table is now held.
+    async fn fetch_dead_keys(
+        &mut self,
+        session: &dyn PollSession,
+    ) -> Result<Option<Vec<String>>, Failure> {
+        // No row may be read until the keys are known, so the query is repeated after a failure.
+        loop {
+            let keys = session.dead_keys(&self.mapping, max_dead_keys() + 1).await;
+            let keys = self.isolate_failure(session, keys).await?;
+            if keys.is_some() || self.is_held() {
+                return Ok(keys);
+            }
+        }
     }
 
     /// Logs whether this instance publishes the table, if that has changed.
@@ -486,16 +548,20 @@ impl PolledTable {
         if self.logged_role.replace(is_publishing) == Some(is_publishing) {
             return;
         }
-        match is_publishing && self.mapping.cleans_up() {
-            true => self.metrics.record_cleanup(clock::wall_time()),
-            false => self.metrics.clear_last_cleanup(),
+
+        if is_publishing && self.mapping.cleans_up() {
+            self.metrics.record_cleanup(clock::wall_time());
+        } else {
+            self.metrics.clear_last_cleanup();
         }
+
         let table = self.mapping.name();
-        match is_publishing {
-            true => tracing::info!("Publishing {table}."),
-            false => tracing::info!(
+        if is_publishing {
+            tracing::info!("Publishing {table}.");
+        } else {
+            tracing::info!(
                 "Another instance is publishing {table}; this instance will take over when that one stops."
-            ),
+            );
         }
     }
 }

@@ -1,4 +1,9 @@
 //! Tracking of rows that have been read but not yet marked.
+//!
+//! Such a row is still pending in the table, so every read must leave it out. It is *in flight* until
+//! the broker acknowledges it, and then *delivered* until it is marked. A row that needs no record is
+//! delivered at once. A row that is still in flight when its producer closes is forgotten, and is
+//! therefore read again.
 
 use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::hash::BuildHasher;
@@ -29,8 +34,10 @@ struct TableRows {
     unmarked: RowSet,
     /// Rows that the broker has acknowledged.
     delivered: Vec<SentRow>,
+    /// Delivered rows that the database does not let outboxd mark.
     refused: RefusedMarks,
-    /// Rows that were in flight when the broker rejected one. They are resent one at a time.
+    /// Rows that were in flight when the broker rejected one of them. They are resent one at a time,
+    /// which shows the row at fault.
     suspects: RowSet,
     /// Rows that were withdrawn from a held route, until they are read again.
     withdrawn: HashMap<RowId, RouteRefusal>,
@@ -38,7 +45,7 @@ struct TableRows {
     keys: HashMap<RowId, u64>,
 }
 
-/// A collision only delays a mark or a rejection.
+/// Hashes a key, to avoid copying it. A collision only delays a mark or a rejection.
 fn hash_key(table: RelationId, key: &str) -> u64 {
     FixedState::default().hash_one((table, key))
 }
@@ -91,10 +98,11 @@ impl UnmarkedRows {
 
     /// Returns whether an unmarked row is remembered with this key.
     pub(super) fn has_key(&mut self, table: RelationId, key: &str) -> bool {
-        let (hash, rows) = (hash_key(table, key), self.table(table));
+        let hash = hash_key(table, key);
+        let rows = self.table(table);
         rows.keys
             .iter()
-            .any(|(row, it)| *it == hash && rows.unmarked.contains(row))
+            .any(|(row, row_hash)| *row_hash == hash && rows.unmarked.contains(row))
     }
 
     /// Records that the row produces no record, so it can be marked immediately.
@@ -119,11 +127,17 @@ impl UnmarkedRows {
         if self.sent.len() != acknowledgements.len() {
             return;
         }
+
+        // The earlier row of such a key may be sent again, and the later ones must then follow it
+        // again (rule R3).
         let mut waiting_keys = HashSet::new();
         for (entry, is_acknowledged) in self.sent.iter_mut().zip(acknowledgements) {
-            let key =
-                (entry.as_ref()).and_then(|(table, row)| Some(hash_key(*table, row.key.as_ref()?)));
-            if !is_acknowledged || key.is_some_and(|key| waiting_keys.contains(&key)) {
+            let key = entry
+                .as_ref()
+                .and_then(|(table, row)| Some(hash_key(*table, row.key.as_ref()?)));
+            let must_wait = !is_acknowledged || key.is_some_and(|key| waiting_keys.contains(&key));
+
+            if must_wait {
                 waiting_keys.extend(key.filter(|_| !self.is_order_kept_by_sink));
             } else if let Some((table, row)) = entry.take() {
                 self.tables.entry(table).or_default().delivered.push(row);
@@ -137,7 +151,8 @@ impl UnmarkedRows {
         rows.is_some_and(|rows| !rows.delivered.is_empty())
     }
 
-    /// Takes the rows of a table that are ready to be marked.
+    /// Takes the rows of a table that are ready to be marked. Those that follow a refused row with
+    /// their key are kept with that row instead.
     pub(super) fn take_delivered(&mut self, table: RelationId) -> Vec<SentRow> {
         let TableRows {
             delivered, refused, ..
@@ -151,6 +166,7 @@ impl UnmarkedRows {
         self.table(table).delivered.splice(..0, rows);
     }
 
+    /// Stops tracking these rows, so that reads no longer leave them out.
     pub(super) fn on_marked(&mut self, table: RelationId, rows: &[RowHandle]) {
         let table = self.table(table);
         rows.iter().for_each(|row| table.unmarked.remove(row.id()));
@@ -163,6 +179,7 @@ impl UnmarkedRows {
         for table in self.tables.values_mut() {
             table.withdrawn.clear();
         }
+
         for (index, refusal) in indexes {
             if let Some(Some((table, row))) = self.sent.get(*index) {
                 let table = self.tables.entry(*table).or_default();
@@ -191,6 +208,7 @@ impl UnmarkedRows {
             let Some((table, SentRow { handle: row, .. })) = entry else {
                 continue;
             };
+
             let table = self.tables.entry(table).or_default();
             table.unmarked.remove(row.id());
             if suspects.contains(&index) {
@@ -207,8 +225,8 @@ impl UnmarkedRows {
         }
     }
 
-    /// Returns whether the row must be acknowledged before another is sent. This is true only once
-    /// for each suspect.
+    /// Returns whether the broker may have rejected the row, which must then be acknowledged before
+    /// another is sent. This is true only once for each such row.
     pub(super) fn take_suspect(&mut self, table: RelationId, row: &RowId) -> bool {
         let suspects = &mut self.table(table).suspects;
         let is_suspect = suspects.contains(row);

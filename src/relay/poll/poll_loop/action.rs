@@ -122,17 +122,29 @@ pub(super) fn next_action(state: &LoopState, now: Instant) -> LoopAction {
         due_table,
         ..
     } = *state;
-    let all_delivered = state.in_flight == 0;
+    let is_all_delivered = state.in_flight == 0;
     // Locked rows are marked together, once all are delivered.
-    let can_mark = state.has_rows_to_mark && (all_delivered || !marking.holds_locks());
-    match due_table {
-        _ if marking.holds_locks() && all_delivered && !can_mark => LoopAction::Unlock,
-        _ if marking.has_expired_locks(state.oldest, now) => LoopAction::AbandonLocks,
-        // A read that fails must not undo the marks in its transaction.
-        _ if can_mark && marking.holds_locks() => LoopAction::Mark { read: None },
-        read if can_mark && (all_delivered || read.is_some() || now >= timers.mark) => {
-            LoopAction::Mark { read }
+    let can_mark = state.has_rows_to_mark && (is_all_delivered || !marking.holds_locks());
+
+    if marking.holds_locks() {
+        if is_all_delivered && !can_mark {
+            return LoopAction::Unlock;
         }
+        if marking.has_expired_locks(state.oldest, now) {
+            return LoopAction::AbandonLocks;
+        }
+        // A read that fails must not undo the marks in its transaction.
+        if can_mark {
+            return LoopAction::Mark { read: None };
+        }
+    }
+
+    // A mark waits briefly for more acknowledgements, unless it can accompany a read.
+    if can_mark && (is_all_delivered || due_table.is_some() || now >= timers.mark) {
+        return LoopAction::Mark { read: due_table };
+    }
+
+    match due_table {
         Some(table) => LoopAction::Read(table),
         None if can_mark => LoopAction::Wait(timers.mark),
         None => LoopAction::Wait(timers.metrics),

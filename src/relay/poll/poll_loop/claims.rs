@@ -12,15 +12,18 @@ use crate::source::DatabaseError;
 impl PollLoop<'_, '_> {
     /// Rebalances the shares. This also detects a lost claim.
     pub(super) async fn claim(&mut self) -> Result<(), Failure> {
-        let sizes: Vec<usize> = self.tables.iter().map(|it| it.share.size()).collect();
+        let sizes: Vec<usize> = self.tables.iter().map(|table| table.share.size()).collect();
+
         let needs_all_tables = self.fencing != Fencing::Unneeded;
-        let surpluses = match needs_all_tables && !self.claim_first_table().await? {
-            true => vec![0; sizes.len()],
-            false => self.claim_tables(|_| true).await?,
+        let surpluses = if needs_all_tables && !self.claim_first_table().await? {
+            vec![0; sizes.len()]
+        } else {
+            self.claim_tables(|_| true).await?
         };
         for ((table, size), surplus) in self.tables.iter_mut().zip(sizes).zip(surpluses) {
             table.on_claimed(size, surplus);
         }
+
         let now = clock::now();
         self.timers.claim = now + Activity::of(self.tables, now).claim_interval();
         Ok(())
@@ -36,6 +39,7 @@ impl PollLoop<'_, '_> {
         outcome
     }
 
+    /// Claims a share of each wanted table, and returns the number of surplus parts of each.
     async fn claim_tables(
         &mut self,
         is_wanted: impl Fn(&PolledTable) -> bool,
@@ -56,7 +60,8 @@ impl PollLoop<'_, '_> {
         let first = self.tables.iter().map(PolledTable::id).min();
         let is_first = |table: &PolledTable| Some(table.id()) == first;
         self.claim_tables(is_first).await?;
-        let claimed = self.tables.iter().filter(|it| !it.share.is_empty());
+
+        let claimed = self.tables.iter().filter(|table| !table.share.is_empty());
         match claimed.map(PolledTable::id).min() {
             None => Ok(false),
             lowest if lowest == first => Ok(true),

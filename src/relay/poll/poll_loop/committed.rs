@@ -1,4 +1,7 @@
 //! The part of the polling loop that skips the rows which exactly-once delivery has committed.
+//!
+//! A row stays pending if an instance fails between the commit in Kafka and the mark. The *journal*,
+//! which is committed with the records, lists such rows, so that they are only marked (rule R4).
 
 use super::PollLoop;
 use crate::config::PoisonPolicy;
@@ -34,19 +37,25 @@ impl PollLoop<'_, '_> {
         batch: &mut CommittedRows,
         table: &PolledTable,
         row: &PolledRow,
+        key: Option<&str>,
     ) -> Result<bool, Failure> {
-        let (digest, journal) = (
-            batch.hasher.digest(row)?,
-            self.delivery.journal::<RowJournal>(),
-        );
-        let is_unmarked = match journal.map(|it| it.on_row(table.id(), &row.handle, digest)) {
+        if let Some(key) = key.filter(|_| table.blocked.blocks_keys()) {
+            self.unmarked.remember_key(table.id(), row.id(), key);
+        }
+
+        let digest = batch.hasher.digest(row)?;
+        let journal = self.delivery.journal::<RowJournal>();
+        let history = journal.map(|journal| journal.on_row(table.id(), &row.handle, digest));
+        let is_committed = match history {
             None | Some(RowHistory::Unlisted) => false,
             Some(RowHistory::Committed) => true,
             Some(RowHistory::Rewritten) => Box::pin(self.is_migrated(batch, table, row)).await?,
         };
-        if !is_unmarked {
+        if !is_committed {
             return Ok(false);
         }
+
+        // The settings may have changed since the commit, so that the event now has another topic.
         let topic = self.topic_of(table, row)?;
         let dead_letter_topic = match self.poison {
             PoisonPolicy::DeadLetter(topic) => Some(topic),
@@ -55,13 +64,13 @@ impl PollLoop<'_, '_> {
         let topics = topic.as_deref().into_iter().chain(dead_letter_topic);
         let journal = self.delivery.journal::<RowJournal>();
         let is_skipped =
-            journal.is_some_and(|it| it.skip_if_sent_to(topics.map(TopicName::as_str)));
+            journal.is_some_and(|journal| journal.skip_if_sent_to(topics.map(TopicName::as_str)));
+
         if is_skipped {
             batch.count += 1;
             self.status.record_unsent(UnsentReason::RowDigest, 1);
-            let key = table.key(row)?;
             self.unmarked
-                .on_skipped(table.id(), table.sent_row(row, key.as_deref()));
+                .on_skipped(table.id(), table.sent_row(row, key));
         }
         Ok(is_skipped)
     }
@@ -78,10 +87,12 @@ impl PollLoop<'_, '_> {
             let query = self.health.watch_stall(self.session.stall_timeout(), query);
             batch.migrations = Some(self.delivery.commit_during(query).await??);
         }
+
         let mut versions = batch.migrations.iter().flatten();
         Ok(versions.any(|version| *version == row.handle.short_version()))
     }
 
+    /// Logs the skipped rows of a batch, or tells the journal that it had none.
     pub(super) fn on_batch_sent(&mut self, batch: &CommittedRows, table: &PolledTable) {
         if batch.count > 0 {
             tracing::info!(

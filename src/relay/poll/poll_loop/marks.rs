@@ -19,6 +19,31 @@ use crate::relay::poll::table::PolledTable;
 use crate::source::poll::{RowHandle, TableMapping};
 
 impl PollLoop<'_, '_> {
+    /// Marks the delivered rows if `should_mark` is set, and reads and sends the next rows of the
+    /// table with the given index.
+    pub(super) async fn mark_and_send(
+        &mut self,
+        should_mark: bool,
+        table_to_read: Option<usize>,
+    ) -> Result<(), Failure> {
+        let mut marks = if should_mark {
+            self.take_marks()
+        } else {
+            Vec::new()
+        };
+
+        // The table leaves the list meanwhile, so that it can be borrowed together with the loop.
+        let mut table = table_to_read.map(|index| self.tables.swap_remove(index));
+        let outcome = self.run_concurrently(&mut marks, table.as_mut()).await;
+        self.tables.extend(table);
+
+        // This must also happen after an error, or the rows that were taken would never be marked.
+        for marks in marks {
+            self.on_marks_written(marks);
+        }
+        outcome
+    }
+
     /// Returns whether any delivered rows belong to a table of which this instance has a share.
     pub(super) fn has_rows_to_mark(&self) -> bool {
         let has_rows = |table: &PolledTable| {
@@ -31,36 +56,16 @@ impl PollLoop<'_, '_> {
     /// Returns the rows whose refused marks must be tried again. That waits while rows are locked,
     /// because another refusal would end their transaction.
     fn due_retries(&self, table: &PolledTable) -> Vec<SentRow> {
-        let refused = self.unmarked.refused(table.id());
-        let refused = refused.filter(|_| !self.marking.holds_locks()).into_iter();
-        let has_backlog = !table.has_nothing_to_read();
-        let rows = refused.flat_map(|refused| refused.due(clock::now(), has_backlog));
-        rows.cloned().collect()
-    }
-
-    /// Marks the delivered rows if `should_mark` is set, and reads and sends the next rows of the
-    /// table with index `next`.
-    pub(super) async fn mark_and_send(
-        &mut self,
-        should_mark: bool,
-        next: Option<usize>,
-    ) -> Result<(), Failure> {
-        let mut marks = if should_mark {
-            self.take_marks()
-        } else {
-            Vec::new()
-        };
-
-        let mut table = next.map(|index| self.tables.swap_remove(index));
-        let outcome = self.run_concurrently(&mut marks, table.as_mut()).await;
-        self.tables.extend(table);
-
-        for marks in marks {
-            self.on_marks_written(marks);
+        match self.unmarked.refused(table.id()) {
+            Some(refused) if !self.marking.holds_locks() => {
+                let has_backlog = !table.has_nothing_to_read();
+                refused.due(clock::now(), has_backlog).cloned().collect()
+            }
+            _ => Vec::new(),
         }
-        outcome
     }
 
+    /// Takes the rows to mark: one group for each table, and one for each row that is retried.
     fn take_marks(&mut self) -> Vec<Marks> {
         let mut marks = Vec::new();
         // Without a share, another instance has taken over and decides what is delivered.
@@ -77,13 +82,18 @@ impl PollLoop<'_, '_> {
             };
 
             let rows = self.unmarked.take_delivered(table.id());
-            marks.extend((!rows.is_empty()).then(|| marks_of(rows, false)));
-            let retries = self.due_retries(table).into_iter();
-            marks.extend(retries.map(|row| marks_of(vec![row], true)));
+            if !rows.is_empty() {
+                marks.push(marks_of(rows, false));
+            }
+            for row in self.due_retries(table) {
+                marks.push(marks_of(vec![row], true));
+            }
         }
         marks
     }
 
+    /// Writes the marks, and reads and sends the table's next rows. The marks come first, unless
+    /// they may [overlap](Marking::Overlapping) with that.
     async fn run_concurrently(
         &mut self,
         marks: &mut [Marks],
@@ -92,6 +102,7 @@ impl PollLoop<'_, '_> {
         let can_overlap = self.marking == Marking::Overlapping;
         let timeout = self.session.stall_timeout();
         let follows_read = can_overlap && table.is_some() && !marks.is_empty();
+
         let write = write_marks(self.session, marks, self.marking.holds_locks());
         let write = async {
             if follows_read {
@@ -100,13 +111,14 @@ impl PollLoop<'_, '_> {
             }
             write.await
         };
-
         let mut write = pin!(maybe_done(Box::pin(write)));
+
         if !can_overlap {
             let watched = self.health.watch_stall(timeout, write.as_mut());
             self.delivery.commit_during(watched).await?;
             write.as_mut().take_output().transpose()?;
         }
+
         let mut sent = Ok(());
         if let Some(table) = table {
             let mut send = Box::pin(self.read_and_send(table));
@@ -120,6 +132,8 @@ impl PollLoop<'_, '_> {
             })
             .await;
         }
+
+        // The marks are completed even if the send has failed, which avoids duplicates (rule R4).
         if can_overlap {
             let watched = self.health.watch_stall(timeout, write.as_mut());
             self.delivery.commit_during(watched).await?;
@@ -128,24 +142,11 @@ impl PollLoop<'_, '_> {
         sent
     }
 
-    async fn read_and_send(&mut self, table: &mut PolledTable) -> Result<(), Failure> {
-        let max_bytes = self.delivery.limits().max_read_bytes();
-        table.fetch_size.set_max_bytes(max_bytes);
-        let limit = self.delivery.capacity_for(table.fetch_size.rows());
-        // Rows that are being marked count as in flight, since the read may not see their mark.
-        let unmarked = self.unmarked.exclusions(table.id());
-        let read = table.read(self.session, limit, unmarked, self.held_topics);
-        let read = self.health.watch_stall(self.session.stall_timeout(), read);
-        let rows = self.delivery.commit_during(read).await??;
-        if table.share.locks_rows() {
-            self.marking = Marking::Locked;
-        }
-        self.send_all(table, rows).await
-    }
-
+    /// Records for each row whether it was marked, was refused, or must be marked later.
     fn on_marks_written(&mut self, mut marks: Marks) {
         let id = marks.table.relation().id;
         let Some(mut outcome) = marks.outcome.take() else {
+            // The write did not finish. A retried row is still among the refused ones.
             if !marks.is_retry {
                 self.unmarked.restore_delivered(id, marks.rows);
             }
@@ -154,10 +155,8 @@ impl PollLoop<'_, '_> {
 
         // A trial shows that its topic works, whether or not its row can be marked.
         let now = clock::now();
-        if self
-            .held_topics
-            .on_delivered(id, marks.rows.iter().map(|row| row.handle.id()))
-        {
+        let delivered = marks.rows.iter().map(|row| row.handle.id());
+        if self.held_topics.on_delivered(id, delivered) {
             self.tables.iter_mut().for_each(|table| table.restart(now));
         }
 
@@ -174,6 +173,7 @@ impl PollLoop<'_, '_> {
                     self.unmarked.restore_delivered(id, waiting);
                     marked.push(row.handle);
                 }
+                // A row that follows a refused one with its key was left out of the write.
                 None => marked.extend(refused.hold_back(row).map(|row| row.handle)),
             }
         }
@@ -183,6 +183,7 @@ impl PollLoop<'_, '_> {
         }
     }
 
+    /// Stops tracking rows that have been marked, or that another session has changed.
     fn on_marked(
         &mut self,
         table: &TableMapping,

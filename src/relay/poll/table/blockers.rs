@@ -12,19 +12,22 @@ use crate::relay::poll::discard::discard_row;
 use crate::source::poll::interface::PollSession;
 
 impl PolledTable {
+    /// Returns a problem for each of the first dead rows, and for each row that waits for a retry.
     pub(in crate::relay::poll) fn blocking_rows(&self) -> impl Iterator<Item = &Problem> {
         self.named_dead_rows.iter().chain(self.blocked.problems())
     }
 
+    /// Looks up the first dead rows again. A row that was known keeps the time since which it blocks.
     pub(super) async fn name_dead_rows(
         &mut self,
         session: &dyn PollSession,
     ) -> Result<(), Failure> {
         let rows = name_dead_rows(session, &self.mapping).await;
         let mut rows = self
-            .outlast_refusal(session, rows)
+            .tolerate_row_failure(session, rows)
             .await?
             .unwrap_or_default();
+
         for row in &mut rows {
             let earlier = self.named_dead_rows.iter().find(|earlier| *earlier == row);
             row.continue_from(earlier);
@@ -50,6 +53,7 @@ impl PolledTable {
                 return Err(SkipRefusal::NoBlocker);
             }
         }
+
         discard_row(session, slice::from_ref(&self.mapping), id, &order.reason).await?;
 
         self.blocked.on_discarded(id);

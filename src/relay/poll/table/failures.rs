@@ -1,5 +1,9 @@
 //! Keeps a row that makes a query fail from stopping more than its key, or else its table (rule R21).
 //!
+//! If the database cannot evaluate a configured expression for one row, every read fails. That row is
+//! searched for and *masked*: queries skip the expression for it, and it is rejected in its turn. If
+//! the row or its key cannot be determined, the whole table is *held* and tried again later.
+//!
 //! The rows whose marks fail are in `refused_marks`.
 
 use std::fmt::Display;
@@ -45,6 +49,7 @@ impl Hold {
 }
 
 impl PolledTable {
+    /// Returns whether the whole table waits for its next attempt.
     pub(in crate::relay::poll) fn is_held(&self) -> bool {
         self.hold.as_ref().is_some_and(|hold| hold.until.is_some())
     }
@@ -69,12 +74,13 @@ impl PolledTable {
             _ => false,
         };
 
+        let failing = self.mapping.failing_rows().get(row.id());
         is_unreadable
             || matches!(&error.why, EventRejection::Selector(why) if why.is_from(MessageOptions::KEY))
-            || (self.mapping.failing_rows().get(row.id())).is_some_and(FailingRow::has_unknown_key)
+            || failing.is_some_and(FailingRow::has_unknown_key)
     }
 
-    /// Stops at an event that any later one could belong behind.
+    /// Holds the table at an event whose key is unknown, because any later row could have that key.
     pub(in crate::relay::poll) fn hold_for_unknown_key(
         &mut self,
         event: &str,
@@ -86,17 +92,12 @@ impl PolledTable {
             self.mapping.name(),
             EventLocation::Table.suggested_fix(event)
         );
+
         let outbox = Outbox::Table(self.mapping.name().clone());
-        let blocker = Blocker::new(
-            event,
-            &outbox,
-            None,
-            &format!("its key is unknown: {reason}"),
-        );
-        self.hold(
-            Problem::new(Cause::RowFailed, detail).with_blocker(blocker),
-            HOLD_TIME,
-        );
+        let reason = format!("its key is unknown: {reason}");
+        let blocker = Blocker::new(event, &outbox, None, &reason);
+        let problem = Problem::new(Cause::RowFailed, detail).with_blocker(blocker);
+        self.hold(problem, HOLD_TIME);
     }
 
     /// Holds the table if a row with an unknown key may be in another instance's share, in which case
@@ -109,6 +110,7 @@ impl PolledTable {
             return Ok(false);
         }
 
+        // The rows may have been corrected or discarded since they were found.
         let rows = self.mapping.failing_rows().with_unknown_key();
         let rows = Vec::from_iter(rows.map(|(id, _)| id.clone()));
         self.examine_rows(session, &rows).await?;
@@ -131,7 +133,7 @@ impl PolledTable {
     ) -> Result<Option<T>, Failure> {
         let reason = match result {
             Ok(value) => return Ok(Some(value)),
-            Err(error) => self.end_refusal(session, error).await?,
+            Err(error) => self.recover_from_row_failure(session, error).await?,
         };
 
         let started = clock::now();
@@ -139,7 +141,7 @@ impl PolledTable {
         if let Some(evaluator) = session.evaluator() {
             let search = Arc::make_mut(&mut self.mapping).search_failing_rows(evaluator);
             let search = Box::pin(search).await;
-            is_masked = self.outlast_refusal(session, search).await? == Some(true);
+            is_masked = self.tolerate_row_failure(session, search).await? == Some(true);
         }
 
         if is_masked {
@@ -161,19 +163,22 @@ impl PolledTable {
     }
 
     /// Returns the result of a query that delivery can do without, or `None` if a row has made it fail.
-    pub(in crate::relay::poll) async fn outlast_refusal<T>(
+    pub(in crate::relay::poll) async fn tolerate_row_failure<T>(
         &self,
         session: &dyn PollSession,
         result: Result<T, DatabaseError>,
     ) -> Result<Option<T>, Failure> {
         match result {
             Ok(value) => Ok(Some(value)),
-            Err(error) => self.end_refusal(session, error).await.map(|_| None),
+            Err(error) => self
+                .recover_from_row_failure(session, error)
+                .await
+                .map(|_| None),
         }
     }
 
     /// Returns the reason if a row has caused the error, and makes the session usable again.
-    async fn end_refusal(
+    async fn recover_from_row_failure(
         &self,
         session: &dyn PollSession,
         error: DatabaseError,
@@ -204,6 +209,7 @@ impl PolledTable {
         if std::mem::take(&mut self.are_failures_current) || failing.is_empty() {
             return Ok(rows);
         }
+
         let masked = rows.iter().map(PolledRow::id);
         let masked = Vec::from_iter(masked.filter(|id| failing.get(id).is_some()).cloned());
         if masked.is_empty() {
@@ -212,9 +218,11 @@ impl PolledTable {
 
         self.end_transaction(session).await?;
         let has_changed = self.examine_rows(session, &masked).await?;
+        // Rows that were locked must be read again in any case, because their locks have ended.
         if !has_changed && !self.share.locks_rows() {
             return Ok(rows);
         }
+
         self.are_failures_current = true;
         self.restart(clock::now());
         Ok(Vec::new())
@@ -265,10 +273,9 @@ impl PolledTable {
         self.cursor.expect_change(row.id());
         let count = self.blocked.count_attempt(row.id());
         let rejection = Rejection { reason, count };
-        let error = match session
-            .record_rejection(&self.mapping, &row.handle, rejection)
-            .await
-        {
+
+        let write = session.record_rejection(&self.mapping, &row.handle, rejection);
+        let error = match write.await {
             Ok(attempts) => return Ok(attempts),
             Err(error) => error,
         };

@@ -8,6 +8,7 @@ use crate::model::{TableName, scale_interval};
 
 const MIN_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The last logged finding about the number of a table's dead or stranded rows.
 #[derive(Default)]
 pub(super) struct CountLog {
     logged: Option<Finding>,
@@ -28,7 +29,8 @@ impl CountLog {
     fn accept(&mut self, finding: Option<Finding>, now: Instant) -> bool {
         let is_due = finding != self.logged && self.quiet_until.is_none_or(|until| now >= until);
         if is_due {
-            (self.logged, self.quiet_until) = (finding, Some(now + scale_interval(MIN_INTERVAL)));
+            self.logged = finding;
+            self.quiet_until = Some(now + scale_interval(MIN_INTERVAL));
         }
         is_due
     }
