@@ -1,30 +1,41 @@
-//! A producer and the state of its records.
+//! The delivery of records to a sink, and the position that may then be confirmed to the source.
 //!
-//! - `lifecycle` opens, replaces and closes a delivery, and `stream` follows the source.
-//! - `send` assigns sequence numbers to records and enqueues them.
+//! A loop uses a [`Delivery`] in three steps:
+//!
+//! 1. It enqueues records (`send`), within the source's transactions (`stream`).
+//! 2. It collects the sink's reports (`collect`), which acknowledge records in the window (`ack`).
+//! 3. It confirms [`Delivery::checkpoint`] to the source.
+//!
+//! The other parts of a delivery:
+//!
+//! - `connection` holds the open sink, and `report_wait` decides when to poll it for reports.
+//! - `checkpoint` defines the positions and transactions of any source.
 //! - `limits` follows the connector's share of the memory budget.
-//! - `gather` lets batches grow during a backlog.
-//! - `collect` processes delivery reports.
-//! - `ack` determines which `checkpoint` may be confirmed.
-//! - `resume` tracks the transactions sent on earlier connections.
+//! - `gather` lets the sink's batches grow during a backlog.
+//! - `resume` remembers what was sent on earlier connections to the source.
 //! - `exactly_once` writes records and their position in Kafka transactions.
 //! - `isolation` finds and remembers a rejected event, and `dead_letter` builds its replacement.
 //! - `blockers` names the event that others wait for, and skips it on request.
-//! - `broker_watch` and `broker_health` monitor the brokers.
-//! - `standby_check` probes them for an instance that has no producer yet.
-//! - `producer` keeps what one delivery passes on to the next.
+//! - `schemas` requests and remembers schema IDs.
+//! - `broker_watch` probes the brokers, and `broker_health` holds the result.
+//! - `monitoring` publishes the progress, with `batches`, `spans` and `unroutable`.
+//!
+//! Around a delivery:
+//!
+//! - `lifecycle` opens, replaces and closes one, and `producer` owns it between attempts.
+//! - `wait` defines what a loop does while it waits for the broker.
 //! - `health` reports whether events can be delivered.
-//! - `spans` ends the spans of acknowledged records.
-//! - `unroutable` accounts for records that no queue receives.
-//! - `wait` waits for the broker, and `schemas` requests schema IDs.
+//! - `standby_check` probes the brokers for an instance that has no producer yet.
+//! - `heartbeat` sends heartbeats, with a producer of its own.
 
 pub mod ack;
-pub(super) mod batches;
+mod batches;
 mod blockers;
-pub(super) mod broker_health;
-pub(super) mod broker_watch;
+mod broker_health;
+mod broker_watch;
 mod checkpoint;
 mod collect;
+mod connection;
 pub(super) mod dead_letter;
 pub(super) mod exactly_once;
 mod gather;
@@ -33,10 +44,12 @@ pub(super) mod heartbeat;
 mod isolation;
 mod lifecycle;
 mod limits;
+mod monitoring;
 mod producer;
+mod report_wait;
 pub(super) mod resume;
 pub(super) mod schemas;
-pub(super) mod send;
+mod send;
 mod spans;
 pub(super) mod standby_check;
 mod stream;
@@ -48,151 +61,71 @@ mod unroutable;
 mod wait;
 
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Instant;
 
-use tokio::task::JoinSet;
-
-use super::error::Failure;
 use crate::clock;
 use crate::config::DeliveryOptions;
-use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, RateLimit, Sequence};
+use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, Sequence};
 use crate::ops::ConnectorStatus;
-use crate::sink::{DeliveryReport, ProbeSchedule, Reports, SinkDriver, SinkProducer, SizeLimits};
-use crate::translate::avro::SchemaCache;
+use crate::sink::{RouteRefusal, SinkProducer};
 use ack::AckWindow;
-use batches::Batches;
 use blockers::Blockers;
 use broker_health::BrokerHealth;
-use exactly_once::ExactlyOnce;
+use connection::SinkConnection;
 use gather::Gathering;
 use isolation::{Isolation, RowPosition};
+use monitoring::Monitoring;
+use report_wait::ReportWait;
 use resume::ResumeHistory;
-use schemas::SchemaWait;
+use schemas::Schemas;
+use send::DeferredRecord;
 
 pub(super) use checkpoint::{Checkpoint, Transaction};
 pub(super) use dead_letter::DEAD_LETTER_ID;
 pub(super) use health::{DeliveryHealth, SchemaWatch};
 pub(super) use producer::{DeliveryOutcome, Fencing, Producer};
-pub(super) use send::{Sent, WaitStrategy};
+pub(super) use send::Sent;
 pub(super) use spans::Spans;
-pub(super) use wait::{BrokerWait, CheckedWait};
+pub(super) use wait::{BrokerWait, CheckedWait, WaitStrategy};
 
-/// A record that has a sequence number but has not been passed to the sink yet.
-struct DeferredRecord {
-    sequence: Sequence,
-    topic: Arc<str>,
-    since: Instant,
-}
-
-/// A producer and the state of its records: the sink, its delivery reports, the ack window, and the
-/// history of sent transactions. They survive the loss of a database connection (rule R4). Only the
-/// acknowledged part of the history survives the producer (rule R3).
+/// An open sink and the state of the records that were sent to it.
+///
+/// All of it survives the loss of a database connection (rule R4). If the sink's producer fails,
+/// only the acknowledged part of the history survives (rule R3).
 pub(super) struct Delivery {
-    /// The options for opening a replacement producer.
-    options: Arc<dyn SinkDriver>,
-    limits: DeliveryOptions,
-    sink: Box<dyn SinkProducer>,
-    /// Present if the sink writes in transactions.
-    exactly_once: Option<Box<ExactlyOnce>>,
-    size_limits: SizeLimits,
-    reports: Arc<Reports>,
-    probe_schedule: ProbeSchedule,
+    // The way of a record to the broker, and of its acknowledgement back.
+    connection: SinkConnection,
     window: AckWindow<Checkpoint>,
-    resume: ResumeHistory,
-    /// A record waiting to be retried because the sink's queue was full.
-    pending: Option<DeferredRecord>,
+    limits: DeliveryOptions,
+    deferred: Option<DeferredRecord>,
     gathering: Option<Gathering>,
-    /// The wait of the current event for the schema registry.
-    schema_wait: Option<SchemaWait>,
-    pub(super) schemas: SchemaCache,
-    /// The time at which the sink's client was last polled.
-    last_polled: Instant,
-    /// The number of consecutive waits that produced no report.
-    empty_waits: u32,
-    /// A buffer for the reports being processed. Empty between calls; reused to avoid allocation.
-    report_buffer: Vec<DeliveryReport>,
-    /// The topics and timestamps of in-flight records, for monitoring.
-    batches: Batches,
-    pub(super) spans: Spans,
-    status: ConnectorStatus,
-    stall_reason: BrokerHealth,
-    isolation: Isolation,
-    blockers: Blockers,
-    /// The number of records that the sink has dropped or dead-lettered, and the limit on logging them.
-    unsent_count: u64,
-    unsent_log: RateLimit,
-    /// The task that monitors the brokers. It stops when the producer is dropped.
-    _broker_watch: JoinSet<()>,
-    /// The checkpoint at the last update of the metrics.
-    last_reported: Confirmed<Checkpoint>,
+    report_wait: ReportWait,
+
+    // What the source has sent, and may send again.
+    resume: ResumeHistory,
     /// The time at which the database connection was lost.
     disconnected_at: Option<Instant>,
+
+    // What can hold up an event.
+    isolation: Isolation,
+    blockers: Blockers,
+    pub(super) schemas: Schemas,
+    broker_health: BrokerHealth,
+
+    pub(super) monitoring: Monitoring,
+    /// The connector's shared state, through which new limits and orders to skip arrive.
+    status: ConnectorStatus,
 }
 
 impl Delivery {
     /// Updates the timestamp applied to newly enqueued records, and the limits. Called once per
     /// loop iteration, to avoid reading the clock for every event.
     pub(super) fn tick(&mut self) {
-        self.batches.tick(clock::now());
+        self.monitoring.batches.tick(clock::now());
         self.update_limits();
     }
 
-    /// Returns the first and the last of the rows that may have been rejected.
-    fn suspects(&self) -> Option<(RowPosition, RowPosition)> {
-        self.resume.in_flight_range(self.suspect_indexes())
-    }
-
-    /// Returns the records that may have been rejected, as indexes among those in flight.
-    fn suspect_indexes(&self) -> Range<usize> {
-        let Some(exactly_once) = &self.exactly_once else {
-            return 0..usize::MAX;
-        };
-        // Each suspect needs a transaction of its own, so there must be few.
-        let oldest = self.window.oldest_unacknowledged().map_or(0, |it| it.0);
-        let index = |number: &u64| usize::try_from(number.saturating_sub(oldest)).unwrap_or(0);
-        let rejected = exactly_once.rejected();
-        rejected.map_or(0..1, |it| index(it.start())..index(it.end()) + 1)
-    }
-
-    /// Returns the number of row messages handled in the open transaction.
-    pub(super) fn rows_handled(&self) -> u64 {
-        self.row_position().map_or(0, |position| position.row)
-    }
-
-    /// Returns the position of the current row message.
-    fn row_position(&self) -> Option<RowPosition> {
-        self.resume.row_position()
-    }
-
-    /// Returns whether the producer has stopped accepting records.
-    pub(super) fn is_finished(&self) -> bool {
-        self.reports.is_finished()
-    }
-
-    /// Returns the reason delivery is stalled, if known.
-    pub(super) fn stall_reason(&self) -> Option<Problem> {
-        Problem::most_urgent([
-            self.stall_reason
-                .reason()
-                .map(|problem| self.name_blocker(problem)),
-            self.schema_wait.as_ref().and_then(|it| it.reason.clone()),
-            self.isolation.reason(),
-        ])
-    }
-
-    /// Records that the current row's event ends this attempt. Later attempts report the reason
-    /// until its transaction is confirmed.
-    pub(super) fn on_rejected(&mut self, reason: Problem) {
-        if let Some(row) = self.row_position() {
-            self.isolation.block(row, reason);
-        }
-    }
-
-    /// Sets the stall reason. It applies until a record is acknowledged or a probe replaces it.
-    pub(super) fn set_stall_reason(&self, reason: Problem) {
-        self.stall_reason.set_reason(reason);
-    }
+    // === What may be confirmed ===
 
     /// Returns the checkpoint before which everything is acknowledged.
     pub(super) fn checkpoint(&self) -> Confirmed<Checkpoint> {
@@ -204,73 +137,143 @@ impl Delivery {
         self.checkpoint().in_wal()
     }
 
-    /// Returns the time at which the oldest unacknowledged record was enqueued, or else the time
-    /// since which an event has been waiting for its schema ID.
-    pub(super) fn oldest(&self) -> Option<Instant> {
-        let enqueued_at = self.batches.oldest().map(|(_, since)| since);
-        enqueued_at.or(self.schema_wait.as_ref().map(|wait| wait.since))
-    }
-
-    /// Returns the topic of the oldest unacknowledged record, and the time at which it was enqueued.
-    pub(super) fn oldest_record(&self) -> Option<(&str, Instant)> {
-        self.batches
-            .oldest()
-            .map(|(topic, since)| (&**topic, since))
-    }
-
-    /// See [`SinkProducer::is_topic_unavailable`]. A client cannot find any topic while the brokers
-    /// are silent, and the records for other topics may then be stored without an acknowledgement.
-    pub(super) fn is_topic_unavailable(&self, topic: &str) -> bool {
-        let cause = self.stall_reason.reason().map(|reason| reason.cause);
-        let are_brokers_silent = matches!(
-            cause,
-            Some(Cause::BrokerUnavailable | Cause::BrokerThrottling)
-        );
-        !are_brokers_silent && self.sink.is_topic_unavailable(topic)
-    }
-
-    /// Returns the producer, for questions about its behaviour.
-    pub(super) fn sink(&self) -> &dyn SinkProducer {
-        &*self.sink
-    }
-
-    /// Returns for each record in flight, oldest first, whether the broker has acknowledged it.
-    pub(super) fn acknowledgements(&self) -> Vec<bool> {
-        let enqueued = self.in_flight() - usize::from(self.pending.is_some());
-        self.window.acknowledgements().take(enqueued).collect()
-    }
-
-    /// Returns how many of `records` can be sent without waiting: all of them or none. If they
-    /// would not fit even into an empty queue, returns the queue's capacity once it is empty.
-    pub(in crate::relay) fn capacity_for(&self, records: usize) -> usize {
-        let (in_flight, max) = (self.in_flight(), self.limits.max_queue_size);
-        match in_flight + records <= max {
-            true => records,
-            false if in_flight == 0 => max,
-            false => 0,
-        }
-    }
+    // === The records in flight ===
 
     /// Returns the number of unacknowledged records.
     pub(super) fn in_flight(&self) -> usize {
         self.window.in_flight()
     }
 
-    /// Returns whether stopping now would interrupt a partly sent transaction and cause duplicates.
-    pub(super) fn is_inside_sent_transaction(&self) -> bool {
-        self.window.open_events() > 0 || self.resume.has_interrupted()
+    /// Returns the number of records in flight that the sink has accepted. A deferred record is
+    /// in the window, but not in the sink.
+    fn in_sink(&self) -> usize {
+        let deferred = usize::from(self.deferred.is_some());
+        self.in_flight().saturating_sub(deferred)
     }
 
-    /// Waits until nothing is in flight.
-    ///
-    /// # Errors
-    /// See [`Self::collect`].
-    pub(super) async fn drain(&mut self) -> Result<(), Failure> {
-        self.collect()?;
-        while self.in_flight() > 0 {
-            self.wait_for_report_eagerly().await;
-            self.collect()?;
+    /// Returns for each record in flight, oldest first, whether the broker has acknowledged it.
+    pub(super) fn acknowledgements(&self) -> Vec<bool> {
+        self.window
+            .acknowledgements()
+            .take(self.in_sink())
+            .collect()
+    }
+
+    /// Returns the time at which the oldest unacknowledged record was enqueued, or else the time
+    /// since which an event has been waiting for its schema ID.
+    pub(super) fn oldest(&self) -> Option<Instant> {
+        let enqueued_at = self.oldest_record().map(|(_, since)| since);
+        enqueued_at.or(self.schemas.waiting_since)
+    }
+
+    /// Returns the topic of the oldest unacknowledged record, and the time at which it was enqueued.
+    pub(super) fn oldest_record(&self) -> Option<(&str, Instant)> {
+        let (topic, since) = self.monitoring.batches.oldest()?;
+        Some((topic, since))
+    }
+
+    /// Returns the sequence number from which indexes among the records in flight count.
+    fn first_in_flight(&self) -> u64 {
+        let oldest = self.window.oldest_unacknowledged();
+        oldest.map_or(0, |sequence| sequence.0)
+    }
+
+    /// Returns whether the sink holds the oldest record back, because its route refuses records.
+    pub(crate) fn is_oldest_held(&self) -> bool {
+        let oldest = self.window.oldest_unacknowledged();
+        oldest.is_some_and(|oldest| self.connection.reports.held(oldest).is_some())
+    }
+
+    /// Returns all records that the sink holds back, as indexes among those in flight.
+    fn held_indexes(&self) -> Vec<(usize, RouteRefusal)> {
+        let reports = &self.connection.reports;
+        (0..self.in_flight())
+            .zip(self.first_in_flight()..)
+            .filter_map(|(index, number)| Some((index, reports.held(Sequence(number))?)))
+            .collect()
+    }
+
+    /// Returns the first and the last of the rows that may have been rejected.
+    fn suspects(&self) -> Option<(RowPosition, RowPosition)> {
+        self.resume.in_flight_range(self.suspect_indexes())
+    }
+
+    /// Returns the records that may have been rejected, as indexes among those in flight.
+    fn suspect_indexes(&self) -> Range<usize> {
+        let Some(exactly_once) = &self.connection.exactly_once else {
+            return 0..usize::MAX;
+        };
+
+        // Each of them will need a Kafka transaction of its own, so there must be few.
+        let Some(rejected) = exactly_once.rejected() else {
+            return 0..1;
+        };
+        let first = self.first_in_flight();
+        let index = |number: &u64| usize::try_from(number.saturating_sub(first)).unwrap_or(0);
+        index(rejected.start())..index(rejected.end()) + 1
+    }
+
+    // === Why delivery is stalled ===
+
+    /// Returns the reason delivery is stalled, if known.
+    pub(super) fn stall_reason(&self) -> Option<Problem> {
+        let broker_problem = self.broker_health.reason();
+        Problem::most_urgent([
+            broker_problem.map(|problem| self.name_blocker(problem)),
+            self.schemas.failure.clone(),
+            self.isolation.reason(),
+        ])
+    }
+
+    /// Sets the stall reason. It applies until a record is acknowledged or a probe replaces it.
+    pub(super) fn set_stall_reason(&self, reason: Problem) {
+        self.broker_health.set_reason(reason);
+    }
+
+    /// Records that the current row's event ends this attempt. Later attempts report the reason
+    /// until its transaction is confirmed.
+    pub(super) fn on_rejected(&mut self, reason: Problem) {
+        if let Some(row) = self.resume.row_position() {
+            self.isolation.block(row, reason);
         }
-        Ok(())
+    }
+
+    /// Records that the current event has started to wait for its schema ID.
+    pub(super) fn begin_schema_wait(&mut self) {
+        // A healthy registry responds within milliseconds, so start with short waits.
+        self.report_wait.reset();
+        self.schemas.begin_wait();
+    }
+
+    pub(super) fn is_waiting_for_schema(&self) -> bool {
+        self.schemas.waiting_since.is_some()
+    }
+
+    // === The sink ===
+
+    /// Returns the producer, for questions about its behaviour.
+    pub(super) fn sink(&self) -> &dyn SinkProducer {
+        &*self.connection.producer
+    }
+
+    /// Returns whether the producer has stopped accepting records.
+    pub(super) fn is_finished(&self) -> bool {
+        self.connection.reports.is_finished()
+    }
+
+    /// See [`SinkProducer::is_topic_unavailable`]. A client cannot find any topic while the brokers
+    /// are silent, and the records for other topics may then be stored without an acknowledgement.
+    pub(super) fn is_topic_unavailable(&self, topic: &str) -> bool {
+        let cause = self.broker_health.reason().map(|reason| reason.cause);
+        let are_brokers_silent = matches!(
+            cause,
+            Some(Cause::BrokerUnavailable | Cause::BrokerThrottling)
+        );
+        !are_brokers_silent && self.sink().is_topic_unavailable(topic)
+    }
+
+    /// Returns the number of records that the sink has dropped or dead-lettered as unroutable.
+    pub(crate) fn unsent_count(&self) -> u64 {
+        self.monitoring.unroutable.count
     }
 }

@@ -3,6 +3,12 @@
 //! It is pure and synchronous, and is the only code that creates a [`Confirmed`] position. It
 //! enforces rules R1 and R2: the confirmed position is the end of a transaction before which every
 //! event is acknowledged. Its methods must be called in stream order.
+//!
+//! ```text
+//! events       0   1 | 2   3   4 | 5        "|" is a commit
+//! acknowledged y   y | y   n   y | y
+//!                    ^ confirmed; events 3 to 5 are still in flight
+//! ```
 
 #[cfg(test)]
 mod tests;
@@ -106,6 +112,7 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
         self.open_from
             .take()
             .ok_or(ProtocolViolation::CommitWithoutBegin)?;
+
         let waits_for = self.next();
         match self.commits.back_mut() {
             // The commit was resent after a reconnect and is already covered.
@@ -114,6 +121,7 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
             Some(last) if last.waits_for == waits_for => last.end = end,
             _ => self.commits.push_back(PendingCommit { waits_for, end }),
         }
+
         self.advance();
         Ok(())
     }
@@ -152,6 +160,7 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
         if !self.in_transaction() {
             return Err(ProtocolViolation::EventOutsideTransaction);
         }
+
         let sequence = Sequence(self.next());
         self.events.push_back(InFlightEvent {
             size,
@@ -185,6 +194,7 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
             self.fail(Sequence(0));
             return Err(AckError(sequence));
         };
+
         event.is_acknowledged = true;
         self.advance();
         Ok(())
@@ -238,13 +248,14 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
 
     /// Returns for each event in flight, oldest first, whether it is known to be acknowledged.
     pub(crate) fn acknowledgements(&self) -> impl Iterator<Item = bool> {
-        let is_trusted = self.failed_from.is_none_or(|from| from >= self.first);
+        let is_trusted = !self.has_unreliable_acknowledgements();
         let events = self.events.iter();
         events.map(move |event| is_trusted && event.is_acknowledged)
     }
 
-    /// Returns whether a failure has put events in doubt that were already acknowledged.
-    pub(crate) fn has_doubtful_acknowledgements(&self) -> bool {
+    /// Returns whether a failure applies to events that had already been acknowledged. None of the
+    /// sink's reports can be trusted then.
+    pub(crate) fn has_unreliable_acknowledgements(&self) -> bool {
         self.failed_from.is_some_and(|from| from < self.first)
     }
 
@@ -276,6 +287,7 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
             self.events.pop_front();
             self.first += 1;
         }
+
         let acknowledged_until = self.first.min(failed_from);
         while let Some(commit) = self.commits.front()
             && commit.waits_for <= acknowledged_until

@@ -1,7 +1,8 @@
 //! Names the event that a delivery waits for, and skips it on an operator's order.
 //!
-//! A rejected event is not in flight, and is passed when the log is read again. An event that the sink
-//! keeps retrying is dropped from the sink, so that no other has to be sent again.
+//! Such an event is a blocker, and there are two kinds. A rejected event is not in flight, and is
+//! left out when the log is read again. An event that the sink keeps retrying is dropped from the
+//! sink, so that no other has to be sent again.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use crate::ops::SkipOrder;
 use crate::relay::error::EventLocation;
 use crate::translate::{Event, EventTranslator};
 
+/// The identities of the events that can become blockers, and the state of their skips.
 #[derive(Default)]
 pub(super) struct Blockers {
     /// The event whose record will be enqueued next.
@@ -20,9 +22,10 @@ pub(super) struct Blockers {
     /// The record that the sink has been asked to drop.
     dropping: Option<(Sequence, SkipOrder)>,
     /// The skipped events whose transactions are unconfirmed, and can therefore be read again.
-    pub(super) passed: Vec<(RowPosition, Blocker)>,
+    pub(super) skipped: Vec<(RowPosition, Blocker)>,
 }
 
+/// What an operator needs to recognise an event and to skip it.
 struct NamedEvent {
     id: InlineText,
     outbox: Arc<Outbox>,
@@ -32,9 +35,9 @@ struct NamedEvent {
 }
 
 impl Blockers {
-    pub(super) fn new(passed: Vec<(RowPosition, Blocker)>) -> Self {
+    pub(super) fn new(skipped: Vec<(RowPosition, Blocker)>) -> Self {
         Self {
-            passed,
+            skipped,
             ..Self::default()
         }
     }
@@ -54,8 +57,8 @@ impl Blockers {
 }
 
 impl Delivery {
-    /// Remembers the identity of the next record, if it could stay in flight as a blocker. From a log to
-    /// Kafka it is rejected instead, so that path allocates nothing.
+    /// Remembers the identity of the next record, if it could stay in flight as a blocker. On the
+    /// way from a log to Kafka it would be rejected instead, so that path allocates nothing.
     pub(crate) fn name_next(
         &mut self,
         translator: &EventTranslator,
@@ -64,7 +67,7 @@ impl Delivery {
     ) {
         let is_in_log = location.is_in_log();
         let can_block =
-            location == EventLocation::Table || is_in_log && self.sink.can_drop_records();
+            location == EventLocation::Table || (is_in_log && self.sink().can_drop_records());
 
         let identity = can_block.then(|| translator.identify(event)).flatten();
         self.blockers.next = identity.map(|(id, outbox)| NamedEvent {
@@ -75,13 +78,14 @@ impl Delivery {
         });
     }
 
-    /// Returns the oldest record in flight, and its destination, if that does not accept it.
-    fn waiting_record(&self) -> Option<(&(Sequence, NamedEvent), &str)> {
-        let is_oldest =
-            |(sequence, _): &&(Sequence, _)| Some(*sequence) == self.window.oldest_unacknowledged();
-        let record = self.blockers.in_flight.front().filter(is_oldest)?;
+    /// Returns the oldest event in flight and its destination, if that does not accept it.
+    fn waiting_event(&self) -> Option<(&NamedEvent, &str)> {
+        let (sequence, event) = self.blockers.in_flight.front()?;
         let (topic, _) = self.oldest_record()?;
-        (self.is_oldest_held() || self.is_topic_unavailable(topic)).then_some((record, topic))
+
+        let is_waiting = Some(*sequence) == self.window.oldest_unacknowledged()
+            && (self.is_oldest_held() || self.is_topic_unavailable(topic));
+        is_waiting.then_some((event, topic))
     }
 
     /// Adds the waiting event to a problem of its destination.
@@ -90,7 +94,7 @@ impl Delivery {
             problem.cause,
             Cause::Unroutable | Cause::DestinationUnavailable
         );
-        let Some(((_, event), topic)) = self.waiting_record().filter(|_| is_refusal) else {
+        let Some((event, topic)) = self.waiting_event().filter(|_| is_refusal) else {
             return problem;
         };
 
@@ -116,14 +120,14 @@ impl Delivery {
         let Blockers {
             in_flight,
             dropping,
-            passed,
+            skipped,
             ..
         } = &mut self.blockers;
         in_flight.drain(..in_flight.partition_point(|(sequence, _)| is_done(*sequence)));
         dropping.take_if(|(sequence, _)| is_done(*sequence));
-        passed.retain(|(row, _)| confirmed <= row.transaction.commit);
+        skipped.retain(|(row, _)| confirmed <= row.transaction.commit);
 
-        // A polled row is discarded in its table instead.
+        // Only an event from a log is dropped here. A polled row is discarded in its table instead.
         if let Some((sequence, event)) = in_flight.front()
             && event.location.is_in_log()
             && Some(*sequence) == oldest
@@ -133,12 +137,12 @@ impl Delivery {
                 .take(|blocker| blocker.is_event(&event.id, &event.outbox.name()))
         {
             order.checksum = event.checksum;
-            self.reports.request_drop(*sequence);
+            self.connection.reports.request_drop(*sequence);
             *dropping = Some((*sequence, order));
         }
     }
 
-    /// Records that the sink has dropped that record.
+    /// Completes the skip once the sink has dropped the record.
     pub(super) fn on_dropped(&mut self) {
         if let Some((_, order)) = self.blockers.dropping.take() {
             self.finish_skip(order);
@@ -147,7 +151,7 @@ impl Delivery {
 
     /// Returns whether the current row has been rejected, and an operator has skipped it.
     pub(crate) fn is_skipped(&mut self, translator: &EventTranslator, event: &Event<'_>) -> bool {
-        let Some(row) = self.row_position() else {
+        let Some(row) = self.resume.row_position() else {
             return false;
         };
         let is_current = |blocker: &Blocker| {
@@ -160,11 +164,12 @@ impl Delivery {
         {
             order.checksum = translator.row_checksum(event);
             self.isolation.end_blockage();
-            self.blockers.passed.push((row, order.event.clone()));
+            self.blockers.skipped.push((row, order.event.clone()));
             self.finish_skip(order);
         }
-        let mut passed = self.blockers.passed.iter();
-        passed.any(|(position, blocker)| *position == row && is_current(blocker))
+
+        let mut skipped = self.blockers.skipped.iter();
+        skipped.any(|(position, blocker)| *position == row && is_current(blocker))
     }
 
     fn finish_skip(&self, order: SkipOrder) {

@@ -29,7 +29,7 @@ pub(crate) use wal::{Divergence, WalJournal, WalOrigin};
 pub(crate) use writer::{WriterIdentity, namesake_warning};
 
 use super::Delivery;
-use super::lifecycle::OpenSink;
+use super::connection::SinkConnection;
 use crate::model::{Cause, ErrorClass, Record, Sequence};
 use crate::relay::error::Failure;
 use crate::sink::{
@@ -45,17 +45,27 @@ const FORMAT: u64 = 1;
 const MAX_REPEATED_BYTES: usize = 1024;
 
 /// What a source has sent, from which the position is built.
+///
+/// The loop tells its journal which row is the current one before it sends that row's record. After
+/// a restart, the rows that the stored position covers are skipped, so a position that covers too
+/// much loses events, and one that covers too little duplicates them. No method may block.
 pub(crate) trait Journal: Any + Send + Sync {
-    /// Records that the current row's record, or its dead letter, was accepted for sending.
+    /// Records that the current row's record, or its dead letter, was accepted for sending. Every
+    /// later position must cover the row for as long as the source can send it again.
     fn on_sent(&mut self, topic: &str);
 
-    /// Records that the brokers rejected the current row's record.
+    /// Records that the brokers rejected the current row's record, which was the only one that
+    /// was uncommitted. The journal continues with a new producer.
     fn on_last_rejected(&mut self) {}
 
     /// Returns the position after the last record that was sent, which the caller must store.
+    ///
+    /// It must not cover a row that has only been read, and it must be a JSON object with
+    /// [`FORMAT_FIELD`]. `None` fails the producer.
     fn capture_position(&mut self) -> Option<Vec<u8>>;
 
-    /// Returns whether a position must be stored even if no record is sent.
+    /// Returns whether a position must be stored even if no record is sent. Capturing the position
+    /// must reset this, because transactions are committed for as long as it is true.
     fn is_position_outdated(&self) -> bool {
         false
     }
@@ -66,7 +76,8 @@ pub(crate) trait Journal: Any + Send + Sync {
         false
     }
 
-    /// Returns whether the source sends a row at the same position when it sends it again.
+    /// Returns whether the source sends a row at the same position when it sends it again. Only
+    /// then does the search for a rejected event continue in the next delivery.
     fn has_stable_positions(&self) -> bool;
 }
 
@@ -98,6 +109,7 @@ pub(super) struct ExactlyOnce {
     journal: Box<dyn Journal>,
 }
 
+/// The producer and the rest of an [`ExactlyOnce`], as they are lent to its state machine.
 struct SinkClient<'c> {
     sink: &'c mut dyn SinkProducer,
     reports: &'c Reports,
@@ -119,8 +131,9 @@ impl TransactionClient for SinkClient<'_> {
 
     fn capture_position(&mut self) -> Result<usize, SinkError> {
         let position = self.journal.capture_position();
-        let missing = || "the source has not reported its position".to_owned();
-        *self.sealed = position.ok_or_else(|| restart(missing()))?;
+        *self.sealed = position
+            .ok_or_else(|| restart("the source has not reported its position".to_owned()))?;
+
         self.guarantee.writer.sign(self.sealed);
         Ok(self.sealed.len())
     }
@@ -131,16 +144,13 @@ impl TransactionClient for SinkClient<'_> {
     }
 
     fn repeat_position(&mut self) -> Result<(), SinkError> {
-        let Some(value) = self
-            .stored
-            .value
-            .as_deref()
-            .filter(|value| value.len() <= MAX_REPEATED_BYTES)
-        else {
-            return Ok(());
-        };
-        let record = position_record(self.guarantee, self.stored, value);
-        self.sink.enqueue(REPEATED_POSITION, &record)
+        match &self.stored.value {
+            Some(value) if value.len() <= MAX_REPEATED_BYTES => {
+                let record = position_record(self.guarantee, self.stored, value);
+                self.sink.enqueue(REPEATED_POSITION, &record)
+            }
+            _ => Ok(()),
+        }
     }
 
     fn reject(&mut self, sequence: Sequence, failure: DeliveryFailure) {
@@ -180,6 +190,7 @@ fn position_record<'r>(
 }
 
 impl ExactlyOnce {
+    /// Borrows the state machine, and everything else as its client.
     fn split<'c>(
         &'c mut self,
         sink: &'c mut dyn SinkProducer,
@@ -200,13 +211,15 @@ impl ExactlyOnce {
     /// See [`Transactions::enqueue`].
     pub(super) fn enqueue(
         &mut self,
-        (sink, reports): (&mut dyn SinkProducer, &Reports),
+        sink: &mut dyn SinkProducer,
+        reports: &Reports,
         sequence: Sequence,
         record: &Record<'_>,
-        is_suspect: bool,
+        is_isolated: bool,
     ) -> Result<(), SinkError> {
         let (transactions, mut client) = self.split(sink, reports);
-        transactions.enqueue(&mut client, sequence, record, is_suspect)?;
+        transactions.enqueue(&mut client, sequence, record, is_isolated)?;
+
         self.journal.on_sent(record.topic);
         Ok(())
     }
@@ -214,14 +227,17 @@ impl ExactlyOnce {
     /// See [`Transactions::advance`].
     pub(super) fn advance(
         &mut self,
-        (sink, reports): (&mut dyn SinkProducer, &Reports),
+        sink: &mut dyn SinkProducer,
+        reports: &Reports,
         buffer: &mut Vec<DeliveryReport>,
     ) -> bool {
         if !buffer.is_empty() {
             self.control.on_reports();
         }
+
         let (transactions, mut client) = self.split(sink, reports);
         let is_committed = transactions.advance(&mut client, buffer);
+
         if is_committed && self.transactions.awaited_reports().is_some() {
             self.control.on_resumed();
         }
@@ -231,8 +247,9 @@ impl ExactlyOnce {
         is_committed
     }
 
-    /// Keeps an event from being blamed if it is the position that was rejected, and another producer
-    /// if a quota has made the transaction time out.
+    /// Corrects a failure that names the wrong cause. A rejection is not an event's fault if the
+    /// position was rejected, and a transaction that a quota has made time out was not ended by
+    /// another producer.
     pub(super) fn attribute(&self, failure: DeliveryFailure) -> DeliveryFailure {
         match failure.class() {
             ErrorClass::Poison if self.transactions.has_delivered_all() => {
@@ -243,10 +260,15 @@ impl ExactlyOnce {
         }
     }
 
+    /// Returns the failure of a transaction that has timed out while the brokers were throttling.
     fn throttled_timeout(&self) -> Option<DeliveryFailure> {
         let timeout = self.guarantee.options.timeout;
-        let usage = (self.transactions.usage()).filter(|it| it.duration >= timeout)?;
+        let usage = self
+            .transactions
+            .usage()
+            .filter(|usage| usage.duration >= timeout)?;
         let throttle = self.control.throttle_within(usage.duration)?;
+
         Some(DeliveryFailure::unrelated_to_events(
             "the Kafka transaction failed",
             format!(
@@ -261,13 +283,8 @@ impl ExactlyOnce {
     }
 
     /// Passes what this producer has learned about the size of transactions on to the next.
-    pub(super) fn bequeath(&self, guarantee: &mut Guarantee) {
+    pub(super) fn pass_on_limit(&self, guarantee: &mut Guarantee) {
         guarantee.limit = self.transactions.successor_limit();
-    }
-
-    /// See [`Transactions::awaited_reports`].
-    pub(super) fn awaited_reports(&self) -> Option<usize> {
-        self.transactions.awaited_reports()
     }
 
     /// See [`Transactions::rejected`].
@@ -281,19 +298,19 @@ impl ExactlyOnce {
     /// Fails if it cannot start, or another instance has stored a position since the last commit.
     pub(super) async fn replace(
         &mut self,
-        options: &Arc<dyn SinkDriver>,
-    ) -> Result<OpenSink, Failure> {
+        driver: &Arc<dyn SinkDriver>,
+    ) -> Result<SinkConnection, Failure> {
         self.guarantee.limit = self.transactions.successor_limit();
-        if let Some(mut fenced) = self.guarantee.start(options).await?
-            && let Some(next) = fenced
-                .exactly_once
-                .as_mut()
-                .filter(|it| it.stored == self.stored)
+
+        if let Some(mut fenced) = self.guarantee.start(driver).await?
+            && let Some(next) = &mut fenced.exactly_once
+            && next.stored == self.stored
         {
             self.journal.on_last_rejected();
             std::mem::swap(&mut self.journal, &mut next.journal);
             return Ok(fenced);
         }
+
         let reason = "the stored position has changed".to_owned();
         Err(SinkError::Refused(restart(reason)).into())
     }
@@ -305,9 +322,13 @@ impl ExactlyOnce {
 }
 
 impl Delivery {
+    fn exactly_once(&self) -> Option<&ExactlyOnce> {
+        self.connection.exactly_once.as_deref()
+    }
+
     /// Returns whether records are written in transactions.
     pub(crate) fn is_transactional(&self) -> bool {
-        self.exactly_once.is_some()
+        self.exactly_once().is_some()
     }
 
     /// Gives a transactional delivery the journal that `resume` creates from the stored position.
@@ -315,7 +336,7 @@ impl Delivery {
         &mut self,
         resume: impl FnOnce(Option<&[u8]>) -> Result<J, Failure>,
     ) -> Result<(), Failure> {
-        if let Some(exactly_once) = &mut self.exactly_once {
+        if let Some(exactly_once) = &mut self.connection.exactly_once {
             exactly_once.journal = Box::new(resume(exactly_once.stored.value.as_deref())?);
         }
         Ok(())
@@ -323,38 +344,41 @@ impl Delivery {
 
     /// Returns the journal to the loop that has started it.
     pub(crate) fn journal<J: Journal>(&mut self) -> Option<&mut J> {
-        let journal: &mut dyn Any = &mut *self.exactly_once.as_mut()?.journal;
+        let journal: &mut dyn Any = &mut *self.connection.exactly_once.as_mut()?.journal;
         journal.downcast_mut()
     }
 
     /// Returns whether a Kafka transaction is in progress, or is due because of an outdated position.
     pub(crate) fn has_transaction(&self) -> bool {
-        let exactly_once = self.exactly_once.as_ref();
-        exactly_once
-            .is_some_and(|it| it.transactions.is_active() || it.journal.is_position_outdated())
+        self.exactly_once().is_some_and(|state| {
+            state.transactions.is_active() || state.journal.is_position_outdated()
+        })
+    }
+
+    /// See [`Transactions::awaited_reports`].
+    pub(super) fn reports_before_commit(&self) -> Option<usize> {
+        self.exactly_once()?.transactions.awaited_reports()
     }
 
     /// Starts the next Kafka transaction without waiting for the commit interval, because the source
     /// cannot continue before it is committed.
     pub(crate) fn hurry(&mut self) {
-        if let Some(exactly_once) = &mut self.exactly_once {
+        if let Some(exactly_once) = &mut self.connection.exactly_once {
             exactly_once.transactions.hurry();
         }
     }
 
     /// See [`Journal::is_tentative`].
     pub(super) fn is_tentative(&self) -> bool {
-        self.exactly_once
-            .as_ref()
-            .is_some_and(|it| it.journal.is_tentative())
+        self.exactly_once()
+            .is_some_and(|state| state.journal.is_tentative())
     }
 
     /// Returns whether the next delivery can continue this one's isolation. It must, because a
     /// transactional delivery ends with every attempt.
     pub(super) fn passes_on_isolation(&self) -> bool {
-        self.exactly_once
-            .as_ref()
-            .is_some_and(|it| it.journal.has_stable_positions())
+        self.exactly_once()
+            .is_some_and(|state| state.journal.has_stable_positions())
     }
 }
 

@@ -31,7 +31,7 @@ impl Delivery {
                 since: clock::now(),
                 records: 0,
             });
-            self.sink.gather();
+            self.connection.producer.gather();
         }
     }
 
@@ -47,7 +47,7 @@ impl Delivery {
     /// Ends gathering. Call this before any long wait during which reports are not collected.
     pub(crate) fn send_gathered(&mut self) {
         if self.gathering.take().is_some() {
-            self.sink.send_gathered();
+            self.connection.producer.send_gathered();
         }
     }
 }

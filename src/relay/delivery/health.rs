@@ -10,6 +10,10 @@ use crate::ops::{ConnectorStatus, Runbook};
 /// A source of schema changes that will stop delivery once earlier events are sent (rule R6).
 pub(crate) trait SchemaWatch: Sync {
     /// Returns the problem that the change causes, if there is one.
+    ///
+    /// This is called between waits for the broker, so it must answer from memory. It must return
+    /// an equal problem while nothing changes, or the status is reported anew each time. The
+    /// implementation must log the problem itself.
     fn problem(&self) -> Option<Problem>;
 }
 
@@ -50,12 +54,10 @@ impl<'c> DeliveryHealth<'c> {
         schema: Option<&'c dyn SchemaWatch>,
         previous_reason: Option<Problem>,
     ) -> Self {
-        let (is_stalled, problem) = (
-            previous_reason.is_some(),
-            schema.and_then(SchemaWatch::problem),
-        );
-        let current = previous_reason.or(problem);
+        let is_stalled = previous_reason.is_some();
+        let current = previous_reason.or(schema.and_then(SchemaWatch::problem));
         let is_retry = current.is_some() && status.has_failed();
+
         match &current {
             Some(reason) if !is_stalled => status.report_finishing(reason.clone()),
             current => status.report_streaming(current.clone()),
@@ -84,6 +86,7 @@ impl<'c> DeliveryHealth<'c> {
         if let Ok(outcome) = tokio::time::timeout(timeout, &mut work).await {
             return outcome;
         }
+
         let detail = format!(
             "the database has not responded for {} s; another session may have locked the outbox table",
             timeout.as_secs()
@@ -117,6 +120,7 @@ impl<'c> DeliveryHealth<'c> {
         if current == self.current {
             return;
         }
+
         self.needs_logging = is_stalled;
         match current.clone() {
             Some(problem) if is_stalled => self.status.report_degraded(problem),

@@ -8,10 +8,11 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+use super::connection::SinkConnection;
 use crate::config::{self, Settings};
 use crate::model::{ErrorChain, Header, Record, RepeatLimiter, Sequence};
 use crate::relay::error::Failure;
-use crate::sink::{Reports, SinkDriver, SinkError, SinkProducer};
+use crate::sink::{SinkDriver, SinkError};
 use crate::source::HeartbeatTarget;
 use record::HeartbeatRecord;
 
@@ -42,7 +43,7 @@ impl Heartbeats {
             action: heartbeat.action.clone(),
             database,
             sink: sink.for_heartbeats().unwrap_or_else(|| sink.clone()),
-            producer: None,
+            connection: None,
         };
         let cancel = CancellationToken::new();
         tokio::spawn(task.run(heartbeat.every, cancel.clone()));
@@ -54,6 +55,8 @@ impl Heartbeats {
 
 /// The delivery timeout for a heartbeat record.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval between polls for its delivery report.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 struct HeartbeatTask {
     /// `None` if the transforms drop the record.
@@ -61,7 +64,7 @@ struct HeartbeatTask {
     action: Option<String>,
     database: Box<dyn HeartbeatTarget>,
     sink: Arc<dyn SinkDriver>,
-    producer: Option<HeartbeatProducer>,
+    connection: Option<SinkConnection>,
 }
 
 impl HeartbeatTask {
@@ -91,8 +94,8 @@ impl HeartbeatTask {
             () = cancel.cancelled() => {}
             () = heartbeat_loop => {}
         }
-        if let Some(producer) = self.producer {
-            producer.sink.close().await;
+        if let Some(connection) = self.connection {
+            connection.close().await;
         }
     }
 
@@ -102,9 +105,9 @@ impl HeartbeatTask {
         let action_result = self.execute_action().await;
         let send_result = self.send().await;
         if send_result.is_err()
-            && let Some(producer) = self.producer.take()
+            && let Some(connection) = self.connection.take()
         {
-            producer.sink.close().await;
+            connection.close().await;
         }
         action_result.and(send_result)
     }
@@ -121,13 +124,14 @@ impl HeartbeatTask {
             return Ok(());
         };
         let [key, value] = heartbeat.serialize().await?;
-        let producer = match &mut self.producer {
-            Some(producer) => producer,
-            None => {
-                self.sink.ready().await?;
-                self.producer.insert(HeartbeatProducer::open(&self.sink)?)
-            }
+
+        let connection = match &mut self.connection {
+            Some(connection) => connection,
+            None => self
+                .connection
+                .insert(SinkConnection::open(&self.sink).await?),
         };
+
         let headers: Vec<Header<'_>> = heartbeat.headers().collect();
         let record = Record {
             topic: heartbeat.topic.as_str(),
@@ -138,50 +142,34 @@ impl HeartbeatTask {
             timestamp: None,
             properties: &heartbeat.properties,
         };
+
         // A missing topic must not delay the next statement indefinitely.
-        let delivery_result = timeout(DELIVERY_TIMEOUT, producer.deliver(&record)).await;
+        let delivery_result = timeout(DELIVERY_TIMEOUT, deliver(connection, &record)).await;
         Ok(delivery_result.unwrap_or(Err(SinkError::Unanswered(DELIVERY_TIMEOUT)))?)
     }
 }
 
-/// A sink that sends one record at a time.
-struct HeartbeatProducer {
-    sink: Box<dyn SinkProducer>,
-    reports: Arc<Reports>,
-}
-
-impl HeartbeatProducer {
-    /// The interval between polls for the delivery report.
-    const POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-    fn open(options: &Arc<dyn SinkDriver>) -> Result<Self, SinkError> {
-        let reports = Arc::new(Reports::default());
-        Ok(Self {
-            sink: options.open(Arc::clone(&reports))?,
-            reports,
-        })
-    }
-
-    /// Sends the record and waits until it is acknowledged.
-    async fn deliver(&mut self, record: &Record<'_>) -> Result<(), SinkError> {
-        let mut is_sent = false;
-        let mut reports = Vec::new();
-        loop {
-            if !is_sent {
-                match self.sink.enqueue(Sequence(0), record) {
-                    Ok(()) => is_sent = true,
-                    // The sink is still looking up the topic's metadata.
-                    Err(SinkError::Full) => {}
-                    Err(error) => return Err(error),
-                }
+/// Sends the record and waits until it is acknowledged.
+async fn deliver(connection: &mut SinkConnection, record: &Record<'_>) -> Result<(), SinkError> {
+    let producer = &mut connection.producer;
+    let mut is_sent = false;
+    let mut reports = Vec::new();
+    loop {
+        if !is_sent {
+            match producer.enqueue(Sequence(0), record) {
+                Ok(()) => is_sent = true,
+                // The sink is still looking up the topic's metadata.
+                Err(SinkError::Full) => {}
+                Err(error) => return Err(error),
             }
-            self.sink.poll();
-            self.reports.take(&mut reports);
-            match (reports.pop(), self.sink.terminal_failure()) {
-                (Some(report), _) => return Ok(report.outcome?),
-                (None, Some(failure)) => return Err(failure.into()),
-                (None, None) => sleep(Self::POLL_INTERVAL).await,
-            }
+        }
+
+        producer.poll();
+        connection.reports.take(&mut reports);
+        match (reports.pop(), producer.terminal_failure()) {
+            (Some(report), _) => return Ok(report.outcome?),
+            (None, Some(failure)) => return Err(failure.into()),
+            (None, None) => sleep(POLL_INTERVAL).await,
         }
     }
 }

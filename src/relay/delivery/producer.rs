@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
+use super::connection::{SinkConnection, limit_batch_size};
 use super::exactly_once::Guarantee;
 use super::isolation::RowPosition;
-use super::lifecycle::{Inheritance, OpenSink, limit_batch_size};
+use super::lifecycle::Inheritance;
 use super::{Checkpoint, Delivery};
 use crate::config::DeliveryOptions;
 use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, quantity};
@@ -19,21 +20,23 @@ use crate::sink::{RouteRefusal, SinkDriver, SinkError};
 /// The owner of the current [`Delivery`] and of the state that its replacement inherits.
 pub(crate) struct Producer {
     delivery: Option<Delivery>,
-    /// The configured options, plus the batch size limits learned from rejections.
-    options: Arc<dyn SinkDriver>,
+    /// The configured sink, with the batch size limits learned from rejections.
+    driver: Arc<dyn SinkDriver>,
     /// The request for exactly-once delivery, unless there is none or it has fallen back.
     guarantee: Option<Guarantee>,
     /// What the next delivery takes over.
     inheritance: Inheritance,
 }
 
-/// Where a producer stands in the start of exactly-once delivery.
+/// Where a producer stands in the start of exactly-once delivery. To fence earlier producers is to
+/// make the brokers refuse whatever they still send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fencing {
     /// Events are delivered at least once.
     Unneeded,
     /// Nothing may be sent before [`Producer::fence`].
     Pending,
+    /// The current delivery writes in transactions.
     Done,
 }
 
@@ -46,7 +49,7 @@ pub(crate) struct DeliveryOutcome {
     pub(crate) acknowledgements: Vec<bool>,
     /// The records that the broker may have rejected, as indexes among those in flight.
     pub(crate) suspect_indexes: Range<usize>,
-    /// The records on held routes, likewise.
+    /// The records that the sink held back because their routes refuse records, likewise.
     pub(crate) held_indexes: Vec<(usize, RouteRefusal)>,
 }
 
@@ -67,10 +70,10 @@ impl Producer {
     /// interval at which other instances try to take over.
     const DRAIN_TIMEOUT: Duration = Duration::from_millis(100);
 
-    pub(crate) fn new(options: &Arc<dyn SinkDriver>) -> Self {
+    pub(crate) fn new(driver: &Arc<dyn SinkDriver>) -> Self {
         Self {
             delivery: None,
-            options: options.clone(),
+            driver: driver.clone(),
             guarantee: None,
             inheritance: Inheritance::default(),
         }
@@ -80,8 +83,8 @@ impl Producer {
         Self { guarantee, ..self }
     }
 
-    /// Returns whether events are to be delivered exactly once. Each claim on the source then needs
-    /// a new delivery, from [`Self::fence`].
+    /// Returns whether events are to be delivered exactly once. Whenever the source's slot or lock
+    /// is acquired, a new delivery is then needed, from [`Self::fence`].
     pub(crate) fn is_exactly_once(&self) -> bool {
         self.guarantee.is_some()
     }
@@ -129,21 +132,25 @@ impl Producer {
     /// See [`Guarantee::start`].
     pub(crate) async fn test_guarantee(&mut self, status: &ConnectorStatus) -> Result<(), Failure> {
         if let Some(fenced) = self.start_guarantee(status).await? {
-            fenced.close().await;
+            fenced.close_unused().await;
         }
         Ok(())
     }
 
+    /// Closes the delivery and opens a transactional connection. Returns `None` if events are to be
+    /// delivered at least once.
     async fn start_guarantee(
         &mut self,
         status: &ConnectorStatus,
-    ) -> Result<Option<OpenSink>, Failure> {
+    ) -> Result<Option<SinkConnection>, Failure> {
         self.close().await;
         let Some(guarantee) = &mut self.guarantee else {
             return Ok(None);
         };
-        let fenced = guarantee.start(&self.options).await?;
+
+        let fenced = guarantee.start(&self.driver).await?;
         guarantee.distrusts_topics = false;
+
         match fenced {
             Some(_) => status.metrics().exactly_once.set(1),
             None => {
@@ -159,7 +166,7 @@ impl Producer {
     /// Creates a delivery from what the closed ones have left.
     fn hand_over(
         &mut self,
-        sink: OpenSink,
+        connection: SinkConnection,
         limits: &DeliveryOptions,
         status: &ConnectorStatus,
     ) -> Delivery {
@@ -167,11 +174,11 @@ impl Producer {
         if let Some(reason) = &inheritance.reason {
             inheritance.isolation.block_on_suspects(reason);
         }
-        Delivery::new(sink, &self.options, limits, status.clone(), inheritance)
+        Delivery::new(connection, limits, status.clone(), inheritance)
     }
 
     pub(crate) fn options(&self) -> &Arc<dyn SinkDriver> {
-        &self.options
+        &self.driver
     }
 
     /// Returns the current delivery, or opens a new one.
@@ -186,8 +193,10 @@ impl Producer {
         let delivery = match self.delivery.take() {
             Some(delivery) => delivery,
             None => {
-                let sink = status.alive_during(OpenSink::open(&self.options)).await?;
-                self.hand_over(sink, limits, status)
+                let connection = status
+                    .alive_during(SinkConnection::open(&self.driver))
+                    .await?;
+                self.hand_over(connection, limits, status)
             }
         };
         Ok(self.delivery.insert(delivery))
@@ -202,6 +211,7 @@ impl Producer {
         delivery.map_or(ConfirmedLsn::NONE, Delivery::confirmed)
     }
 
+    /// Sets the problem that the next delivery reports until it proves to be healthy.
     pub(crate) fn set_rewind_reason(&mut self, reason: Problem) {
         self.inheritance.reason = Some(reason);
     }
@@ -215,15 +225,18 @@ impl Producer {
                 .reason
                 .get_or_insert_with(|| error.to_problem());
         }
+
+        // The failure need not say which record was rejected, so the next delivery searches for it.
         let mut suspects = None;
         if error.has_poison_record_in_flight() {
             suspects = delivery.suspects();
             outcome.suspect_indexes = delivery.suspect_indexes();
-            if let Some((guarantee, exactly_once)) =
-                self.guarantee.as_mut().zip(delivery.exactly_once.as_ref())
+            if let Some(guarantee) = &mut self.guarantee
+                && let Some(exactly_once) = &delivery.connection.exactly_once
             {
                 guarantee.distrusts_topics = exactly_once.rejected().is_none();
             }
+
             let count = outcome.in_flight.min(outcome.suspect_indexes.len());
             tracing::warn!(
                 "One of the in-flight records was rejected: {error}. Resending {} one at a time to \
@@ -231,14 +244,16 @@ impl Producer {
                 quantity(count, "record", "records"),
             );
         }
+
         self.retire(delivery, suspects).await;
         if let Failure::Sink(SinkError::Refused(failure)) = error {
-            limit_batch_size(&mut self.options, failure).await;
+            limit_batch_size(&mut self.driver, failure).await;
         }
         Some(outcome)
     }
 
-    /// Handles the loss of the database session that held this instance's claim on the events.
+    /// Handles the loss of the database session that held this instance's claim on the events: its
+    /// lock or lease.
     ///
     /// Another instance may now deliver them, and records from this instance must not arrive after
     /// later ones, so the delivery is kept only if it has nothing in flight. The WAL relay's
@@ -246,11 +261,11 @@ impl Producer {
     pub(crate) async fn on_claim_lost(&mut self, error: &Failure) -> Option<DeliveryOutcome> {
         let delivery = self.delivery.as_mut()?;
         delivery.on_disconnected();
-        let collect_result = match timeout(Self::DRAIN_TIMEOUT, delivery.drain()).await {
-            Ok(drain_result) => drain_result,
-            Err(_) => delivery.collect(),
-        };
-        let failure = match &collect_result {
+
+        let drained = timeout(Self::DRAIN_TIMEOUT, delivery.drain()).await;
+        let collected = drained.unwrap_or_else(|_| delivery.collect());
+
+        let failure = match &collected {
             Err(drain_error) => drain_error,
             Ok(()) if !error.preserves_producer() => error,
             Ok(()) if delivery.in_flight() == 0 && !delivery.is_transactional() => {
@@ -266,15 +281,18 @@ impl Producer {
     /// a topic or route that does not accept them.
     pub(crate) async fn withdraw(&mut self) -> Option<DeliveryOutcome> {
         const QUIET_PERIOD: Duration = Duration::from_millis(250);
+
         let delivery = self.delivery.as_mut()?;
         delivery.on_disconnected();
-        delivery.reports.start_withdrawal();
-        let mut acknowledgements = Vec::new();
+        delivery.connection.reports.start_withdrawal();
+
         // A failed record is read and sent again, and its error is reported then.
+        let mut acknowledgements = Vec::new();
         while delivery.collect().is_ok() && acknowledgements != delivery.acknowledgements() {
             acknowledgements = delivery.acknowledgements();
             let _ = timeout(QUIET_PERIOD, delivery.drain()).await;
         }
+
         self.close().await
     }
 
@@ -298,19 +316,24 @@ impl Producer {
         self.inheritance.isolation.search(None);
     }
 
+    /// Closes a delivery, and keeps what the next one takes over. That one sends the rows from the
+    /// first to the last of `suspects` one at a time.
     async fn retire(
         &mut self,
         mut delivery: Delivery,
         suspects: Option<(RowPosition, RowPosition)>,
     ) {
-        if let (Some(guarantee), Some(exactly_once)) = (&mut self.guarantee, &delivery.exactly_once)
+        if let Some(guarantee) = &mut self.guarantee
+            && let Some(exactly_once) = &delivery.connection.exactly_once
         {
-            exactly_once.bequeath(guarantee);
+            exactly_once.pass_on_limit(guarantee);
         }
+
         self.inheritance = delivery.rewind(self.inheritance.reason.take());
         if suspects.is_some() {
             self.inheritance.isolation.search(suspects);
         }
+
         delivery.close().await;
     }
 

@@ -1,45 +1,33 @@
-//! Requests to the schema registry, and the state of an event that waits for one.
+//! Requests to the schema registry, their results, and the state of an event that waits for one.
 
 use std::time::Instant;
 
 use tokio::sync::oneshot;
 
-use super::Delivery;
 use crate::clock;
 use crate::model::{Problem, RegisteredSchema, SchemaRequest};
 use crate::registry::{Access, RegistryClient, RegistryError};
+use crate::translate::avro::SchemaCache;
 
-/// The wait of an event for its schema ID. The event is not in the ack window yet, but its
-/// transaction is open, so no position after it can be confirmed.
-pub(super) struct SchemaWait {
-    pub(super) since: Instant,
-    /// The most recent failure.
-    pub(super) reason: Option<Problem>,
+/// The known schema IDs, and the current event's wait for another. That event is not in the ack
+/// window yet, but its transaction is open, so no position after it can be confirmed.
+#[derive(Default)]
+pub(crate) struct Schemas {
+    pub(crate) cache: SchemaCache,
+    pub(super) waiting_since: Option<Instant>,
+    /// The most recent failed request, which is the reason for the stall until the wait ends.
+    pub(crate) failure: Option<Problem>,
 }
 
-impl Delivery {
-    pub(in crate::relay) fn begin_schema_wait(&mut self) {
-        // A healthy registry responds within milliseconds, so start with short waits.
-        self.empty_waits = 0;
-        self.schema_wait = Some(SchemaWait {
-            since: clock::now(),
-            reason: None,
-        });
+impl Schemas {
+    pub(super) fn begin_wait(&mut self) {
+        self.waiting_since = Some(clock::now());
+        self.failure = None;
     }
 
-    /// Makes a failed request the reason that delivery is stalled, until the wait ends.
-    pub(in crate::relay) fn on_registry_failure(&mut self, reason: Problem) {
-        if let Some(wait) = &mut self.schema_wait {
-            wait.reason = Some(reason);
-        }
-    }
-
-    pub(in crate::relay) fn end_schema_wait(&mut self) {
-        self.schema_wait = None;
-    }
-
-    pub(in crate::relay) fn is_waiting_for_schema(&self) -> bool {
-        self.schema_wait.is_some()
+    pub(crate) fn end_wait(&mut self) {
+        self.waiting_since = None;
+        self.failure = None;
     }
 }
 
@@ -56,6 +44,7 @@ pub(in crate::relay) async fn request_schema(
         let client = RegistryClient::new(&owned_request.converter);
         let _ = sender.send(client.resolve(&owned_request, Access::ReadWrite));
     };
+
     let thread = std::thread::Builder::new().name("registry".to_owned());
     let reason = match thread.spawn(resolve) {
         Ok(_) => match receiver.await {

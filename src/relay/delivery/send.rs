@@ -1,23 +1,21 @@
 //! Sending of records to the sink, with backpressure and poison event isolation.
 
-use super::{DeferredRecord, Delivery, RowPosition};
+use std::sync::Arc;
+use std::time::Instant;
+
+use super::{Delivery, RowPosition, WaitStrategy};
 use crate::clock;
-use crate::model::{ErrorClass, Record};
+use crate::model::{ErrorClass, Record, Sequence};
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
-use crate::sink::{DeliveryFailure, SinkError};
+use crate::sink::SinkError;
 
-/// The work to perform while a record is waiting for the brokers.
-pub(crate) trait WaitStrategy {
-    /// Waits until delivery reports have been collected or other work is due.
-    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure>;
-}
-
-/// What became of an event that was not refused.
+/// What became of an event that was not rejected.
 #[must_use]
 pub(crate) enum Sent {
     /// It has no record.
     Omitted,
+    /// Its record has been passed to the sink.
     Enqueued,
     /// Its record is in flight, but the wait for the acknowledgement has failed.
     Interrupted(Failure),
@@ -31,6 +29,14 @@ impl Sent {
             Self::Interrupted(error) => Err(error),
         }
     }
+}
+
+/// A record that has its place in the window, but for which the sink's queue was full. It keeps
+/// its sequence number when it is offered again.
+pub(super) struct DeferredRecord {
+    sequence: Sequence,
+    pub(super) topic: Arc<str>,
+    pub(super) since: Instant,
 }
 
 impl Delivery {
@@ -47,7 +53,8 @@ impl Delivery {
         Ok(is_enqueued)
     }
 
-    /// Passes a record to the sink, waiting for capacity as long as necessary.
+    /// Passes a record to the sink, waiting for capacity as long as necessary. An isolated record
+    /// is the only one in flight: this waits for the earlier records, and then for its own report.
     ///
     /// # Errors
     /// The record is not in flight. Returns [`Failure::Unsendable`] if it is rejected: earlier
@@ -59,77 +66,49 @@ impl Delivery {
     ) -> Result<Sent, Failure> {
         let size = record.size();
         let is_isolated = self.is_isolating();
-        while is_isolated && self.has_earlier_in_flight() || !self.try_enqueue(size, record)? {
+
+        while (is_isolated && self.in_sink() > 0) || !self.try_enqueue(size, record)? {
             waiter.wait(self).await?;
         }
+
         while is_isolated && self.in_flight() > 0 {
-            match waiter.wait(self).await {
-                Ok(()) => {}
-                Err(Failure::Sink(SinkError::Refused(failure)))
-                    if failure.class() == ErrorClass::Poison =>
-                {
-                    self.isolation.on_rejected();
-                    return match self.replace_producer(&failure).await {
-                        Ok(()) => Err(self.unsendable(record, failure)),
-                        Err(error) => Ok(Sent::Interrupted(error)),
-                    };
-                }
-                Err(error) => {
-                    // The record is in flight, so the next connection must not send it again.
-                    self.resume.mark_handled();
-                    return Ok(Sent::Interrupted(error));
-                }
+            if let Err(error) = waiter.wait(self).await {
+                return self.handle_isolated_failure(record, error).await;
             }
         }
+
         self.on_sent();
         Ok(Sent::Enqueued)
     }
 
-    /// Enqueues the record if there is capacity for it.
+    /// Enqueues the record if both the window and the sink have capacity for it.
     pub(super) fn try_enqueue(
         &mut self,
         size: usize,
         record: &Record<'_>,
     ) -> Result<bool, Failure> {
-        if self.pending.is_none()
-            && let Some(failure) = self.size_limits.check(record)
+        if self.deferred.is_none()
+            && let Some(failure) = self.connection.size_limits.check(record)
         {
-            self.spans.on_rejected();
-            return Err(self.unsendable(record, failure));
+            self.monitoring.spans.on_rejected();
+            return Err(self.connection.unsendable(record, failure));
         }
-        let pending = self.pending.take();
-        let sequence = match &pending {
-            Some(pending) => pending.sequence,
+
+        let deferred = self.deferred.take();
+        let sequence = match &deferred {
+            Some(deferred) => deferred.sequence,
             None if self.window.has_room(size) => self.window.enqueue(size)?,
             None => return Ok(false),
         };
-        let is_suspect = self.is_isolating();
-        let outcome = match &mut self.exactly_once {
-            None => self.sink.enqueue(sequence, record),
-            Some(exactly_once) => exactly_once.enqueue(
-                (&mut *self.sink, &self.reports),
-                sequence,
-                record,
-                is_suspect,
-            ),
-        };
-        match outcome {
+
+        let is_isolated = self.is_isolating();
+        match self.connection.enqueue(sequence, record, is_isolated) {
             Ok(()) => {
-                if let Some(gathering) = &mut self.gathering {
-                    gathering.records += 1;
-                }
-                self.batches.on_enqueued(sequence, record.topic);
-                self.resume.on_enqueued(sequence);
-                self.spans.on_enqueued(sequence);
-                self.blockers.on_enqueued(sequence);
-                failpoint::maybe_crash(CrashPoint::AfterEnqueue);
-                if failpoint::acknowledges_on_enqueue() {
-                    self.window.acknowledge(sequence)?;
-                }
+                self.on_enqueued(sequence, record.topic)?;
                 Ok(true)
             }
             Err(SinkError::Full) => {
-                self.pending = pending.or_else(|| {
+                self.deferred = deferred.or_else(|| {
                     Some(DeferredRecord {
                         sequence,
                         topic: record.topic.into(),
@@ -141,42 +120,70 @@ impl Delivery {
             Err(SinkError::Refused(failure)) if failure.class() == ErrorClass::Poison => {
                 // The record never reached the client, so another may take its place.
                 self.window.withdraw_last();
-                self.spans.on_rejected();
-                Err(self.unsendable(record, failure))
+                self.monitoring.spans.on_rejected();
+                Err(self.connection.unsendable(record, failure))
             }
             Err(error) => Err(error.into()),
         }
     }
 
-    #[cold]
-    fn unsendable(&self, record: &Record<'_>, failure: DeliveryFailure) -> Failure {
-        let mut failure = self.size_limits.explain(&*self.options, record, failure);
-        failure.destination.get_or_insert(record.topic.to_owned());
-        Failure::Unsendable(failure)
+    /// Tells each part that tracks the records in flight about a new one.
+    fn on_enqueued(&mut self, sequence: Sequence, topic: &str) -> Result<(), Failure> {
+        if let Some(gathering) = &mut self.gathering {
+            gathering.records += 1;
+        }
+        self.monitoring.batches.on_enqueued(sequence, topic);
+        self.resume.on_enqueued(sequence);
+        self.monitoring.spans.on_enqueued(sequence);
+        self.blockers.on_enqueued(sequence);
+
+        failpoint::maybe_crash(CrashPoint::AfterEnqueue);
+        if failpoint::acknowledges_on_enqueue() {
+            self.window.acknowledge(sequence)?;
+        }
+        Ok(())
+    }
+
+    /// Handles a failed wait for the only record in flight, and returns the result of sending it.
+    async fn handle_isolated_failure(
+        &mut self,
+        record: &Record<'_>,
+        error: Failure,
+    ) -> Result<Sent, Failure> {
+        match error {
+            // No other record can have been rejected. The rejection has ended the producer, so a
+            // dead letter or the next event needs a new one.
+            Failure::Sink(SinkError::Refused(failure)) if failure.class() == ErrorClass::Poison => {
+                self.isolation.on_rejected();
+                match self.replace_producer(&failure).await {
+                    Ok(()) => Err(self.connection.unsendable(record, failure)),
+                    Err(error) => Ok(Sent::Interrupted(error)),
+                }
+            }
+            error => {
+                // The record is in flight, so the next connection must not send it again.
+                self.resume.mark_handled();
+                Ok(Sent::Interrupted(error))
+            }
+        }
     }
 
     /// Returns whether each record must be acknowledged before the next is sent, so that a rejected
     /// record can be identified.
     fn is_isolating(&self) -> bool {
-        self.row_position()
-            .is_some_and(|row| self.isolation.is_suspect(row))
-    }
-
-    /// Returns whether any record before the current one is unacknowledged.
-    fn has_earlier_in_flight(&self) -> bool {
-        // The current record is already in the window if the sink did not accept it immediately.
-        self.window.in_flight() > usize::from(self.pending.is_some())
+        let row = self.resume.row_position();
+        row.is_some_and(|row| self.isolation.is_suspect(row))
     }
 
     fn on_sent(&mut self) {
-        if let Some(row) = self.row_position() {
+        if let Some(row) = self.resume.row_position() {
             self.isolation.on_sent(row);
         }
     }
 
     /// Sends the next `rows` rows one at a time, so that a rejected row can be identified.
     pub(crate) fn isolate_next(&mut self, rows: usize) {
-        let suspects = self.row_position().map(|first| {
+        let suspects = self.resume.row_position().map(|first| {
             let row = first.row + rows as u64;
             (first, RowPosition { row, ..first })
         });

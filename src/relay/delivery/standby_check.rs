@@ -7,9 +7,10 @@ use tokio::time::{interval, sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::broker_watch::{INTERVAL, PROBE_TIMEOUT};
+use super::connection::SinkConnection;
 use crate::model::{Cause, ErrorChain, Problem, scale_interval};
 use crate::ops::ConnectorStatus;
-use crate::sink::{Reports, SinkDriver, SinkError, SinkProducer};
+use crate::sink::{SinkDriver, SinkProducer};
 
 /// The interval at which the client is polled during a probe.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -22,7 +23,9 @@ const PROBES_PER_CLIENT: usize = 8;
 pub(crate) fn start(options: &Arc<dyn SinkDriver>, status: &ConnectorStatus) -> DropGuard {
     let detail = "the brokers have not responded yet";
     status.set_standby_problem(Some(Problem::new(Cause::BrokerUnavailable, detail)));
-    let (options, status) = (options.clone(), status.clone());
+
+    let options = options.clone();
+    let status = status.clone();
     let cancellation = CancellationToken::new();
     let guard = cancellation.clone().drop_guard();
     tokio::spawn(async move {
@@ -44,9 +47,9 @@ async fn probe_until_reachable(
     slot: &mut Option<Box<dyn SinkProducer>>,
 ) {
     loop {
-        match open(options).await {
-            Ok(sink) => {
-                let sink = slot.insert(sink);
+        match SinkConnection::open(options).await {
+            Ok(connection) => {
+                let sink = slot.insert(connection.producer);
                 for _ in 0..PROBES_PER_CLIENT {
                     let Err(reason) = probe(&mut **sink).await else {
                         return status.set_standby_problem(None);
@@ -82,9 +85,4 @@ async fn probe(sink: &mut dyn SinkProducer) -> Result<(), Problem> {
             _ = polls.tick() => sink.poll(),
         }
     }
-}
-
-async fn open(options: &Arc<dyn SinkDriver>) -> Result<Box<dyn SinkProducer>, SinkError> {
-    options.ready().await?;
-    options.open(Arc::new(Reports::default()))
 }

@@ -1,4 +1,7 @@
 //! The connections, transactions and rows of the source, as a delivery tracks them.
+//!
+//! A loop calls `begin`, then `mark_handled` after each row, whether or not it sent a record, and
+//! then `commit`. A row's position is the number of rows before it, so none may be left out.
 
 use std::time::Duration;
 
@@ -13,6 +16,7 @@ impl Delivery {
     /// Records a new connection to `system`.
     pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> StreamContinuity {
         self.disconnected_at = None;
+
         let continuity = self.resume.on_connected(system);
         if continuity != StreamContinuity::Continues {
             self.window.forget_positions();
@@ -24,12 +28,14 @@ impl Delivery {
     /// Records the loss of the connection. Unconfirmed events are resent on the next one.
     pub(crate) fn on_disconnected(&mut self) {
         self.disconnected_at.get_or_insert_with(clock::now);
-        // If a record that did not fit into the sink's queue is resent, it gets a new number.
-        if self.pending.take().is_some() {
+
+        // The current event has not reached the sink, and starts afresh when it is read again.
+        if self.deferred.take().is_some() {
             self.window.withdraw_last();
         }
-        self.schema_wait = None;
-        self.spans.next = None;
+        self.schemas.end_wait();
+        self.monitoring.spans.next = None;
+
         self.resume.on_disconnected();
         self.window.abandon_open_transaction();
     }
@@ -38,7 +44,8 @@ impl Delivery {
     pub(crate) fn is_stuck_for(&mut self, duration: Duration) -> bool {
         let has_elapsed = self
             .disconnected_at
-            .is_some_and(|at| clock::elapsed(at) >= duration);
+            .is_some_and(|since| clock::elapsed(since) >= duration);
+
         // A producer error, if any, is reported on the next connection.
         has_elapsed && self.collect().is_ok() && self.in_flight() > 0
     }
@@ -70,7 +77,7 @@ impl Delivery {
         commit_time: Timestamp,
     ) -> Result<(), Failure> {
         self.window.begin()?;
-        self.batches.begin(commit_time);
+        self.monitoring.batches.begin(commit_time);
         self.resume.begin(identity);
         self.status.record_transaction(identity.xid.0);
         Ok(())
@@ -92,14 +99,35 @@ impl Delivery {
         self.resume.mark_handled();
     }
 
+    /// Returns the number of row messages handled in the open transaction.
+    pub(crate) fn rows_handled(&self) -> u64 {
+        self.resume
+            .row_position()
+            .map_or(0, |position| position.row)
+    }
+
+    /// Returns whether stopping now would interrupt a partly sent transaction and cause duplicates.
+    pub(crate) fn is_inside_sent_transaction(&self) -> bool {
+        self.window.open_events() > 0 || self.resume.has_interrupted()
+    }
+
+    /// Returns whether a transaction of a log is partly sent. Rows from a table belong to none.
+    pub(super) fn is_inside_source_transaction(&self) -> bool {
+        let row = self.resume.row_position();
+        row.is_some_and(|row| row.transaction.commit != Checkpoint::None)
+            && self.is_inside_sent_transaction()
+    }
+
     /// Ends the transaction. `end` may be confirmed once everything before it is acknowledged.
     pub(crate) fn commit(&mut self, end: Checkpoint) -> Result<(), Failure> {
+        // Rows that were skipped without proof of their delivery may have to be read again.
         let confirmable = if self.is_tentative() {
             Checkpoint::None
         } else {
             end
         };
         self.window.commit(confirmable)?;
+
         self.isolation.on_commit(end);
         self.resume.commit();
         self.resume.on_received(end);

@@ -1,11 +1,13 @@
 //! Tests of what a producer inherits from the one that it replaces, and of its limits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::*;
 use crate::model::{Begin, Cause, Lsn, Problem, Record, Timestamp, Xid};
 use crate::ops::{ConnectorInfo, Monitor};
-use crate::sink::KafkaOptions;
+use crate::relay::error::Failure;
+use crate::sink::{DeliveryReport, KafkaOptions, Reports, SinkDriver};
 use crate::source::postgres::SystemIdentity;
 
 pub(super) const LIMITS: DeliveryOptions = DeliveryOptions {
@@ -64,7 +66,9 @@ async fn assert_only_own_reports_count(late_reports: &Reports, mut next: Deliver
     assert_eq!(next.in_flight(), 1, "another producer's report was counted");
     assert_eq!(next.confirmed(), ConfirmedLsn::NONE);
 
-    next.reports.put(DeliveryReport::delivered(Sequence(0)));
+    next.connection
+        .reports
+        .put(DeliveryReport::delivered(Sequence(0)));
     next.collect().unwrap();
     assert_eq!(next.in_flight(), 0);
     assert_eq!(next.confirmed().lsn(), Lsn::new(200));
@@ -74,7 +78,7 @@ async fn assert_only_own_reports_count(late_reports: &Reports, mut next: Deliver
 #[tokio::test]
 async fn late_report_from_closed_producer_is_ignored() {
     let discarded = with_one_event(open_delivery().await, 100);
-    let late_reports = Arc::clone(&discarded.reports);
+    let late_reports = Arc::clone(&discarded.connection.reports);
     discarded.close().await;
     assert_only_own_reports_count(&late_reports, with_one_event(open_delivery().await, 200)).await;
 }
@@ -82,7 +86,7 @@ async fn late_report_from_closed_producer_is_ignored() {
 #[tokio::test]
 async fn late_report_from_replaced_producer_is_ignored() {
     let mut rejected = with_one_event(open_delivery().await, 100);
-    let late_reports = Arc::clone(&rejected.reports);
+    let late_reports = Arc::clone(&rejected.connection.reports);
     let reason = Problem::new(Cause::EventRejected, "refused");
     rejected.reopen(reason).await.unwrap();
     assert_only_own_reports_count(&late_reports, with_one_event(rejected, 200)).await;
@@ -110,7 +114,7 @@ fn send_transaction(delivery: &mut Delivery) -> Vec<u64> {
 
 fn acknowledge(delivery: &mut Delivery, sequence: u64) -> Result<(), Failure> {
     let report = DeliveryReport::delivered(Sequence(sequence));
-    delivery.reports.put(report);
+    delivery.connection.reports.put(report);
     delivery.collect()
 }
 
@@ -205,7 +209,7 @@ async fn assigned_limits_apply_to_a_running_delivery() {
     assert_eq!(fill(&mut delivery, 4, 5000), 12);
     for number in 0..10 {
         let report = DeliveryReport::delivered(Sequence(number));
-        delivery.reports.put(report);
+        delivery.connection.reports.put(report);
     }
     delivery.collect().unwrap();
     assert_eq!(fill(&mut delivery, 4, 300), 3);

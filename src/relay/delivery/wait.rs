@@ -1,15 +1,41 @@
-//! Waiting for the broker when there is no replication stream to keep alive.
+//! What a loop does while it waits for the broker, and the strategies that several loops share.
 
 use std::time::{Duration, Instant};
 
-use super::{Checkpoint, Delivery, DeliveryHealth, WaitStrategy};
+use super::{Delivery, DeliveryHealth};
 use crate::clock;
 use crate::ops;
 use crate::relay::error::Failure;
 use crate::relay::stop::Stop;
 
-/// A wait strategy that collects delivery reports until a stop is requested. A transaction that is
-/// partly sent may be completed first, because a restart would send all of it again (rule R4).
+/// The work that a loop does while an event waits for the broker or the schema registry.
+///
+/// The source is not read during such a wait, which can last for a whole outage. Callers call
+/// [`wait`](Self::wait) repeatedly until their condition holds, and have no timeout of their own.
+pub(crate) trait WaitStrategy {
+    /// Waits until delivery reports have been collected or other work is due.
+    ///
+    /// An implementation must:
+    ///
+    /// - Await [`Delivery::wait_for_report_eagerly`], alone or in a `select!`. It sends the records
+    ///   that are held back, lets other tasks run, and ends soon even if no report arrives, which
+    ///   a caller that waits for the registry relies on.
+    /// - Call [`Delivery::collect`] before it returns `Ok`. Nothing else frees capacity.
+    /// - Return the error of `collect` unchanged, because the caller recognises a rejected record
+    ///   by it.
+    /// - Send no record, and neither begin nor commit a transaction. The caller's record may
+    ///   already have the last place in the window.
+    /// - Do what the loop cannot do meanwhile: keep the source's connection alive, report
+    ///   [`Delivery::stall_reason`], and notice a request to stop.
+    ///
+    /// # Errors
+    /// Any error ends the caller's wait. Records that are in flight remain so.
+    async fn wait(&mut self, delivery: &mut Delivery) -> Result<(), Failure>;
+}
+
+/// A wait strategy for a source that has no replication stream to keep alive. It collects delivery
+/// reports until a stop is requested. A transaction that is partly sent may be completed first,
+/// because a restart would send all of it again (rule R4).
 pub(crate) struct BrokerWait<'w, 'c> {
     pub(crate) health: &'w mut DeliveryHealth<'c>,
     pub(crate) stop: &'w Stop,
@@ -25,6 +51,7 @@ impl WaitStrategy for BrokerWait<'_, '_> {
             () = self.stop.overdue(), if !can_stop => return Err(Failure::Overdue),
             () = delivery.wait_for_report_eagerly() => {}
         }
+
         self.status.record_alive();
         delivery.collect()?;
         self.health.report(delivery.stall_reason());
@@ -32,16 +59,8 @@ impl WaitStrategy for BrokerWait<'_, '_> {
     }
 }
 
-impl Delivery {
-    /// Returns whether a transaction of a log is partly sent. Rows from a table belong to none.
-    fn is_inside_source_transaction(&self) -> bool {
-        let commit = self.row_position().map(|row| row.transaction.commit);
-        commit.is_some_and(|it| it != Checkpoint::None) && self.is_inside_sent_transaction()
-    }
-}
-
-/// A wait strategy that also queries the database periodically, so that a lost claim is detected
-/// while the broker is unavailable.
+/// A wait strategy that also queries the database periodically, so that the loss of this instance's
+/// lock or lease is detected while the broker is unavailable.
 pub(crate) struct CheckedWait<'w, 'c, F> {
     pub(crate) wait: BrokerWait<'w, 'c>,
     /// The time of the next check.
@@ -60,6 +79,7 @@ where
             Box::pin((self.check)(delivery.oldest())).await?;
             *self.next_check = clock::now() + self.interval;
         }
+
         self.wait.wait(delivery).await
     }
 }

@@ -20,6 +20,9 @@ use crate::sink::RetryDelay;
 /// The longest pause between attempts. It is short because an attempt costs one small request.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(2);
 
+/// The registry's final answer, which a retry would not change.
+type SchemaVerdict = Result<RegisteredSchema, SchemaRejection>;
+
 /// Returns the registry's verdict on a schema. Meanwhile `waiter` does all that it does while the
 /// broker is unavailable, so earlier events are confirmed and later ones are not read.
 ///
@@ -30,20 +33,21 @@ pub(super) async fn wait_for_schema(
     delivery: &mut Delivery,
     waiter: &mut impl WaitStrategy,
     status: &ConnectorStatus,
-) -> Result<Result<RegisteredSchema, SchemaRejection>, Failure> {
+) -> Result<SchemaVerdict, Failure> {
     delivery.begin_schema_wait();
-    let result = retry(request, delivery, waiter, status).await;
-    delivery.end_schema_wait();
+    let result = request_until_answered(request, delivery, waiter, status).await;
+    delivery.schemas.end_wait();
     result
 }
 
-async fn retry(
+async fn request_until_answered(
     request: &SchemaRequest,
     delivery: &mut Delivery,
     waiter: &mut impl WaitStrategy,
     status: &ConnectorStatus,
-) -> Result<Result<RegisteredSchema, SchemaRejection>, Failure> {
-    let (mut backoff, mut last_reason) = (Backoff::new(), None);
+) -> Result<SchemaVerdict, Failure> {
+    let mut backoff = Backoff::new();
+    let mut last_reason = None;
     loop {
         status.metrics().schema_requests.increment(1);
         let mut pending = pin!(request_schema(request));
@@ -53,6 +57,7 @@ async fn retry(
                 None => waiter.wait(delivery).await?,
             }
         };
+
         let error = match response {
             Ok(schema) => return Ok(Ok(schema)),
             Err(error) => error,
@@ -60,12 +65,14 @@ async fn retry(
         if let Some(rejection) = error.to_rejection() {
             return Ok(Err(rejection));
         }
+
         status.metrics().schema_registry_errors.increment(1);
         let reason = Problem::new(Cause::RegistryUnavailable, error.to_string());
         if last_reason.replace(reason.clone()).as_ref() != Some(&reason) {
             status.record_problem(ErrorClass::Retry, &Runbook::refer(reason.clone()));
         }
-        delivery.on_registry_failure(reason);
+        delivery.schemas.failure = Some(reason);
+
         let retry_at = clock::now() + backoff.next(RetryDelay::Short).min(MAX_RETRY_DELAY);
         while clock::now() < retry_at {
             waiter.wait(delivery).await?;

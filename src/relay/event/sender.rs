@@ -1,4 +1,8 @@
 //! Sending of events, with dead-letter handling.
+//!
+//! Nearly every event is translated and enqueued at once, without a further future or an
+//! allocation. An event that has to wait is translated again on a slower path, and one that is
+//! rejected becomes a dead letter or an error.
 
 use crate::config::PoisonPolicy;
 use crate::model::TopicName;
@@ -11,18 +15,27 @@ use crate::relay::event::trace::{report_invalid_context, start_span};
 use crate::relay::event::unsent::{self, SendFailure};
 use crate::relay::failpoint;
 use crate::router::SelectorError;
+use crate::translate::avro::UnresolvedSchema;
 use crate::translate::{Event, EventTranslator, Position};
 
 /// A sender that passes events from any source to the sink and handles rejected events.
-pub(crate) struct EventSender<'h, M> {
+pub(crate) struct EventSender<'h, W> {
     pub(crate) delivery: &'h mut Delivery,
     pub(crate) translator: &'h mut EventTranslator,
     pub(crate) poison: &'h PoisonPolicy,
     pub(crate) status: &'h ops::ConnectorStatus,
-    pub(crate) waiter: M,
+    pub(crate) waiter: W,
 }
 
-impl<M: WaitStrategy> EventSender<'_, M> {
+/// The result of trying to send an event without waiting.
+enum Attempt {
+    Done(Sent),
+    /// The event needs capacity, its schema's ID, or to be the only one in flight.
+    MustWait,
+    Failed(SendFailure),
+}
+
+impl<W: WaitStrategy> EventSender<'_, W> {
     /// Sends an event, or a dead letter in its place.
     ///
     /// # Errors
@@ -39,41 +52,11 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         }
         self.delivery.name_next(self.translator, event, location);
 
-        let mut traceparent = String::new();
-        let result = match self.translator.translate(event, position) {
-            Ok(None) => None,
-            Ok(Some(mut translated)) => {
-                if translated.trace.is_some() {
-                    let spans = &mut self.delivery.spans;
-                    start_span(spans, &mut translated, position, &mut traceparent);
-                }
-                let result = self.delivery.try_send(&translated.record());
-                Some(result.map_err(SendFailure::from))
-            }
-            Err(cause) => Some(Err(cause.into())),
-        };
-        let Some(result) = result else {
-            self.on_omitted(event);
-            return Ok(Sent::Omitted);
-        };
-        if self.translator.is_tracing() {
-            report_invalid_context(
-                &mut self.delivery.spans,
-                self.translator,
-                event,
-                self.status,
-            );
-        }
         // Box the slow paths: they are rare, and their state would enlarge every event's future.
-        match result {
-            Ok(true) => {
-                self.on_sent(event);
-                Ok(Sent::Enqueued)
-            }
-            Ok(false) | Err(SendFailure::Unresolved(_)) => {
-                Box::pin(self.wait_and_send(event, position, location)).await
-            }
-            Err(failure) => {
+        match self.try_send(event, position) {
+            Attempt::Done(sent) => Ok(self.account_for(event, sent)),
+            Attempt::MustWait => Box::pin(self.wait_and_send(event, position, location)).await,
+            Attempt::Failed(failure) => {
                 Box::pin(self.handle_rejection(event, position, location, failure, None)).await
             }
         }
@@ -94,6 +77,35 @@ impl<M: WaitStrategy> EventSender<'_, M> {
             .await
     }
 
+    /// Translates the event and enqueues its record, if neither has to wait.
+    fn try_send(&mut self, event: &Event<'_>, position: Position) -> Attempt {
+        let mut traceparent = String::new();
+        let result = match self.translator.translate(event, position) {
+            Ok(None) => return Attempt::Done(Sent::Omitted),
+            Ok(Some(mut translated)) => {
+                if translated.trace.is_some() {
+                    let spans = &mut self.delivery.monitoring.spans;
+                    start_span(spans, &mut translated, position, &mut traceparent);
+                }
+                let record = translated.record();
+                self.delivery.try_send(&record).map_err(SendFailure::from)
+            }
+            Err(cause) => Err(cause.into()),
+        };
+
+        if self.translator.is_tracing() {
+            let spans = &mut self.delivery.monitoring.spans;
+            report_invalid_context(spans, self.translator, event, self.status);
+        }
+
+        match result {
+            Ok(true) => Attempt::Done(Sent::Enqueued),
+            Ok(false) | Err(SendFailure::Unresolved(_)) => Attempt::MustWait,
+            Err(failure) => Attempt::Failed(failure),
+        }
+    }
+
+    /// Sends an event that has to wait, first for each schema ID that it lacks and then for the sink.
     async fn wait_and_send(
         &mut self,
         event: &Event<'_>,
@@ -101,58 +113,74 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         location: EventLocation,
     ) -> Result<Sent, Failure> {
         loop {
-            let mut traceparent = String::new();
-            let result = match self.translator.translate(event, position) {
-                Ok(None) => break,
-                Ok(Some(mut translated)) => {
-                    let spans = &mut self.delivery.spans;
-                    start_span(spans, &mut translated, position, &mut traceparent);
-                    let record = translated.record();
-                    let result = self.delivery.send(&record, &mut self.waiter).await;
-                    result.map_err(SendFailure::from)
-                }
-                Err(cause) => Err(cause.into()),
-            };
-            match result {
-                Ok(Sent::Enqueued) => {
-                    self.on_sent(event);
-                    return Ok(Sent::Enqueued);
-                }
-                Ok(sent) => return Ok(sent),
-                Err(SendFailure::Unresolved(schema)) => {
-                    // Each connection has a new translator, and an earlier one may have asked.
-                    if self.translator.avro().use_cache(&self.delivery.schemas) {
-                        continue;
-                    }
-                    let (request, waiter) = (&schema.request, &mut self.waiter);
-                    let response = wait_for_schema(request, self.delivery, waiter, self.status);
-                    let response = response.await?;
-                    self.translator.avro().resolve(*schema, response);
-                }
+            match self.translate_and_send(event, position).await {
+                Ok(sent) => return Ok(self.account_for(event, sent)),
+                Err(SendFailure::Unresolved(schema)) => self.resolve_schema(*schema).await?,
                 Err(failure) => {
-                    let rejection = self.handle_rejection(event, position, location, failure, None);
-                    return rejection.await;
+                    return self
+                        .handle_rejection(event, position, location, failure, None)
+                        .await;
                 }
             }
         }
-        self.on_omitted(event);
-        Ok(Sent::Omitted)
     }
 
-    fn on_omitted(&mut self, event: &Event<'_>) {
-        let reason = self.translator.report_omission(event);
-        self.status.record_unsent(reason, 1);
+    /// Translates the event, and waits until the sink has taken its record.
+    async fn translate_and_send(
+        &mut self,
+        event: &Event<'_>,
+        position: Position,
+    ) -> Result<Sent, SendFailure> {
+        let mut traceparent = String::new();
+        let Some(mut translated) = self.translator.translate(event, position)? else {
+            return Ok(Sent::Omitted);
+        };
+
+        let spans = &mut self.delivery.monitoring.spans;
+        start_span(spans, &mut translated, position, &mut traceparent);
+
+        let record = translated.record();
+        Ok(self.delivery.send(&record, &mut self.waiter).await?)
     }
 
-    fn on_sent(&mut self, event: &Event<'_>) {
-        if self.translator.avro().is_enabled()
-            && let count @ 1.. = self.translator.report_avro_deviations(event)
+    /// Gives the translator the registry's verdict on a schema.
+    async fn resolve_schema(&mut self, schema: UnresolvedSchema) -> Result<(), Failure> {
+        // Each connection has a new translator, and an earlier one may have requested this schema.
+        if !self
+            .translator
+            .avro()
+            .use_cache(&self.delivery.schemas.cache)
         {
-            self.status.metrics().avro_dropped_members.increment(count);
+            let waiter = &mut self.waiter;
+            let verdict =
+                wait_for_schema(&schema.request, self.delivery, waiter, self.status).await?;
+            self.translator.avro().resolve(schema, verdict);
         }
+        Ok(())
     }
 
-    /// Sends a dead letter in place of the event, if configured.
+    /// Counts an event that has no record, or the members that its Avro schema has dropped.
+    fn account_for(&mut self, event: &Event<'_>, sent: Sent) -> Sent {
+        match sent {
+            Sent::Omitted => {
+                let reason = self.translator.report_omission(event);
+                self.status.record_unsent(reason, 1);
+            }
+            Sent::Enqueued if self.translator.avro().is_enabled() => {
+                let dropped = self.translator.report_avro_deviations(event);
+                if dropped > 0 {
+                    self.status
+                        .metrics()
+                        .avro_dropped_members
+                        .increment(dropped);
+                }
+            }
+            Sent::Enqueued | Sent::Interrupted(_) => {}
+        }
+        sent
+    }
+
+    /// Sends a dead letter in place of the event if that is configured, and fails otherwise.
     async fn handle_rejection(
         &mut self,
         event: &Event<'_>,
@@ -162,7 +190,8 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         substitute: Option<Vec<u8>>,
     ) -> Result<Sent, Failure> {
         // No record refers to the span, so it is discarded.
-        self.delivery.spans.next = None;
+        self.delivery.monitoring.spans.next = None;
+
         let error = unsent::to_event_error(self.translator, event, location, failure);
         let result = match (error, self.poison) {
             (Failure::Event(error), PoisonPolicy::DeadLetter(topic))
@@ -176,12 +205,13 @@ impl<M: WaitStrategy> EventSender<'_, M> {
             }
             (error, _) => Err(error),
         };
-        // A stream cannot pass the event. Rows that are read from a table have their own retries.
+
+        // A log cannot be read past the event. Rows that are read from a table have their own retries.
         if let Err(error @ Failure::Event(_)) = &result
             && location.is_in_log()
         {
             self.delivery.on_rejected(error.to_problem());
-            // The order may have arrived during this attempt.
+            // An operator's order to skip the event may have arrived during this attempt.
             if self.delivery.is_skipped(self.translator, event) {
                 return Ok(Sent::Omitted);
             }
@@ -200,8 +230,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
         let sent = loop {
             let headers = dead_letter.headers();
             let record = dead_letter.record(topic, &headers);
-            let result = self.delivery.send(&record, &mut self.waiter).await;
-            match result {
+            match self.delivery.send(&record, &mut self.waiter).await {
                 // Even if the wait was interrupted, the letter can arrive in place of the event.
                 Ok(sent) => break sent,
                 Err(Failure::Unsendable(failure)) => {
@@ -213,6 +242,7 @@ impl<M: WaitStrategy> EventSender<'_, M> {
                 Err(error) => return Err(error),
             }
         };
+
         self.status.record_dead_letter();
         let tense = if matches!(sent, Sent::Enqueued) {
             "was"

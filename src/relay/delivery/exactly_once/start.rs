@@ -15,7 +15,7 @@ use super::{
     ExactlyOnce, NoJournal, WriterIdentity, is_own_position, namesake_warning, refusal, restart,
 };
 use crate::config::{PollConfig, PostgresSettings, Settings, SourceSettings};
-use crate::relay::delivery::lifecycle::OpenSink;
+use crate::relay::delivery::connection::SinkConnection;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::sink::{
@@ -83,51 +83,63 @@ impl Guarantee {
     /// Fails on a transient error, and on a refusal that permits no fallback.
     pub(in crate::relay::delivery) async fn start(
         &mut self,
-        options: &Arc<dyn SinkDriver>,
-    ) -> Result<Option<OpenSink>, Failure> {
-        let Ok(broker) = options.transactions() else {
+        driver: &Arc<dyn SinkDriver>,
+    ) -> Result<Option<SinkConnection>, Failure> {
+        let Ok(broker) = driver.transactions() else {
             return Ok(None);
         };
-        options.ready().await?;
-        let mut outcome = self.open(broker).await?;
+        driver.ready().await?;
+
+        let mut outcome = self.open(driver, broker).await?;
         if outcome.as_ref().is_err_and(|error| !is_transient(error)) {
             // The client also reports a missing feature if it loses a connection at the wrong time.
-            outcome = self.open(broker).await?;
+            outcome = self.open(driver, broker).await?;
         }
+
         match outcome {
-            Ok(sink) => {
-                let (id, topic) = (&self.options.id, &self.topic.name);
-                if !std::mem::replace(&mut self.has_started, true) {
-                    tracing::info!(
-                        "Delivering exactly once, with transactional ID {id} and the position in topic {topic}."
-                    );
-                }
-                let position = sink
-                    .exactly_once
-                    .as_ref()
-                    .and_then(|it| it.stored.value.as_deref());
-                if position.is_some_and(|it| self.writer.is_foreign(it)) {
-                    tracing::warn!("{}.", namesake_warning(topic, id));
-                }
-                if self.was_provided && position.is_none() {
-                    tracing::info!(
-                        "Topic {topic} has no position for this connector. If one was deleted, the events \
-                         since the slot's position will be duplicated."
-                    );
-                }
-                Ok(Some(sink))
+            Ok(connection) => {
+                self.log_start(&connection);
+                self.has_started = true;
+                Ok(Some(connection))
             }
             Err(error) if is_transient(&error) => Err(transient(&error)),
             Err(error) => self.fall_back(broker, &error).await.map(|()| None),
         }
     }
 
+    /// Logs the first start, and anything unexpected about the stored position.
+    fn log_start(&self, connection: &SinkConnection) {
+        let id = &self.options.id;
+        let topic = &self.topic.name;
+        if !self.has_started {
+            tracing::info!(
+                "Delivering exactly once, with transactional ID {id} and the position in topic {topic}."
+            );
+        }
+
+        let exactly_once = connection.exactly_once.as_ref();
+        match exactly_once.and_then(|state| state.stored.value.as_deref()) {
+            Some(position) if self.writer.is_foreign(position) => {
+                tracing::warn!("{}.", namesake_warning(topic, id));
+            }
+            None if self.was_provided => tracing::info!(
+                "Topic {topic} has no position for this connector. If one was deleted, the events \
+                 since the slot's position will be duplicated."
+            ),
+            _ => {}
+        }
+    }
+
+    /// Makes one attempt to open a transactional producer. The outer error means that no client
+    /// could be created. Only the inner one, from setting up transactions, can lead to a fallback.
     async fn open(
         &self,
+        driver: &Arc<dyn SinkDriver>,
         broker: &dyn TransactionalSink,
-    ) -> Result<Result<OpenSink, TransactionSetupError>, SinkError> {
+    ) -> Result<Result<SinkConnection, TransactionSetupError>, SinkError> {
         let reports = Arc::new(Reports::default());
         let (sink, mut client) = broker.open_transactional(&self.options, reports.clone())?;
+
         let (mut topics, stored) = match self.prepare(&mut *client).await {
             Ok(prepared) => prepared,
             Err(error) => {
@@ -139,6 +151,7 @@ impl Guarantee {
         if self.distrusts_topics {
             topics.clear();
         }
+
         let exactly_once = Box::new(ExactlyOnce {
             transactions: Transactions::new(
                 topics,
@@ -155,19 +168,22 @@ impl Guarantee {
             sealed: Vec::new(),
             journal: Box::new(NoJournal),
         });
-        Ok(Ok(OpenSink {
+        Ok(Ok(SinkConnection::new(
+            driver,
             sink,
             reports,
-            exactly_once: Some(exactly_once),
-        }))
+            Some(exactly_once),
+        )))
     }
 
+    /// Fences earlier producers, and returns the known topics and the stored position.
     async fn prepare(
         &self,
         client: &mut dyn TransactionControl,
     ) -> Result<(HashSet<String>, StoredValue), TransactionSetupError> {
         let topics = client.fence().await?;
         failpoint::maybe_crash(CrashPoint::AfterFence);
+
         let stored = client.load_position(&self.topic).await?;
         if !self.has_started && !has_own_position(&stored) {
             client.rewrite_position(&self.topic, &stored).await?;
@@ -181,32 +197,36 @@ impl Guarantee {
         broker: &dyn TransactionalSink,
         cause: &TransactionSetupError,
     ) -> Result<(), Failure> {
-        let (option, topic) = (TransactionOptions::FALLBACK, &self.topic.name);
+        let option = TransactionOptions::FALLBACK;
         if !self.options.may_fall_back {
             return Err(refusal(format!("{cause}; {option} is none")));
         }
-        let (has_position, doubt) = match broker.read_position(&self.topic).await {
-            _ if self.has_started => (true, String::new()),
-            Ok(stored) => (stored.as_ref().is_some_and(has_own_position), String::new()),
+
+        let mut caveat = String::new();
+        let has_delivered_exactly_once = match broker.read_position(&self.topic).await {
+            _ if self.has_started => true,
+            Ok(stored) => stored.as_ref().is_some_and(has_own_position),
             Err(error) if is_transient(&error) => return Err(transient(&error)),
-            Err(_) if self.was_provided => (true, String::new()),
-            Err(_) => (
-                false,
-                format!(
+            Err(_) if self.was_provided => true,
+            Err(_) => {
+                caveat = format!(
                     " Whether this connector has delivered exactly once before is unknown, because topic \
-                     {topic} cannot be read."
-                ),
-            ),
+                     {} cannot be read.",
+                    self.topic.name
+                );
+                false
+            }
         };
-        if has_position {
+        if has_delivered_exactly_once {
             return Err(refusal(format!(
                 "{cause}. This connector has delivered exactly once, so it does not fall back; to give up \
                  the guarantee, remove exactly.once.support and exactly.once.source.support"
             )));
         }
+
         tracing::warn!(
             "Exactly-once delivery is unavailable, so events are delivered at least once and a crash can \
-             cause duplicates: {cause}. Then restart outboxd.{doubt} To refuse to start instead, set \
+             cause duplicates: {cause}. Then restart outboxd.{caveat} To refuse to start instead, set \
              {option}=none."
         );
         Ok(())
