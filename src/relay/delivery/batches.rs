@@ -85,6 +85,7 @@ impl Batches {
             batch.events += 1;
             return;
         }
+
         let topic = self.intern(topic);
         self.in_flight.push_back(InFlightBatch {
             last: sequence,
@@ -98,7 +99,9 @@ impl Batches {
 
     /// Records that an event in flight will not count as delivered. Returns its topic.
     pub(crate) fn on_unsent(&mut self, sequence: Sequence) -> Option<&str> {
-        let index = (self.in_flight).partition_point(|batch| batch.last < sequence);
+        let index = self
+            .in_flight
+            .partition_point(|batch| batch.last < sequence);
         let batch = self.in_flight.get_mut(index)?;
         batch.events = batch.events.saturating_sub(1);
         Some(&*batch.topic)
@@ -112,26 +115,27 @@ impl Batches {
         now: Timestamp,
         status: &ConnectorStatus,
     ) -> bool {
-        let mut has_acknowledged = false;
-        let mut last = None;
+        let mut last_timings = None;
         while let Some(batch) = self.in_flight.front()
-            && oldest.is_none_or(|oldest| batch.last.0 < oldest.0)
+            && oldest.is_none_or(|oldest| batch.last < oldest)
         {
-            has_acknowledged = true;
             status.record_delivered(&batch.topic, batch.events);
+
             // The timestamps come from different hosts, so the difference can be negative.
             let micros = now.0.saturating_sub(batch.commit_time.0);
             let latency = Duration::from_micros(u64::try_from(micros).unwrap_or(0));
             status.record_acknowledged(latency);
+
             // Record stage latencies once for each group of batches with the same timings, using
             // the group's oldest batch.
             let timings = (batch.read_at, batch.enqueued_at);
-            if last.replace(timings) != Some(timings) {
+            if last_timings.replace(timings) != Some(timings) {
                 status.record_stages(&batch.stages(latency, self.now));
             }
+
             self.in_flight.pop_front();
         }
-        has_acknowledged
+        last_timings.is_some()
     }
 
     /// Returns the topic and enqueue time of the oldest event in flight.
@@ -144,6 +148,7 @@ impl Batches {
         if let Some(interned) = self.topics.get(topic) {
             return Arc::clone(interned);
         }
+
         if self.topics.len() >= Self::MAX_TOPICS {
             self.topics.clear();
         }

@@ -76,7 +76,7 @@ impl BrokerHealth {
         self.0.ack_timeout
     }
 
-    /// Updates the oldest event in flight. `acknowledged` is true if any event was just
+    /// Updates the oldest event in flight. `has_received_ack` is true if any event was just
     /// acknowledged.
     pub(crate) fn update_oldest(
         &self,
@@ -91,6 +91,7 @@ impl BrokerHealth {
                 since,
             });
         }
+
         // Keep the reason while an overdue event remains, because it refers to that event.
         let is_recent = |event: &OldestEvent| clock::elapsed(event.since) < self.0.ack_timeout;
         if has_received_ack && state.oldest.as_ref().is_none_or(is_recent) {

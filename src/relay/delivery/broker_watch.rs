@@ -141,9 +141,10 @@ impl ProbeSchedule {
     /// Waits until the next probe is due, counted from the start of the last one.
     async fn wait(&mut self, last_started: Instant, is_costly: bool) {
         let interval = self.intervals.next_delay();
-        let delay = match is_costly {
-            true => scale_interval(COSTLY_INTERVAL),
-            false => interval,
+        let delay = if is_costly {
+            scale_interval(COSTLY_INTERVAL)
+        } else {
+            interval
         };
         sleep_until(last_started + delay).await;
     }

@@ -1,4 +1,8 @@
 //! The search for a rejected event among the records in flight, and the wait for its delivery.
+//!
+//! A rejection by the broker ends the producer, and need not say which record caused it. The rows
+//! that may have caused it are the *suspects*. The next producer *isolates* them: it sends them one
+//! at a time, so that the next rejection identifies the event.
 
 use super::{Checkpoint, Transaction};
 use crate::model::Problem;
@@ -57,9 +61,10 @@ impl Isolation {
 
     /// Returns whether this row's record must be the only one in flight.
     pub(super) fn is_suspect(&self, row: RowPosition) -> bool {
-        let is_searched =
-            |(first, last): (RowPosition, _)| !first.is_after(row) && !row.is_after(last);
-        self.follows_rejection || self.suspects.is_some_and(is_searched)
+        self.follows_rejection
+            || self
+                .suspects
+                .is_some_and(|(first, last)| !first.is_after(row) && !row.is_after(last))
     }
 
     /// Records that the broker has rejected a suspect.
@@ -84,6 +89,7 @@ impl Isolation {
         });
     }
 
+    /// Returns whether this row's rejection holds up delivery.
     pub(super) fn is_blocked_at(&self, row: RowPosition) -> bool {
         self.blockage.iter().any(|blockage| blockage.row == row)
     }
@@ -95,7 +101,9 @@ impl Isolation {
     /// Blocks on the last suspect, unless the event is known. Acknowledgements for the other
     /// suspects say nothing about the rejected one.
     pub(super) fn block_on_suspects(&mut self, reason: &Problem) {
-        if let (Some((_, last)), None) = (self.suspects, &self.blockage) {
+        if self.blockage.is_none()
+            && let Some((_, last)) = self.suspects
+        {
             self.block(last, reason.clone());
         }
     }
@@ -112,13 +120,13 @@ impl Isolation {
     pub(super) fn on_confirmed(&mut self, confirmed: Checkpoint) {
         self.blockage.take_if(|blockage| {
             let commit = blockage.row.transaction.commit;
-            confirmed > commit || blockage.is_committed && confirmed == commit
+            confirmed > commit || (blockage.is_committed && confirmed == commit)
         });
     }
 
     /// Returns the rejection that holds up delivery.
     pub(super) fn reason(&self) -> Option<Problem> {
-        self.blockage.as_ref().map(|it| it.reason.clone())
+        Some(self.blockage.as_ref()?.reason.clone())
     }
 }
 

@@ -13,6 +13,9 @@ use super::{Checkpoint, Transaction};
 use crate::model::Sequence;
 use crate::source::postgres::SystemIdentity;
 
+/// The number of handled rows that stands for a whole transaction.
+const ALL_ROWS: u64 = u64::MAX;
+
 /// A history of the transactions already passed to the producer, used to avoid duplicates after a
 /// lost connection (rule R4). The server resends everything that was unconfirmed when the
 /// connection was lost. Up to PostgreSQL 16, it may also resend confirmed data after a restart.
@@ -22,7 +25,7 @@ use crate::source::postgres::SystemIdentity;
 ///
 /// The history outlives a producer, but only up to its first unacknowledged record. The next
 /// producer thus continues where the broker stopped, even inside a transaction (rule R3).
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct ResumeHistory {
     /// The maximum number of transactions to remember. With 0, a lost connection also forgets the
     /// interrupted one.
@@ -33,12 +36,14 @@ pub(crate) struct ResumeHistory {
     interrupted: Option<TransactionProgress>,
     /// The transaction being read now.
     current: Option<TransactionProgress>,
-    /// The number of row messages of the current transaction handled on an earlier connection.
+    /// The number of row messages of the current transaction handled on an earlier connection, or
+    /// [`ALL_ROWS`] if it was completed there.
     handled_before: u64,
     /// The rows whose records are in flight, oldest first.
     in_flight: VecDeque<(Sequence, RowPosition)>,
     /// The furthest row handled since the last [rewind](Self::rewind).
     furthest: Option<RowPosition>,
+    /// The server of the last connection.
     system: Option<SystemIdentity>,
     /// The highest position received so far.
     received: Checkpoint,
@@ -47,7 +52,7 @@ pub(crate) struct ResumeHistory {
 #[derive(Debug, Clone, Copy)]
 struct TransactionProgress {
     transaction: Transaction,
-    /// Row messages handled.
+    /// The number of row messages handled.
     rows: u64,
 }
 
@@ -78,21 +83,13 @@ impl ResumeHistory {
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
             capacity,
-            completed: VecDeque::new(),
-            interrupted: None,
-            current: None,
-            handled_before: 0,
-            in_flight: VecDeque::new(),
-            furthest: None,
-            system: None,
-            received: Checkpoint::None,
+            ..Self::default()
         }
     }
 
     /// Records a new connection to `system`. Clears the history if the WAL is not the same.
     pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> StreamContinuity {
         let continuity = match &self.system {
-            None => StreamContinuity::Continues,
             Some(previous) if previous.system_id != system.system_id => {
                 StreamContinuity::OtherSystem(format!(
                     "the server's system identifier has changed (now {}, previously {})",
@@ -110,36 +107,34 @@ impl ResumeHistory {
                 system.wal_end,
                 self.received.lsn()
             )),
-            Some(_) => StreamContinuity::Continues,
+            _ => StreamContinuity::Continues,
         };
-        self.system = Some(system);
+
         if continuity != StreamContinuity::Continues {
-            self.clear();
-            self.received = Checkpoint::None;
+            *self = Self::new(self.capacity);
         }
+        self.system = Some(system);
         continuity
     }
 
     /// Records a position received in a COMMIT or a keepalive.
     pub(crate) fn on_received(&mut self, position: Checkpoint) {
         self.received = self.received.max(position);
+
         // If the server has passed the interrupted transaction's commit without resending it, the
         // slot must have been advanced.
         if self.current.is_none() {
-            self.interrupted = self
-                .interrupted
-                .filter(|interrupted| interrupted.transaction.commit >= position);
+            self.interrupted
+                .take_if(|interrupted| interrupted.transaction.commit < position);
         }
     }
 
     /// Starts a transaction.
     pub(crate) fn begin(&mut self, transaction: Transaction) {
         self.handled_before = if self.is_completed(&transaction) {
-            u64::MAX
+            ALL_ROWS
         } else {
-            self.interrupted
-                .filter(|interrupted| interrupted.transaction == transaction)
-                .map_or(0, |interrupted| interrupted.rows)
+            self.rows_before_interruption(transaction)
         };
         self.current = Some(TransactionProgress {
             transaction,
@@ -168,10 +163,9 @@ impl ResumeHistory {
 
     /// Records the oldest record that is still in flight, if any.
     pub(crate) fn set_oldest_in_flight(&mut self, oldest: Option<Sequence>) {
-        let is_done = |sequence: &Sequence| oldest.is_none_or(|oldest| sequence.0 < oldest.0);
         let done = self
             .in_flight
-            .partition_point(|(sequence, _)| is_done(sequence));
+            .partition_point(|(sequence, _)| oldest.is_none_or(|oldest| *sequence < oldest));
         self.in_flight.drain(..done);
     }
 
@@ -182,17 +176,19 @@ impl ResumeHistory {
         &self,
         indexes: Range<usize>,
     ) -> Option<(RowPosition, RowPosition)> {
-        let records = || self.in_flight.iter().take(indexes.end).skip(indexes.start);
-        let positions = || records().map(|(_, position)| *position);
-        let first = positions().min_by_key(RowPosition::order)?;
-        Some((first, positions().max_by_key(RowPosition::order)?))
+        let records = self.in_flight.iter().take(indexes.end).skip(indexes.start);
+        let positions = records.map(|(_, position)| *position);
+
+        let first = positions.clone().min_by_key(RowPosition::order)?;
+        let last = positions.max_by_key(RowPosition::order)?;
+        Some((first, last))
     }
 
     /// Records that the producer and the connection are closed. Forgets the earliest row in flight
     /// and everything after it, so that the next producer sends those rows.
     pub(crate) fn rewind(&mut self) {
-        let current = self.current.filter(|_| self.handled_before < u64::MAX);
-        self.current = None;
+        let current = self.current.take();
+
         match self.in_flight_range(0..usize::MAX) {
             Some((RowPosition { transaction, row }, _)) => {
                 let kept = self
@@ -205,10 +201,12 @@ impl ResumeHistory {
                 });
             }
             None => {
+                // Everything is acknowledged, so the rows that this connection has added are kept.
                 let advanced = current.filter(|current| current.rows > self.handled_before);
                 self.interrupted = advanced.or(self.interrupted);
             }
         }
+
         self.in_flight.clear();
         self.furthest = None;
     }
@@ -229,18 +227,11 @@ impl ResumeHistory {
         let Some(current) = self.current.take() else {
             return;
         };
-        if self
-            .interrupted
-            .is_some_and(|interrupted| interrupted.transaction == current.transaction)
-        {
-            self.interrupted = None;
-        }
+        self.interrupted
+            .take_if(|interrupted| interrupted.transaction == current.transaction);
+
         // A transaction that is resent after being evicted must not evict newer ones.
-        let is_newest = self
-            .completed
-            .back()
-            .is_none_or(|last| last.commit < current.transaction.commit);
-        if self.capacity > 0 && current.rows > 0 && is_newest {
+        if self.capacity > 0 && current.rows > 0 && self.is_newest(&current.transaction) {
             if self.completed.len() == self.capacity {
                 self.completed.pop_front();
             }
@@ -267,37 +258,37 @@ impl ResumeHistory {
         let Some(current) = self.current.take() else {
             return;
         };
-        if self.capacity == 0 {
-            return;
-        }
+
         // Update only on the first interruption or if more rows were read than before. A completed
         // transaction needs no entry, and must not replace one that was interrupted earlier.
-        let previous_progress = self
-            .interrupted
-            .filter(|interrupted| interrupted.transaction == current.transaction);
-        if self.handled_before != u64::MAX
-            && current.rows > previous_progress.map_or(0, |interrupted| interrupted.rows)
+        if self.capacity > 0
+            && self.handled_before != ALL_ROWS
+            && current.rows > self.rows_before_interruption(current.transaction)
         {
             self.interrupted = Some(current);
         }
     }
 
-    fn clear(&mut self) {
-        self.completed.clear();
-        self.interrupted = None;
-        self.current = None;
-        self.handled_before = 0;
-        self.in_flight.clear();
-        self.furthest = None;
+    /// Returns the number of the transaction's rows that were handled, if it was interrupted.
+    fn rows_before_interruption(&self, transaction: Transaction) -> u64 {
+        self.interrupted
+            .filter(|interrupted| interrupted.transaction == transaction)
+            .map_or(0, |interrupted| interrupted.rows)
+    }
+
+    /// Returns whether the transaction commits after all completed ones.
+    fn is_newest(&self, transaction: &Transaction) -> bool {
+        let last = self.completed.back();
+        last.is_none_or(|last| last.commit < transaction.commit)
     }
 
     /// Returns whether the transaction is complete. Commit LSNs increase, so a binary search works.
     fn is_completed(&self, transaction: &Transaction) -> bool {
         // Nearly every transaction is new.
-        let last = self.completed.back();
-        if last.is_none_or(|last| last.commit < transaction.commit) {
+        if self.is_newest(transaction) {
             return false;
         }
+
         let index = self
             .completed
             .partition_point(|entry| entry.commit < transaction.commit);

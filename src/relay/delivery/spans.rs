@@ -56,7 +56,8 @@ impl Spans {
         };
         for report in reports {
             if let Some(span) = self.in_flight.remove(&report.sequence) {
-                let error = report.outcome.as_ref().err().map(|it| match it.class() {
+                let failure = report.outcome.as_ref().err();
+                let error = failure.map(|failure| match failure.class() {
                     ErrorClass::Poison => SpanError::Rejected,
                     _ => SpanError::Unacknowledged,
                 });

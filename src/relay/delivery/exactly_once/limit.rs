@@ -31,6 +31,7 @@ impl Usage {
     }
 }
 
+/// The most bytes of records that the next transaction may have.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SizeLimit {
     bytes: usize,
@@ -54,10 +55,13 @@ impl SizeLimit {
 
     pub(super) fn on_committed(&mut self, usage: Usage) {
         self.latency = self.latency.min(usage.duration);
+
         let fitting = self.fitting_bytes(usage);
-        let bytes = match usage.duration > self.target() {
-            true => self.bytes.min(fitting),
-            false => (self.bytes).max(fitting.min(usage.record_bytes.saturating_mul(2))),
+        let bytes = if usage.duration > self.target() {
+            self.bytes.min(fitting)
+        } else {
+            self.bytes
+                .max(fitting.min(usage.record_bytes.saturating_mul(2)))
         };
         self.set(bytes.max(self.bytes_per_position(usage)));
     }
@@ -68,7 +72,9 @@ impl SizeLimit {
         let position = usage.position_bytes;
         let longest = self.timeout / SENDING_DIVISOR + self.timeout / LATENCY_DIVISOR;
         let affordable = bytes_within(longest, usage.rate(usage.record_bytes + position));
-        (affordable.saturating_sub(position)).clamp(position, position * RECORDS_PER_POSITION)
+        affordable
+            .saturating_sub(position)
+            .clamp(position, position * RECORDS_PER_POSITION)
     }
 
     /// Starts over if a transaction that was not committed was slow. It is unknown how much longer it
@@ -84,6 +90,7 @@ impl SizeLimit {
         self.bytes = bytes.max(bytes_within(self.timeout, MIN_RATE));
     }
 
+    /// Returns the time that a transaction should take.
     fn target(&self) -> Duration {
         self.timeout / SENDING_DIVISOR + self.latency
     }

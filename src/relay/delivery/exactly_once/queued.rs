@@ -30,6 +30,7 @@ impl QueuedRecord {
         let text_size = record.topic.len() + names.sum::<usize>();
         let mut text = String::with_capacity(text_size);
         let mut bytes = Vec::with_capacity(record.size() - text_size);
+
         let mut push_text = |part: &str| {
             text.push_str(part);
             text.len() - part.len()..text.len()
@@ -39,20 +40,21 @@ impl QueuedRecord {
             bytes.extend_from_slice(part?);
             Some(start..bytes.len())
         };
-        let topic = push_text(record.topic);
-        let (key, value) = (push_bytes(record.key), push_bytes(record.value));
-        let headers = record.headers.iter();
-        let headers = headers.map(|header| (push_text(header.name), push_bytes(header.value)));
+
         Self {
             sequence,
             partition: record.partition,
             timestamp: record.timestamp,
-            headers: headers.collect(),
+            topic: push_text(record.topic),
+            key: push_bytes(record.key),
+            value: push_bytes(record.value),
+            headers: record
+                .headers
+                .iter()
+                .map(|header| (push_text(header.name), push_bytes(header.value)))
+                .collect(),
             text,
             bytes,
-            topic,
-            key,
-            value,
         }
     }
 
@@ -65,6 +67,7 @@ impl QueuedRecord {
             value: bytes(value),
         });
         let headers: SmallVec<[Header<'_>; USUAL_HEADERS]> = headers.collect();
+
         send(&Record {
             topic: text(&self.topic),
             partition: self.partition,

@@ -63,6 +63,7 @@ struct CurrentRow {
 /// What the journal knows about a pending row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RowHistory {
+    /// No committed position lists it.
     Unlisted,
     /// Its event is committed, and the row has not been marked.
     Committed,
@@ -80,6 +81,7 @@ pub(crate) struct RowJournal {
     next_rank: usize,
     /// The rows of marks that have just missed some. Those are read next, with new versions.
     missed: HashMap<RelationId, HashSet<RowDigest>>,
+    /// The rows that have been sent or skipped, and await their marks.
     unmarked: HashMap<RowKey, (RowDigest, Sent)>,
     /// The row that is being sent.
     current: Option<CurrentRow>,
@@ -99,6 +101,7 @@ impl RowJournal {
         let Some(stored) = stored else {
             return Ok(journal);
         };
+
         let position: Position = parse_own_position(stored)?;
         let decode = |text: &str| {
             let bytes = STANDARD.decode(text);
@@ -107,9 +110,11 @@ impl RowJournal {
         let rows = decode(&position.outboxd_rows)?;
         let topics = decode(&position.outboxd_topics)?;
         let versions = decode(&position.outboxd_versions)?;
+
         for (index, digest) in rows.as_chunks().0.iter().enumerate() {
             let entry = |list: &[u8]| list.as_chunks().0.get(index).copied().unwrap_or(ANY);
-            let (topic, version) = (entry(&topics), entry(&versions));
+            let topic = entry(&topics);
+            let version = entry(&versions);
             journal.inherit(RowDigest(*digest), Sent { topic, version });
         }
         Ok(journal)
@@ -134,10 +139,11 @@ impl RowJournal {
             digest,
             version,
         });
+
         let was_missed = self
             .missed
             .get_mut(&table)
-            .is_some_and(|it| it.remove(&digest));
+            .is_some_and(|missed| missed.remove(&digest));
         match self.inherited.get(&digest) {
             None => RowHistory::Unlisted,
             Some((_, sent)) if was_missed || [ANY, version].contains(&sent.version) => {
@@ -155,9 +161,12 @@ impl RowJournal {
         let Some(row) = &self.current else {
             return false;
         };
-        let mut topics = topics.into_iter().map(short_digest);
+
+        let mut digests = topics.into_iter().map(short_digest);
         match self.inherited.remove(&row.digest) {
-            Some((_, Sent { topic, .. })) if topic == ANY || topics.any(|it| it == topic) => {
+            Some((_, Sent { topic, .. }))
+                if topic == ANY || digests.any(|digest| digest == topic) =>
+            {
                 self.list_current_row(topic);
                 true
             }
@@ -165,6 +174,7 @@ impl RowJournal {
         }
     }
 
+    /// Lists the current row in every position until it is marked.
     fn list_current_row(&mut self, topic: [u8; 4]) {
         if let Some(CurrentRow {
             key,
@@ -231,16 +241,21 @@ impl Journal for RowJournal {
 
     fn capture_position(&mut self) -> Option<Vec<u8>> {
         self.is_position_outdated = false;
+
+        // Pending rows are read oldest first, so the oldest digests are those of marked rows. They
+        // are left out if the position would be too large.
         let mut inherited: Vec<_> = self.inherited.iter().collect();
         inherited.sort_unstable_by_key(|(_, (rank, _))| *rank);
-        // Pending rows are read oldest first, so the oldest digests are those of marked rows.
         let excess = (inherited.len() + self.unmarked.len()).saturating_sub(MAX_DIGESTS);
-        let inherited = inherited.into_iter().skip(excess);
-        let inherited = inherited.map(|(digest, (_, sent))| (*digest, *sent));
-        let entries = inherited.chain(self.unmarked.values().copied());
-        let (rows, topics, versions): (Vec<_>, Vec<_>, Vec<_>) = entries
+
+        let (rows, topics, versions): (Vec<_>, Vec<_>, Vec<_>) = inherited
+            .into_iter()
+            .skip(excess)
+            .map(|(digest, (_, sent))| (*digest, *sent))
+            .chain(self.unmarked.values().copied())
             .map(|(row, sent)| (row.0, sent.topic, sent.version))
             .collect();
+
         let position = Position {
             outboxd_format: FORMAT,
             outboxd_rows: STANDARD.encode(rows.as_flattened()),

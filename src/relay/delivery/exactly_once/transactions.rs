@@ -35,6 +35,10 @@ const BACKLOG_RECORDS: usize = 1000;
 const BACKLOG_BYTES: usize = 1 << 20;
 
 /// The producer, as the state machine needs it.
+///
+/// No method may block. Every record that is added, including a position, must later get one
+/// delivery report with its sequence number, unless the producer fails. After
+/// [`SinkError::Full`], nothing may have been added, because the same record is offered again.
 pub(super) trait TransactionClient {
     /// Adds a record to the open transaction.
     fn enqueue(&mut self, sequence: Sequence, record: &Record<'_>) -> Result<(), SinkError>;
@@ -42,7 +46,8 @@ pub(super) trait TransactionClient {
     /// Returns whether the last position must be replaced even if no record follows.
     fn is_position_outdated(&self) -> bool;
 
-    /// Builds the position after all records accepted so far, and returns its size.
+    /// Builds the position after all records accepted so far, and returns its size. The position
+    /// must not change when later records are accepted, because they belong to the next transaction.
     fn capture_position(&mut self) -> Result<usize, SinkError>;
 
     /// Adds the captured position to the open transaction, with the number [`POSITION`].
@@ -55,19 +60,24 @@ pub(super) trait TransactionClient {
     /// Has a record reported as failed, which fails the producer.
     fn reject(&mut self, sequence: Sequence, failure: DeliveryFailure);
 
+    /// Returns whether the producer has failed. It must be true by the time a failed record is
+    /// reported, so that its transaction is never committed.
     fn has_failed(&self) -> bool;
 
+    /// Starts to commit the open transaction. No record is added until the commit has succeeded.
     fn start_commit(&mut self);
 
     /// Returns `true` once, when the commit has succeeded and the next transaction is open.
     fn poll_commit(&mut self) -> bool;
 }
 
+/// The phases of a transaction, in order. Only some transactions are trials.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
     /// Records are queued until the commit interval ends. An open transaction would hide other
     /// producers' records for that time.
     Resting(Instant),
+    /// Records are passed to the client as they arrive.
     Open,
     /// The transaction has a single record that may be rejected or wait for its topic. No other is
     /// accepted until it has been delivered.
@@ -76,6 +86,7 @@ enum Phase {
     Closed,
     /// The position has been enqueued.
     Sealed,
+    /// The position has been delivered, and the commit has been requested.
     Committing,
 }
 
@@ -137,8 +148,8 @@ impl Transactions {
         }
     }
 
-    /// Accepts the next record. A suspect, or the first record for an unknown topic, gets a
-    /// transaction of its own.
+    /// Accepts the next record. An isolated record, or the first for an unknown topic, gets a
+    /// transaction of its own, so that its failure affects no other.
     ///
     /// # Errors
     /// Returns the client's errors, and [`SinkError::Full`] if the record must be offered again.
@@ -147,13 +158,14 @@ impl Transactions {
         client: &mut impl TransactionClient,
         sequence: Sequence,
         record: &Record<'_>,
-        is_suspect: bool,
+        is_isolated: bool,
     ) -> Result<(), SinkError> {
         let bytes = record.size();
         if self.uncovered_bytes > 0 && self.uncovered_bytes + bytes > self.limit.bytes() {
             return Err(SinkError::Full);
         }
-        let is_trial = is_suspect || !self.known_topics.contains(record.topic);
+
+        let is_trial = is_isolated || !self.known_topics.contains(record.topic);
         let is_open = self.phase == Phase::Open && self.queue.is_empty();
         if is_open && (!is_trial || self.records.is_empty()) {
             client.enqueue(sequence, record)?;
@@ -166,11 +178,13 @@ impl Transactions {
             }
             return Ok(());
         }
-        let size = bytes + Self::OVERHEAD * (record.headers.len() + 1);
+
         // A captured position covers every record accepted, so none may pass a trial.
+        let size = bytes + Self::OVERHEAD * (record.headers.len() + 1);
         if is_trial || self.phase == Phase::Trial || size >= self.max_queued_bytes {
             return Err(SinkError::Full);
         }
+
         self.queue.push_back(QueuedRecord::new(sequence, record));
         self.uncovered_bytes += bytes;
         Ok(())
@@ -198,23 +212,31 @@ impl Transactions {
         reports: &mut Vec<DeliveryReport>,
     ) -> bool {
         reports.retain(|report| self.on_report(report));
+
         let is_committed = self.phase == Phase::Committing && client.poll_commit();
         if is_committed {
             failpoint::maybe_crash(CrashPoint::AfterCommit);
             let records = std::mem::take(&mut self.records);
             reports.extend(records.map(|number| DeliveryReport::delivered(Sequence(number))));
-            if let Some(usage) = self.usage() {
-                self.limit.on_committed(usage);
-            }
-            let started_at = self.started_at.take().unwrap_or_else(clock::now);
-            self.phase = Phase::Resting(started_at + self.commit_interval);
-            self.is_position_delivered = false;
-            self.has_committed = true;
+            self.on_committed();
         }
+
         if !client.has_failed() {
             self.step(client);
         }
         is_committed
+    }
+
+    /// Adjusts the size limit, and prepares for the next transaction.
+    fn on_committed(&mut self) {
+        if let Some(usage) = self.usage() {
+            self.limit.on_committed(usage);
+        }
+
+        let started_at = self.started_at.take().unwrap_or_else(clock::now);
+        self.phase = Phase::Resting(started_at + self.commit_interval);
+        self.is_position_delivered = false;
+        self.has_committed = true;
     }
 
     /// Returns whether the ack window needs the report now.
@@ -236,6 +258,7 @@ impl Transactions {
         false
     }
 
+    /// Moves through as many phases as is possible without waiting.
     fn step(&mut self, client: &mut impl TransactionClient) {
         if let Phase::Resting(until) = self.phase {
             let is_backlog =
@@ -244,6 +267,7 @@ impl Transactions {
                 self.phase = Phase::Open;
             }
         }
+
         let is_complete = match self.phase {
             Phase::Open => {
                 self.release_queue(client);
@@ -259,6 +283,7 @@ impl Transactions {
                 is_accepted(client, REPEATED_POSITION, outcome);
             }
         }
+
         match self.phase {
             Phase::Closed if self.undelivered == 0 => self.seal(client),
             Phase::Sealed if self.is_position_delivered => {
@@ -271,17 +296,21 @@ impl Transactions {
         }
     }
 
-    /// A quiet connector, or one with a commit interval, would gain too little for the extra record.
+    /// Returns whether to repeat the last position. A quiet connector, or one with a commit
+    /// interval, would gain too little for the extra record.
     fn should_repeat_position(&self) -> bool {
         self.has_committed && self.undelivered > 1 && self.commit_interval.is_zero()
     }
 
+    /// Admits no more records to the transaction, whose position has been captured.
     fn close(&mut self, position_bytes: usize) {
         self.captured_bytes = (std::mem::take(&mut self.uncovered_bytes), position_bytes);
         self.started_at.get_or_insert_with(clock::now);
-        (self.phase, self.is_hurried) = (Phase::Closed, false);
+        self.phase = Phase::Closed;
+        self.is_hurried = false;
     }
 
+    /// Passes the queued records to the client, for as long as it accepts them.
     fn release_queue(&mut self, client: &mut impl TransactionClient) {
         while let Some(queued) = self.queue.front() {
             let sequence = queued.sequence;
@@ -294,6 +323,7 @@ impl Transactions {
         }
     }
 
+    /// Adds the position as the transaction's last record.
     fn seal(&mut self, client: &mut impl TransactionClient) {
         failpoint::maybe_crash(CrashPoint::BeforePosition);
         let outcome = client.enqueue_position();

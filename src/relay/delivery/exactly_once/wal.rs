@@ -72,13 +72,16 @@ pub(crate) struct WalJournal {
     resumed_from: Vec<u8>,
     /// The position from which every row has been sent, or skipped because it was delivered.
     delivered_from: Lsn,
+    /// Whether the stream has passed the stored position without finding its transaction.
     has_diverged: bool,
+    /// The open transaction, and its current row.
     transaction: Option<Transaction>,
     row: RowMark,
     /// The current row's WAL record, as Debezium would store it.
     record: Option<DebeziumFields>,
     /// The last WAL record whose rows have all been handled.
     complete: DebeziumFields,
+    /// The end of the last complete transaction.
     previous_end: Lsn,
     /// The row of the last record that was sent.
     sent: Option<(Transaction, RowMark)>,
@@ -96,6 +99,7 @@ impl WalJournal {
     ) -> Result<Self, Failure> {
         let resumed_from = stored.unwrap_or_default().to_vec();
         divergence.take_if(|divergence| divergence.position != resumed_from);
+
         let mut delivered_from = origin.start;
         let skip = match stored.map(wal_position::parse).transpose()?.flatten() {
             None => Skip::Nothing,
@@ -112,6 +116,7 @@ impl WalJournal {
                 skip
             }
         };
+
         let start = origin.start.offset();
         Ok(Self {
             proof: match &skip {
@@ -147,12 +152,13 @@ impl WalJournal {
         let checksum = match begin.xid {
             Xid::NONE => sha256(content)
                 .first_chunk()
-                .map_or(0, |it| u32::from_be_bytes(*it)),
+                .map_or(0, |prefix| u32::from_be_bytes(*prefix)),
             _ => 0,
         };
         let transaction = Transaction { begin, checksum };
+
         match &self.skip {
-            Skip::Until { anchor, .. } if anchor.is(transaction) => {
+            Skip::Until { anchor, .. } if anchor.is_in(transaction) => {
                 let LastDeliveredRow { row, start_lsn, .. } = *anchor;
                 self.skip = Skip::Through { row, start_lsn };
             }
@@ -164,7 +170,9 @@ impl WalJournal {
             }
             Skip::Nothing | Skip::Until { .. } | Skip::Through { .. } => {}
         }
-        (self.transaction, self.row) = (Some(transaction), RowMark::default());
+
+        self.transaction = Some(transaction);
+        self.row = RowMark::default();
     }
 
     /// If this transaction is that of the stored position, which shows that the WAL is the same,
@@ -185,25 +193,9 @@ impl WalJournal {
         let Some(Transaction { begin, .. }) = self.transaction else {
             return Ok(false);
         };
-        let (mark, message_type) = match is_message {
-            true => (lsn.previous(), MessageType::Message),
-            false => (lsn, MessageType::Insert),
-        };
-        if mark != self.row.lsn {
-            // Debezium cannot tell a message from a row that starts at its end.
-            let completed = self.record.filter(|record| record.lsn != lsn.offset());
-            self.complete = completed.unwrap_or(self.complete);
-            self.record = Some(DebeziumFields {
-                lsn: lsn.offset(),
-                lsn_proc: Some(lsn.offset()),
-                lsn_commit: Some(self.previous_end.offset()),
-                message_type: Some(message_type),
-                xid: (begin.xid != Xid::NONE).then_some(begin.xid.0.into()),
-                ts_usec: Some(begin.commit_time.unix_micros()),
-            });
-            (self.row.lsn, self.row.number) = (mark, 0);
-        }
-        self.row.number += 1;
+
+        self.move_to_row(begin, lsn, is_message);
+
         match &mut self.skip {
             Skip::Nothing => Ok(false),
             Skip::Before { .. } => Ok(true),
@@ -219,10 +211,40 @@ impl WalJournal {
         }
     }
 
+    /// Updates the current row, and the current WAL record if the row starts a new one.
+    fn move_to_row(&mut self, begin: Begin, lsn: Lsn, is_message: bool) {
+        let (mark, message_type) = if is_message {
+            (lsn.previous(), MessageType::Message)
+        } else {
+            (lsn, MessageType::Insert)
+        };
+
+        if mark != self.row.lsn {
+            // Debezium cannot tell a message from a row that starts at its end.
+            let completed = self.record.filter(|record| record.lsn != lsn.offset());
+            self.complete = completed.unwrap_or(self.complete);
+            self.record = Some(DebeziumFields {
+                lsn: lsn.offset(),
+                lsn_proc: Some(lsn.offset()),
+                lsn_commit: Some(self.previous_end.offset()),
+                message_type: Some(message_type),
+                xid: (begin.xid != Xid::NONE).then_some(begin.xid.0.into()),
+                ts_usec: Some(begin.commit_time.unix_micros()),
+            });
+            self.row = RowMark {
+                lsn: mark,
+                number: 0,
+            };
+        }
+        self.row.number += 1;
+    }
+
     /// Ends the transaction.
     pub(crate) fn commit(&mut self, end: Lsn) {
         self.complete = self.record.take().unwrap_or(self.complete);
-        (self.transaction, self.previous_end) = (None, end);
+        self.transaction = None;
+        self.previous_end = end;
+
         if let Skip::Through { .. } = self.skip {
             self.skip = Skip::Nothing;
         }
@@ -236,18 +258,23 @@ impl WalJournal {
         let Skip::Until { anchor, .. } = &self.skip else {
             return Ok(());
         };
-        let end = anchor.commit_lsn.map(Lsn::next);
-        match self.is_tentative() && position >= end.unwrap_or(self.origin.system.wal_end) {
-            true => self.on_anchor_passed(),
-            false => Ok(()),
+
+        let end = anchor
+            .commit_lsn
+            .map_or(self.origin.system.wal_end, Lsn::next);
+        if self.is_tentative() && position >= end {
+            self.on_anchor_passed()?;
         }
+        Ok(())
     }
 
+    /// Handles a stream that has passed the stored position without finding its transaction.
     fn on_anchor_passed(&mut self) -> Result<(), Failure> {
         if self.is_tentative() {
             self.has_diverged = true;
             return Err(not_in_wal());
         }
+
         // The slot was at or past the stored position.
         self.skip = Skip::Nothing;
         Ok(())

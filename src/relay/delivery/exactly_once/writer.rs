@@ -27,11 +27,11 @@ impl WriterIdentity {
     /// Returns whether the position has another tag. Debezium and earlier releases write none.
     pub(crate) fn is_foreign(self, position: &[u8]) -> bool {
         let position = serde_json::from_slice::<Value>(position);
-        position.is_ok_and(|it| it.get(FIELD).is_some_and(|tag| *tag != self.0))
+        position.is_ok_and(|position| position.get(FIELD).is_some_and(|tag| *tag != self.0))
     }
 }
 
-/// Returns the warning for a position that a namesake has written.
+/// Returns the warning for a position that another connector with the same name has written.
 pub(crate) fn namesake_warning(topic: &str, transactional_id: &str) -> Finding {
     Finding::warning(
         format!(

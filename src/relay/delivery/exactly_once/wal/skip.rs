@@ -27,7 +27,8 @@ pub(super) struct LastDeliveredRow {
 #[derive(Debug, Clone)]
 pub(super) enum Skip {
     Nothing,
-    /// The rows before the anchor, tentatively.
+    /// The rows before the anchor, which is the last row that was delivered. They are skipped
+    /// tentatively, until the anchor's transaction appears and shows that the WAL is the same.
     Until {
         anchor: LastDeliveredRow,
         has_skipped: bool,
@@ -52,6 +53,11 @@ impl Skip {
         })
     }
 
+    /// Decides what a position that outboxd has stored allows to be skipped.
+    ///
+    /// # Errors
+    /// Fails if the position is beyond the end of the WAL for the first time. `divergence` then
+    /// makes the next stream judge it by the timeline history.
     pub(super) fn for_own_position(
         own: &OwnFields,
         origin: &WalOrigin,
@@ -66,6 +72,7 @@ impl Skip {
             );
             return Ok(Self::Nothing);
         }
+
         let commit_lsn = Lsn::new(own.commit_lsn);
         let is_beyond_wal = commit_lsn >= origin.system.wal_end;
         let history = match divergence {
@@ -80,8 +87,15 @@ impl Skip {
                 return Err(not_in_wal());
             }
         };
-        let switch = history.iter().find(|it| it.timeline == own.timeline);
-        let Some(lsn) = switch.map(|it| it.end).filter(|end| *end <= commit_lsn) else {
+
+        // The WAL has diverged. Only what precedes the end of the position's timeline is common.
+        let switch = history
+            .iter()
+            .find(|switch| switch.timeline == own.timeline);
+        let Some(lsn) = switch
+            .map(|switch| switch.end)
+            .filter(|end| *end <= commit_lsn)
+        else {
             tracing::warn!(
                 "The last delivered transaction, which committed at {commit_lsn}, is not in the server's WAL, \
                  so the database was probably restored. Delivery starts at the slot's position, and events \
@@ -93,6 +107,7 @@ impl Skip {
             "The transactions from {lsn} to {commit_lsn} were lost in a failover or restore, but their events \
              were delivered. Delivery continues with the new timeline."
         );
+
         // The time guards against a copy of the database that diverged on the same timeline.
         let time = own.commit_time.saturating_add(COMMIT_TIME_TOLERANCE);
         Ok(Self::Before { lsn, time })
@@ -116,7 +131,8 @@ impl LastDeliveredRow {
         }
     }
 
-    /// Of the rows that share the offset's position, only the first is known to be delivered.
+    /// Interprets Debezium's offset. Of the rows that share its position, only the first is known to
+    /// be delivered.
     pub(super) fn of_debezium(fields: DebeziumFields) -> Option<Self> {
         let lsn = Lsn::new(fields.lsn.min(fields.lsn_proc.unwrap_or(fields.lsn)));
         let (lsn, number) = match fields.message_type {
@@ -135,11 +151,13 @@ impl LastDeliveredRow {
         })
     }
 
-    pub(super) fn is(&self, Transaction { begin, checksum }: Transaction) -> bool {
+    /// Returns whether this row belongs to the transaction.
+    pub(super) fn is_in(&self, Transaction { begin, checksum }: Transaction) -> bool {
         let has_same_identity = match begin.xid {
             Xid::NONE => checksum == self.checksum && self.commit_lsn.is_some(),
             _ => begin.commit_time.unix_micros() == self.commit_time,
         };
+
         // Debezium may store the ID with its epoch.
         has_same_identity
             && u64::from(begin.xid.0) == self.xid & u64::from(u32::MAX)
