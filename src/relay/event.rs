@@ -6,6 +6,7 @@
 //! - `unsent` handles a rejected event.
 //! - `registry` waits for an event's schema ID, and `decoder` reads Avro records back.
 //! - `selected` requests the Avro schemas that a comparison of rows with records needs.
+//! - `ids` holds compact sets of event IDs.
 //! - `preview` shows an event without sending it.
 //! - `scan` reads whole tables.
 

@@ -31,6 +31,7 @@ pub(crate) struct RowScan<'r> {
     last_event_id: Option<String>,
     /// The events to include; `None` includes all.
     filter: Option<&'r RowFilter>,
+    /// Whether a table's locks are held while its rows are read.
     keeps_locks: bool,
 }
 
@@ -92,46 +93,75 @@ impl<'r> RowScan<'r> {
         translator: &mut EventTranslator,
     ) -> Result<Option<ScannedRow>, Failure> {
         loop {
-            if let Some((relation, table)) = self.table {
-                if let Some(row) = self.buffered_rows.next() {
-                    if let Some(is_selected) = self.filter
-                        && !is_selected(translator, &event_from_row(relation, &row)?)
-                    {
-                        continue;
-                    }
-                    let number = self.rows_read;
-                    self.rows_read += 1;
-                    return Ok(Some(ScannedRow {
-                        relation,
-                        row,
-                        number,
-                    }));
-                }
-                self.fetch_size.set_max_bytes(self.limits.max_read_bytes());
-                let fetched = self.reader.fetch(&mut self.fetch_size).await;
-                let fetched = fetched.map_err(|error| {
-                    Failure::from(error).with_table_context(table, self.last_event_id.take())
-                })?;
-                if let Some(row) = fetched.last() {
-                    let event = translator.identify(&event_from_row(relation, row)?);
-                    self.last_event_id = event.map(|(id, _)| id);
-                    self.buffered_rows = fetched.into_iter();
+            let Some((relation, table)) = self.table else {
+                if self.open_next_table(translator).await? {
                     continue;
                 }
-                self.reader.close().await?;
-                self.table = None;
-            }
-            let Some((table, selection)) = self.tables.next() else {
                 return Ok(None);
             };
-            self.reader.open(table, selection).await?;
-            if !self.keeps_locks {
-                self.reader.release_locks().await?;
+            let Some(row) = self.buffered_rows.next() else {
+                self.fetch(translator, relation, table).await?;
+                continue;
+            };
+
+            if let Some(is_selected) = self.filter
+                && !is_selected(translator, &event_from_row(relation, &row)?)
+            {
+                continue;
             }
-            translator.register_relation(&table.relation, &table.facts)?;
-            self.table = Some((table.relation.id, table.name()));
-            self.fetch_size = FetchSize::new(self.limits.max_read_bytes());
-            self.last_event_id = None;
+
+            let number = self.rows_read;
+            self.rows_read += 1;
+            return Ok(Some(ScannedRow {
+                relation,
+                row,
+                number,
+            }));
         }
+    }
+
+    /// Starts to read the next table. Returns false if there is none.
+    async fn open_next_table(&mut self, translator: &mut EventTranslator) -> Result<bool, Failure> {
+        let Some((table, selection)) = self.tables.next() else {
+            return Ok(false);
+        };
+
+        self.reader.open(table, selection).await?;
+        if !self.keeps_locks {
+            self.reader.release_locks().await?;
+        }
+
+        translator.register_relation(&table.relation, &table.facts)?;
+        self.table = Some((table.relation.id, table.name()));
+        self.fetch_size = FetchSize::new(self.limits.max_read_bytes());
+        self.last_event_id = None;
+        Ok(true)
+    }
+
+    /// Refills the buffer from the current table, or closes the table if it has no more rows.
+    async fn fetch(
+        &mut self,
+        translator: &mut EventTranslator,
+        relation: RelationId,
+        table: &TableName,
+    ) -> Result<(), Failure> {
+        self.fetch_size.set_max_bytes(self.limits.max_read_bytes());
+        let fetched = self
+            .reader
+            .fetch(&mut self.fetch_size)
+            .await
+            .map_err(|error| {
+                Failure::from(error).with_table_context(table, self.last_event_id.take())
+            })?;
+
+        if let Some(row) = fetched.last() {
+            let event = translator.identify(&event_from_row(relation, row)?);
+            self.last_event_id = event.map(|(id, _)| id);
+            self.buffered_rows = fetched.into_iter();
+        } else {
+            self.reader.close().await?;
+            self.table = None;
+        }
+        Ok(())
     }
 }

@@ -20,6 +20,7 @@ pub(super) fn report_invalid_context(
     let Some(problem) = translator.trace_problem() else {
         return;
     };
+
     status.metrics().invalid_trace_contexts.increment(1);
     if let Some(count) = spans.warning_limit.check(clock::now())
         && let Some((id, outbox)) = translator.identify(event)
@@ -42,13 +43,14 @@ pub(super) fn start_span<'a>(
     let Some(tracer) = &spans.tracer else {
         return;
     };
+
     let context = record.trace.and_then(|trace| trace.context.as_ref());
     spans.next = context.and_then(|context| {
         let id = record
             .properties
             .get(MessageProperty::MessageId)
-            .map(Cow::from);
-        let id = id.or_else(|| header_text(record, ID_HEADER));
+            .map(Cow::from)
+            .or_else(|| header_text(record, ID_HEADER));
         let message = SpanMessage {
             topic: record.topic.as_str(),
             id: id.as_deref(),
@@ -56,6 +58,7 @@ pub(super) fn start_span<'a>(
         };
         tracer.start(context, position.begin.commit_time, &message)
     });
+
     if let Some(span) = &spans.next {
         *buffer = span.context().to_string();
         record.set_traceparent(buffer);

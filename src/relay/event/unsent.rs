@@ -55,6 +55,7 @@ pub(crate) fn to_event_error(
         }
         SendFailure::Other(error) => return error,
     };
+
     match translator.try_identify(event) {
         Ok((event, outbox)) => Box::new(EventError {
             event,
@@ -84,6 +85,7 @@ pub(crate) fn build_dead_letter(
         Err(TranslationFailure::Record(RecordError::Other(error))) => return Err(error.into()),
         Ok(None) | Err(_) => None,
     };
+
     let mut dead_letter = from_record.unwrap_or_else(|| {
         let routing_key = translator.raw_routing_key(event);
         let properties = Properties::only(MessageProperty::RoutingKey, routing_key.as_deref());
@@ -94,6 +96,7 @@ pub(crate) fn build_dead_letter(
             &properties,
         )
     });
+
     dead_letter.add_error_details(position.commit_lsn(), error);
     Ok(dead_letter)
 }

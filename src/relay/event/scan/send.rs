@@ -77,6 +77,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     ) -> Result<(), Failure> {
         let mut skipped = 0;
         self.sender.delivery.begin_rows(clock::wall_time().into())?;
+
         loop {
             rows.limits = self.sender.delivery.limits();
             // The ack window bounds the records, but not their rows, which can be far larger. Rows
@@ -92,6 +93,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 None if self.sender.delivery.in_flight() > 0 => self.wait().await,
                 None => break,
             };
+
             match (outcome, &mut on_rejected) {
                 (Ok(()), _) => {}
                 (Err(Failure::Event(error)), Some(on_rejected))
@@ -106,6 +108,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 (Err(error), _) => self.retry(error).await?,
             }
             self.release_acknowledged();
+
             let pending = self.in_flight.len() + self.retry_queue.len();
             on_progress(ScanProgress {
                 table: rows.table.map(|(_, name)| name),
@@ -113,6 +116,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 rows_acknowledged: rows.rows_read - pending as u64 - skipped,
             });
         }
+
         let end = self.snapshot.map_or(Checkpoint::None, Checkpoint::Wal);
         self.sender.delivery.commit(end)
     }
@@ -126,28 +130,29 @@ impl<'s, 'c> ScanSender<'s, 'c> {
         self.in_flight_bytes -= row.map_or(0, |row| row.row.size());
     }
 
+    /// Returns the next row to send, which is one that must be retried if there is any.
     async fn next(&mut self, rows: &mut RowScan<'_>) -> Result<Option<ScannedRow>, Failure> {
         if let Some(row) = self.retry_queue.pop_front() {
             return Ok(Some(row));
         }
-        let EventSender {
-            translator,
-            status,
-            waiter,
-            ..
-        } = &mut self.sender;
+
+        let sender = &mut self.sender;
         tokio::select! {
             biased;
-            row = status.alive_during(rows.next(translator)) => row,
-            () = waiter.stop.requested() => Err(Failure::Overdue),
+            row = sender.status.alive_during(rows.next(sender.translator)) => row,
+            () = sender.waiter.stop.requested() => Err(Failure::Overdue),
         }
     }
 
+    /// Sends a row and keeps it until it is acknowledged. A row that fails is kept too, as the last,
+    /// so that the caller can retry or skip it.
     async fn send_row(&mut self, row: ScannedRow) -> Result<(), Failure> {
         self.sender.delivery.tick();
         let outcome = self.send_event(&row).await;
         let is_omitted = matches!(outcome, Ok(Sent::Omitted));
         let outcome = outcome.and_then(Sent::check);
+
+        // This counts rows against records, so it must precede a row that may have no record.
         if outcome.is_err() {
             self.release_acknowledged();
         }
@@ -155,6 +160,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             self.in_flight_bytes += row.row.size();
             self.in_flight.push_back(row);
         }
+
         self.sender.delivery.mark_handled();
         outcome
     }
@@ -169,10 +175,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
     }
 
     async fn wait(&mut self) -> Result<(), Failure> {
-        let EventSender {
-            delivery, waiter, ..
-        } = &mut self.sender;
-        let outcome = waiter.wait(delivery).await;
+        let outcome = self.sender.waiter.wait(self.sender.delivery).await;
         self.release_acknowledged();
         outcome
     }
@@ -194,6 +197,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
                 if failure.class() != ErrorClass::Poison {
                     self.back_off(failure.to_problem(), failure.pause()).await?;
                 }
+
                 let delivery = &mut *self.sender.delivery;
                 delivery.replace_producer(&failure).await?;
                 if failure.class() == ErrorClass::Poison {
@@ -209,6 +213,7 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             }
             error => return Err(error),
         }
+
         self.in_flight.append(&mut self.retry_queue);
         std::mem::swap(&mut self.in_flight, &mut self.retry_queue);
         self.in_flight_bytes = 0;
