@@ -27,8 +27,35 @@ pub(crate) enum DisconnectReason {
 /// stream, for example after a server restart.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StreamObservation<T> {
+    /// The stream's sequence number within this connector.
     pub(crate) stream: u64,
     pub(crate) value: T,
+}
+
+/// The monitor's end of the [`DisconnectSignal`] of every stream.
+pub(super) struct DisconnectSender(
+    pub(super) watch::Sender<Option<StreamObservation<DisconnectReason>>>,
+);
+
+impl DisconnectSender {
+    /// Requests that the given stream be disconnected.
+    pub(super) fn request(&self, stream: u64, value: DisconnectReason) {
+        self.0
+            .send_replace(Some(StreamObservation { stream, value }));
+    }
+
+    /// Requests that the given stream be disconnected, unless a reason is already recorded.
+    pub(super) fn request_if_unset(&self, stream: u64, value: DisconnectReason) {
+        self.0.send_if_modified(|observation| {
+            let has_reason = observation
+                .as_ref()
+                .is_some_and(|observation| observation.stream == stream);
+            if !has_reason {
+                *observation = Some(StreamObservation { stream, value });
+            }
+            !has_reason
+        });
+    }
 }
 
 /// A signal to disconnect a healthy stream in order to protect the server (rule R11).
@@ -40,7 +67,7 @@ pub(crate) struct DisconnectSignal {
 }
 
 impl DisconnectSignal {
-    /// Creates the signal for `stream`. In-flight events may delay a server shutdown by `grace`.
+    /// Creates the signal for `stream`. In-flight events may delay a shutdown by `grace_period`.
     pub(crate) fn new(
         observations: watch::Receiver<Option<StreamObservation<DisconnectReason>>>,
         stream: u64,
@@ -62,6 +89,7 @@ impl DisconnectSignal {
                 Some(StreamObservation { stream, value }) if *stream == self.stream => {
                     match value {
                         DisconnectReason::ShuttingDown(since) => Some(*since + self.grace_period),
+                        // The stream stays for as long as the broker acknowledges its events.
                         DisconnectReason::SmartShutdown(since) => {
                             oldest.map(|oldest| oldest.max(*since) + self.grace_period)
                         }
@@ -70,6 +98,7 @@ impl DisconnectSignal {
                 }
                 _ => None,
             };
+
             let expiry = async {
                 match deadline {
                     Some(deadline) => sleep_until(deadline.into()).await,

@@ -3,10 +3,19 @@
 //! It repeats the startup checks every 10 s. If the slot, the publication or every outbox is
 //! unusable, delivery stops with a reason, and nothing is created, changed or confirmed until it is
 //! fixed (rule R8).
+//!
+//! This file has the task and its session, through which it also detects a shutdown of the server.
+//!
+//! - `slot_check` checks the slot, the publication and the tables.
+//! - `standby_poll` checks whether commits wait for the stream, or the stream for standbys.
+//! - `catalog` answers the stream's catalog queries, with the help of `facts_cache`.
 
 mod catalog;
 mod facts_cache;
+mod slot_check;
+mod standby_poll;
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tokio::sync::{mpsc, watch};
@@ -17,20 +26,19 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 use catalog::CatalogRequest;
 pub(super) use catalog::MonitorCatalog;
 use facts_cache::FactsCache;
+use slot_check::{Primary, SlotCheck};
+use standby_poll::StandbyPoll;
 
-use super::disconnect::{DisconnectReason, DisconnectSignal, StreamObservation};
-use super::findings;
-use super::findings::{SchemaGuard, SlotUse, WarningLog};
-use super::former_slots::FormerSlots;
-use super::gaps::{Gaps, Occasion};
-use super::standby_lag::LaggingStandbys;
+use super::disconnect::{DisconnectReason, DisconnectSender, DisconnectSignal, StreamObservation};
+use super::findings::SchemaGuard;
+use super::gaps::Gaps;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, ErrorChain, ErrorClass, Problem, advice, scale_check_interval};
+use crate::model::{ErrorChain, Problem, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
-use crate::source::postgres::{Server, SlotFacts, SlotSession, SourceError};
+use crate::source::postgres::{Server, SlotSession, SourceError};
 
 /// The interval between full checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
@@ -84,25 +92,30 @@ impl ServerMonitor {
         let (stall_reason_tx, stall_reason) = watch::channel(None);
         let (requests, request_rx) = mpsc::channel(1);
         let (stream, current_stream) = watch::channel(CurrentStream::default());
+
+        let config = Arc::new(config.clone());
+        let slot_check = SlotCheck::new(
+            config.clone(),
+            status.clone(),
+            gaps.clone(),
+            schema_guard,
+            preflight_error_tx,
+        );
         let task = MonitorTask {
-            config: config.clone(),
+            config,
             status: status.clone(),
+            gaps,
             session: None,
             connected_at: clock::now(),
-            stream: 0,
-            warning_log: WarningLog::default(),
-            table_problems: Vec::new(),
-            facts_cache: None,
-            schema_guard,
-            gaps,
-            lagging_standbys: LaggingStandbys::default(),
             current_stream,
-            disconnect: disconnect_tx,
-            preflight_error: preflight_error_tx,
-            stall_reason: stall_reason_tx,
+            disconnect: DisconnectSender(disconnect_tx),
+            slot_check,
+            standbys: StandbyPoll::new(stall_reason_tx),
+            facts_cache: None,
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(task.run(request_rx));
+
         Self {
             disconnect,
             preflight_error,
@@ -135,8 +148,11 @@ impl ServerMonitor {
     pub(crate) async fn preflight_error(&self) -> PreflightError {
         let stream = self.stream.borrow().number;
         let is_current = |observation: &Option<StreamObservation<PreflightError>>| {
-            observation.as_ref().is_some_and(|s| s.stream == stream)
+            observation
+                .as_ref()
+                .is_some_and(|observation| observation.stream == stream)
         };
+
         let mut receiver = self.preflight_error.clone();
         if let Ok(observation) = receiver.wait_for(is_current).await
             && let Some(observation) = observation.as_ref()
@@ -148,25 +164,19 @@ impl ServerMonitor {
     }
 }
 
+/// The background task, which owns the session and runs each check when it is due.
 struct MonitorTask {
-    config: PostgresSettings,
+    config: Arc<PostgresSettings>,
     status: ConnectorStatus,
+    gaps: Gaps,
     session: Option<Box<dyn SlotSession>>,
     connected_at: Instant,
-    /// The stream number at the last check.
-    stream: u64,
-    warning_log: WarningLog,
-    /// The problems of single outboxes that are on the status page.
-    table_problems: Vec<Problem>,
+    current_stream: watch::Receiver<CurrentStream>,
+    disconnect: DisconnectSender,
+    slot_check: SlotCheck,
+    standbys: StandbyPoll,
     /// The cache for the stream with this number.
     facts_cache: Option<(u64, FactsCache)>,
-    schema_guard: SchemaGuard,
-    gaps: Gaps,
-    lagging_standbys: LaggingStandbys,
-    current_stream: watch::Receiver<CurrentStream>,
-    disconnect: watch::Sender<Option<StreamObservation<DisconnectReason>>>,
-    preflight_error: watch::Sender<Option<StreamObservation<PreflightError>>>,
-    stall_reason: watch::Sender<Option<Problem>>,
 }
 
 impl MonitorTask {
@@ -176,10 +186,9 @@ impl MonitorTask {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             ticks
         };
-        let (mut checks, mut standby_polls) = (
-            ticker(scale_check_interval(CHECK_INTERVAL)),
-            ticker(STANDBY_POLL_INTERVAL),
-        );
+        let mut checks = ticker(scale_check_interval(CHECK_INTERVAL));
+        let mut standby_polls = ticker(STANDBY_POLL_INTERVAL);
+
         loop {
             let session = &mut self.session;
             let session_end = async {
@@ -216,6 +225,7 @@ impl MonitorTask {
         let Some(old_session) = self.session.take() else {
             return;
         };
+
         // Limit the reconnect rate, in case every new session is terminated immediately.
         sleep(STANDBY_POLL_INTERVAL.saturating_sub(clock::elapsed(self.connected_at))).await;
         match self.connect(Some(old_session.server())).await {
@@ -232,7 +242,8 @@ impl MonitorTask {
                         self.config.delivery.server_shutdown_grace.as_millis()
                     );
                 }
-                self.request_disconnect(stream, DisconnectReason::ShuttingDown(clock::now()));
+                let reason = DisconnectReason::ShuttingDown(clock::now());
+                self.disconnect.request(stream, reason);
             }
             Err(_) => {}
         }
@@ -253,36 +264,13 @@ impl MonitorTask {
         self.session = result.is_ok().then_some(database);
     }
 
-    /// Requests that the given stream be disconnected.
-    fn request_disconnect(&self, stream: u64, reason: DisconnectReason) {
-        self.disconnect.send_replace(Some(StreamObservation {
-            stream,
-            value: reason,
-        }));
-    }
-
-    /// Requests that the given stream be disconnected, unless a reason is already recorded.
-    fn request_disconnect_if_unset(&self, stream: u64, reason: DisconnectReason) {
-        self.disconnect.send_if_modified(|observation| {
-            let has_reason = observation
-                .as_ref()
-                .is_some_and(|observation| observation.stream == stream);
-            if !has_reason {
-                *observation = Some(StreamObservation {
-                    stream,
-                    value: reason,
-                });
-            }
-            !has_reason
-        });
-    }
-
     /// Runs a full check. A failure is shown as a state, and logged only at debug level because the
     /// relay reports an outage itself.
     async fn check(&mut self) {
         let stream = self.current_stream.borrow().number;
         let started_at = clock::now();
         let result = timeout(CHECK_TIMEOUT, self.try_check()).await;
+
         let failure = match &result {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(ErrorChain(error).to_string()),
@@ -295,6 +283,7 @@ impl MonitorTask {
         if failure.is_some() {
             self.status.record_slot_query_failure(started_at);
         }
+
         if let Ok(Err(error)) = &result
             && error.is_cannot_connect_now()
         {
@@ -305,8 +294,10 @@ impl MonitorTask {
                      Delivery will continue until then."
                 );
             }
-            self.request_disconnect_if_unset(stream, DisconnectReason::SmartShutdown(clock::now()));
+            let reason = DisconnectReason::SmartShutdown(clock::now());
+            self.disconnect.request_if_unset(stream, reason);
         }
+
         self.handle_check_result(result).await;
     }
 
@@ -330,20 +321,13 @@ impl MonitorTask {
     }
 
     async fn try_check(&mut self) -> Result<(), SourceError> {
-        let source = &self.config.source;
-        let stream = {
-            let current_stream = self.current_stream.borrow();
-            if current_stream.number != self.stream {
-                self.stream = current_stream.number;
-                self.warning_log.mark_logged(&current_stream.findings);
-            }
-            current_stream.number
-        };
+        self.slot_check.follow(&self.current_stream.borrow());
+
         match &self.session {
             Some(database) => {
                 let servers = self.gaps.servers();
                 servers
-                    .check_accepts_connections(source, database.server())
+                    .check_accepts_connections(&self.config.source, database.server())
                     .await?;
             }
             None => {
@@ -354,132 +338,22 @@ impl MonitorTask {
         let Some(database) = self.session.as_deref() else {
             return Ok(());
         };
-        let source = &self.config.source;
-        let slot = database.slot_facts(&source.slot).await?;
-        let holding_slot = database.slot_facts(&source.slot.holding()).await?;
-        self.report_slots(slot.as_ref(), holding_slot.as_ref());
-        if stream == 0 {
-            return self.gaps.check(database, Occasion::Check).await;
-        }
-        if let Some(reason) = self.check_primary(database).await? {
-            let observation = StreamObservation {
-                stream,
-                value: reason,
-            };
-            self.preflight_error.send_replace(Some(observation));
-            self.session = None;
-            return Ok(());
-        }
 
-        let facts = database.stream_facts_with_slot(source, slot).await?;
-        let config = &self.config;
-        let former_slots = FormerSlots::find(database, config).await?;
-        let mut abandoned = former_slots.findings(&facts, source);
-        abandoned.retain(|finding| finding.cause == Some(Cause::SlotAbandoned));
-        let details = abandoned.iter().map(Finding::to_string).collect();
-        self.status
-            .set_standing_problems(Cause::SlotAbandoned, details);
-
-        self.gaps
-            .set_facts(&facts, findings::exclusions(&facts, config));
-        let findings::Isolated {
-            findings: all_findings,
-            problems,
-        } = findings::check_stream_isolated(&facts, config, SlotUse::InThisProcess);
-        for problem in problems
-            .iter()
-            .filter(|it| !self.table_problems.contains(*it))
-        {
-            self.status.record_problem(ErrorClass::Fatal, problem);
-        }
-        let details = problems.iter().map(ToString::to_string).collect();
-        self.status
-            .set_standing_problems(Cause::TableAtRisk, details);
-        self.table_problems = problems;
-        self.warning_log.log_warnings(&all_findings);
-        let error = self
-            .schema_guard
-            .evaluate(&all_findings, facts.slot.as_ref());
-        let is_healthy = error.is_none();
-        let observation = error.map(|value| StreamObservation { stream, value });
-        self.preflight_error.send_replace(observation);
-        if is_healthy {
-            database.remember_external_slot(source, &facts).await?;
-        }
-        self.gaps.check(database, Occasion::Check).await
-    }
-
-    /// Returns the reason to reconnect if the address leads to a new primary that has the slot. If it
-    /// lacks the slot, the stream stays, because only this server has the waiting events.
-    async fn check_primary(
-        &self,
-        database: &dyn SlotSession,
-    ) -> Result<Option<PreflightError>, SourceError> {
-        const FACT: &str =
-            "The server has become read-only, and its address leads to a new primary";
-        let source = &self.config.source;
-        let Some(primary) = database.find_new_primary(source).await? else {
-            self.status.set_standstill(None);
-            return Ok(None);
-        };
-
-        if primary.slot_facts(&source.slot).await?.is_some() {
-            self.status.set_standstill(None);
-            let finding = Finding::wait(format!("{FACT}."), advice("outboxd reconnects"));
-            let finding = finding.with_cause(Cause::DatabaseUnavailable);
-            return Ok(PreflightError::from_findings(&[finding]));
-        }
-
-        let detail = format!(
-            "{FACT}, which lacks replication slot {}. Its events are not sent. Once none are pending here, \
-             restart outboxd, and follow the steps for a missing slot.",
-            source.slot
-        );
-        self.status
-            .set_standstill(Some(Problem::new(Cause::PrimaryMoved, detail)));
-        Ok(None)
-    }
-
-    /// Reports the configured slot or, until it exists, the holding slot.
-    fn report_slots(&self, slot: Option<&SlotFacts>, holding_slot: Option<&SlotFacts>) {
-        let is_held = slot.is_none() && holding_slot.is_some();
-        let name = is_held.then(|| self.config.source.slot.holding().to_string());
-        self.status.set_holding_slot(name);
-
-        let view = slot.or(holding_slot).map(SlotFacts::view);
-        self.status.record_slot(view.as_ref());
-
-        let finding = findings::check_holding_slot(holding_slot, slot, &self.config);
-        let left_behind = finding.filter(|finding| finding.cause == Some(Cause::HoldingSlotLeft));
-        let details = left_behind.iter().map(Finding::to_string).collect();
-        self.status
-            .set_standing_problems(Cause::HoldingSlotLeft, details);
-    }
-
-    /// Checks for commits that wait on the stream, and for standbys that block it.
-    async fn poll_standbys(&mut self) {
-        let stream = self.current_stream.borrow().number;
-        let result = timeout(CHECK_TIMEOUT, self.try_poll_standbys(stream)).await;
-        self.handle_check_result(result).await;
-    }
-
-    async fn try_poll_standbys(&mut self, stream: u64) -> Result<(), SourceError> {
-        let (Some(database), 1..) = (&self.session, stream) else {
-            // The state is unknown without a session and a stream.
-            self.stall_reason.send_replace(None);
-            return Ok(());
-        };
-        let standbys = database.standbys(&self.config.source.slot).await?;
-        let stalled_slots = self.lagging_standbys.update(&standbys, clock::now());
-        let stall_reason = findings::check_standbys(&standbys, &stalled_slots)
-            .map(|finding| Problem::new(Cause::ReplicaLagging, finding.to_string()));
-        self.stall_reason.send_replace(stall_reason);
-        let synchronous_finding = findings::check_synchronous_standby_names(&standbys.synchronous);
-        if let Some(error) = PreflightError::from_findings(synchronous_finding.as_slice()) {
-            self.request_disconnect(stream, DisconnectReason::BlockingCommits(error));
-            // Commits that waited for this stream resume on the standbys' next reply.
-            database.request_standby_feedback().await?;
+        match self.slot_check.run(database).await? {
+            Primary::Same => {}
+            // The next check connects to the new primary.
+            Primary::Moved => self.session = None,
         }
         Ok(())
+    }
+
+    async fn poll_standbys(&mut self) {
+        let stream = self.current_stream.borrow().number;
+        let session = self.session.as_deref();
+        let slot = &self.config.source.slot;
+
+        let poll = self.standbys.poll(session, slot, stream, &self.disconnect);
+        let result = timeout(CHECK_TIMEOUT, poll).await;
+        self.handle_check_result(result).await;
     }
 }

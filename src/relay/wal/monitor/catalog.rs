@@ -80,15 +80,18 @@ impl MonitorTask {
                     .take()
                     .filter(|(number, _)| *number == stream);
                 let mut cache = cache.map(|(_, cache)| cache).unwrap_or_default();
-                let (source, outboxes) = (self.config.source.clone(), self.gaps.table_ids());
+
+                let source = self.config.source.clone();
+                let outboxes = self.gaps.table_ids();
                 let query = async {
                     let database = self.session_on(&server).await?;
-                    let facts = cache.get((database, &source), &outboxes, relation.id, begin);
+                    let facts = cache.get(database, &source, &outboxes, relation.id, begin);
                     database
                         .add_former_types(facts.await?, &relation, &types)
                         .await
                 };
                 let result = timeout(CHECK_TIMEOUT, query).await;
+
                 self.reply(&server, result, reply).await;
                 self.facts_cache = Some((stream, cache));
             }
@@ -106,7 +109,7 @@ impl MonitorTask {
 
     /// Returns the session, after moving it to this server if necessary.
     async fn session_on(&mut self, server: &Server) -> Result<&dyn SlotSession, SourceError> {
-        if self.session.as_ref().map(|it| it.server()) != Some(server) {
+        if self.session.as_ref().map(|session| session.server()) != Some(server) {
             let database = self.connect(Some(server)).await?;
             self.on_connected(database).await;
         }
@@ -124,6 +127,7 @@ impl MonitorTask {
         if result.is_err() && !is_shutdown {
             self.session = None;
         }
+
         // The requester may no longer be waiting.
         let _ = sender.send(result);
         if is_shutdown {

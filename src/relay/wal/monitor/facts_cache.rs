@@ -25,16 +25,19 @@ impl FactsCache {
     /// Returns metadata that is at least as new as the stream's transaction.
     pub(super) async fn get(
         &mut self,
-        (database, source): (&dyn SlotSession, &SourceOptions),
+        database: &dyn SlotSession,
+        source: &SourceOptions,
         outboxes: &[RelationId],
         table: RelationId,
         transaction: Option<Begin>,
     ) -> Result<TableFacts, SourceError> {
-        let is_current = transaction
-            .is_some_and(|it| it.final_lsn < self.read_at && !self.invisible.contains(&it.xid));
+        let is_current = transaction.is_some_and(|begin| {
+            begin.final_lsn < self.read_at && !self.invisible.contains(&begin.xid)
+        });
         if let Some(facts) = self.tables.get(&table).filter(|_| is_current) {
             return Ok(facts.clone());
         }
+
         self.misses += 1;
         if self.misses == MAX_MISSES {
             // Another outbox's problem must not affect this one.
@@ -42,8 +45,9 @@ impl FactsCache {
                 .await
                 .unwrap_or_default();
         }
+
         database
-            .wait_for_catalog(transaction.map(|it| it.xid))
+            .wait_for_catalog(transaction.map(|begin| begin.xid))
             .await?;
         database.table_facts(table).await
     }

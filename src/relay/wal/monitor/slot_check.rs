@@ -1,0 +1,198 @@
+//! Repeats the preflight's checks of the slot, the publication and the tables (rule R8).
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use super::CurrentStream;
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::{Cause, ErrorClass, Problem, advice};
+use crate::ops::ConnectorStatus;
+use crate::relay::error::PreflightError;
+use crate::relay::wal::disconnect::StreamObservation;
+use crate::relay::wal::findings::{self, SchemaGuard, SlotUse, WarningLog};
+use crate::relay::wal::former_slots::FormerSlots;
+use crate::relay::wal::gaps::{Gaps, Occasion};
+use crate::source::postgres::{SlotFacts, SlotSession, SourceError, StreamFacts};
+
+/// The monitor's full check, which remembers what it has reported so as not to repeat it.
+pub(super) struct SlotCheck {
+    config: Arc<PostgresSettings>,
+    status: ConnectorStatus,
+    gaps: Gaps,
+    schema_guard: SchemaGuard,
+    /// The finding that must stop a stream, if any.
+    preflight_error: watch::Sender<Option<StreamObservation<PreflightError>>>,
+    /// The number of the stream that is checked, or 0 before the first.
+    stream: u64,
+    warning_log: WarningLog,
+    /// The problems of single outboxes that are on the status page.
+    table_problems: Vec<Problem>,
+}
+
+/// Whether a check has found that the stream must move to another server.
+pub(super) enum Primary {
+    Same,
+    Moved,
+}
+
+impl SlotCheck {
+    pub(super) fn new(
+        config: Arc<PostgresSettings>,
+        status: ConnectorStatus,
+        gaps: Gaps,
+        schema_guard: SchemaGuard,
+        preflight_error: watch::Sender<Option<StreamObservation<PreflightError>>>,
+    ) -> Self {
+        Self {
+            config,
+            status,
+            gaps,
+            schema_guard,
+            preflight_error,
+            stream: 0,
+            warning_log: WarningLog::default(),
+            table_problems: Vec::new(),
+        }
+    }
+
+    /// Makes the following checks apply to this stream.
+    pub(super) fn follow(&mut self, stream: &CurrentStream) {
+        if stream.number != self.stream {
+            self.stream = stream.number;
+            self.warning_log.mark_logged(&stream.findings);
+        }
+    }
+
+    /// Runs one check. Before the first stream, it only reports the slots and checks for gaps.
+    pub(super) async fn run(&mut self, database: &dyn SlotSession) -> Result<Primary, SourceError> {
+        let source = &self.config.source;
+        let slot = database.slot_facts(&source.slot).await?;
+        let holding_slot = database.slot_facts(&source.slot.holding()).await?;
+        self.report_slots(slot.as_ref(), holding_slot.as_ref());
+
+        if self.stream > 0 {
+            if let Some(reason) = self.check_primary(database).await? {
+                self.set_preflight_error(Some(reason));
+                return Ok(Primary::Moved);
+            }
+
+            let facts = database.stream_facts_with_slot(source, slot).await?;
+            self.report_abandoned_slots(database, &facts).await?;
+            self.check_stream(database, &facts).await?;
+        }
+
+        self.gaps.check(database, Occasion::Check).await?;
+        Ok(Primary::Same)
+    }
+
+    /// Reports the findings about the stream, and stops it if one of them requires that.
+    async fn check_stream(
+        &mut self,
+        database: &dyn SlotSession,
+        facts: &StreamFacts,
+    ) -> Result<(), SourceError> {
+        let config = &self.config;
+        self.gaps
+            .set_facts(facts, findings::exclusions(facts, config));
+
+        let checked = findings::check_stream_isolated(facts, config, SlotUse::InThisProcess);
+        self.report_table_problems(checked.problems);
+        self.warning_log.log_warnings(&checked.findings);
+
+        let error = self
+            .schema_guard
+            .evaluate(&checked.findings, facts.slot.as_ref());
+        let is_healthy = error.is_none();
+        self.set_preflight_error(error);
+
+        if is_healthy {
+            let source = &self.config.source;
+            database.remember_external_slot(source, facts).await?;
+        }
+        Ok(())
+    }
+
+    fn set_preflight_error(&self, error: Option<PreflightError>) {
+        let stream = self.stream;
+        let observation = error.map(|value| StreamObservation { stream, value });
+        self.preflight_error.send_replace(observation);
+    }
+
+    /// Returns the reason to reconnect if the address leads to a new primary that has the slot. If it
+    /// lacks the slot, the stream stays, because only this server has the waiting events.
+    async fn check_primary(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<Option<PreflightError>, SourceError> {
+        const FACT: &str =
+            "The server has become read-only, and its address leads to a new primary";
+        let source = &self.config.source;
+        let Some(primary) = database.find_new_primary(source).await? else {
+            self.status.set_standstill(None);
+            return Ok(None);
+        };
+
+        if primary.slot_facts(&source.slot).await?.is_some() {
+            self.status.set_standstill(None);
+            let finding = Finding::wait(format!("{FACT}."), advice("outboxd reconnects"));
+            let finding = finding.with_cause(Cause::DatabaseUnavailable);
+            return Ok(PreflightError::from_findings(&[finding]));
+        }
+
+        let detail = format!(
+            "{FACT}, which lacks replication slot {}. Its events are not sent. Once none are pending here, \
+             restart outboxd, and follow the steps for a missing slot.",
+            source.slot
+        );
+        self.status
+            .set_standstill(Some(Problem::new(Cause::PrimaryMoved, detail)));
+        Ok(None)
+    }
+
+    /// Reports the configured slot or, until it exists, the holding slot.
+    fn report_slots(&self, slot: Option<&SlotFacts>, holding_slot: Option<&SlotFacts>) {
+        let is_held = slot.is_none() && holding_slot.is_some();
+        let name = is_held.then(|| self.config.source.slot.holding().to_string());
+        self.status.set_holding_slot(name);
+
+        let view = slot.or(holding_slot).map(SlotFacts::view);
+        self.status.record_slot(view.as_ref());
+
+        let finding = findings::check_holding_slot(holding_slot, slot, &self.config);
+        let left_behind = finding.filter(|finding| finding.cause == Some(Cause::HoldingSlotLeft));
+        let details = left_behind.iter().map(Finding::to_string).collect();
+        self.status
+            .set_standing_problems(Cause::HoldingSlotLeft, details);
+    }
+
+    async fn report_abandoned_slots(
+        &self,
+        database: &dyn SlotSession,
+        facts: &StreamFacts,
+    ) -> Result<(), SourceError> {
+        let former_slots = FormerSlots::find(database, &self.config).await?;
+        let mut abandoned = former_slots.findings(facts, &self.config.source);
+        abandoned.retain(|finding| finding.cause == Some(Cause::SlotAbandoned));
+
+        let details = abandoned.iter().map(Finding::to_string).collect();
+        self.status
+            .set_standing_problems(Cause::SlotAbandoned, details);
+        Ok(())
+    }
+
+    /// Shows these problems on the status page, and records each one when it first appears.
+    fn report_table_problems(&mut self, problems: Vec<Problem>) {
+        for problem in &problems {
+            if !self.table_problems.contains(problem) {
+                self.status.record_problem(ErrorClass::Fatal, problem);
+            }
+        }
+
+        let details = problems.iter().map(ToString::to_string).collect();
+        self.status
+            .set_standing_problems(Cause::TableAtRisk, details);
+        self.table_problems = problems;
+    }
+}
