@@ -29,7 +29,7 @@ pub(crate) fn has_unfinished_start(stream: &StreamFacts, slot: &SlotName) -> boo
 /// What a connector knows about its holding slot, across attempts.
 pub(super) struct HoldingSlot<'c> {
     config: &'c PostgresSettings,
-    gaps: Gaps,
+    pub(super) gaps: Gaps,
     pub(super) name: SlotName,
     /// Set while a first start is known to be unfinished. It is also kept in the publication's comment.
     note: Option<FirstStartNote>,
@@ -183,14 +183,6 @@ impl<'c> HoldingSlot<'c> {
         self.gaps.recall_first_start(&note);
         self.note = Some(note);
         self.store(database).await
-    }
-
-    /// Returns the note for [`Self::advance`], which a check that finds no outbox must follow.
-    pub(super) async fn observe_wait(
-        &self,
-        database: &dyn SlotSession,
-    ) -> Result<FirstStartNote, SourceError> {
-        self.gaps.observe_wait(database).await
     }
 
     /// Moves the slot of a connector that has no outbox, and first records what that passes.

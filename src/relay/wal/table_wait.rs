@@ -78,6 +78,8 @@ impl<'c> TableWait<'c> {
             self.status.report_streaming(None);
 
             if target.is_none() && clock::elapsed(advanced_at) >= scale_interval(ADVANCE_INTERVAL) {
+                // One observation cannot supply both values: its transaction ID comes from the
+                // statement's snapshot, which is taken before the WAL position is read.
                 let wal_end = database.observe(&self.config.source, &[]).await?.log_end;
                 target = Some(self.read_boundary(database, wal_end).await?);
             }
@@ -153,7 +155,8 @@ impl<'c> TableWait<'c> {
             outcome => outcome?,
         }
 
-        let note = holding_slot.observe_wait(database).await?;
+        // The note must be read before the check that finds no outbox.
+        let note = holding_slot.gaps.observe_wait(database).await?;
         if let Some(waiting) = self.check(database, holding_slot).await?
             && waiting.held < target.position
             && !holding_slot.has_had_outbox()
