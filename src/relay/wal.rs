@@ -1,7 +1,39 @@
 //! The relay that streams from a PostgreSQL replication slot.
 //!
-//! This module contains the loop that moves events from the stream to the broker, the checks that
-//! run before and during streaming, and the commands that operate on the same slot and tables.
+//! The path of an event:
+//!
+//! - `lifecycle` runs each attempt, and keeps the state that outlives a connection.
+//! - `wal_loop` decodes the stream's messages, sends their events and confirms them.
+//! - `live_stream` waits for the server or the broker, and `disconnect` decides when to give way to
+//!   the server.
+//! - `upstream` paces the reads from the socket, and schedules the status updates.
+//! - `events` extracts the event from a message, and `relations` applies a table's schema.
+//!
+//! Before a stream starts:
+//!
+//! - `prepare` runs the preflight, with the checks in `findings`.
+//! - `slot_guard` keeps a connector away from another one's slot, and `cluster` recognises the same
+//!   brokers at another address.
+//! - `first_start` creates the publication and the slot. Until the slot exists, `holding_slot` keeps
+//!   the position, while `table_wait` waits for an outbox and `snapshot` sends its rows.
+//! - `former_slots` and `former_publication` handle a changed `slot.name` or `publication.name`.
+//! - `final_position` restores a slot that a restart of the server has moved back.
+//! - `resumption` starts exactly-once delivery.
+//!
+//! During and after a stream:
+//!
+//! - `monitor` repeats the checks, and `standby_lag` finds the standbys that block the stream.
+//! - `gaps` detects the periods in which events may have bypassed the stream.
+//! - `backfill` publishes new outboxes and sends their rows, and `row_order` orders stored rows.
+//! - `publication_start` locates the start of a publication that is newer than the slot's position.
+//! - `shutdown_summary` composes the final log message.
+//!
+//! For the commands:
+//!
+//! - `adopt` inspects a Debezium connector's slot and offset.
+//! - `peek` reads pending events without consuming them.
+//! - `skip` runs a connector until `skip_state` has skipped one event or transaction.
+//! - `coverage` finds the tables whose rows a slot's reader delivers.
 
 mod adopt;
 mod backfill;
@@ -17,6 +49,7 @@ mod former_slots;
 pub(super) mod gaps;
 mod holding_slot;
 mod lifecycle;
+mod live_stream;
 mod monitor;
 mod peek;
 mod prepare;
@@ -30,7 +63,6 @@ mod skip_state;
 mod slot_guard;
 mod snapshot;
 mod standby_lag;
-mod stream_wait;
 mod table_wait;
 mod upstream;
 mod wal_loop;

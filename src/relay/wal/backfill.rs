@@ -10,10 +10,12 @@ use std::collections::HashSet;
 
 use super::findings::NewOutboxes;
 use super::gaps::{Gaps, Stored};
+use super::live_stream::LiveStream;
+use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, RelationId, TableName, list_names};
 use crate::ops::ConnectorStatus;
-use crate::relay::delivery::DeliveryHealth;
+use crate::relay::delivery::{Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::ledger::{Backfill, BackfillState, Gap};
 use crate::relay::stop::Stop;
@@ -45,11 +47,42 @@ struct Uncommitted<'o> {
 }
 
 impl Backfiller<'_> {
+    /// Runs a backfill between two transactions of a stream. The stream is not read meanwhile, so the
+    /// streamed events of the new outboxes follow their rows. It stays open, so no other instance can
+    /// take the slot.
+    pub(super) async fn run_during(
+        &self,
+        stream: &mut LiveStream<'_>,
+        delivery: &mut Delivery,
+    ) -> Result<(), Failure> {
+        delivery.send_gathered();
+        if delivery.is_transactional() {
+            // An open Kafka transaction would block consumers for the whole time.
+            stream.drain(delivery).await?;
+        }
+
+        let backfill = self.run(&mut stream.health);
+        let backfill = stream.upstream.report_while(delivery.confirmed(), backfill);
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.status.alive_during(backfill) => outcome,
+            error = stream.disconnect.wait(Some(clock::now())) => Err(error),
+            () = self.stop.requested() => Ok(()),
+        };
+        stream.upstream.reset_idle_timer();
+
+        match outcome {
+            // The stored gap makes the next stream start with the same rows.
+            Err(Failure::Overdue) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
     /// Finishes any interrupted backfill, then publishes the new outboxes.
     ///
     /// # Errors
     /// Fails only if a published table may have unsent rows, so that the stream must not continue.
-    pub(super) async fn run(&self, health: &mut DeliveryHealth<'_>) -> Result<(), Failure> {
+    async fn run(&self, health: &mut DeliveryHealth<'_>) -> Result<(), Failure> {
         let stream = match self.inspect().await {
             Ok(stream) => stream,
             Err(error) if self.gaps.has_pending_backfill() => return Err(error.into()),

@@ -33,8 +33,8 @@ pub(crate) fn event_from_message(message: Message<'_>) -> Option<Event<'_>> {
     }
 }
 
-/// Returns whether the message must be counted to determine event positions. This includes events
-/// that are not sent.
+/// Returns whether the message takes a number among the events of its transaction, from which
+/// their positions are derived. Events that are not sent count too.
 pub(crate) fn is_counted(
     translator: &EventTranslator,
     message: &Message<'_>,

@@ -17,6 +17,7 @@ pub(super) async fn restore_position(
     let (Some(slot), Some((stop, system))) = (&mut stream.slot, stored.final_position()) else {
         return Ok(());
     };
+
     let was_read = |lsn: &Lsn| (stop.read_from..stop.lsn).contains(&lsn.offset());
     let Some(current) = slot.confirmed_flush_lsn.filter(was_read) else {
         return Ok(());
@@ -27,6 +28,9 @@ pub(super) async fn restore_position(
     if now.reads.system != system || now.server_start == stop.server_start {
         return Ok(());
     }
+
+    // If the timeline has ended since, the WAL before the recorded position may no longer be the
+    // WAL that was read. The slot also stays if that cannot be determined.
     match servers.timeline_history(source, database.server()).await {
         Ok(ended) if ended.iter().all(|switch| switch.timeline != stop.timeline) => {}
         Err(error) if error.class().is_transient() => return Err(error),

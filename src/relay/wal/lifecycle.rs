@@ -1,4 +1,8 @@
 //! The lifecycle of a WAL-streaming connector across connection attempts.
+//!
+//! - `attempt` runs the preflight, the snapshot and one stream.
+//! - `stop_cause` remembers the event that has stopped the connector.
+//! - `shutdown` logs the final state, and records or drops the slot.
 
 mod attempt;
 mod shutdown;
@@ -51,6 +55,7 @@ pub(in crate::relay) struct WalRelay<'c> {
     /// The producer, which survives the loss of the database connection (rule R4).
     producer: Producer,
     resumption: Resumption,
+    /// The progress of the attempts, which decides whether the retry delay starts over.
     progress: StreamProgress,
     /// The time after which the server terminates an unresponsive session (`wal_sender_timeout`).
     session_timeout: Duration,
@@ -58,6 +63,7 @@ pub(in crate::relay) struct WalRelay<'c> {
     consecutive_timeouts: u32,
     /// Whether any attempt has started streaming.
     has_streamed: bool,
+    /// Whether the slot has been read since the last reset, which must then record its position.
     has_streamed_since_reset: bool,
     /// The PID of the last stream's server process.
     last_backend_pid: Option<i32>,
@@ -110,22 +116,54 @@ impl<'c> WalRelay<'c> {
             skip_state,
         }
     }
+
+    /// Keeps the producer for the next attempt, which avoids duplicates (rule R4), unless the error
+    /// has invalidated it or another instance may have taken over.
+    async fn keep_or_close_producer(&mut self, error: &Failure) {
+        let Some(delivery) = self.producer.current() else {
+            return;
+        };
+        self.resumption.on_stream_end(delivery);
+        let confirmed = delivery.confirmed().lsn();
+
+        if !error.preserves_producer() {
+            self.gaps.on_abandoned(confirmed);
+            self.producer.discard(error).await;
+            if error.class() == ErrorClass::Poison {
+                // Otherwise `outboxd skip` would take this process for one that was killed.
+                self.save_slot_position().await;
+            }
+            return;
+        }
+
+        delivery.on_disconnected();
+        if delivery.is_transactional() {
+            // Another instance may take the slot, and would fence this producer.
+            self.gaps.on_abandoned(confirmed);
+            self.producer.close().await;
+        } else if delivery.is_stuck_for(self.session_timeout) {
+            // By now the server may have handed the slot to a waiting instance. Records that
+            // reached the brokers late would then follow newer events with the same keys.
+            tracing::warn!(
+                "{} not been acknowledged or resent for {} s while the brokers and the database were \
+                 unavailable. They have been purged from the producer and will be read again.",
+                quantity(delivery.in_flight(), "event has", "events have"),
+                self.session_timeout.as_secs()
+            );
+            self.gaps.on_abandoned(confirmed);
+            self.producer.close().await;
+        }
+    }
 }
 
 impl<'c> Relay<'c> for WalRelay<'c> {
     const RESUME_POINT: &'static str = "from the slot's confirmed position";
 
     fn context(&self) -> RunContext<'c> {
-        let Self {
-            config,
-            stop,
-            status,
-            ..
-        } = *self;
         RunContext {
-            config,
-            stop,
-            status,
+            config: self.config,
+            stop: self.stop,
+            status: self.status,
         }
     }
 
@@ -153,6 +191,7 @@ impl<'c> Relay<'c> for WalRelay<'c> {
         let has_waited_for_slot = std::mem::take(&mut self.has_waited_for_slot);
         let has_progressed =
             self.progress.on_attempt_end(self.producer.confirmed()) || has_waited_for_slot;
+
         if has_progressed {
             self.consecutive_timeouts = 0;
         }
@@ -160,8 +199,7 @@ impl<'c> Relay<'c> for WalRelay<'c> {
     }
 
     fn is_done(&self) -> bool {
-        let skip_state = self.skip_state.as_ref();
-        skip_state.is_some_and(SkipState::is_done)
+        self.skip_state.as_ref().is_some_and(SkipState::is_done)
     }
 
     async fn on_error(&mut self, error: &Failure) {
@@ -174,51 +212,23 @@ impl<'c> Relay<'c> for WalRelay<'c> {
         if matches!(error, Failure::Silent { .. }) {
             self.consecutive_timeouts += 1;
         }
-        let Some(delivery) = self.producer.current() else {
-            return;
-        };
-        self.resumption.on_stream_end(delivery);
-        let confirmed = delivery.confirmed().lsn();
-        if !error.preserves_producer() {
-            self.gaps.on_abandoned(confirmed);
-            self.producer.discard(error).await;
-            if error.class() == ErrorClass::Poison {
-                // Otherwise `outboxd skip` would take this process for one that was killed.
-                self.save_slot_position().await;
-            }
-            return;
-        }
-        delivery.on_disconnected();
-        if delivery.is_transactional() {
-            // Another instance may take the slot, and would fence this producer.
-            self.gaps.on_abandoned(confirmed);
-            self.producer.close().await;
-        } else if delivery.is_stuck_for(self.session_timeout) {
-            // By now the server may have handed the slot to a waiting instance. Records that
-            // reached the brokers late would then follow newer events with the same keys.
-            tracing::warn!(
-                "{} not been acknowledged or resent for {} s while the brokers and the database were \
-                 unavailable. They have been purged from the producer and will be read again.",
-                quantity(delivery.in_flight(), "event has", "events have"),
-                self.session_timeout.as_secs()
-            );
-            self.gaps.on_abandoned(confirmed);
-            self.producer.close().await;
-        }
+
+        self.keep_or_close_producer(error).await;
     }
 
     async fn reset(&mut self) {
         if let Some(delivery) = self.producer.current() {
             self.gaps.on_abandoned(delivery.confirmed().lsn());
-            match delivery.in_flight() {
-                0 => {}
-                in_flight => tracing::warn!(
+            let in_flight = delivery.in_flight();
+            if in_flight > 0 {
+                tracing::warn!(
                     "{} not acknowledged in time, and will be sent again.",
                     quantity(in_flight, "event was", "events were")
-                ),
+                );
             }
             self.producer.close().await;
         }
+
         // Another instance may be the next to read the slot.
         if std::mem::take(&mut self.has_streamed_since_reset) {
             self.save_slot_position().await;

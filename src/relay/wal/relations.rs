@@ -14,13 +14,18 @@ use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, Tab
 use crate::translate::EventTranslator;
 
 /// A source of catalog metadata for the tables of a stream.
+///
+/// An implementer must query the server that the stream comes from, and must not answer before its
+/// catalog shows the changes of the stream's current transaction (rule R6).
 pub(super) trait Catalog {
+    /// Returns the column metadata that the stream's description of a table lacks.
     async fn relation_facts(
         &self,
         relation: &Relation,
         types: TypeNames,
     ) -> Result<TableFacts, SourceError>;
 
+    /// Returns the evidence of whether these tables are, or once were, outboxes (rule R12).
     async fn histories(&self, tables: Vec<RelationId>) -> Result<TableHistories, SourceError>;
 }
 
@@ -66,6 +71,7 @@ pub(super) async fn apply_relation(
             outboxes.resolve((relation.id, &relation.table), selection, &histories)?
         }
     };
+
     let mut relation = relation.clone();
     match lineage {
         Lineage::ByName => log_work_table(&relation, selection),
@@ -75,13 +81,12 @@ pub(super) async fn apply_relation(
             return Ok(());
         }
     }
-    let facts = match translator.needs_facts(&relation)? {
-        true => {
-            catalog
-                .relation_facts(&relation, translator.type_names(&relation))
-                .await?
-        }
-        false => TableFacts::default(),
+
+    let facts = if translator.needs_facts(&relation)? {
+        let types = translator.type_names(&relation);
+        catalog.relation_facts(&relation, types).await?
+    } else {
+        TableFacts::default()
     };
     Ok(translator.register_relation(&relation, &facts)?)
 }

@@ -1,4 +1,7 @@
 //! The start of a stream that is delivered exactly once.
+//!
+//! [`GuaranteeStart`] takes over from earlier producers. [`Resumption`] then starts the journal at
+//! the position that they stored in Kafka, so that the rows up to it are not sent again.
 
 use std::time::Duration;
 
@@ -12,10 +15,11 @@ use super::upstream::Upstream;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::{ConfirmedLsn, ErrorChain, scale_interval};
+use crate::ops::ConnectorStatus;
 use crate::relay::delivery::exactly_once::{Divergence, WalJournal, WalOrigin};
 use crate::relay::delivery::{Delivery, Producer};
 use crate::relay::error::Failure;
-use crate::relay::supervisor::RunContext;
+use crate::relay::stop::Stop;
 use crate::source::postgres::{Server, SlotServer, SourceOptions};
 
 /// The time for which the first event waits until the publication's comment records the guarantee.
@@ -23,9 +27,10 @@ const NOTE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The interval between attempts to write that note.
 const NOTE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What earlier streams have found out about the stored position.
+/// The findings of earlier streams about the position that is stored in Kafka.
 #[derive(Default)]
 pub(super) struct Resumption {
+    /// Set if a stream did not find the stored position in the server's WAL.
     divergence: Option<Divergence>,
 }
 
@@ -41,6 +46,7 @@ impl Resumption {
         let Some(divergence) = &mut self.divergence else {
             return Ok(());
         };
+
         divergence.history = match servers.timeline_history(source, server).await {
             Ok(history) => history,
             Err(error) if error.class().is_transient() => return Err(error.into()),
@@ -64,50 +70,104 @@ impl Resumption {
         delivery.start_journal(|stored| WalJournal::resume(origin, stored, &mut self.divergence))
     }
 
-    /// Remembers it if the stream that has ended did not find the stored position.
+    /// Records whether the stream that has ended failed to find the stored position.
     pub(super) fn on_stream_end(&mut self, delivery: &mut Delivery) {
-        if let Some(divergence) = delivery
-            .journal::<WalJournal>()
-            .and_then(|it| it.divergence())
+        if let Some(journal) = delivery.journal::<WalJournal>()
+            && let Some(divergence) = journal.divergence()
         {
             self.divergence = Some(divergence);
         }
     }
 }
 
-/// Fences earlier producers while `upstream` holds the slot, which a standby therefore never does.
-/// Returns the task that has yet to note the guarantee in the database, if there is one.
-pub(super) async fn fence(
-    producer: &mut Producer,
-    gaps: &Gaps,
-    RunContext { status, stop, .. }: RunContext<'_>,
-    (config, prepared): (&PostgresSettings, &PreparedStream),
-    (upstream, disconnect): (&mut Upstream, &DisconnectSignal),
-) -> Result<JoinSet<()>, Failure> {
-    let mut note = JoinSet::new();
-    let fence = Box::pin(async {
-        let was_provided = recall_guarantee(producer, config, prepared);
-        producer.fence(&config.delivery, status).await?;
-        let may_alter = prepared.publication.as_ref().is_none_or(|it| it.may_alter);
-        if producer.is_exactly_once() && may_alter && !was_provided {
-            let (source, server) = (
-                SourceOptions::clone(&config.source),
-                prepared.server.clone(),
-            );
-            note.spawn(note_guarantee(gaps.clone(), source, server));
-            let _ = timeout(NOTE_TIMEOUT, note.join_next()).await;
+/// The steps that establish exactly-once delivery before the first event of an attempt.
+pub(super) struct GuaranteeStart<'a> {
+    pub(super) producer: &'a mut Producer,
+    pub(super) config: &'a PostgresSettings,
+    pub(super) prepared: &'a PreparedStream,
+    pub(super) gaps: &'a Gaps,
+    pub(super) stop: &'a Stop,
+    pub(super) status: &'a ConnectorStatus,
+}
+
+impl GuaranteeStart<'_> {
+    /// Fences earlier producers. `upstream` holds the slot meanwhile, so an instance that stands by
+    /// never fences the active one.
+    ///
+    /// Returns the task that has yet to note the guarantee in the database, if there is one.
+    pub(super) async fn fence(
+        mut self,
+        upstream: &mut Upstream,
+        disconnect: &DisconnectSignal,
+    ) -> Result<JoinSet<()>, Failure> {
+        let Self { stop, status, .. } = self;
+        let mut note_task = JoinSet::new();
+
+        let fence = Box::pin(self.fence_and_note(&mut note_task));
+        let fence = status.alive_during(upstream.report_while(ConfirmedLsn::NONE, fence));
+        tokio::select! {
+            biased;
+            outcome = fence => outcome?,
+            error = disconnect.wait(Some(clock::now())) => return Err(error),
+            () = stop.requested() => return Err(Failure::Overdue),
         }
-        Ok::<_, Failure>(())
-    });
-    let fence = status.alive_during(upstream.report_while(ConfirmedLsn::NONE, fence));
-    tokio::select! {
-        biased;
-        outcome = fence => outcome?,
-        error = disconnect.wait(Some(clock::now())) => return Err(error),
-        () = stop.requested() => return Err(Failure::Overdue),
+
+        upstream.reset_idle_timer();
+        Ok(note_task)
     }
-    upstream.reset_idle_timer();
-    Ok(note)
+
+    async fn fence_and_note(&mut self, note_task: &mut JoinSet<()>) -> Result<(), Failure> {
+        let was_provided = self.recall_guarantee();
+        let limits = &self.config.delivery;
+        self.producer.fence(limits, self.status).await?;
+
+        let publication = self.prepared.publication.as_ref();
+        let may_alter = publication.is_none_or(|publication| publication.may_alter);
+        if self.producer.is_exactly_once() && may_alter && !was_provided {
+            let source = SourceOptions::clone(&self.config.source);
+            let server = self.prepared.server.clone();
+            note_task.spawn(note_guarantee(self.gaps.clone(), source, server));
+            let _ = timeout(NOTE_TIMEOUT, note_task.join_next()).await;
+        }
+        Ok(())
+    }
+
+    /// Tests whether the brokers can provide the guarantee. A snapshot has no position and uses no
+    /// transactions, but its rows must not be sent if the connector will then refuse to stream.
+    pub(super) async fn test_before_snapshot(mut self) -> Result<(), Failure> {
+        if !self.producer.is_exactly_once() {
+            return Ok(());
+        }
+        self.recall_guarantee();
+
+        let test = Box::pin(self.producer.test_guarantee(self.status));
+        tokio::select! {
+            biased;
+            outcome = self.status.alive_during(test) => outcome?,
+            () = self.stop.requested() => return Err(Failure::Overdue),
+        }
+
+        if self.producer.is_exactly_once() {
+            tracing::info!(
+                "Exactly-once delivery begins after the snapshot. If the snapshot is interrupted, its rows \
+                 will be duplicated."
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns whether the publication's comment records exactly-once delivery. If it does, the
+    /// producer is told to expect a stored position.
+    fn recall_guarantee(&mut self) -> bool {
+        let publication = self.prepared.publication.as_ref();
+        let comment = publication.and_then(|publication| publication.comment.as_deref());
+        let stored = Stored::parse(comment, &self.config.source.slot);
+
+        if stored.gaps.exactly_once {
+            self.producer.expect_position();
+        }
+        stored.gaps.exactly_once
+    }
 }
 
 /// Records exactly-once delivery in the publication's comment, which an uncommitted migration can
@@ -119,6 +179,7 @@ async fn note_guarantee(gaps: Gaps, source: SourceOptions, server: Server) {
             let remember = |stored: &mut Stored| stored.gaps.exactly_once = true;
             Stored::update(&*database, &source, remember).await
         };
+
         match write.await {
             Ok(_) => return,
             Err(error) => {
@@ -129,42 +190,3 @@ async fn note_guarantee(gaps: Gaps, source: SourceOptions, server: Server) {
     }
 }
 
-/// Decides whether the guarantee is provided. A snapshot has no position and uses no transactions,
-/// but must not precede a refusal.
-pub(super) async fn before_snapshot(
-    producer: &mut Producer,
-    RunContext { status, stop, .. }: RunContext<'_>,
-    (config, prepared): (&PostgresSettings, &PreparedStream),
-) -> Result<(), Failure> {
-    if !producer.is_exactly_once() {
-        return Ok(());
-    }
-    recall_guarantee(producer, config, prepared);
-    tokio::select! {
-        biased;
-        outcome = status.alive_during(Box::pin(producer.test_guarantee(status))) => outcome?,
-        () = stop.requested() => return Err(Failure::Overdue),
-    }
-    if producer.is_exactly_once() {
-        tracing::info!(
-            "Exactly-once delivery begins after the snapshot. If the snapshot is interrupted, its rows \
-             will be duplicated."
-        );
-    }
-    Ok(())
-}
-
-/// Returns whether the publication's comment records exactly-once delivery, and tells the producer.
-fn recall_guarantee(
-    producer: &mut Producer,
-    config: &PostgresSettings,
-    prepared: &PreparedStream,
-) -> bool {
-    let publication = prepared.publication.as_ref();
-    let comment = publication.and_then(|it| it.comment.as_deref());
-    let stored = Stored::parse(comment, &config.source.slot);
-    if stored.gaps.exactly_once {
-        producer.expect_position();
-    }
-    stored.gaps.exactly_once
-}

@@ -6,18 +6,15 @@ use tokio::task::JoinSet;
 use super::gaps::{Gaps, record_skip};
 use super::lifecycle::WalRelay;
 use super::skip_state::{SkipRequest, SkipState};
-use super::wal_loop::WalLoop;
 use crate::config::PostgresSettings;
-use crate::model::{ErrorClass, Lsn, UnsentReason, quantity};
+use crate::model::{ErrorClass, Lsn};
 use crate::ops;
 use crate::relay::backoff::Backoff;
-use crate::relay::delivery::{BrokerWait, WaitStrategy};
 use crate::relay::error::{Failure, RunFailure, SkipError};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::sink::RetryDelay;
 use crate::source::postgres::{Database, SlotServer, SourceError};
-use crate::translate::Position;
 
 /// The maximum number of attempts to acquire a slot that another process is reading.
 const MAX_ATTEMPTS: u32 = 10;
@@ -87,48 +84,6 @@ async fn advance_past(config: &PostgresSettings, commit: Lsn) -> Result<(), Sour
             }
             result => return result,
         }
-    }
-}
-
-impl WalLoop<'_> {
-    /// Adds the current transaction, if any, to a server error. If that transaction is to be
-    /// skipped, drains the earlier events instead.
-    pub(crate) async fn handle_error(mut self, error: Failure) -> Result<(), Failure> {
-        let transaction = self.transaction.map(Position::commit_lsn);
-        let xid = self.transaction.map(|position| position.begin.xid);
-        let error = match error.into_postgres() {
-            Ok(error) => Failure::from_stream_error(error, transaction, self.upstream.stream()),
-            Err(other) => other,
-        };
-        let skip_state = self.skip_state.take();
-        let (lsn, skip_state) = match (&error, skip_state) {
-            (Failure::Unreadable { lsn, .. }, Some(skip_state))
-                if skip_state.targets_transaction(*lsn) =>
-            {
-                (lsn, skip_state)
-            }
-            _ => return Err(error),
-        };
-        let mut broker_wait = BrokerWait {
-            health: &mut self.health,
-            stop: self.stop,
-            status: self.status,
-        };
-        while self.delivery.in_flight() > 0 {
-            broker_wait.wait(self.delivery).await?;
-        }
-        let reason = skip_state.mark_reached(xid);
-        self.status.record_unsent(UnsentReason::Operator, 1);
-        tracing::warn!(
-            "The transaction that commits at {lsn} was skipped, except for the {} the one that \
-             PostgreSQL cannot send: {reason}",
-            quantity(
-                self.delivery.rows_handled(),
-                "row that precedes",
-                "rows that precede"
-            )
-        );
-        Ok(())
     }
 }
 

@@ -1,8 +1,11 @@
-//! The state of an `outboxd skip` request.
+//! The progress of an `outboxd skip` request, and the skip itself.
 
-use crate::model::{Lsn, RowChecksum, Xid};
-use crate::relay::error::SkipError;
+use crate::model::{Lsn, RowChecksum, UnsentReason, Xid, quantity};
+use crate::ops::ConnectorStatus;
+use crate::relay::delivery::{BrokerWait, Delivery, WaitStrategy};
+use crate::relay::error::{EventLocation, Failure, SkipError};
 use crate::relay::ledger::Skipped;
+use crate::translate::{Event, EventTranslator, Position};
 
 /// A request to permanently skip an event or transaction, using the values from its error message.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,8 +53,60 @@ impl SkipState {
         })
     }
 
+    /// Returns whether this is the requested event, and if so reports it as skipped.
+    pub(super) fn skip_if_requested(
+        &mut self,
+        event: &Event<'_>,
+        position: Position,
+        translator: &EventTranslator,
+        status: &ConnectorStatus,
+    ) -> bool {
+        let Some((id, outbox)) = translator.identify(event) else {
+            return false;
+        };
+        let checksum = translator.row_checksum(event);
+        let Some(reason) = self.match_event(position.commit_lsn(), &id, &outbox.name(), checksum)
+        else {
+            return false;
+        };
+
+        status.record_unsent(UnsentReason::Operator, 1);
+        tracing::warn!(
+            "Event {id} from {outbox}, {}, was skipped and will not be sent: {reason}",
+            EventLocation::from_position(position)
+        );
+        true
+    }
+
+    /// Waits until the events that were sent are acknowledged, and reports the rest of the requested
+    /// transaction as skipped. The stream has failed by now, so the command moves the slot itself.
+    pub(super) async fn skip_transaction(
+        &mut self,
+        transaction: Option<Xid>,
+        delivery: &mut Delivery,
+        mut waiter: BrokerWait<'_, '_>,
+    ) -> Result<(), Failure> {
+        while delivery.in_flight() > 0 {
+            waiter.wait(delivery).await?;
+        }
+
+        let lsn = self.request.lsn;
+        let reason = self.mark_reached(transaction);
+        waiter.status.record_unsent(UnsentReason::Operator, 1);
+        tracing::warn!(
+            "The transaction that commits at {lsn} was skipped, except for the {} the one that \
+             PostgreSQL cannot send: {reason}",
+            quantity(
+                delivery.rows_handled(),
+                "row that precedes",
+                "rows that precede"
+            )
+        );
+        Ok(())
+    }
+
     /// Returns the reason for skipping if this is the requested event.
-    pub(crate) fn match_event(
+    fn match_event(
         &mut self,
         lsn: Lsn,
         event: &str,
@@ -72,8 +127,9 @@ impl SkipState {
 
     /// Records that everything before the transaction is delivered. Returns the reason for
     /// skipping.
-    pub(crate) fn mark_reached(&mut self, transaction: Option<Xid>) -> &str {
-        (self.is_done, self.transaction) = (true, transaction);
+    fn mark_reached(&mut self, transaction: Option<Xid>) -> &str {
+        self.is_done = true;
+        self.transaction = transaction;
         &self.request.reason
     }
 
@@ -96,12 +152,12 @@ impl SkipState {
         }
         // The event was found and confirmed just before the previous connection failed.
         self.is_done |= self.found.is_some();
-        match self.is_done {
-            true => Ok(()),
-            false => Err(SkipError::NoTransaction {
-                lsn: self.request.lsn,
-            }),
+        if self.is_done {
+            return Ok(());
         }
+        Err(SkipError::NoTransaction {
+            lsn: self.request.lsn,
+        })
     }
 }
 

@@ -23,7 +23,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The initial snapshot, which sends existing rows as if they had just been inserted
 /// (`snapshot.mode=initial`). The slot is created only after every row is acknowledged, so the next
-/// attempt after an interruption sends the rows again. It keeps the position of the first.
+/// attempt after an interruption sends the rows again. It keeps the first attempt's position.
 pub(crate) struct InitialSnapshot<'c> {
     pub(crate) servers: &'c dyn SlotServer,
     pub(crate) source: &'c SourceOptions,
@@ -77,28 +77,9 @@ impl InitialSnapshot<'_> {
         translator: &mut EventTranslator,
         sent_rows: &mut u64,
     ) -> Result<(), Failure> {
-        let (source, status, total) = (self.source, self.status, rows.total);
-        let count = match self.filter {
-            Some(_) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
-            None => rows.count.clone(),
-        };
-        let is_resumed = rows.held.is_some();
-
-        let start_snapshot = Box::pin(first_start.begin_snapshot(rows));
-        let (lsn, reader) = tokio::select! {
-            biased;
-            result = status.alive_during(start_snapshot) => result?,
-            () = self.stop.requested() => return Err(Failure::Overdue),
-        };
-        if is_resumed {
-            tracing::info!(
-                "Snapshot: sending {count} before the slot is created at {lsn}, which was secured earlier. The rows that were written since will be sent twice."
-            );
-        } else {
-            tracing::info!(
-                "Snapshot: sending {count}, as of {lsn}, before the slot is created. If interrupted, the snapshot will restart from the beginning."
-            );
-        }
+        let status = self.status;
+        let total = rows.total;
+        let (lsn, reader) = self.begin(first_start, rows).await?;
 
         status.set_snapshot_running(true);
         let outcome = self
@@ -117,9 +98,12 @@ impl InitialSnapshot<'_> {
         if self.filter.is_some() {
             status.record_unsent(UnsentReason::NotInSnapshot, total.saturating_sub(sent_rows));
         }
+
+        let source = self.source;
         let release = first_start.holding_slot.release(session);
         status.alive_during(release).await?;
         status.alive_during(session.remember_slot(source)).await?;
+
         tracing::warn!(
             slot = %source.slot,
             lsn = %lsn,
@@ -129,6 +113,37 @@ impl InitialSnapshot<'_> {
             source.slot
         );
         Ok(())
+    }
+
+    /// Secures the slot's position, and returns it with a reader for the rows.
+    async fn begin(
+        &self,
+        first_start: &mut FirstStart<'_>,
+        rows: PendingSnapshot,
+    ) -> Result<(Lsn, Box<dyn SlotReader>), Failure> {
+        let count = match self.filter {
+            Some(_) => format!("those of {} that match outboxd.snapshot.filter", rows.count),
+            None => rows.count.clone(),
+        };
+        let is_resumed = rows.held.is_some();
+
+        let start_snapshot = Box::pin(first_start.begin_snapshot(rows));
+        let (lsn, reader) = tokio::select! {
+            biased;
+            result = self.status.alive_during(start_snapshot) => result?,
+            () = self.stop.requested() => return Err(Failure::Overdue),
+        };
+
+        if is_resumed {
+            tracing::info!(
+                "Snapshot: sending {count} before the slot is created at {lsn}, which was secured earlier. The rows that were written since will be sent twice."
+            );
+        } else {
+            tracing::info!(
+                "Snapshot: sending {count}, as of {lsn}, before the slot is created. If interrupted, the snapshot will restart from the beginning."
+            );
+        }
+        Ok((lsn, reader))
     }
 
     /// Inspects the outboxes again. A table can have been created while the snapshot waited for open
@@ -165,16 +180,18 @@ impl InitialSnapshot<'_> {
         let session = reader.session();
         let outboxes = session.outboxes_with_data(&stream.tables).await?;
 
-        let filter = self.filter;
-        let selections = outboxes.iter().map(|outbox| RowSelection {
-            conditions: (publication.and_then(|publication| publication.row_filter(outbox)))
-                .into_iter()
-                .chain(filter.map(Into::into))
-                .collect(),
-            order_by: self.source.snapshot_order.clone(),
+        // The snapshot must not send a row that the publication would filter out (rule R16).
+        let selections = outboxes.iter().map(|outbox| {
+            let row_filter = publication.and_then(|publication| publication.row_filter(outbox));
+            let snapshot_filter = self.filter.map(Into::into);
+            RowSelection {
+                conditions: row_filter.into_iter().chain(snapshot_filter).collect(),
+                order_by: self.source.snapshot_order.clone(),
+            }
         });
         let selections: Vec<RowSelection> = selections.collect();
         let tables: Vec<_> = outboxes.iter().map(|outbox| outbox.to_table()).collect();
+
         let sender = EventSender {
             delivery,
             translator,
@@ -187,17 +204,19 @@ impl InitialSnapshot<'_> {
             },
         };
         let scan_sender = ScanSender::new(sender, EventLocation::Snapshot, Some(position));
-        let (mut last_logged_at, mut rows_read) = (clock::now(), 0);
+
+        let mut last_logged_at = clock::now();
+        let mut rows_read = 0;
         let mut on_progress = |progress: ScanProgress<'_>| {
             *sent_rows = progress.rows_acknowledged;
             for _ in rows_read..progress.rows_read {
                 self.status.metrics().snapshot_rows.increment(1);
             }
             rows_read = progress.rows_read;
-            let Some(table) = progress.table else {
-                return;
-            };
-            if clock::elapsed(last_logged_at) >= PROGRESS_INTERVAL {
+
+            if let Some(table) = progress.table
+                && clock::elapsed(last_logged_at) >= PROGRESS_INTERVAL
+            {
                 last_logged_at = clock::now();
                 tracing::info!(
                     "Snapshot: {} sent so far, currently reading {table}.",
@@ -205,6 +224,7 @@ impl InitialSnapshot<'_> {
                 );
             }
         };
+
         let rows = RowScan::new(reader, tables.iter().zip(&selections), self.limits);
         scan_sender.send_all(rows, &mut on_progress, None).await
     }

@@ -1,4 +1,9 @@
-//! The PostgreSQL side of the pipeline: reading the stream and sending status updates.
+//! The PostgreSQL side of the loop: reading the stream and sending status updates.
+//!
+//! - `feedback` decides which position to confirm, and when.
+//! - `pacing` decides when to read. It applies `throttle` while `backlog` detects a backlog, and
+//!   `read_pause` whenever the throttle sets no limit.
+//! - `volume` measures how busy the stream is.
 
 mod backlog;
 mod feedback;
@@ -17,13 +22,13 @@ use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::relay::failpoint::{self, CrashPoint};
 use crate::source::postgres::pgoutput::Timestamp;
-use crate::source::postgres::{Inbound, ReplicationStream, SourceError, StreamEvent};
+use crate::source::postgres::{Inbound, ReplicationStream, SourceError};
 use feedback::Feedback;
 pub(crate) use feedback::FeedbackTimeouts;
 use pacing::Pacing;
 
-/// The time after which signals and HTTP requests are served, although the socket has more data.
-/// The runtime alone would allow 128 reads of any size.
+/// The time after which the loop yields so that signals and HTTP requests are served, even if the
+/// socket has more data. The runtime alone would allow 128 reads of any size.
 const MAX_TURN: Duration = Duration::from_millis(50);
 
 /// A replication stream together with the status updates that it requires.
@@ -31,6 +36,7 @@ pub(crate) struct Upstream {
     stream: ReplicationStream,
     feedback: Feedback,
     pacing: Pacing,
+    /// The time at which this task last gave way to others because of [`MAX_TURN`].
     turn_started: Instant,
     status: ConnectorStatus,
 }
@@ -53,16 +59,6 @@ impl Upstream {
 
     pub(crate) fn stream(&self) -> &ReplicationStream {
         &self.stream
-    }
-
-    /// See [`ReplicationStream::data`].
-    pub(crate) fn data<'a>(&self, inbound: &'a Inbound) -> Result<Option<&'a [u8]>, SourceError> {
-        self.stream.data(inbound)
-    }
-
-    /// See [`ReplicationStream::event`].
-    pub(crate) fn event(&self, inbound: &mut Inbound) -> Result<StreamEvent, SourceError> {
-        self.stream.event(inbound)
     }
 
     /// Records that the server requested a reply.
@@ -90,7 +86,7 @@ impl Upstream {
         self.feedback.is_response_overdue(Instant::now())
     }
 
-    /// See [`ReplicationStream::receive`]. Reads nothing if the pacing forbids it. Cancel-safe.
+    /// Waits for data and reads as much of it as the pacing allows, which may be none. Cancel-safe.
     pub(crate) async fn receive(&mut self, inbound: &mut Inbound) -> Result<(), SourceError> {
         let bytes = match self.pacing.allowance() {
             None => self.stream.receive(inbound).await?,
@@ -100,6 +96,7 @@ impl Upstream {
             }
             Some(max_bytes) => self.stream.receive_at_most(inbound, max_bytes).await?,
         };
+
         let now = Instant::now();
         self.pacing.on_read(bytes, now.into_std());
         self.feedback.reset_idle_timer(now);
@@ -109,18 +106,21 @@ impl Upstream {
     /// Records when the server sent a message, and when its transaction was committed.
     pub(crate) fn on_message(&mut self, sent: Timestamp, committed: Timestamp) {
         let micros = u64::try_from(sent.0.saturating_sub(committed.0)).unwrap_or_default();
-        self.pacing.on_message(Duration::from_micros(micros));
+        self.pacing
+            .backlog
+            .on_message(Duration::from_micros(micros));
     }
 
     /// Returns whether the server is sending a backlog.
     pub(crate) fn is_backlog(&self) -> bool {
-        self.pacing.is_backlog()
+        self.pacing.backlog.is_backlog()
     }
 
     /// Pauses briefly on a busy stream so that the server can batch its writes, and other tasks can
     /// run. Must be called before each [`Self::receive`].
     pub(crate) async fn pause_if_busy(&mut self) {
         self.pacing.pause(self.stream.receive_buffer());
+
         if self.turn_started.elapsed() >= MAX_TURN {
             tokio::task::yield_now().await;
             self.turn_started = Instant::now();
@@ -139,10 +139,12 @@ impl Upstream {
         confirmed: ConfirmedLsn,
     ) -> Result<(), SourceError> {
         self.status.record_alive();
+
         let now = Instant::now();
         if now < self.feedback.due_at(confirmed) {
             return Ok(());
         }
+
         let report = self.feedback.report(confirmed, now);
         failpoint::maybe_crash(CrashPoint::BeforeConfirmation);
         self.stream
@@ -168,7 +170,7 @@ impl Upstream {
         }
     }
 
-    /// See [`ReplicationStream::finish`].
+    /// Confirms the final position and closes the stream; see [`ReplicationStream::finish`].
     pub(crate) async fn finish(
         mut self,
         inbound: Inbound,

@@ -1,36 +1,146 @@
 //! One attempt of a connector: preflight, snapshot and stream.
 
+use std::sync::Arc;
+
 use super::WalRelay;
 use crate::config::PostgresSettings;
-use crate::model::{RateLimit, list_names};
-use crate::relay::delivery::DeliveryHealth;
+use crate::model::list_names;
 use crate::relay::delivery::exactly_once::WalOrigin;
 use crate::relay::delivery::heartbeat::Heartbeats;
+use crate::relay::delivery::{Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
 use crate::relay::event::translation;
 use crate::relay::stop::Stop;
-use crate::relay::supervisor::{Relay, RunContext};
 use crate::relay::wal::backfill::Backfiller;
 use crate::relay::wal::cluster;
 use crate::relay::wal::findings::SlotUse;
 use crate::relay::wal::first_start::PendingSnapshot;
+use crate::relay::wal::live_stream::LiveStream;
 use crate::relay::wal::prepare::{PreparedStream, WalPreflight};
-use crate::relay::wal::resumption;
+use crate::relay::wal::resumption::GuaranteeStart;
 use crate::relay::wal::snapshot::InitialSnapshot;
 use crate::relay::wal::upstream::{FeedbackTimeouts, Upstream};
-use crate::relay::wal::wal_loop::WalLoop;
-use crate::source::postgres::HeartbeatServer;
+use crate::relay::wal::wal_loop::{SchemaTracker, TransactionTracker, UpdatePolicy, WalLoop};
+use crate::sink::SinkDriver;
+use crate::source::postgres::{HeartbeatServer, Inbound, ReplicationStream, SystemIdentity};
 use crate::translate::EventTranslator;
 
 impl WalRelay<'_> {
-    /// Runs one attempt: prepare, connect, relay. Returns `Ok` only if a stop was requested.
+    /// Runs one attempt: prepare, connect, relay. Returns `Ok` only if a stop was requested or the
+    /// skip is complete.
     pub(super) async fn stream(&mut self, stop: &Stop) -> Result<(), Failure> {
-        let source = &self.config.source;
-        let slot_use = match self.has_streamed {
-            true => SlotUse::InThisProcess,
-            false => SlotUse::Unknown,
+        let config = self.config;
+        let source = &config.source;
+        let status = self.status;
+
+        let Some(mut prepared) = Box::pin(self.prepare(stop)).await? else {
+            return Ok(());
         };
-        let mut prepared = loop {
+        let (stream, inbound, system) = tokio::select! {
+            biased;
+            result = status.alive_during(self.connect(&prepared)) => result?,
+            () = stop.requested() => return Ok(()),
+        };
+        let translator = self.on_connected(&mut prepared, &system, stream.backend_pid())?;
+
+        let timeouts = FeedbackTimeouts::new(source.status_interval, prepared.wal_sender_timeout);
+        let mut upstream = Upstream::new(stream, timeouts, status.clone());
+        let disconnect = self
+            .monitor
+            .disconnect(config.delivery.server_shutdown_grace);
+
+        let sink = self.producer.options().clone();
+        let _note_task = if self.producer.is_exactly_once() {
+            let guarantee = self.guarantee_start(&prepared, stop);
+            Some(guarantee.fence(&mut upstream, &disconnect).await?)
+        } else {
+            None
+        };
+
+        let delivery = self.producer.open(&config.delivery, status).await?;
+        if let Some(reason) = delivery.on_connected(system.clone()).break_reason() {
+            self.progress.reset();
+            log_discontinuity(reason, delivery);
+        }
+        let origin = WalOrigin {
+            system,
+            slot: source.slot.to_string(),
+            former_slots: self.gaps.former_slots(),
+            start: prepared.start,
+        };
+        self.resumption.resume(delivery, origin)?;
+        self.progress.on_stream_start(prepared.start);
+
+        let health =
+            DeliveryHealth::start_stream(status, Some(&self.schema_guard), delivery.stall_reason());
+        let is_start_notable = health.is_start_notable();
+
+        // Decoding a table rewrite can exceed the timeout. Before PostgreSQL 16 the server sends
+        // nothing during that time, and it would start over after every reconnect.
+        let response_timeout =
+            prepared.wal_sender_timeout * 2_u32.pow(self.consecutive_timeouts.min(6));
+        let wal_loop = WalLoop {
+            stream: LiveStream {
+                upstream,
+                start_lsn: prepared.start,
+                response_timeout,
+                stop,
+                disconnect,
+                monitor: &self.monitor,
+                health,
+            },
+            translator,
+            delivery,
+            transactions: TransactionTracker::new(&self.gaps, self.skip_state.as_mut(), status),
+            schemas: SchemaTracker {
+                selection: &source.tables,
+                outboxes: &mut self.outboxes,
+                monitor: &self.monitor,
+                server: &prepared.server,
+            },
+            updates: UpdatePolicy::new(config.router.on_update, status),
+            backfiller: Backfiller {
+                config,
+                server: &prepared.server,
+                gaps: &self.gaps,
+                run_id: &self.run_id,
+                stop,
+                status,
+            },
+            poison: &config.poison,
+            status,
+        };
+        if std::mem::replace(&mut self.has_streamed, true) {
+            status.metrics().reconnects.increment(1);
+        }
+
+        // These tasks end with the attempt, when their handles are dropped.
+        let _heartbeats = start_heartbeats(config, &prepared, &sink)?;
+        let mut tasks = (self.start_tasks)();
+        if cluster::is_unrecorded(prepared.publication.as_ref(), config) {
+            let server = prepared.server.clone();
+            tasks.spawn(cluster::record(self.gaps.clone(), config.clone(), server));
+        }
+
+        if is_start_notable {
+            log_stream_start(config, &prepared);
+        }
+        match Box::pin(wal_loop.run(inbound)).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.annotate_error(error, &prepared).await),
+        }
+    }
+
+    /// Runs the preflight, and a snapshot if it calls for one, until the slot can be streamed. Returns
+    /// `None` if a stop interrupts the preflight.
+    async fn prepare(&mut self, stop: &Stop) -> Result<Option<PreparedStream>, Failure> {
+        let slot_use = if self.has_streamed {
+            SlotUse::InThisProcess
+        } else {
+            SlotUse::Unknown
+        };
+
+        loop {
             let preflight = WalPreflight {
                 config: self.config,
                 status: self.status,
@@ -45,148 +155,69 @@ impl WalRelay<'_> {
             let mut prepared = tokio::select! {
                 biased;
                 prepared = self.status.alive_during(Box::pin(preflight.run())) => prepared?,
-                () = stop.requested() => return Ok(()),
+                () = stop.requested() => return Ok(None),
             };
-            match prepared.pending_snapshot.take() {
-                None => {
-                    self.has_waited_for_slot |= prepared.has_waited_for_slot;
-                    break prepared;
-                }
-                Some(rows) => self.snapshot(&prepared, rows, stop).await?,
-            }
-        };
+
+            let Some(rows) = prepared.pending_snapshot.take() else {
+                self.has_waited_for_slot |= prepared.has_waited_for_slot;
+                return Ok(Some(prepared));
+            };
+            self.snapshot(&prepared, rows, stop).await?;
+        }
+    }
+
+    /// Opens the replication stream, on the server that the preflight has checked.
+    async fn connect(
+        &mut self,
+        prepared: &PreparedStream,
+    ) -> Result<(ReplicationStream, Inbound, SystemIdentity), Failure> {
         let servers = self.gaps.servers();
-        let start_stream = async {
-            let (server, timeout) = (&prepared.server, prepared.wal_sender_timeout_override);
-            Box::pin(self.resumption.prepare(servers, source, server)).await?;
-            let identity = self.config.identity();
-            let start = servers.start_stream(&identity, source, server, timeout);
-            Ok::<_, Failure>(start.await?)
-        };
-        let (stream, inbound, system) = tokio::select! {
-            biased;
-            result = self.status.alive_during(start_stream) => result?,
-            () = stop.requested() => return Ok(()),
-        };
+        let source = &self.config.source;
+        let server = &prepared.server;
+        Box::pin(self.resumption.prepare(servers, source, server)).await?;
+
+        let identity = self.config.identity();
+        let timeout = prepared.wal_sender_timeout_override;
+        let start = servers.start_stream(&identity, source, server, timeout);
+        Ok(start.await?)
+    }
+
+    /// Records that a stream has started, and returns a translator that knows its outboxes.
+    fn on_connected(
+        &mut self,
+        prepared: &mut PreparedStream,
+        system: &SystemIdentity,
+        backend_pid: i32,
+    ) -> Result<EventTranslator, Failure> {
         self.session_timeout = prepared.wal_sender_timeout;
         self.detect_skipped_event(prepared.confirmed);
+
         let mut translator = self.translator()?;
         self.outboxes.add(&system.system_id, &prepared.tables);
         translator.register_outboxes(self.outboxes.ids());
-        let sink = self.producer.options().clone();
-        let backend_pid = stream.backend_pid();
+
         self.last_backend_pid = Some(backend_pid);
         self.gaps.on_connected(backend_pid, system.timeline);
         self.has_streamed_since_reset = true;
         self.monitor
             .stream_started(std::mem::take(&mut prepared.findings));
-        let timeouts = FeedbackTimeouts::new(source.status_interval, prepared.wal_sender_timeout);
-        let mut upstream = Upstream::new(stream, timeouts, self.status.clone());
-        let limits = &self.config.delivery;
-        let disconnect = self.monitor.disconnect(limits.server_shutdown_grace);
-        let _note = if self.producer.is_exactly_once() {
-            let context = RunContext {
-                stop,
-                ..self.context()
-            };
-            let (source, stream) = ((self.config, &prepared), (&mut upstream, &disconnect));
-            Some(resumption::fence(&mut self.producer, &self.gaps, context, source, stream).await?)
-        } else {
-            None
+        Ok(translator)
+    }
+
+    /// Adds the publication's start to the error of a stream that began before it.
+    async fn annotate_error(&mut self, error: Failure, prepared: &PreparedStream) -> Failure {
+        let error = match error.into_postgres() {
+            Ok(error) => error,
+            Err(other) => return other,
         };
-        let delivery = self.producer.open(limits, self.status).await?;
-        let continuity = delivery.on_connected(system.clone());
-        if let Some(reason) = continuity.break_reason() {
-            self.progress.reset();
-            let consequence = match delivery.is_transactional() {
-                true => "position in Kafka",
-                false => "slot's position; events delivered after that position will be sent again",
-            };
-            tracing::warn!(
-                "The WAL does not continue from the WAL that was read earlier: {reason}. Resuming from the \
-                 {consequence}."
-            );
-        }
-        let origin = WalOrigin {
-            system,
-            slot: source.slot.to_string(),
-            former_slots: self.gaps.former_slots(),
-            start: prepared.start,
-        };
-        self.resumption.resume(delivery, origin)?;
-        self.progress.on_stream_start(prepared.start);
-        let health = DeliveryHealth::start_stream(
-            self.status,
-            Some(&self.schema_guard),
-            delivery.stall_reason(),
+
+        let annotate = self.publication_start.annotate_error(
+            error,
+            &self.config.source,
+            &prepared.server,
+            prepared.confirmed,
         );
-        let is_start_notable = health.is_start_notable();
-        let pipeline = WalLoop {
-            server: &prepared.server,
-            on_update: self.config.router.on_update,
-            upstream,
-            delivery,
-            translator,
-            selection: &source.tables,
-            outboxes: &mut self.outboxes,
-            stop,
-            transaction: None,
-            update_log_limit: RateLimit::default(),
-            // Decoding a table rewrite can exceed the timeout. Before PostgreSQL 16 the server
-            // sends nothing during that time, and it would start over after every reconnect.
-            response_timeout: prepared.wal_sender_timeout
-                * 2_u32.pow(self.consecutive_timeouts.min(6)),
-            start_lsn: prepared.start,
-            disconnect,
-            monitor: &self.monitor,
-            gaps: &self.gaps,
-            status: self.status,
-            health,
-            poison: &self.config.poison,
-            skip_state: self.skip_state.as_mut(),
-            backfiller: Backfiller {
-                config: self.config,
-                server: &prepared.server,
-                gaps: &self.gaps,
-                run_id: &self.run_id,
-                stop,
-                status: self.status,
-            },
-        };
-        if std::mem::replace(&mut self.has_streamed, true) {
-            self.status.metrics().reconnects.increment(1);
-        }
-        let heartbeats = self.config.heartbeat.as_ref().map(|heartbeat| {
-            let server = HeartbeatServer::new(source, &prepared.server);
-            Heartbeats::start(heartbeat, self.config, &sink, Box::new(server))
-        });
-        let _heartbeats = heartbeats.transpose()?;
-        let mut tasks = (self.start_tasks)();
-        if cluster::is_unrecorded(prepared.publication.as_ref(), self.config) {
-            let server = prepared.server.clone();
-            tasks.spawn(cluster::record(
-                self.gaps.clone(),
-                self.config.clone(),
-                server,
-            ));
-        }
-        if is_start_notable {
-            log_stream_start(self.config, &prepared);
-        }
-        match Box::pin(pipeline.run(inbound))
-            .await
-            .map_err(Failure::into_postgres)
-        {
-            Err(Ok(error)) => {
-                let (server, slot) = (&prepared.server, prepared.confirmed);
-                let annotate = self
-                    .publication_start
-                    .annotate_error(error, source, server, slot);
-                Err(self.status.alive_during(annotate).await.into())
-            }
-            Err(Err(other)) => Err(other),
-            Ok(()) => Ok(()),
-        }
+        self.status.alive_during(annotate).await.into()
     }
 
     /// Sends the existing rows, then creates the slot.
@@ -196,19 +227,16 @@ impl WalRelay<'_> {
         rows: PendingSnapshot,
         stop: &Stop,
     ) -> Result<(), Failure> {
-        let source = &self.config.source;
         let mut translator = self.translator()?;
+        let guarantee = self.guarantee_start(prepared, stop);
+        guarantee.test_before_snapshot().await?;
+
         let limits = &self.config.delivery;
-        let context = RunContext {
-            stop,
-            ..self.context()
-        };
-        resumption::before_snapshot(&mut self.producer, context, (self.config, prepared)).await?;
         let delivery = self.producer.open(limits, self.status).await?;
         let snapshot = InitialSnapshot {
             servers: self.gaps.servers(),
-            source,
-            filter: self.config.snapshot_filter.as_ref(),
+            source: &self.config.source,
+            filter: self.config.capture.snapshot_filter.as_ref(),
             prepared,
             poison: &self.config.poison,
             limits: self.config.delivery,
@@ -219,13 +247,53 @@ impl WalRelay<'_> {
         snapshot
             .send(&mut self.first_start, rows, delivery, &mut translator)
             .await?;
+
         self.gaps.on_slot_created();
         Ok(())
+    }
+
+    fn guarantee_start<'a>(
+        &'a mut self,
+        prepared: &'a PreparedStream,
+        stop: &'a Stop,
+    ) -> GuaranteeStart<'a> {
+        GuaranteeStart {
+            producer: &mut self.producer,
+            config: self.config,
+            prepared,
+            gaps: &self.gaps,
+            stop,
+            status: self.status,
+        }
     }
 
     fn translator(&self) -> Result<EventTranslator, Failure> {
         translation::translator(self.config, &self.run_id)
     }
+}
+
+fn start_heartbeats(
+    config: &PostgresSettings,
+    prepared: &PreparedStream,
+    sink: &Arc<dyn SinkDriver>,
+) -> Result<Option<Heartbeats>, Failure> {
+    let Some(heartbeat) = &config.heartbeat else {
+        return Ok(None);
+    };
+    let server = HeartbeatServer::new(&config.source, &prepared.server);
+    Heartbeats::start(heartbeat, config, sink, Box::new(server)).map(Some)
+}
+
+fn log_discontinuity(reason: &str, delivery: &Delivery) {
+    let consequence = if delivery.is_transactional() {
+        "position in Kafka"
+    } else {
+        "slot's position; events delivered after that position will be sent again"
+    };
+    tracing::warn!(
+        "The WAL does not continue from the WAL that was read earlier: {reason}. Resuming from the \
+         {consequence}."
+    );
 }
 
 /// Logs a one-line summary of the source and destination.
@@ -236,6 +304,7 @@ fn log_stream_start(config: &PostgresSettings, prepared: &PreparedStream) {
     if source.messages.is_some() {
         outboxes.push("logical decoding messages".to_owned());
     }
+
     tracing::info!(
         connector = %config.name,
         "Streaming {} of database {} at {} (slot {}, publication {}) to {}; {}.",

@@ -11,11 +11,14 @@ impl WalRelay<'_> {
         let Some(delivery) = self.producer.current() else {
             return self.save_slot_position().await;
         };
+
         let in_flight = delivery.in_flight();
         let summary = ShutdownSummary {
             slot: &self.config.source.slot,
-            // The holding slot has had its own message.
-            retains_wal: (self.gaps.retains_wal())
+            // A holding slot that is in use was reported above, in a message of its own.
+            retains_wal: self
+                .gaps
+                .retains_wal()
                 .filter(|_| !self.first_start.holding_slot.is_in_use()),
             has_streamed: self.has_streamed,
             confirmed: delivery.confirmed(),
@@ -26,15 +29,18 @@ impl WalRelay<'_> {
                 && self.has_streamed
                 && in_flight == 0,
         };
-        match summary.is_complete() {
-            true => tracing::info!("{summary}"),
-            false => tracing::warn!("{summary}"),
+        if summary.is_complete() {
+            tracing::info!("{summary}");
+        } else {
+            tracing::warn!("{summary}");
         }
+
         let drops_slot = summary.drops_slot;
         self.producer.close().await;
-        match drops_slot {
-            true => self.drop_slot().await,
-            false => self.save_slot_position().await,
+        if drops_slot {
+            self.drop_slot().await;
+        } else {
+            self.save_slot_position().await;
         }
     }
 
@@ -53,6 +59,7 @@ impl WalRelay<'_> {
             let database = self.gaps.servers().connect(source, None).await?;
             database.drop_slot(slot).await
         };
+
         match drop_slot.await {
             Ok(()) => tracing::warn!(
                 "Dropped replication slot {slot} because slot.drop.on.stop=true. Events written before the next \

@@ -11,6 +11,7 @@ impl WalRelay<'_> {
         if let Failure::Event(event) = error {
             self.gaps.on_poison_event(&event.event);
         }
+
         self.stopped_at = match error {
             Failure::Event(event) => match event.at {
                 EventLocation::Transaction(lsn) | EventLocation::Message(lsn) => Some(lsn),
@@ -35,16 +36,18 @@ impl WalRelay<'_> {
         let Some(lsn) = self.stopped_at else {
             return;
         };
-        let is_slot_past_event = slot_lsn.is_some_and(|confirmed| confirmed > lsn);
-        if is_slot_past_event && self.producer.confirmed().lsn() <= lsn {
+        if slot_lsn.is_none_or(|confirmed| confirmed <= lsn) {
+            return;
+        }
+        self.stopped_at = None;
+
+        // If this process has confirmed the transaction itself, the event was not skipped elsewhere.
+        if self.producer.confirmed().lsn() <= lsn {
             self.status.record_unsent(UnsentReason::Operator, 1);
             tracing::warn!(
                 "The event that stopped the connector, in the transaction that commits at {lsn}, was skipped: \
                  the slot has advanced past that transaction."
             );
-        }
-        if is_slot_past_event {
-            self.stopped_at = None;
         }
     }
 }

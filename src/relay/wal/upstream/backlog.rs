@@ -16,7 +16,7 @@ impl BacklogDetector {
     /// Batching adds little to a lag of this length.
     const MIN_LAG: Duration = Duration::from_millis(500);
     /// The volume that makes a stream busy, equivalent to 500 KB/s. A quiet stream can seem to lag
-    /// for good, if it is read from a standby whose clock is ahead.
+    /// permanently if it is read from a standby whose clock is ahead.
     const BUSY_BYTES: usize = 125_000;
     const DECAY_TIME: Duration = Duration::from_millis(250);
 

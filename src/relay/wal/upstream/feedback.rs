@@ -140,6 +140,7 @@ impl Feedback {
         self.reported_lsn = self.reported_lsn.max(self.limit(confirmed));
         self.reported_at = now;
         self.is_reply_requested = false;
+
         FeedbackReport {
             position: self.reported_lsn,
             reply_requested: self.idle_time(now) >= self.timeouts.request_reply_after,

@@ -1,7 +1,7 @@
 //! Decides when the stream is read, and how much of it.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::backlog::BacklogDetector;
 use super::read_pause::ReadPause;
@@ -11,7 +11,7 @@ use crate::source::postgres::ReceiveBuffer;
 
 /// The pacing of one stream: a throttle during a backlog, and otherwise short pauses.
 pub(super) struct Pacing {
-    backlog: BacklogDetector,
+    pub(super) backlog: BacklogDetector,
     throttle: Option<BacklogThrottle>,
     read_pause: ReadPause,
 }
@@ -25,11 +25,6 @@ impl Pacing {
         }
     }
 
-    /// See [`BacklogDetector::on_message`].
-    pub(super) fn on_message(&mut self, lag: Duration) {
-        self.backlog.on_message(lag);
-    }
-
     pub(super) fn on_read(&mut self, bytes: usize, now: Instant) {
         self.backlog.on_read(bytes, now);
         self.read_pause.record_read(bytes, now);
@@ -38,11 +33,7 @@ impl Pacing {
         }
     }
 
-    pub(super) fn is_backlog(&self) -> bool {
-        self.backlog.is_backlog()
-    }
-
-    /// See [`BacklogThrottle::allowance`].
+    /// Returns the number of bytes that may be read now, or `None` if there is no limit.
     pub(super) fn allowance(&self) -> Option<usize> {
         self.throttle.as_ref()?.allowance()
     }
@@ -50,14 +41,13 @@ impl Pacing {
     /// Pauses for at most a few milliseconds. The whole thread sleeps, because a runtime that polls
     /// its sockets wakes up even if no task is reading them.
     pub(super) fn pause(&mut self, buffer: Option<&ReceiveBuffer>) {
-        match buffer.filter(|_| self.is_backlog()) {
+        match buffer.filter(|_| self.backlog.is_backlog()) {
             Some(buffer) => self.update_throttle(buffer),
             None => self.throttle = None,
         }
-        if let Some(pause) = self
-            .read_pause
-            .pause()
-            .filter(|_| self.allowance().is_none())
+
+        if let Some(pause) = self.read_pause.pause()
+            && self.allowance().is_none()
         {
             sleep(pause);
         }
@@ -66,14 +56,9 @@ impl Pacing {
     /// Takes the throttle's next sample if it is due, and waits for it if nothing may be read.
     fn update_throttle(&mut self, buffer: &ReceiveBuffer) {
         let Some(throttle) = &mut self.throttle else {
-            self.throttle = buffer
-                .arrivals()
-                .map(|it| BacklogThrottle::new(it, clock::now()));
-            if let Some(throttle) = &self.throttle {
-                buffer.reserve(throttle.buffer_bytes());
-            }
-            return;
+            return self.start_throttle(buffer);
         };
+
         let remaining = throttle
             .next_sample()
             .saturating_duration_since(clock::now());
@@ -82,9 +67,19 @@ impl Pacing {
             Some(0) => buffer.with_fixed_size(|| sleep(remaining)),
             _ => return,
         }
+
         match buffer.arrivals() {
             Some(arrivals) => throttle.sample(arrivals, clock::now()),
             None => self.throttle = None,
+        }
+    }
+
+    /// Starts the throttle, if the kernel reports the statistics that it needs.
+    fn start_throttle(&mut self, buffer: &ReceiveBuffer) {
+        if let Some(arrivals) = buffer.arrivals() {
+            let throttle = BacklogThrottle::new(arrivals, clock::now());
+            buffer.reserve(throttle.buffer_bytes());
+            self.throttle = Some(throttle);
         }
     }
 }

@@ -46,6 +46,7 @@ impl ReadPause {
         if !std::mem::take(&mut self.is_drained) {
             return None;
         }
+
         let share = self.volume.bytes() / Self::BYTES_FOR_MAX_PAUSE;
         let pause = Self::MAX_PAUSE.mul_f64(share.min(1.0));
         (pause >= Self::MIN_PAUSE).then_some(pause)

@@ -93,18 +93,24 @@ impl BacklogThrottle {
         let bytes = arrivals.bytes.wrapping_sub(self.last.bytes);
         let segments = arrivals.segments.wrapping_sub(self.last.segments);
         let elapsed = now - self.sampled_at;
-        (self.last, self.sampled_at) = (arrivals, now);
+        self.last = arrivals;
+        self.sampled_at = now;
+
         let current_rate = f64::from(bytes) / elapsed.as_secs_f64();
         let rate = self.average(current_rate, elapsed);
-        // Larger segments save little more, and are rarely full.
+
+        // A segment is measured against Ethernet's size at most, because larger segments save
+        // little more and are rarely full.
         let full_bytes = arrivals.segment_bytes.min(1448);
         let are_small = bytes
             .checked_div(segments)
-            .is_some_and(|it| it < full_bytes * 7 / 10);
+            .is_some_and(|average_bytes| average_bytes < full_bytes * 7 / 10);
         let should_fill = are_small && current_rate >= MIN_RATE;
+
         let in_phase = now - self.phase_start;
         let queue_time = Duration::try_from_secs_f64(QUEUE_BYTES / rate).unwrap_or(MAX_QUEUE_TIME);
         let queue_time = queue_time.clamp(MIN_QUEUE_TIME, MAX_QUEUE_TIME);
+
         let metering = |min_rate: f64, in_phase: Duration| {
             let rate = rate.max(min_rate) * (INITIAL_GAIN + in_phase.as_secs_f64());
             // Time that was spent waiting for the broker must not empty the buffer at once.
@@ -115,6 +121,7 @@ impl BacklogThrottle {
             }
         };
         let filling = Phase::Filling { last_arrival: now };
+
         let next = match self.phase {
             Phase::Free(time) if in_phase < time || !should_fill => self.phase,
             Phase::Metering { min_rate, .. } if !should_fill => metering(min_rate, in_phase),
@@ -124,6 +131,7 @@ impl BacklogThrottle {
             Phase::Filling { last_arrival } if now - last_arrival < queue_time => self.phase,
             Phase::Filling { .. } => metering(rate, Duration::ZERO),
         };
+
         if std::mem::discriminant(&next) != std::mem::discriminant(&self.phase) {
             self.phase_start = now;
         }
@@ -135,7 +143,7 @@ impl BacklogThrottle {
         let weight = (-elapsed.div_duration_f64(RATE_PERIOD)).exp();
         let average = self
             .rate
-            .map_or(rate, |it| it * weight + rate * (1.0 - weight));
+            .map_or(rate, |earlier| earlier * weight + rate * (1.0 - weight));
         *self.rate.insert(average)
     }
 }

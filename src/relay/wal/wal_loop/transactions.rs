@@ -1,0 +1,176 @@
+//! Follows the position in the stream, and recognises rows that were already delivered (rule R4).
+
+use crate::model::{Begin, Lsn, UnsentReason};
+use crate::ops::ConnectorStatus;
+use crate::relay::delivery::ack::ProtocolViolation;
+use crate::relay::delivery::exactly_once::WalJournal;
+use crate::relay::delivery::{Checkpoint, Delivery};
+use crate::relay::error::Failure;
+use crate::relay::event::ids::IdHash;
+use crate::relay::wal::events::event_from_message;
+use crate::relay::wal::gaps::Gaps;
+use crate::relay::wal::skip_state::SkipState;
+use crate::source::postgres::pgoutput::Message;
+use crate::translate::{Event, EventTranslator, Position};
+
+/// The position in the stream, and the bookkeeping that follows it: the journal of exactly-once
+/// delivery, the gap detector, and the request of `outboxd skip`.
+pub(crate) struct TransactionTracker<'c> {
+    /// The position of the next event, while a transaction is open.
+    position: Option<Position>,
+    gaps: &'c Gaps,
+    /// The event to skip, when the connector runs only for `outboxd skip`.
+    pub(super) skip_state: Option<&'c mut SkipState>,
+    status: &'c ConnectorStatus,
+}
+
+/// The evidence that a row need not be sent again (rule R18).
+pub(super) struct DeliveryProof {
+    reason: UnsentReason,
+    /// Whether another producer sent the row. The gap detector does not know such a row: it either
+    /// never saw it, or forgot it along with the other unconfirmed events of that producer.
+    is_inherited: bool,
+}
+
+/// Returns the proof that a previous connection or another process has handled this row. Must be
+/// called once for each row message, because it also advances the journal.
+pub(super) fn proof_of_delivery(
+    message: &Message<'_>,
+    lsn: Lsn,
+    delivery: &mut Delivery,
+) -> Result<Option<DeliveryProof>, Failure> {
+    let is_logical_message = matches!(message, Message::Logical(_));
+    if let Some(journal) = delivery.journal::<WalJournal>()
+        && journal.on_row(lsn, is_logical_message)?
+    {
+        return Ok(Some(DeliveryProof {
+            reason: journal.proof,
+            is_inherited: true,
+        }));
+    }
+
+    Ok(delivery.is_handled().then(|| DeliveryProof {
+        reason: UnsentReason::AlreadySent,
+        is_inherited: delivery.is_inherited(),
+    }))
+}
+
+impl<'c> TransactionTracker<'c> {
+    pub(crate) fn new(
+        gaps: &'c Gaps,
+        skip_state: Option<&'c mut SkipState>,
+        status: &'c ConnectorStatus,
+    ) -> Self {
+        Self {
+            position: None,
+            gaps,
+            skip_state,
+            status,
+        }
+    }
+
+    /// Returns the open transaction, if there is one.
+    pub(super) fn current(&self) -> Option<Begin> {
+        self.position.map(|position| position.begin)
+    }
+
+    /// Returns the position of the current event.
+    pub(super) fn position(&self) -> Result<Position, ProtocolViolation> {
+        self.position
+            .ok_or(ProtocolViolation::EventOutsideTransaction)
+    }
+
+    /// Returns whether the connector runs for `outboxd skip`, and has passed what it had to skip.
+    pub(super) fn is_skip_done(&self) -> bool {
+        self.skip_state.as_deref().is_some_and(SkipState::is_done)
+    }
+
+    /// Starts a transaction, or a non-transactional message with this content.
+    pub(super) fn begin(
+        &mut self,
+        begin: Begin,
+        content: &[u8],
+        delivery: &mut Delivery,
+    ) -> Result<(), Failure> {
+        self.position = Some(Position { begin, sequence: 0 });
+
+        if let Some(journal) = delivery.journal::<WalJournal>() {
+            journal.begin(begin, content);
+            if let Some(range) = journal.proven_range() {
+                self.gaps.on_proven(range);
+            }
+        }
+        if let Some(skip_state) = &mut self.skip_state {
+            skip_state.on_position(begin.final_lsn)?;
+        }
+        Ok(())
+    }
+
+    /// Moves on to the transaction's next event.
+    pub(super) fn count_event(&mut self) {
+        if let Some(position) = &mut self.position {
+            position.sequence += 1;
+        }
+    }
+
+    /// Tells the gap detector that the stream contained this event.
+    pub(super) fn record_event(
+        &self,
+        event: &Event<'_>,
+        translator: &EventTranslator,
+    ) -> Result<(), Failure> {
+        if let Some(hash) = IdHash::of_row(translator, event) {
+            self.gaps.on_event(self.position()?.begin, hash);
+        }
+        Ok(())
+    }
+
+    /// Accounts for a row that is not sent again.
+    pub(super) fn skip_delivered_row(
+        &self,
+        message: Message<'_>,
+        proof: DeliveryProof,
+        translator: &EventTranslator,
+    ) -> Result<(), Failure> {
+        self.status.record_unsent(proof.reason, 1);
+
+        if proof.is_inherited
+            && let Some(event) = event_from_message(message)
+        {
+            self.record_event(&event, translator)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the transaction. `end` can be confirmed once all events before it are acknowledged.
+    pub(super) fn commit(&mut self, end: Lsn, delivery: &mut Delivery) -> Result<(), Failure> {
+        let position = self.position.take();
+
+        if let Some(journal) = delivery.journal::<WalJournal>() {
+            journal.commit(end);
+        }
+        delivery.commit(Checkpoint::Wal(end))?;
+
+        if let (Some(skip_state), Some(position)) = (&mut self.skip_state, position) {
+            skip_state.on_commit(position.commit_lsn())?;
+        }
+        Ok(())
+    }
+
+    /// Records that the server has sent every transaction that commits before `wal_end`.
+    pub(super) fn on_keepalive(
+        &mut self,
+        wal_end: Lsn,
+        delivery: &mut Delivery,
+    ) -> Result<(), Failure> {
+        if let Some(journal) = delivery.journal::<WalJournal>() {
+            journal.on_keepalive(wal_end)?;
+        }
+        delivery.on_keepalive(wal_end);
+
+        if let Some(skip_state) = &mut self.skip_state {
+            skip_state.on_position(wal_end)?;
+        }
+        Ok(())
+    }
+}
