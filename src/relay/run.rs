@@ -14,6 +14,7 @@ use super::wal::gaps::Gaps;
 use crate::config::{PollConfig, PostgresSettings};
 use crate::source::postgres::NetworkServer;
 
+/// Runs a connector that streams PostgreSQL's WAL, and audits its gaps in the background.
 pub(crate) async fn run_wal(
     config: &PostgresSettings,
     context: RunContext<'_>,
@@ -25,6 +26,7 @@ pub(crate) async fn run_wal(
         gaps: gaps.clone(),
     };
     let _resolver = gaps::start(audited, context.status);
+
     stream_wal(config, context, gaps, process_mode).await
 }
 
@@ -48,20 +50,23 @@ async fn stream_wal(
     let status = context.status;
     let cleanup_progress = CleanupProgress::default();
     let cleanup = || cleanup::start(config, status, &cleanup_progress, &gaps);
-    let connector = WalRelay::new(config, context, gaps.clone(), &cleanup, None);
+    let relay = WalRelay::new(config, context, gaps.clone(), &cleanup, None);
+
     let store = async |skipped| Ok(gaps.store_skip(&skipped).await?);
-    let relay = Box::pin(supervise(connector, process_mode));
-    store_skips_during(relay, status, store).await.map(drop)
+    let run = Box::pin(supervise(relay, process_mode));
+    store_skips_during(run, status, store).await.map(drop)
 }
 
+/// Runs a connector that reads a change log, and audits its gaps in the background.
 pub(crate) async fn run_changes(
     config: &dyn ChangeConfig,
     context: RunContext<'_>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
-    let reader = ChangeRelay::new(config.change_source(), context);
-    let _resolver = gaps::start(ChangeLogGaps::new(config, reader.ledger()), context.status);
-    read_changes(reader, context, process_mode).await
+    let relay = ChangeRelay::new(config.change_source(), context);
+    let _resolver = gaps::start(ChangeLogGaps::new(config, relay.ledger()), context.status);
+
+    read_changes(relay, context, process_mode).await
 }
 
 /// Runs the change loop without the automatic audit, which needs a real server.
@@ -70,23 +75,24 @@ pub(crate) async fn run_changes_unaudited(
     config: &dyn ChangeConfig,
     context: RunContext<'_>,
 ) -> Result<(), RunFailure> {
-    let reader = ChangeRelay::new(config.change_source(), context);
-    read_changes(reader, context, ProcessMode::Alone).await
+    let relay = ChangeRelay::new(config.change_source(), context);
+    read_changes(relay, context, ProcessMode::Alone).await
 }
 
 async fn read_changes(
-    reader: ChangeRelay<'_>,
+    relay: ChangeRelay<'_>,
     context: RunContext<'_>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
-    let ledger = reader.ledger();
+    let ledger = relay.ledger();
     let store = async |skipped| ledger.store_skip(&skipped).await;
-    let relay = Box::pin(supervise(reader, process_mode));
-    store_skips_during(relay, context.status, store)
+    let run = Box::pin(supervise(relay, process_mode));
+    store_skips_during(run, context.status, store)
         .await
         .map(drop)
 }
 
+/// Runs a connector that polls tables.
 pub(crate) async fn run_polling(
     config: PollConfig<'_>,
     context: RunContext<'_>,

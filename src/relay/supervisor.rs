@@ -10,7 +10,7 @@ use super::error::{Failure, RunFailure};
 use super::stop::Stop;
 
 use crate::config::{OnFatal, Settings};
-use crate::model::{ErrorClass, scale_interval};
+use crate::model::{ErrorClass, Problem, scale_interval};
 use crate::ops::{self, DesiredState, Runbook};
 use crate::sink::RetryDelay;
 
@@ -35,36 +35,60 @@ pub(crate) struct RunContext<'c> {
 }
 
 /// A relay from a source to the sink, which the supervisor runs in repeated attempts.
+///
+/// The supervisor calls [`Self::has_progressed`] after each attempt, and then exactly one of
+/// [`Self::on_error`], [`Self::reset`] and [`Self::shutdown`]. A pause adds a reset, even before the
+/// first attempt, and a stop during the delay after an error adds the shutdown. An error that ends
+/// the run is not followed by a shutdown.
+///
+/// Whatever the sequence, an implementer must let the source forget an event only after the broker
+/// has acknowledged it (rule R1), and the next attempt must send every event whose producer was
+/// closed before that.
 pub(super) trait Relay<'c> {
     /// A description of the position from which the next attempt resumes, for messages.
     const RESUME_POINT: &'static str;
 
+    /// Returns the same context on every call.
     fn context(&self) -> RunContext<'c>;
 
-    /// Describes the effect of a pause on the source.
+    /// Describes the effect of a pause on the source, in a sentence without its full stop.
     fn describe_pause(&self) -> &'static str;
 
-    /// Relays events. Returns `Ok` only after a stop is requested.
+    /// Relays events until `stop` is requested, the work [is done](Self::is_done), or an error occurs.
+    ///
+    /// The supervisor awaits the result, so the attempt must end soon after `stop` is requested. It
+    /// must watch this signal rather than the context's, because a pause triggers only this one. While
+    /// it waits, it must keep reporting the connector as alive.
+    ///
+    /// # Errors
+    /// [`Failure::Overdue`] means that work was abandoned because of the stop, and is treated like
+    /// `Ok`. The class of any other error must be accurate, because it decides whether and when the
+    /// attempt is repeated (rule R9).
     async fn attempt(&mut self, stop: &Stop) -> Result<(), Failure>;
 
-    /// Returns whether any attempt has started relaying.
+    /// Returns whether any attempt has started relaying. Until then, a fatal error can end the run.
+    /// Once true, it must stay true.
     fn has_started(&self) -> bool;
 
-    /// Returns whether the last attempt got further than earlier attempts.
+    /// Returns whether the last attempt got further than earlier attempts. This resets the backoff, so
+    /// an attempt that only repeats an earlier one must not count.
     fn has_progressed(&mut self) -> bool;
 
-    /// Returns whether the relay has finished its work.
+    /// Returns whether the relay has finished its work, as it does for `outboxd skip`. Otherwise an
+    /// attempt that succeeds without a stop is followed by another.
     fn is_done(&self) -> bool {
         false
     }
 
-    /// Handles the error that ended an attempt, keeping the producer if it is still valid.
+    /// Prepares for the next attempt after an error. The producer may be kept only if its records in
+    /// flight can still be delivered in order (rules R3 and R4).
     async fn on_error(&mut self, error: &Failure);
 
-    /// Releases the current state gracefully, so that the next attempt starts from scratch.
+    /// Closes the producer, so that the next attempt starts from what the source has stored. Another
+    /// instance may take over in between.
     async fn reset(&mut self);
 
-    /// Shuts down the relay and logs its final state.
+    /// Shuts down the relay and logs its final state. No attempt follows.
     async fn shutdown(&mut self);
 }
 
@@ -75,6 +99,7 @@ async fn run_attempt<'c>(
 ) -> Result<(), Failure> {
     let RunContext { status, stop, .. } = relay.context();
     let stop = stop.child();
+
     // Boxed because this future contains the relay's entire state.
     let mut attempt = Box::pin(relay.attempt(&stop));
     tokio::select! {
@@ -90,6 +115,7 @@ async fn run_attempt<'c>(
 /// Pauses the relay until the desired state changes.
 async fn wait_while_paused<'c>(relay: &mut impl Relay<'c>, desired_state: DesiredState) {
     relay.reset().await;
+
     let RunContext {
         config,
         stop,
@@ -102,17 +128,21 @@ async fn wait_while_paused<'c>(relay: &mut impl Relay<'c>, desired_state: Desire
         config.name
     );
     status.set_paused();
+
     tokio::select! {
         biased;
         () = stop.requested() => return,
         () = status.alive_during(status.wait_for_change(desired_state)) => {}
     }
+
     if !status.desired_state().paused {
         tracing::info!("Resumed.");
         status.set_starting();
     }
 }
 
+/// Runs attempts until the relay is stopped or done, or an error ends the run. Returns the relay,
+/// after its shutdown.
 pub(super) async fn supervise<'c, R: Relay<'c>>(
     mut relay: R,
     process_mode: ProcessMode,
@@ -124,63 +154,49 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
     } = relay.context();
     let exits_if_never_started =
         process_mode == ProcessMode::Alone || config.on_fatal == OnFatal::Exit;
-    let mut backoff = Backoff::new();
-    // The monitor repeats a problem that lasts.
-    let mut last_logged = None;
+    let mut retries = Retries {
+        status,
+        backoff: Backoff::new(),
+        last_logged: None,
+    };
+
     loop {
         let desired_state = status.desired_state();
         if desired_state.paused && !stop.is_requested() {
             wait_while_paused(&mut relay, desired_state).await;
             continue;
         }
+
         let outcome = run_attempt(&mut relay, desired_state).await;
         if relay.has_progressed() {
-            backoff.reset();
-            last_logged = None;
+            retries.backoff.reset();
+            retries.last_logged = None;
         }
         let error = match outcome {
             // The desired state changed, possibly only briefly.
             Ok(()) | Err(Failure::Overdue) if !stop.is_requested() && !relay.is_done() => {
                 relay.reset().await;
-                last_logged = None;
+                retries.last_logged = None;
                 continue;
             }
-            Ok(()) | Err(Failure::Overdue) => {
-                relay.shutdown().await;
-                return Ok(relay);
-            }
+            Ok(()) | Err(Failure::Overdue) => break,
             Err(error) => error,
         };
+
         relay.on_error(&error).await;
         let problem = Runbook::refer(error.to_problem());
-        let (cause, message) = (problem.cause, problem.detail.as_str());
         status.record_problem(error.class(), &problem);
         if error.class() == ErrorClass::Poison {
             status.record_poison_event();
         }
-        let is_new = last_logged.replace(problem.clone()).as_ref() != Some(&problem);
+
         let delay = match error.class() {
             // Authentication succeeded earlier, so a password or certificate is being rotated.
             ErrorClass::Fatal if relay.has_started() && error.is_auth_failure() => {
-                status.report_waiting(problem.clone());
-                if is_new {
-                    tracing::warn!(error = message, %cause, "Authentication failed; retrying.");
-                }
-                backoff.next(RetryDelay::Long)
+                retries.after_auth_failure(&problem)
             }
             ErrorClass::Retry | ErrorClass::Rewind => {
-                let delay = backoff.next(error.retry_delay());
-                status.report_waiting(problem.clone());
-                if is_new {
-                    tracing::warn!(
-                        error = message,
-                        %cause,
-                        "Interrupted; retrying in {} ms, resuming {}. Retries will continue indefinitely.",
-                        delay.as_millis(),
-                        R::RESUME_POINT
-                    );
-                }
-                delay
+                retries.after_interruption(&problem, error.retry_delay(), R::RESUME_POINT)
             }
             ErrorClass::Fatal | ErrorClass::Poison
                 if error.aborts_snapshot() || (exits_if_never_started && !relay.has_started()) =>
@@ -190,29 +206,81 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
             ErrorClass::Fatal | ErrorClass::Poison if config.on_fatal == OnFatal::Exit => {
                 return Err(RunFailure::Stopped(error));
             }
-            ErrorClass::Fatal | ErrorClass::Poison => {
-                if is_new {
-                    tracing::error!(
-                        error = message,
-                        %cause,
-                        "Connector failed. Retrying every {} s; delivery will resume automatically once the cause is fixed.",
-                        FAILED_RETRY_INTERVAL.as_secs()
-                    );
-                }
-                // After the log line, so that whoever sees the state also finds its reason there.
-                status.report_failed(problem);
-                scale_interval(FAILED_RETRY_INTERVAL)
-            }
+            ErrorClass::Fatal | ErrorClass::Poison => retries.after_failure(problem),
         };
+
         tokio::select! {
             biased;
-            () = stop.requested() => {
-                relay.shutdown().await;
-                return Ok(relay);
-            }
-            () = status.wait_for_change(desired_state) => backoff.reset(),
+            () = stop.requested() => break,
+            () = status.wait_for_change(desired_state) => retries.backoff.reset(),
             () = status.skips().wait_for_request() => {}
             () = status.alive_during(tokio::time::sleep(delay)) => {}
         }
+    }
+
+    relay.shutdown().await;
+    Ok(relay)
+}
+
+/// The reporting of failed attempts. Each `after_` method returns the delay before the next attempt.
+struct Retries<'c> {
+    status: &'c ops::ConnectorStatus,
+    backoff: Backoff,
+    /// The problem that was logged last. It is not logged again here, because the process's monitor
+    /// repeats a problem that lasts.
+    last_logged: Option<Problem>,
+}
+
+impl Retries<'_> {
+    fn after_auth_failure(&mut self, problem: &Problem) -> Duration {
+        self.status.report_waiting(problem.clone());
+        if self.should_log(problem) {
+            tracing::warn!(
+                error = problem.detail.as_str(),
+                cause = %problem.cause,
+                "Authentication failed; retrying."
+            );
+        }
+        self.backoff.next(RetryDelay::Long)
+    }
+
+    fn after_interruption(
+        &mut self,
+        problem: &Problem,
+        retry_delay: RetryDelay,
+        resume_point: &str,
+    ) -> Duration {
+        let delay = self.backoff.next(retry_delay);
+
+        self.status.report_waiting(problem.clone());
+        if self.should_log(problem) {
+            tracing::warn!(
+                error = problem.detail.as_str(),
+                cause = %problem.cause,
+                "Interrupted; retrying in {} ms, resuming {resume_point}. Retries will continue indefinitely.",
+                delay.as_millis()
+            );
+        }
+        delay
+    }
+
+    fn after_failure(&mut self, problem: Problem) -> Duration {
+        if self.should_log(&problem) {
+            tracing::error!(
+                error = problem.detail.as_str(),
+                cause = %problem.cause,
+                "Connector failed. Retrying every {} s; delivery will resume automatically once the cause is fixed.",
+                FAILED_RETRY_INTERVAL.as_secs()
+            );
+        }
+
+        // This follows the log line, so that whoever sees the state also finds its reason there.
+        self.status.report_failed(problem);
+        scale_interval(FAILED_RETRY_INTERVAL)
+    }
+
+    /// Returns whether the problem differs from the last one, and remembers it.
+    fn should_log(&mut self, problem: &Problem) -> bool {
+        self.last_logged.replace(problem.clone()).as_ref() != Some(problem)
     }
 }
