@@ -26,6 +26,13 @@ use crate::source::table::{CapturedTable, OutboxFacts, Table};
 type Result<T> = std::result::Result<T, SourceError>;
 
 /// The servers that a connector's settings lead to.
+///
+/// An implementer must guarantee the following:
+///
+/// - A method that is given a [`Server`] uses that server or fails. It never falls back to another,
+///   because the results of a preflight apply only to the server that was checked.
+/// - Each error has the right class, since that alone decides whether it is retried (rule R9).
+/// - Any future can be dropped, as it is at a stop, without leaving a connection open.
 #[async_trait]
 pub(crate) trait SlotServer: Send + Sync {
     /// Opens a session on this server, or else on the primary among the configured ones.
@@ -35,21 +42,28 @@ pub(crate) trait SlotServer: Send + Sync {
         server: Option<&Server>,
     ) -> Result<Box<dyn SlotSession>>;
 
-    /// See [`super::check_accepts_connections`].
+    /// Fails with the server's error if it rejects all new connections, as it does during a smart
+    /// shutdown (rule R11). Any other failure must be ignored.
     async fn check_accepts_connections(
         &self,
         options: &SourceOptions,
         server: &Server,
     ) -> Result<()>;
 
-    /// See [`super::timeline_history`].
+    /// Returns every ancestor of the server's timeline. A history that cannot be read must be an
+    /// error, because an empty one says that the server was never promoted.
     async fn timeline_history(
         &self,
         options: &SourceOptions,
         server: &Server,
     ) -> Result<Vec<TimelineSwitch>>;
 
-    /// See [`ReplicationStream::start_as`].
+    /// Starts to stream from the slot's confirmed position, and shows other instances which connector
+    /// reads the slot (rule R17). `wal_sender_timeout` overrides the server's setting.
+    ///
+    /// The stream must have the slot to itself, so this fails with a retryable error while another
+    /// process reads it. It must contain whole transactions in commit order, and a keepalive must
+    /// never report a position before which a transaction has yet to be sent (rules R1 to R3).
     async fn start_stream(
         &self,
         connector: &ConnectorIdentity,
@@ -111,11 +125,24 @@ macro_rules! slot_session {
     ) => {
         /// A regular session on the slot's server. [`Database`] documents the listed methods.
         ///
-        /// Dropping it ends the session, which releases its claim and rolls its transaction back.
+        /// An implementer must guarantee the following:
+        ///
+        /// - The session stays on one server, and never reconnects by itself. Dropping it ends the
+        ///   session, which releases its claim and rolls its transaction back.
+        /// - At most one session has the claim on a slot. `claim_slot` fails in any other.
+        /// - A query that fails returns an error, never an empty result. Callers take an absent slot,
+        ///   table or comment as a fact (rule R8).
+        /// - `replace_comment` compares and writes atomically, because several processes update the
+        ///   state that the comment holds (rule R7).
+        /// - Each transaction is either in the snapshot that `begin_addition` names or in the stream.
+        /// - `delete_versions` spares a row that has changed since it was read (rule R13).
         #[async_trait]
         pub(crate) trait SlotSession: Send + Sync {
+            /// Returns the server that the session is connected to.
             fn server(&self) -> &Server;
 
+            /// Waits for the session to close, and returns whether a shutdown or an administrator
+            /// terminated it. Must be cancel-safe.
             async fn ended(&mut self) -> bool;
 
             /// See [`lock_wait::inspect_server`].

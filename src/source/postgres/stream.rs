@@ -141,6 +141,7 @@ impl ReplicationStream {
         if let Some(sql) = connector.map(announcement_sql) {
             connection.execute("setting up the session", &sql).await?;
         }
+
         let system = identify_system(&mut connection).await?;
         let (stream, inbound) = Self::begin(options, options.slot.as_str(), connection).await?;
         Ok((stream, inbound, system))
@@ -165,6 +166,7 @@ impl ReplicationStream {
         mut connection: Connection,
     ) -> Result<(Self, Inbound), SourceError> {
         let backend_pid = backend_pid(&mut connection).await?;
+
         let command = format!(
             "START_REPLICATION SLOT {} LOGICAL 0/0 (proto_version '1', publication_names {}{})",
             escape_identifier(slot),
@@ -177,9 +179,10 @@ impl ReplicationStream {
         let (io, inbound, server) = connection
             .into_copy_both("starting the replication stream", &command)
             .await?;
+
         let addresses = io
             .tcp()
-            .and_then(|it| it.peer_addr().ok().zip(it.local_addr().ok()));
+            .and_then(|socket| socket.peer_addr().ok().zip(socket.local_addr().ok()));
         let stream = Self {
             buffer: io.tcp().and_then(ReceiveBuffer::new),
             is_local: addresses.is_some_and(|(peer, local)| peer.ip() == local.ip()),
@@ -269,14 +272,15 @@ impl ReplicationStream {
         let frame = inbound
             .take()
             .map_err(|source| self.io_error(READ_OPERATION, source))?;
+
         match frame {
             None => Ok(StreamEvent::NeedsMore),
             Some(BackendFrame::Message(Message::ErrorResponse(body))) => {
                 let response = ServerMessage::parse(body.fields());
-                Err(match is_missing_publication(&response) {
-                    true => self.missing_publication_error(),
-                    false => response.into_error(READ_OPERATION),
-                })
+                if is_missing_publication(&response) {
+                    return Err(self.missing_publication_error());
+                }
+                Err(response.into_error(READ_OPERATION))
             }
             Some(BackendFrame::Message(Message::NoticeResponse(body)))
                 if is_missing_publication(&ServerMessage::parse(body.fields())) =>
@@ -330,6 +334,7 @@ impl ReplicationStream {
         self.enqueue_status(final_position, true);
         frontend::copy_done(&mut self.outbound);
         self.flush().await?;
+
         loop {
             while self.data(&inbound)?.is_some() {
                 inbound
@@ -342,6 +347,7 @@ impl ReplicationStream {
                 StreamEvent::Ended => break,
             }
         }
+
         frontend::terminate(&mut self.outbound);
         self.flush().await
     }
@@ -420,7 +426,11 @@ pub(super) fn session_settings(major_version: u32, wal_sender_timeout: Option<Du
     let settings = TEXT_FORMAT.iter().chain(NO_TIMEOUTS).copied();
     let statements = settings
         .filter(|(name, _)| major_version >= 17 || *name != "transaction_timeout")
-        .chain(timeout.as_deref().map(|it| ("wal_sender_timeout", it)))
+        .chain(
+            timeout
+                .as_deref()
+                .map(|value| ("wal_sender_timeout", value)),
+        )
         .map(|(name, value)| format!("SET {name} = '{value}';"));
     statements.collect::<Vec<_>>().join(" ")
 }

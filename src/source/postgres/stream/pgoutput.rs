@@ -36,6 +36,7 @@ pub fn decode(message: &[u8]) -> Result<Message<'_>, DecodeError> {
             version,
         })
     };
+
     let message = match kind {
         b'B' => parse_begin(&mut cursor),
         b'C' => parse_commit(&mut cursor),
@@ -58,6 +59,7 @@ pub fn decode(message: &[u8]) -> Result<Message<'_>, DecodeError> {
         b'p' => needs_protocol(3, "Stream Prepare"),
         _ => Err(DecodeError::UnknownKind { kind }),
     }?;
+
     cursor.expect_end()?;
     Ok(message)
 }
@@ -109,6 +111,7 @@ fn parse_relation<'a>(cursor: &mut MessageCursor<'a>) -> Result<Message<'a>, Dec
     let columns = (0..cursor.u16("column count")?)
         .map(|_| parse_column(cursor))
         .collect::<Result<_, _>>()?;
+
     Ok(Message::Relation {
         relation: Relation { id, table, columns },
         replica_identity,
@@ -148,6 +151,8 @@ fn parse_update<'a>(cursor: &mut MessageCursor<'a>) -> Result<Message<'a>, Decod
         b'O' => Some(Box::new(OldRow::Full(parse_row(cursor)?))),
         _ => return Err(cursor.unexpected_byte_error("row tag K, O or N")),
     };
+
+    // Without an old row, the new row's tag was the one read above.
     if old.is_some() {
         cursor.expect_byte(b'N', "row tag N")?;
     }
@@ -171,6 +176,7 @@ fn parse_truncate<'a>(cursor: &mut MessageCursor<'a>) -> Result<Message<'a>, Dec
     let relations = (0..count)
         .map(|_| parse_relation_id(cursor))
         .collect::<Result<_, _>>()?;
+
     Ok(Message::Truncate {
         relations,
         cascade: flags & 1 != 0,
@@ -181,6 +187,8 @@ fn parse_truncate<'a>(cursor: &mut MessageCursor<'a>) -> Result<Message<'a>, Dec
 /// Parses TupleData.
 fn parse_row<'a>(cursor: &mut MessageCursor<'a>) -> Result<Row<'a>, DecodeError> {
     let count = cursor.u16("column count")?;
+
+    // The values go straight into the row, so an error ends the iterator and is returned afterwards.
     let mut failure = None;
     let row = Row::new((0..count).map_while(|_| match parse_value(cursor) {
         Ok(value) => Some(value),

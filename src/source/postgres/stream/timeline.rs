@@ -25,6 +25,7 @@ pub(crate) async fn timeline_history(
     if timeline == 1 {
         return Ok(Vec::new());
     }
+
     let command = format!("TIMELINE_HISTORY {timeline}");
     let row = connection.query_row("reading the timeline history", &command);
     let content = row.await?.into_iter().nth(1).flatten();

@@ -68,7 +68,8 @@ pub fn parse(content: &[u8]) -> Result<WalMessage<'_>, DecodeError> {
     match kind {
         b'w' => {
             let start = cursor.lsn()?;
-            cursor.lsn()?; // WAL end, see XLogData
+            // The WAL end is skipped, because it must never be confirmed.
+            cursor.lsn()?;
             let send_time = cursor.timestamp()?;
             Ok(WalMessage::XLogData(XLogData {
                 start,
@@ -106,8 +107,10 @@ impl StatusUpdate {
 fn encode_at(position: Lsn, send_time: Timestamp, reply_requested: bool, out: &mut BytesMut) {
     /// The length field itself, the kind, three positions, the time and the reply flag.
     const FRAME_LENGTH: u32 = 4 + 1 + 3 * 8 + 8 + 1;
+
     out.put_u8(b'd');
     out.put_u32(FRAME_LENGTH);
+
     out.put_u8(b'r');
     for _ in ["written", "flushed", "applied"] {
         out.put_u64(position.offset());

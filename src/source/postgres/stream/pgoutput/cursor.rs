@@ -94,6 +94,7 @@ impl<'a> MessageCursor<'a> {
             .and_then(|end| Some((rest.get(..end)?, rest.get(end + 1..)?)))
             .ok_or(self.malformed_error(expected))?;
         let text = str::from_utf8(text).map_err(|_| self.malformed_error(expected))?;
+
         self.rest = rest;
         Ok(text)
     }
