@@ -79,7 +79,7 @@ pub struct TableMapping {
 
 /// Column properties derived from indexes and defaults, by column name.
 #[derive(Debug, Clone, Default)]
-pub(in crate::source) struct ColumnProperties {
+pub(crate) struct ColumnProperties {
     /// The columns of each unique index that covers all rows, starting with the primary key.
     pub(in crate::source) unique_keys: Vec<Vec<String>>,
     /// Columns that have a default other than NULL or false.
