@@ -82,7 +82,8 @@ pub enum RelayError {
     /// The server fails every time it decodes a transaction.
     #[error(
         "PostgreSQL cannot send the transaction that commits at {lsn}: {why}; no later event can be delivered \
-         until this is fixed. To skip the whole transaction, run outboxd skip --transaction --lsn {lsn}"
+         until this is fixed. To skip the whole transaction, run \
+         `outboxd skip FILE --transaction --lsn {lsn} --reason 'cannot be read'`"
     )]
     Unreadable {
         /// The transaction's commit position.
