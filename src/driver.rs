@@ -77,4 +77,3 @@ pub(crate) async fn set_up(
     }
     driver.set_up(request, output).await
 }
-

@@ -25,4 +25,3 @@ pub(crate) async fn check_connector(config: &Connector, output: &dyn Output) -> 
 pub(crate) async fn would_fall_back(config: &Connector) -> bool {
     check_guarantee(config, &*select(config)).await.outlook == Outlook::AtLeastOnce
 }
-

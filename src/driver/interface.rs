@@ -149,4 +149,3 @@ pub(crate) struct SkipTarget {
     pub(crate) table: Option<String>,
     pub(crate) reason: String,
 }
-

@@ -38,4 +38,3 @@ pub(super) enum InferredRole {
     /// Not recognised as state. The column may be a part of the message.
     Unknown,
 }
-

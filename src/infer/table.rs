@@ -117,4 +117,3 @@ impl<'s> CandidateTable<'s> {
         }
     }
 }
-

@@ -27,4 +27,3 @@ impl Remarks {
         self.add(sentence);
     }
 }
-

@@ -83,4 +83,3 @@ fn expression(
         .or_else(|| Some(place.spell(guess::nearest_term(sample, target)?.0)))
         .or_else(|| Some(place.spell(guess::substitute(sample, target, remarks)?)))
 }
-

@@ -37,4 +37,3 @@ pub(super) fn is_uuid(value: &[u8]) -> bool {
 pub(super) fn is_volatile(value: &[u8], count: usize) -> bool {
     is_any_time(value) || count == 1 && is_uuid(value)
 }
-

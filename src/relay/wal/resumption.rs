@@ -189,4 +189,3 @@ async fn note_guarantee(gaps: Gaps, source: SourceOptions, server: Server) {
         sleep(scale_interval(NOTE_INTERVAL)).await;
     }
 }
-

@@ -74,4 +74,3 @@ pub(super) fn extract_statement(file: &str, prefix: &str) -> String {
         .unwrap_or_default()
         .to_owned()
 }
-

@@ -161,7 +161,9 @@ impl LedgerRecord {
         } else {
             listing.earlier_rows
         };
-        uncovered.new.retain(|_| treatment != EarlierRows::LeftOut);
+        if treatment == EarlierRows::LeftOut {
+            uncovered.new.clear();
+        }
 
         for mut gap in uncovered.into_gaps(self.outboxes.unlisted_since()) {
             if gap.has_only_new_tables && treatment == EarlierRows::Sent {

@@ -111,7 +111,10 @@ pub(super) fn publication_change(
         true => SuspicionLevel::Definite,
         false => SuspicionLevel::Tentative,
     };
-    tables.retain(|_| !is_row_changed);
+
+    if is_row_changed {
+        tables.clear();
+    }
     tables.sort_unstable();
     tables.dedup();
     Some((suspicion, tables))
