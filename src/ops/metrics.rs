@@ -1,15 +1,15 @@
 //! Prometheus metrics, pre-registered so that an update costs only one or two atomic operations.
 
 mod capture;
+mod cleanup;
 mod client;
 mod debezium;
 mod gaps;
 mod merge;
 mod names;
-mod queue;
+mod polling;
 mod slot;
 mod stranded;
-mod table;
 mod worker;
 
 use std::collections::HashMap;
@@ -23,6 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 use super::ConnectorInfo;
 use super::interruptions::{InterruptionKind, InterruptionTotals};
 pub use capture::CaptureMetrics;
+pub use cleanup::TableMetrics;
 use client::ClientMetrics;
 use debezium::DebeziumMetrics;
 pub(super) use merge::merge;
@@ -30,10 +31,9 @@ use names::{
     BUILD_INFO, ERRORS, EVENTS_DELIVERED, INTERRUPTED_SECONDS, INTERRUPTIONS, PROBLEM,
     TOKEN_EXPIRY, UNSENT_EVENTS,
 };
-pub use queue::QueueMetrics;
-pub(super) use queue::TableBacklog;
+pub use polling::QueueMetrics;
+pub(super) use polling::TableBacklog;
 use slot::SlotMetrics;
-pub use table::TableMetrics;
 
 pub(crate) use worker::AbandonedSlot;
 

@@ -17,7 +17,8 @@ use crate::relay::stop::Stop;
 use crate::sink::TransactionSetupError;
 use crate::source::changes::ChangeSession;
 
-/// The interval at which the position is stored during delivery.
+/// The interval at which the position is stored while events are delivered. Otherwise, the store's
+/// longer idle interval applies.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which open gaps are read again, because a command may have closed them.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);

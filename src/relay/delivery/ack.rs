@@ -31,8 +31,8 @@ pub struct Limits {
 /// The events in flight and the commits that are waiting for them.
 ///
 /// An event is *in flight* from [`enqueue`](Self::enqueue) until it and all earlier events are
-/// acknowledged. An event acknowledged after a gap still counts, which bounds both memory use and
-/// the number of events resent after a crash.
+/// acknowledged. An acknowledged event behind an unacknowledged one still counts, which bounds both
+/// memory use and the number of events resent after a crash.
 #[derive(Debug)]
 pub struct AckWindow<P = Lsn> {
     limits: Limits,

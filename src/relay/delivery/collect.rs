@@ -66,6 +66,7 @@ impl Delivery {
 
         for report in reports.drain(..) {
             match report.outcome {
+                // A deliberate fault for tests, which releases do not have.
                 Ok(()) if failpoint::acknowledges_on_enqueue() => {}
                 Ok(()) => {
                     self.window.acknowledge(report.sequence)?;

@@ -137,6 +137,7 @@ impl Delivery {
         self.monitoring.spans.on_enqueued(sequence);
         self.blockers.on_enqueued(sequence);
 
+        // Tests use these faults to prove that their oracle notices a loss. Releases have neither.
         failpoint::maybe_crash(CrashPoint::AfterEnqueue);
         if failpoint::acknowledges_on_enqueue() {
             self.window.acknowledge(sequence)?;

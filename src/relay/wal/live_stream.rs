@@ -62,7 +62,10 @@ impl LiveStream<'_> {
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
         delivery.collect()?;
-        Ok(self.upstream.report_if_due(delivery.confirmed()).await?)
+        Ok(self
+            .upstream
+            .send_status_if_due(delivery.confirmed())
+            .await?)
     }
 
     /// Reports any delivery problem, and fails if the server has been unresponsive for too long.

@@ -134,7 +134,7 @@ impl Upstream {
 
     /// Sends a status update if one is due. Every loop that holds the stream calls this, so it also
     /// serves as the relay's liveness signal (rule R10).
-    pub(crate) async fn report_if_due(
+    pub(crate) async fn send_status_if_due(
         &mut self,
         confirmed: ConfirmedLsn,
     ) -> Result<(), SourceError> {
@@ -164,7 +164,7 @@ impl Upstream {
                 biased;
                 outcome = &mut work => return outcome.map_err(Into::into),
                 () = tokio::time::sleep_until(self.due_at(confirmed)) => {
-                    self.report_if_due(confirmed).await?;
+                    self.send_status_if_due(confirmed).await?;
                 }
             }
         }

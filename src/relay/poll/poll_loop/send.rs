@@ -79,7 +79,8 @@ impl PollLoop<'_, '_> {
                 continue;
             }
 
-            // An earlier row of this very batch may have blocked the key.
+            // The query leaves out the keys that were blocked before, but an earlier row of this
+            // batch may have blocked another.
             let is_key_held = key.as_ref().is_some_and(|key| held_keys.contains(key));
             if is_key_held || table.blocked.is_blocked(row.id(), key.as_deref()) {
                 continue;
