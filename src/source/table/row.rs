@@ -147,11 +147,22 @@ impl StoredRow {
     /// # Errors
     /// Fails if a value is not valid UTF-8.
     pub(crate) fn to_row(&self) -> Result<Row<'_>, InvalidRow> {
-        let value = |index| {
-            let value = self.get(index)?;
-            Ok(value.map_or(Value::Null, |text| Value::Text(text.as_bytes())))
+        let row = if let RowData::Packed(text, ranges) = &self.0 {
+            // Nearly every event takes this path, which cannot fail.
+            let bytes = |range: &Option<Range<usize>>| text.as_bytes().get(range.clone()?);
+            Row::new(
+                ranges
+                    .iter()
+                    .map(|range| bytes(range).map_or(Value::Null, Value::Text)),
+            )
+        } else {
+            let value = |index| {
+                let value = self.get(index)?;
+                Ok(value.map_or(Value::Null, |text| Value::Text(text.as_bytes())))
+            };
+            (0..self.len()).map(value).collect::<Result<_, _>>()?
         };
-        let row: Row<'_> = (0..self.len()).map(value).collect::<Result<_, _>>()?;
+
         Ok(match &self.1 {
             Some(annotations) => row.with_defects(&annotations.defects),
             None => row,

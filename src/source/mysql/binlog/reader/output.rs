@@ -82,7 +82,10 @@ impl ChangeQueue {
 
     pub(super) fn take_ready(&mut self) -> Vec<Change> {
         self.ready_bytes = 0;
-        std::mem::take(&mut self.ready)
+
+        // In a backlog, the next batch is about as long, and growing it would copy it several times.
+        let next = Vec::with_capacity(self.ready.len());
+        std::mem::replace(&mut self.ready, next)
     }
 
     pub(super) fn push(&mut self, change: Change) {
