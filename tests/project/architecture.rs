@@ -78,7 +78,7 @@ fn relay_reads_only_the_replaceable_clock() {
 fn simulated_code_polls_branches_in_a_fixed_order() {
     let directories = [
         "relay/",
-        "sink/queued/",
+        "sink/queued",
         "simulation/",
         "ops/connector_status",
     ];
@@ -96,7 +96,7 @@ fn only_kafka_sink_uses_rdkafka() {
     for (file, text) in read_sources() {
         let uses_rdkafka = text.contains("rdkafka::");
         assert!(
-            !uses_rdkafka || file.starts_with("sink/kafka/"),
+            !uses_rdkafka || file.starts_with("sink/kafka"),
             "{file} uses rdkafka"
         );
     }
