@@ -76,17 +76,12 @@ fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let length = u32::try_from(data.len()).unwrap_or(u32::MAX);
     let mut hash = SEED ^ length;
-    let mut words = data.chunks_exact(4);
-    for word in &mut words {
-        let word = word
-            .iter()
-            .rev()
-            .fold(0, |acc, byte| acc << 8 | u32::from(*byte));
-        let mixed = word.wrapping_mul(M);
+    let (words, rest) = data.as_chunks::<4>();
+    for word in words {
+        let mixed = u32::from_le_bytes(*word).wrapping_mul(M);
         let mixed = (mixed ^ (mixed >> 24)).wrapping_mul(M);
         hash = hash.wrapping_mul(M) ^ mixed;
     }
-    let rest = words.remainder();
     if !rest.is_empty() {
         let rest = rest
             .iter()

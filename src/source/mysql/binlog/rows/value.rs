@@ -240,15 +240,7 @@ pub(super) fn big_endian(bytes: &[u8]) -> u64 {
 }
 
 fn little_endian(bytes: &[u8]) -> u64 {
-    match *bytes {
-        // Every string has such a length before it.
-        [low] => low.into(),
-        [low, high] => u16::from_le_bytes([low, high]).into(),
-        _ => bytes
-            .iter()
-            .rev()
-            .fold(0, |number, byte| number << 8 | u64::from(*byte)),
-    }
+    (bytes.iter().rev()).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
 /// Reads a little-endian integer of one to eight bytes in two's complement.
