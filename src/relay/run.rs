@@ -98,7 +98,7 @@ pub(crate) async fn run_polling(
     context: RunContext<'_>,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
-    supervise(PollRelay::new(config, context), process_mode)
+    Box::pin(supervise(PollRelay::new(config, context), process_mode))
         .await
         .map(drop)
 }
