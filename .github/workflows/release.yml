@@ -1,4 +1,4 @@
-# For a tag such as v0.1.4: runs CI, builds the release files and the image for x86-64 and arm64,
+# For a tag such as v0.1.5: runs CI, builds the release files and the image for x86-64 and arm64,
 # pushes the image to ghcr.io, and creates a draft release for a maintainer to publish.
 name: Release
 

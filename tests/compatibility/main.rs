@@ -17,6 +17,7 @@
 #[macro_use]
 mod macros;
 
+mod release_120707b8;
 mod release_395c426;
 mod release_7ae5036b;
 mod release_7c445c1;
