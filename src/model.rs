@@ -45,6 +45,8 @@ mod size;
 mod slot;
 mod source_kind;
 mod sql_fragment;
+#[cfg(test)]
+pub(crate) mod stored_formats;
 mod table;
 mod test_hooks;
 mod time_zone;

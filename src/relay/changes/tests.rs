@@ -4,6 +4,7 @@ mod coverage;
 mod gaps;
 mod obstacles;
 mod snapshots;
+mod stored_formats;
 mod stores;
 
 use std::future::pending;

@@ -45,3 +45,43 @@ pub(crate) fn routing_hash(config: &Settings, tables: &TableSelection) -> u32 {
     }
     u32::from_be_bytes(short_digest(&parts.join("\n")))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::{Environment, PostgresSettings, load_connector};
+
+    const SETTINGS: &str = "
+connector.class=io.debezium.connector.postgresql.PostgresConnector
+database.hostname=unused
+database.user=unused
+database.dbname=unused
+bootstrap.servers=kafka:9092
+topic.prefix=test
+transforms=outbox
+transforms.outbox.type=io.debezium.transforms.outbox.EventRouter
+key.converter=org.apache.kafka.connect.storage.StringConverter
+value.converter=org.apache.kafka.connect.storage.StringConverter
+";
+
+    fn load_with(line: &str) -> PostgresSettings {
+        let file = tempfile::NamedTempFile::with_suffix(".properties").unwrap();
+        std::fs::write(file.path(), [SETTINGS, line].concat()).unwrap();
+        let loaded = load_connector(file.path(), None, &[], &Environment::default());
+        loaded.unwrap().config.into_postgres().unwrap()
+    }
+
+    /// With other hashes, an upgrade would look like a change of the settings.
+    #[test]
+    fn settings_keep_the_hashes_of_format_5() {
+        let listed = load_with("table.include.list=public.outbox");
+        assert_eq!(selection_hash(&listed, &listed.source.tables), 103_139_765);
+        assert_eq!(routing_hash(&listed, &listed.source.tables), 4_237_829_389);
+
+        let unlisted = load_with("");
+        assert_eq!(
+            selection_hash(&unlisted, &unlisted.source.tables),
+            1_338_746_181
+        );
+    }
+}

@@ -300,6 +300,7 @@ impl<'c> LedgerAccess<'c> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::stored_formats::{assert_preserved, read_sample};
 
     #[test]
     fn gaps_of_a_connector_and_of_its_predecessor_remain() {
@@ -318,5 +319,16 @@ mod tests {
             Vec::from_iter(gaps.iter().map(|gap| &gap.cause)),
             ["former", "own"]
         );
+    }
+
+    #[test]
+    fn ledger_and_closures_of_format_5_open_whole() {
+        let record = read_sample("120707b8-gaps.json");
+        let closures = read_sample("120707b8-closed.json");
+
+        let loaded = Loaded::parse(Some(&record), Some(&closures));
+
+        assert_preserved(&record, &json!(loaded.record).to_string());
+        assert_preserved(&closures, &json!(loaded.closures).to_string());
     }
 }

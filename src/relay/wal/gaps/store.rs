@@ -249,6 +249,8 @@ impl Stored {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::stored_formats::{assert_preserved, read_sample};
+    use crate::model::{RelationId, TableName};
     use crate::relay::ledger::Gap;
 
     const RECORD: &str = "outboxd slot=claims left=0/1A2B3C8 xid=731 read=12 system=7123456789012345678 since=1766042345";
@@ -298,5 +300,46 @@ mod tests {
     fn damaged_list_is_an_open_gap() {
         let stored = Stored::parse(Some(r#"outboxd gaps of claims: {"open":[{"#), &slot());
         assert_eq!(stored.gaps.open.len(), 1);
+    }
+
+    #[test]
+    fn comment_of_format_5_opens_whole() {
+        let find_part = |comment: &str, prefix: &str| {
+            let part = comment
+                .split("; ")
+                .find_map(|part| part.strip_prefix(prefix));
+            part.expect(comment).to_owned()
+        };
+        let comment = read_sample("120707b8-comment.txt");
+
+        let stored = Stored::parse(Some(&comment), &slot());
+        let rewritten = stored.write_into("", &slot());
+
+        let gaps = "outboxd gaps of claims: ";
+        assert_preserved(&find_part(&comment, gaps), &find_part(&rewritten, gaps));
+        let record = "outboxd slot=claims ";
+        assert_eq!(find_part(&rewritten, record), find_part(&comment, record));
+    }
+
+    #[test]
+    fn outboxes_and_skips_of_format_5_are_recognised() {
+        let table = |name: &str| TableName {
+            schema: "public".to_owned(),
+            name: name.to_owned(),
+        };
+        let comment = read_sample("120707b8-comment.txt");
+
+        let gaps = Stored::parse(Some(&comment), &slot()).gaps;
+
+        let known = gaps.known_tables().unwrap();
+        assert!(known.contains(&table("outbox")));
+        assert!(known.contains_id(RelationId(16385)));
+        assert!(
+            known
+                .origin(RelationId(1), &table("dropped"))
+                .is_recreated()
+        );
+        assert!(known.was_awaited(&table("awaited")));
+        assert_eq!(gaps.skipped[0].event_in(&table("outbox")), Some("17"));
     }
 }

@@ -304,3 +304,31 @@ fn invalid_offset(table: &TableName) -> MySqlError {
          restore the row, or use that release"
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_keep_the_keys_of_format_5() {
+        let keys = RowKeys {
+            connector: "claims".to_owned(),
+            topic_prefix: "test".to_owned(),
+        };
+        let digest = "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08";
+
+        assert_eq!(keys.position(), "'claims', 'test'");
+        assert_eq!(
+            keys.record(SideRecord::Ledger),
+            format!("'claims', 'outboxd gaps {digest}'")
+        );
+        assert_eq!(
+            keys.record(SideRecord::Closures),
+            format!("'claims', 'outboxd closed {digest}'")
+        );
+        assert_eq!(
+            keys.record(SideRecord::Name(0xab)),
+            "'outboxd name', '00000000000000ab'"
+        );
+    }
+}

@@ -169,6 +169,7 @@ impl fmt::Display for ResumePoint {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::stored_formats::{assert_preserved, read_sample};
 
     #[test]
     fn details_apply_only_to_their_own_lsn() {
@@ -193,5 +194,15 @@ mod tests {
         let details = point.to_details();
         assert_eq!(ResumePoint::from_details(&details, lsn), Some(point));
         assert_eq!(ResumePoint::from_details(&details, lsn.next()), None);
+    }
+
+    #[test]
+    fn details_of_format_5_open_whole() {
+        let lsn: LogPosition = "00000027:00000758:0005".parse().unwrap();
+        let details = read_sample("120707b8-sqlserver-position.json");
+
+        let point = ResumePoint::from_details(&details, lsn).unwrap();
+
+        assert_preserved(&details, &point.to_details());
     }
 }
