@@ -17,6 +17,7 @@ mod gaps;
 mod in_flight;
 mod init;
 mod isolation;
+mod kills;
 mod large_rows;
 mod mapping_faults;
 mod migrations;
