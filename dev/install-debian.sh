@@ -72,6 +72,7 @@ list_missing_packages() {
     # The tests read Helm's output with PyYAML.
     helm) need_conda && need_module yaml python3-yaml ;;
     kustomize | actionlint) need_conda ;;
+    deny) need_conda && need git ;;
     python | connect-client | tsql) need_pip ;;
     schemas) need_pip && need go golang-go ;;
     go) need go golang-go ;;

@@ -30,12 +30,13 @@ CONFLUENT_KAFKA_VERSION=2.16.1
 KAFKA_CONNECT_PY_VERSION=1.0.0
 # The Python client that reads what outboxd has sent to RabbitMQ.
 PIKA_VERSION=1.5.2
-# dev/install has the checksums of these five.
+# dev/install has the checksums of these six.
 NEXTEST_VERSION=0.9.132
 RABBITMQ_VERSION=4.2.5
 HELM_VERSION=4.2.0
 KUSTOMIZE_VERSION=5.8.1
 ACTIONLINT_VERSION=1.7.12
+DENY_VERSION=0.19.0
 MUTANTS_VERSION=27.1.0
 DEFAULT_POSTGRES=17
 ALL_POSTGRES=(14 15 16 17 18)
@@ -70,6 +71,7 @@ AVRO_CLIENT="$CACHE/confluent-kafka-$CONFLUENT_KAFKA_VERSION"
 CONNECT_CLIENT="$CACHE/kafka-connect-py-$KAFKA_CONNECT_PY_VERSION"
 NEXTEST="$CACHE/nextest-$NEXTEST_VERSION"
 MUTANTS="$CACHE/mutants-$MUTANTS_VERSION"
+DENY="$CACHE/deny-$DENY_VERSION"
 HELM="$CACHE/helm-$HELM_VERSION"
 KUSTOMIZE="$CACHE/kustomize-$KUSTOMIZE_VERSION"
 ACTIONLINT="$CACHE/actionlint-$ACTIONLINT_VERSION"
@@ -128,6 +130,9 @@ kafka_classes() {
   archive="$KAFKA_HEAD_START/$1-$(java_build)"
   [[ ! -e "$archive" ]] || echo "-XX:SharedArchiveFile=$archive"
 }
+
+# minimum_rust: the oldest release that Cargo.toml promises, such as 1.91.0.
+minimum_rust() { sed -n 's/^rust-version = "\(.*\)"/\1.0/p' "$DEV/../Cargo.toml" | cut -d . -f 1-3; }
 
 # The major version of the compiler's LLVM. Coverage data can be read only by tools of that version.
 llvm_version() { rustc -vV | sed -n 's/^LLVM version: \([0-9]*\).*/\1/p'; }
