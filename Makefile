@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all stress sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint bench micro image image-test install-test release
+.PHONY: help build demo test test-all stress sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint deny bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -116,8 +116,11 @@ mutants: ## lists small changes to the code that no unit test notices: SAMPLE=20
 docs: ## regenerates the pages of options, commands, metrics and causes in docs/reference
 	@OUTBOXD_TEST_UPDATE_SNAPSHOTS=1 dev/unit cli::reference
 
-lint: ## checks formatting, clippy, Python, shell scripts, deployments, workflows and dependencies; fails on any warning
-	@dev/lint
+lint: ## checks formatting, clippy, Python, shell scripts, deployments, workflows and dependencies; fails on any warning; QUICK=1 analyses the library only once, as .ci/run does
+	@dev/lint $(if $(QUICK),--quick)
+
+deny: ## checks the dependencies for security advisories, and their licences and origins
+	@dev/deny
 
 fuzz: ## fuzzes the parsers for MINUTES=10 each; TARGET=name selects one
 	dev/install build
@@ -142,5 +145,5 @@ image-test: ## builds the image and tests delivery with it; prints its size and 
 install-test: ## installs outboxd from a git URL, the crate archive and a Debian package, and tests delivery with each; FROM=git, crate or deb selects one
 	@dev/install-test $(FROM)
 
-release: ## builds x86-64 and arm64 packages with an SBOM, and the Helm chart, in target/release-files
-	@dev/release
+release: ## builds x86-64 and arm64 packages with an SBOM, and the Helm chart, in target/release-files; CPUS=x86_64 or aarch64 builds one
+	@dev/release $(CPUS)

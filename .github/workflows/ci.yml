@@ -11,7 +11,7 @@ permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.workflow }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 env:
@@ -29,7 +29,7 @@ jobs:
           - { name: cargo-test, command: cargo test }
           - { name: cargo-install, command: cargo install --path . --locked }
           - { name: tests, command: .ci/run tests }
-          - { name: stress, command: .ci/run stress }
+          - { name: kills, command: .ci/run kills }
           - { name: checks, command: .ci/run checks }
     runs-on: ubuntu-24.04
     timeout-minutes: 90

@@ -1,10 +1,11 @@
-# Runs .ci/scheduled every night: all PostgreSQL and MySQL versions, random seeds, and the tests that run on request.
+# Runs every part of .ci/scheduled, each night and for a release.
 name: Scheduled
 
 on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -14,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [versions, mysql, seeds, on-request]
+        part: [versions, mysql, seeds, on-request, demos, lint, deny, minimum-rust]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     # The environment of ci.yml, which gives the reasons.
@@ -26,4 +27,5 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: rustup component add clippy rustfmt
       - run: .ci/scheduled ${{ matrix.part }}
