@@ -1,10 +1,13 @@
-# For a tag such as v0.1.5: runs CI, builds the release files and the image for x86-64 and arm64,
-# pushes the image to ghcr.io, and creates a draft release for a maintainer to publish.
+# For a tag such as v0.1.5: runs CI and the scheduled checks, builds the release files and the image for
+# x86-64 and arm64, pushes the image to ghcr.io, and creates a draft release for a maintainer to publish.
+#
+# Started by hand, even on a tag, it is a trial: it checks and builds the same, and publishes nothing.
 name: Release
 
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -28,7 +31,7 @@ jobs:
         run: |
           version="$(cargo pkgid)"
           version="${version##*[#@]}"
-          if [[ "$GITHUB_REF_NAME" != "v$version" ]]; then
+          if [[ "$GITHUB_REF_TYPE" = tag && "$GITHUB_REF_NAME" != "v$version" ]]; then
             echo "::error::The tag is $GITHUB_REF_NAME, but the version in Cargo.toml is $version."
             exit 1
           fi
@@ -38,9 +41,19 @@ jobs:
     needs: version
     uses: ./.github/workflows/ci.yml
 
+  scheduled:
+    needs: version
+    uses: ./.github/workflows/scheduled.yml
+
   files:
     needs: version
-    runs-on: ubuntu-24.04
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {cpu: x86_64, runner: ubuntu-24.04}
+          - {cpu: aarch64, runner: ubuntu-24.04-arm}
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     # Binaries built on a newer distribution would need a newer glibc than the packages declare.
     container:
@@ -51,17 +64,38 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: make release
-      - run: dev/install-test target/release-files/*_x86_64.deb
+      - run: make release CPUS=${{ matrix.cpu }}
+      - run: dev/install-test target/release-files/*.deb
       - uses: actions/upload-artifact@v6
         with:
-          name: release-files
+          name: files-${{ matrix.cpu }}
           path: target/release-files
           if-no-files-found: error
 
+  collect:
+    needs: files
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          pattern: files-*
+      - name: Combine the packages, with one chart and one list of checksums
+        run: |
+          mkdir files
+          cp files-*/*.tar.gz files-*/*.deb files-x86_64/*.tgz files
+          cd files
+          sha256sum -- *.tar.gz *.deb *.tgz | tee SHA256SUMS
+      - uses: actions/upload-artifact@v6
+        with:
+          name: release-files
+          path: files
+          if-no-files-found: error
+
   image:
-    needs: [version, ci]
+    needs: [version, ci, scheduled, files]
     strategy:
+      fail-fast: false
       matrix:
         include:
           - {architecture: amd64, runner: ubuntu-24.04}
@@ -80,6 +114,7 @@ jobs:
       - run: make image
       - run: docker run --rm --read-only outboxd --version
       - name: Push the image
+        if: github.event_name == 'push'
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
@@ -88,7 +123,8 @@ jobs:
           docker push "$TAG"
 
   publish:
-    needs: [version, files, image]
+    if: github.event_name == 'push'
+    needs: [version, collect, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
