@@ -5,6 +5,10 @@
 //! Event Router, sends them to Kafka, RabbitMQ, Azure Event Hubs or Azure Service Bus, and
 //! **confirms an event to the database only after the broker has acknowledged it**.
 //!
+//! # The Rust API
+//! outboxd is a program. The public items of earlier releases are kept working, but the API is
+//! closed, and **not meant for new programs**. Use the command line or the HTTP API instead.
+//!
 //! # Layout
 //! Modules are listed in data-flow order; acknowledgements flow in the opposite direction.
 //!
