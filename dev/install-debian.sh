@@ -57,6 +57,7 @@ list_missing_packages() {
     registry) need_maven && need_pip && need_http_client ;;
     mysql-*) need_conda && need openssl ;;
     pg-upgrade) need_conda ;;
+    patroni) need_conda && need ps procps && need_module 'ensurepip, venv' python3-venv ;;
     mariadb) need openssl ;;
     rabbitmq) need_conda && need_pip && need_http_client && need openssl ;;
     cosmos) need_pip && need_http_client ;;
@@ -177,6 +178,18 @@ fetch_pgbouncer() {
   local folder="$CACHE/pgbouncer"
   fetch_once "$folder" PgBouncer unpack_packages pgbouncer
   write_launcher pgbouncer "LD_LIBRARY_PATH=$folder/libraries" "$folder/usr/sbin/pgbouncer"
+}
+
+fetch_etcd() {
+  local folder="$CACHE/etcd"
+  fetch_once "$folder" etcd unpack_packages etcd-server
+  write_launcher etcd "$folder/usr/bin/etcd"
+}
+
+fetch_haproxy() {
+  local folder="$CACHE/haproxy"
+  fetch_once "$folder" HAProxy unpack_packages haproxy
+  write_launcher haproxy "LD_LIBRARY_PATH=$folder/libraries" "$folder/usr/sbin/haproxy"
 }
 
 # Installing man-db would enable a daily job.

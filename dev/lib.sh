@@ -30,6 +30,9 @@ CONFLUENT_KAFKA_VERSION=2.16.1
 KAFKA_CONNECT_PY_VERSION=1.0.0
 # The Python client that reads what outboxd has sent to RabbitMQ.
 PIKA_VERSION=1.5.2
+# Patroni and its PostgreSQL driver.
+PATRONI_VERSION=4.1.6
+PSYCOPG_VERSION=2.9.13
 # dev/install has the checksums of these six.
 NEXTEST_VERSION=0.9.132
 RABBITMQ_VERSION=4.2.5
@@ -85,6 +88,7 @@ else
   AS_POSTGRES=()
 fi
 REPACK="$POSTGRES_HOME/repack"
+PATRONI="$POSTGRES_HOME/patroni-$PATRONI_VERSION"
 
 # is_lean: whether to tune the servers for many short tests, as dev/it does. Benchmarks and demos do not.
 is_lean() { [[ -n "${OUTBOXD_TEST_LEAN_SERVERS:-}" ]]; }

@@ -10,12 +10,13 @@ pub mod deployment;
 mod first_start;
 mod log;
 mod one_row;
-mod oracle;
+pub mod oracle;
 mod outboxes;
 mod planned;
 mod polled;
 pub mod relay;
 pub mod source;
+pub mod writer;
 
 use source::PositionStore::{Table, Topic};
 use source::{Binlog, ChangeTables, Publication, Wal};

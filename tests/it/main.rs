@@ -18,6 +18,7 @@ mod commands;
 mod compatibility;
 mod config;
 mod cosmos;
+mod drill;
 mod exactly_once;
 mod fixtures;
 mod guarantee;

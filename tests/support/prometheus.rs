@@ -1,6 +1,7 @@
 //! Runs a Prometheus server that scrapes an outboxd instance.
 
 use std::process::{Child, Command, Stdio};
+use std::time::SystemTime;
 
 use serde_json::Value;
 
@@ -16,12 +17,17 @@ pub struct Prometheus {
 impl Prometheus {
     /// Starts a server that scrapes `target` and evaluates `rules` every second.
     pub async fn start(target: &str, rules: &str) -> Self {
+        Self::start_for(&[target], rules).await
+    }
+
+    /// Like [`Self::start`], for several replicas.
+    pub async fn start_for(targets: &[&str], rules: &str) -> Self {
         let dir = scratch_dir("prometheus");
         std::fs::write(dir.join("rules.yml"), rules).expect("write the rules");
         let config = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n\
              rule_files: [rules.yml]\n\
-             scrape_configs:\n  - job_name: outboxd\n    static_configs: [{{targets: ['{target}']}}]\n",
+             scrape_configs:\n  - job_name: outboxd\n    static_configs: [{{targets: {targets:?}}}]\n",
         );
         let file = dir.join("prometheus.yml");
         std::fs::write(&file, config).expect("write the configuration");
@@ -33,6 +39,7 @@ impl Prometheus {
                 dir.join("data").display()
             ))
             .arg(format!("--web.listen-address={address}"))
+            .arg("--web.enable-admin-api")
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()
@@ -57,10 +64,38 @@ impl Prometheus {
 
     /// Returns the number of series that a query currently returns.
     pub async fn series_count(&self, query: &str) -> usize {
+        self.query(query).await.len()
+    }
+
+    /// Returns the series that a query currently returns.
+    pub async fn query(&self, query: &str) -> Vec<Value> {
         let mut encoded = form_urlencoded::Serializer::new(String::new());
         let encoded = encoded.append_pair("query", query).finish();
         let response = self.get(&format!("/api/v1/query?{encoded}")).await;
-        response["data"]["result"].as_array().map_or(0, Vec::len)
+        response["data"]["result"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Deletes the earlier samples of every series.
+    pub async fn delete_samples_before(&self, end: SystemTime) {
+        let end = end.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+        let query = form_urlencoded::Serializer::new(String::new())
+            .append_pair("match[]", "{__name__!=''}")
+            .append_pair("end", &end.as_secs().to_string())
+            .finish();
+
+        let path = format!("/api/v1/admin/tsdb/delete_series?{query}");
+        let (code, body) = http::request(&self.address, "POST", &path, "").await;
+        assert_eq!(code, 204, "{body}");
+    }
+
+    /// Waits for a scrape that is late enough for the rules to have been evaluated again.
+    pub async fn wait_for_evaluation(&self) {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs_f64();
+        self.wait_for_series(&format!("timestamp(up) > {now} + 1.5"))
+            .await;
     }
 
     /// Waits until a query returns at least one series.

@@ -101,7 +101,7 @@ fn report_skip(reason: &str) {
     }
 }
 
-pub(super) fn required_env(name: &str) -> String {
+pub fn required_env(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| {
         panic!("{name} is not set: these tests need services; run them with `make it T=name`, or prefix the command with `dev/with-services`")
     })

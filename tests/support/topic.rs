@@ -92,7 +92,7 @@ pub fn partitions(kafka: &str, topic: &str) -> usize {
 
 /// A consumer that reads all partitions of one topic from the beginning.
 pub struct TopicReader {
-    topic: String,
+    pub topic: String,
     consumer: BaseConsumer,
     partitions: Vec<i32>,
     /// The partitions whose end was reached, if the consumer reports that.
@@ -118,14 +118,7 @@ impl TopicReader {
             .expect("create a consumer");
         let deadline = Instant::now() + WAIT_TIMEOUT;
         let partitions = loop {
-            let metadata = consumer
-                .fetch_metadata(Some(topic), WAIT_TIMEOUT)
-                .expect("fetch metadata");
-            let partitions: Vec<i32> = metadata.topics()[0]
-                .partitions()
-                .iter()
-                .map(|p| p.id())
-                .collect();
+            let partitions = fetch_partitions(&consumer, topic);
             if !partitions.is_empty() {
                 break partitions;
             }
@@ -144,13 +137,30 @@ impl TopicReader {
     }
 
     fn assign_all(&self) {
+        let assignment = self.beginnings_of(&self.partitions);
+        self.consumer.assign(&assignment).expect("assign");
+    }
+
+    /// Also reads the partitions that the topic has gained since it was opened.
+    pub fn assign_added_partitions(&mut self) {
+        let mut added = fetch_partitions(&self.consumer, &self.topic);
+        added.retain(|partition| !self.partitions.contains(partition));
+
+        let assignment = self.beginnings_of(&added);
+        self.consumer
+            .incremental_assign(&assignment)
+            .expect("assign");
+        self.partitions.extend(added);
+    }
+
+    fn beginnings_of(&self, partitions: &[i32]) -> TopicPartitionList {
         let mut assignment = TopicPartitionList::new();
-        for partition in &self.partitions {
+        for partition in partitions {
             assignment
                 .add_partition_offset(&self.topic, *partition, Offset::Beginning)
                 .unwrap();
         }
-        self.consumer.assign(&assignment).expect("assign");
+        assignment
     }
 
     /// Returns the sum of the partitions' end offsets.
@@ -205,6 +215,13 @@ impl TopicReader {
             timestamp: message.timestamp().to_millis(),
         })
     }
+}
+
+fn fetch_partitions(consumer: &BaseConsumer, topic: &str) -> Vec<i32> {
+    let metadata = consumer.fetch_metadata(Some(topic), WAIT_TIMEOUT);
+    let metadata = metadata.expect("fetch metadata");
+    let partitions = metadata.topics()[0].partitions();
+    partitions.iter().map(|partition| partition.id()).collect()
 }
 
 fn admin(kafka: &str) -> AdminClient<DefaultClientContext> {

@@ -115,7 +115,8 @@ impl WorkerSetup {
     }
 }
 
-fn program() -> Command {
+/// Returns the outboxd binary under test.
+pub fn program() -> Command {
     Command::new(release_binary().unwrap_or_else(|| env!("CARGO_BIN_EXE_outboxd").into()))
 }
 

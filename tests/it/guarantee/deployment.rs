@@ -3,6 +3,8 @@
 use super::oracle::{Event, Oracle, Process, Promise};
 use super::relay::{Gap, Relay, Verdict};
 use super::source::{Loss, Source};
+pub use super::writer::Rows;
+use super::writer::{new_event, transaction_sql};
 use crate::support::missing_events::{replay_commands, run_as_printed};
 use crate::support::services::Services;
 use crate::support::topic::{self, TopicReader};
@@ -15,13 +17,6 @@ const ORDER: &str = "order";
 pub const MAX_MESSAGE_BYTES: usize = 20_000;
 
 pub const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
-
-/// Whether the application deletes an event's row in the transaction that inserts it.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Rows {
-    Kept,
-    Deleted,
-}
 
 /// A database, a broker, and a connector between them. The events of one table have the same key.
 pub struct Deployment {
@@ -173,15 +168,7 @@ impl Deployment {
     }
 
     fn next_event(&self, table: &str, rows: Rows) -> Event {
-        let id = self.next_id();
-        Event {
-            id,
-            key: table.to_owned(),
-            payload: format!("event {id}"),
-            table: table.to_owned(),
-            has_row: rows == Rows::Kept,
-            promise: Promise::InOrder,
-        }
+        new_event(self.next_id(), table, table, rows)
     }
 
     fn prepare_events(&mut self, table: &str, count: usize, rows: Rows) -> Vec<String> {
@@ -191,22 +178,7 @@ impl Deployment {
 
     /// Tells the oracle of an event, and returns the statements of its transaction.
     fn prepare(&mut self, event: Event, aggregate_type: &str) -> String {
-        let Event {
-            id,
-            key,
-            payload,
-            table,
-            ..
-        } = &event;
-        let mut sql = format!(
-            "INSERT INTO {table} (id, aggregatetype, aggregateid, {}) \
-             VALUES ({id}, '{aggregate_type}', '{key}', '{payload}')",
-            self.payload_column
-        );
-        if !event.has_row {
-            sql += &format!("; DELETE FROM {table} WHERE id = {id}");
-        }
-
+        let sql = transaction_sql(&event, aggregate_type, self.payload_column);
         self.oracle.events.push(event);
         sql
     }

@@ -3,9 +3,12 @@
 //! There is one check for each state that the guarantee allows: delivered, visibly waiting, and covered
 //! by a stored gap. Every scenario ends in the first.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+mod tally;
 
+use std::collections::{BTreeMap, HashSet};
+use std::time::{Duration, Instant, SystemTime};
+
+pub use self::tally::Tally;
 use super::relay::{Gap, Relay, Verdict};
 use crate::support::topic::{Record, TopicReader};
 use crate::support::{WAIT_TIMEOUT, deduplicate};
@@ -41,6 +44,21 @@ pub enum Process {
     RefusedToStart,
 }
 
+/// A record that the oracle has read.
+pub struct Arrival {
+    pub id: usize,
+    timestamp: Option<i64>,
+    /// The partition, if keys have moved in its topic, so that only its own records are in order.
+    order_scope: Option<i32>,
+}
+
+impl Arrival {
+    pub fn time(&self) -> SystemTime {
+        let milliseconds = self.timestamp.expect("a record with a timestamp");
+        SystemTime::UNIX_EPOCH + Duration::from_millis(milliseconds as u64)
+    }
+}
+
 #[derive(Default)]
 pub struct Oracle {
     pub events: Vec<Event>,
@@ -48,13 +66,33 @@ pub struct Oracle {
     pub allows_duplicates: bool,
     /// Each topic, with the number of records that have been read from it.
     topics: Vec<(TopicReader, i64)>,
-    /// The IDs of those records. The records of a key are all in one partition.
-    arrivals: Vec<usize>,
+    /// The topics that have gained partitions. In any other, a key has only one.
+    extended_topics: HashSet<String>,
+    arrivals: Vec<Arrival>,
+    /// The number of arrivals that [`Self::tally`] has judged.
+    tallied_count: usize,
 }
 
 impl Oracle {
     pub fn watch_topic(&mut self, reader: TopicReader) {
         self.topics.push((reader, 0));
+    }
+
+    pub fn is_watching(&self, topic: &str) -> bool {
+        self.topics.iter().any(|(reader, _)| reader.topic == topic)
+    }
+
+    /// Reads a topic's new partitions too, and lets its keys move.
+    pub fn watch_added_partitions(&mut self, topic: &str) {
+        self.extended_topics.insert(topic.to_owned());
+        for (reader, _) in &mut self.topics {
+            reader.assign_added_partitions();
+        }
+    }
+
+    /// Stops reading a topic that is about to be deleted. The records read so far stay delivered.
+    pub fn forget_topic(&mut self, topic: &str) {
+        self.topics.retain(|(reader, _)| reader.topic != topic);
     }
 
     /// Checks that every event is delivered in order, and that nothing pages or remains open.
@@ -88,7 +126,7 @@ impl Oracle {
             self.wait_until_keys_end_in_order(relay).await;
         } else {
             assert_eq!(
-                self.arrivals,
+                self.arrived_ids(),
                 self.first_copies(),
                 "an event was sent twice"
             );
@@ -166,7 +204,11 @@ impl Oracle {
         let result = repair();
 
         self.read_topics();
-        assert_eq!(self.arrivals[earlier..], expected, "the repaired events");
+        assert_eq!(
+            self.arrived_ids()[earlier..],
+            expected,
+            "the repaired events"
+        );
         result
     }
 
@@ -188,13 +230,15 @@ impl Oracle {
         self.missing()
     }
 
-    fn missing(&self) -> Vec<usize> {
+    /// Like [`Self::read_missing`], from the records that have been read so far.
+    pub fn missing(&self) -> Vec<usize> {
+        let arrived = HashSet::<usize>::from_iter(self.arrived_ids());
         let owed = self
             .events
             .iter()
             .filter(|event| event.promise != Promise::Nothing);
         let ids = owed.map(|event| event.id);
-        ids.filter(|id| !self.arrivals.contains(id)).collect()
+        ids.filter(|id| !arrived.contains(id)).collect()
     }
 
     fn attribute_missing_events_to_gaps(&mut self) {
@@ -203,43 +247,67 @@ impl Oracle {
         }
     }
 
-    /// Reads every record that the topics have now, and checks its key and value.
     fn read_topics(&mut self) {
-        for (reader, count) in &mut self.topics {
-            let end = reader.end_offset_sum();
-            while *count < end {
-                let record = read_record(reader);
-                let id: usize = record.id().parse().expect("a numeric ID");
-                let event = &self.events[id - 1];
-                assert_eq!(record.key_text(), event.key, "the key of event {id}");
-                assert_eq!(
-                    record.value_text(),
-                    event.payload,
-                    "the value of event {id}"
-                );
-
-                self.arrivals.push(id);
-                *count += 1;
-            }
+        for record in self.fetch_records() {
+            self.accept(&record);
         }
     }
 
+    /// Returns every record that the topics have gained since the last call.
+    pub fn fetch_records(&mut self) -> Vec<Record> {
+        let mut records = Vec::new();
+        for (reader, count) in &mut self.topics {
+            let end = reader.end_offset_sum();
+            while *count < end {
+                records.push(read_record(reader));
+                *count += 1;
+            }
+        }
+        records
+    }
+
+    /// Checks a record's key and value, and counts its event as delivered.
+    pub fn accept(&mut self, record: &Record) {
+        let id: usize = record.id().parse().expect("a numeric ID");
+        let event = &self.events[id - 1];
+        assert_eq!(record.key_text(), event.key, "the key of event {id}");
+        assert_eq!(
+            record.value_text(),
+            event.payload,
+            "the value of event {id}"
+        );
+
+        let may_have_moved = self.extended_topics.contains(&record.topic);
+        self.arrivals.push(Arrival {
+            id,
+            timestamp: record.timestamp,
+            order_scope: may_have_moved.then_some(record.partition),
+        });
+    }
+
+    fn arrived_ids(&self) -> Vec<usize> {
+        self.arrivals.iter().map(|arrival| arrival.id).collect()
+    }
+
     fn first_copies(&self) -> Vec<usize> {
-        deduplicate(self.arrivals.iter().copied())
+        deduplicate(self.arrived_ids())
     }
 
     fn assert_first_copies_in_order(&self) {
         let is_ordered = self.is_in_commit_order(&self.first_copies());
-        assert!(is_ordered, "out of order: {:?}", self.arrivals);
+        assert!(is_ordered, "out of order: {:?}", self.arrived_ids());
     }
 
     /// Waits until the last copies of the events are in order. They are not while a part of the log
     /// is being sent again.
     async fn wait_until_keys_end_in_order(&mut self, relay: &Relay) {
-        let description = format!("each key ends in commit order after {:?}", self.arrivals);
+        let description = format!(
+            "each key ends in commit order after {:?}",
+            self.arrived_ids()
+        );
         let is_ordered = |_: &Verdict| {
             self.read_topics();
-            let mut last_copies = deduplicate(self.arrivals.iter().rev().copied());
+            let mut last_copies = deduplicate(self.arrived_ids().into_iter().rev());
             last_copies.reverse();
             self.is_in_commit_order(&last_copies).then_some(())
         };

@@ -150,7 +150,7 @@ impl DedicatedKafka {
     }
 
     /// Returns the address of a listener that `--listener` has added.
-    pub(in crate::support) fn listener_address(&self, name: &str) -> String {
+    pub fn listener_address(&self, name: &str) -> String {
         format!("127.0.0.1:{}", self.read_port(&format!("{name}-port")))
     }
 

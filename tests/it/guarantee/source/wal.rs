@@ -3,6 +3,7 @@
 use async_trait::async_trait;
 
 use super::{Loss, Source};
+use crate::guarantee::writer::postgres_table_sql;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
@@ -119,11 +120,7 @@ impl Source for Wal {
     }
 
     async fn create_table(&self, table: &str) {
-        let sql = format!(
-            "CREATE TABLE {table} (id bigint PRIMARY KEY, aggregatetype text, aggregateid text, \
-             payload text, created_at timestamptz NOT NULL DEFAULT now())"
-        );
-        self.execute(&sql).await;
+        self.execute(&postgres_table_sql(table)).await;
     }
 
     async fn enable(&self, table: &str, _setup: &Setup) {

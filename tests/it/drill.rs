@@ -1,0 +1,50 @@
+//! `make drill`: a month's ordinary incidents on a highly available deployment; see `drill/README.md`.
+
+mod application;
+mod brokers;
+mod database;
+mod monitoring;
+mod replica;
+mod report;
+mod site;
+mod steps;
+mod workers;
+
+use std::path::Path;
+
+use self::replica::Product;
+use self::site::Site;
+use self::steps::Step;
+use crate::support::services::required_env;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "run it with `make drill`"]
+async fn ordinary_month_needs_no_person() {
+    let steps = Step::select(&required_env("OUTBOXD_TEST_STEPS"));
+    let product_name = required_env("OUTBOXD_TEST_RELAY");
+    let logs = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("drill-{product_name}"));
+    std::fs::create_dir_all(&logs).expect("create the directory for the logs");
+    println!(
+        "Starting the servers. The replicas log to {}.\n",
+        logs.display()
+    );
+
+    let mut site = Site::start(Product::named(&product_name), &logs).await;
+
+    println!("{}", report::HEADER);
+    let mut failed = Vec::new();
+    for (name, step) in steps {
+        site.begin_step(name).await;
+        step.perform(&mut site).await;
+        let row = site.end_step(name).await;
+
+        println!("{row}");
+        assert!(row.is_delivering, "even a restart does not resume delivery");
+        if !row.is_clean() {
+            failed.push(name);
+        }
+    }
+
+    println!("\n{}", site.summarise().await);
+    assert!(failed.is_empty(), "failed steps: {}", failed.join(", "));
+}

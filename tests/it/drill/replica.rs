@@ -1,0 +1,182 @@
+//! One worker process, which starts again whenever it exits, as it would under Kubernetes.
+
+use std::fs::File;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use serde_json::Value;
+
+use crate::support::services::{dev_script_path, scratch_dir, send_signal};
+use crate::support::worker::{RestApi, program};
+use crate::support::{eventually, free_port, http};
+
+/// How often the supervisor looks for an exit.
+const RESTART_INTERVAL: Duration = Duration::from_secs(2);
+/// The time between SIGTERM and SIGKILL, as in Kubernetes.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Product {
+    Outboxd,
+    Debezium,
+}
+
+impl Product {
+    pub fn named(name: &str) -> Self {
+        match name {
+            "outboxd" => Self::Outboxd,
+            "debezium" => Self::Debezium,
+            _ => panic!("unknown relay '{name}'"),
+        }
+    }
+
+    fn command(self, worker_file: &Path) -> Command {
+        match self {
+            Self::Outboxd => {
+                let mut command = program();
+                command
+                    .args(["--log-format", "text", "run", "--worker"])
+                    .arg(worker_file);
+                command.env("OUTBOXD_HTTP_HOST", "127.0.0.1");
+                command.env("OUTBOXD_HTTP_REGISTRATION", "true");
+                command
+            }
+            Self::Debezium => {
+                let mut command = Command::new(dev_script_path("connect"));
+                command.arg("distributed").arg(worker_file);
+                command.args(["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"]);
+                command
+            }
+        }
+    }
+}
+
+pub struct Replica {
+    pub api: RestApi,
+    product: Product,
+    worker_file: PathBuf,
+    log: File,
+    process: Option<Arc<Mutex<Child>>>,
+}
+
+impl Replica {
+    /// Writes the worker's file, but starts no process.
+    pub fn new(product: Product, settings: &str, log: &Path) -> Self {
+        let address = format!("127.0.0.1:{}", free_port());
+        let worker_file = scratch_dir("replica").join("worker.properties");
+        let settings = format!("{settings}\nlisteners=HTTP://{address}\n");
+        std::fs::write(&worker_file, settings).expect("write the worker's file");
+
+        Self {
+            api: RestApi::at(&address),
+            product,
+            worker_file,
+            log: File::create(log).expect("create the log"),
+            process: None,
+        }
+    }
+
+    /// Starts the process, and returns whether it serves requests instead of exiting.
+    pub async fn try_start(&mut self) -> bool {
+        let mut command = self.product.command(&self.worker_file);
+        let log = || self.log.try_clone().expect("share the log");
+        command.stdin(Stdio::null()).stdout(log()).stderr(log());
+        let process = Arc::new(Mutex::new(command.spawn().expect("start the replica")));
+        self.process = Some(Arc::clone(&process));
+
+        let is_serving = eventually("the replica serves or exits", async || {
+            if has_exited(&mut process.lock()) {
+                return Some(false);
+            }
+            self.get("/connectors").await?.is_array().then_some(true)
+        })
+        .await;
+
+        if is_serving {
+            tokio::spawn(supervise(Arc::downgrade(&process), command));
+        }
+        is_serving
+    }
+
+    pub async fn start(&mut self) {
+        assert!(
+            self.try_start().await,
+            "a replica has refused to start; see its log"
+        );
+    }
+
+    /// Sends a signal, and waits until the supervisor's new process serves requests.
+    pub async fn restart(&self, signal: &str) {
+        let process = self.process.as_ref().expect("the replica was started");
+        let old_pid = process.lock().id();
+        send_signal(&old_pid.to_string(), signal);
+
+        let deadline = Instant::now() + GRACE_PERIOD;
+        eventually("the process is replaced", async || {
+            let mut child = process.lock();
+            let is_replaced = child.id() != old_pid;
+            if !is_replaced && Instant::now() > deadline {
+                child.kill().expect("kill the replica");
+            }
+            is_replaced.then_some(())
+        })
+        .await;
+
+        let list_connectors = async || self.get("/connectors").await.filter(Value::is_array);
+        eventually("the replica serves", list_connectors).await;
+    }
+
+    /// Returns whether this replica is the one that delivers, or `None` if it does not respond.
+    pub async fn is_running_task(&self, connector: &str) -> Option<bool> {
+        match self.product {
+            Product::Outboxd => {
+                let health = self.get("/health/live").await?;
+                Some(health["connectors"][0]["state"] == "streaming")
+            }
+            Product::Debezium => {
+                let status = self.get(&format!("/connectors/{connector}/status")).await?;
+                let task = &status["tasks"][0];
+                Some(task["state"] == "RUNNING" && task["worker_id"] == self.api.address)
+            }
+        }
+    }
+
+    pub fn write_to_log(&self, heading: &str) {
+        writeln!(&self.log, "===== {heading}").expect("write to the log");
+    }
+
+    async fn get(&self, path: &str) -> Option<Value> {
+        serde_json::from_str(&http::try_get(&self.api.address, path).await?).ok()
+    }
+}
+
+impl Drop for Replica {
+    fn drop(&mut self) {
+        if let Some(process) = &self.process {
+            let _ = process.lock().kill();
+        }
+    }
+}
+
+async fn supervise(process: Weak<Mutex<Child>>, mut command: Command) {
+    let mut ticks = tokio::time::interval(RESTART_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let Some(process) = process.upgrade() else {
+            return;
+        };
+
+        let mut child = process.lock();
+        if has_exited(&mut child) {
+            *child = command.spawn().expect("restart the replica");
+        }
+    }
+}
+
+fn has_exited(child: &mut Child) -> bool {
+    child.try_wait().expect("check the process").is_some()
+}

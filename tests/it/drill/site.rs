@@ -1,0 +1,184 @@
+//! The whole deployment, and the measurement of a step on it.
+
+use std::collections::HashSet;
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
+
+use super::application::Application;
+use super::brokers::Brokers;
+use super::database::Database;
+use super::monitoring::Monitoring;
+use super::replica::Product;
+use super::report::{self, Row};
+use super::workers::{DATABASE_SECRET, KAFKA_SECRET, Workers, topic_of};
+use crate::guarantee::oracle::{Oracle, Promise};
+use crate::support::topic::{self, TopicReader};
+
+/// How long delivery may stall on healthy servers before a person restarts the replicas.
+const STALL_TIMEOUT: Duration = Duration::from_secs(75);
+const READ_INTERVAL: Duration = Duration::from_millis(500);
+const FIRST_PASSWORD: &str = "first-password";
+
+pub struct Site {
+    // Fields are dropped in this order, so the clients end before their servers do.
+    pub application: Application,
+    pub oracle: Oracle,
+    monitoring: Option<Monitoring>,
+    pub workers: Workers,
+    pub brokers: Brokers,
+    pub database: Database,
+    product: Product,
+    step_start: SystemTime,
+    /// The first event that no step has judged.
+    first_id: usize,
+    /// What a person has done in this step.
+    interventions: Vec<&'static str>,
+}
+
+impl Site {
+    /// Starts the servers, and writes the files of the replicas.
+    pub async fn start(product: Product, logs: &Path) -> Self {
+        let brokers = tokio::task::spawn_blocking(|| Brokers::start(FIRST_PASSWORD));
+        let database = Database::start(FIRST_PASSWORD).await;
+        let brokers = brokers.await.expect("start the brokers");
+
+        let workers = Workers::new(product, &brokers.secured_addresses(), database.port, logs);
+        workers.write_password(DATABASE_SECRET, FIRST_PASSWORD);
+        workers.write_password(KAFKA_SECRET, FIRST_PASSWORD);
+        workers.write_trust_store("JKS");
+
+        Self {
+            application: Application::default(),
+            oracle: Oracle::default(),
+            monitoring: None,
+            workers,
+            brokers,
+            database,
+            product,
+            step_start: SystemTime::now(),
+            first_id: 1,
+            interventions: Vec::new(),
+        }
+    }
+
+    pub async fn start_monitoring(&mut self) {
+        if self.product == Product::Outboxd {
+            let replicas = self.workers.replicas.each_ref();
+            let targets = replicas.map(|replica| replica.api.address.as_str());
+            self.monitoring = Some(Monitoring::start(&targets).await);
+        }
+    }
+
+    pub fn count_intervention(&mut self, action: &'static str) {
+        self.workers.write_to_logs(&format!("a person {action}"));
+        self.interventions.push(action);
+    }
+
+    pub async fn begin_step(&mut self, name: &str) {
+        if let Some(monitoring) = &mut self.monitoring {
+            monitoring.begin_step().await;
+        }
+        self.workers.write_to_logs(name);
+        self.step_start = SystemTime::now();
+    }
+
+    /// Waits for the consequences of a step, and judges the events that were written meanwhile.
+    pub async fn end_step(&mut self, name: &'static str) -> Row {
+        let has_resumed = self.ensure_delivery().await;
+        if let Some(monitoring) = &self.monitoring {
+            monitoring.wait_until_decided().await;
+        }
+
+        // Once each key has delivered a later event, any of these that has not arrived is missing.
+        let ids = self.first_id..self.application.journal().next_id();
+        let is_delivering = has_resumed && self.ensure_delivery().await;
+        self.read_topics();
+        self.first_id = ids.end;
+
+        let committed = self.database.committed_ids().await;
+        for id in ids.clone().filter(|id| !committed.contains(id)) {
+            self.oracle.events[id - 1].promise = Promise::Nothing;
+        }
+
+        let alerts = match &mut self.monitoring {
+            Some(monitoring) => Some(monitoring.end_step().await),
+            None => None,
+        };
+
+        let journal = self.application.journal();
+        let arrivals = self.oracle.first_arrivals(ids.clone());
+        let waits = arrivals.map(|arrival| journal.wait_of(arrival.id, arrival.time()));
+        Row {
+            step: name,
+            events: ids.clone().filter(|id| committed.contains(id)).count(),
+            outage: journal.outage_within(self.step_start..SystemTime::now()),
+            pause: waits.max().unwrap_or_default(),
+            tally: self.oracle.tally(ids),
+            interventions: std::mem::take(&mut self.interventions),
+            alerts,
+            is_delivering,
+        }
+    }
+
+    pub async fn summarise(&self) -> String {
+        let mut missing = self.oracle.missing();
+        missing.retain(|id| *id < self.first_id);
+
+        let mut summary = format!("Events still missing: {}", missing.len());
+        if let Some(monitoring) = &self.monitoring {
+            let alerts = report::list(monitoring.list_active().await);
+            summary += &format!("\nAlerts still active: {alerts}");
+        }
+        summary
+    }
+
+    /// Returns whether all keys are being delivered, if necessary after a person has stepped in.
+    pub async fn ensure_delivery(&mut self) -> bool {
+        if self.wait_for_each_key().await {
+            return true;
+        }
+
+        self.count_intervention("restarted the replicas");
+        self.workers.roll().await;
+        self.wait_for_each_key().await
+    }
+
+    /// Returns whether each key delivers a new event in time. A stall can affect a single partition.
+    async fn wait_for_each_key(&mut self) -> bool {
+        let first_new_id = self.application.journal().next_id();
+        let mut awaited = HashSet::<String>::from_iter(self.application.journal().keys());
+
+        let deadline = Instant::now() + STALL_TIMEOUT;
+        let mut ticks = tokio::time::interval(READ_INTERVAL);
+        while !awaited.is_empty() && Instant::now() < deadline {
+            ticks.tick().await;
+            self.read_topics();
+            for arrival in self.oracle.first_arrivals(first_new_id..usize::MAX) {
+                awaited.remove(&self.oracle.events[arrival.id - 1].key);
+            }
+        }
+
+        let is_writing = self.application.journal().next_id() > first_new_id;
+        assert!(is_writing, "the application cannot reach the database");
+        awaited.is_empty()
+    }
+
+    fn read_topics(&mut self) {
+        let brokers = self.brokers.open_addresses();
+        let types = self.application.journal().types.clone();
+        for name in types.into_iter().map(topic_of) {
+            if !self.oracle.is_watching(&name) && topic::exists(&brokers, &name) {
+                self.oracle.watch_topic(TopicReader::open(&brokers, &name));
+            }
+        }
+
+        // In this order, the oracle knows the event of each record, although the writes continue.
+        let records = self.oracle.fetch_records();
+        self.oracle
+            .events
+            .append(&mut self.application.journal().new_events);
+        for record in &records {
+            self.oracle.accept(record);
+        }
+    }
+}
