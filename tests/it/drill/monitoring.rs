@@ -59,8 +59,9 @@ impl Monitoring {
     /// Waits until each alert that the step has made pending has fired or ended.
     pub async fn wait_until_decided(&self) {
         let started = Instant::now();
+        let mut ticks = tokio::time::interval(Duration::from_secs(1));
         while started.elapsed() < MAX_PENDING_TIME / self.speedup + REACTION_TIME {
-            self.prometheus.wait_for_evaluation().await;
+            ticks.tick().await;
 
             let decided = &self.standing | &self.list_fired().await;
             if started.elapsed() > REACTION_TIME && self.list_active().await.is_subset(&decided) {

@@ -16,7 +16,7 @@ use crate::support::topic::{self, TopicReader};
 
 /// How long delivery may stall on healthy servers before a person restarts the replicas.
 const STALL_TIMEOUT: Duration = Duration::from_secs(75);
-const READ_INTERVAL: Duration = Duration::from_millis(500);
+const READ_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_PASSWORD: &str = "first-password";
 
 pub struct Site {
