@@ -6,9 +6,11 @@
 //! - `scanner` tokenises a pattern.
 //! - `class` and `escape` parse character classes and escape sequences.
 //! - `translate` rewrites the pattern in `fancy_regex` syntax.
+//! - `engine` holds the compiled expression.
 //! - `replacement` implements the replacement syntax of `Matcher`.
 
 mod class;
+mod engine;
 mod escape;
 mod replacement;
 mod scanner;
@@ -18,6 +20,7 @@ use std::fmt;
 
 use fancy_regex::Regex;
 
+use engine::OpaqueRegex;
 pub use replacement::{JavaReplacement, ReplacementError};
 
 /// A regular expression with the semantics of `java.util.regex.Pattern`.
@@ -29,8 +32,8 @@ pub use replacement::{JavaReplacement, ReplacementError};
 #[derive(Clone)]
 pub struct JavaPattern {
     text: String,
-    anchored_regex: Regex,
-    unanchored_regex: Regex,
+    anchored_regex: OpaqueRegex,
+    unanchored_regex: OpaqueRegex,
     groups: usize,
     names: Vec<(String, usize)>,
 }
@@ -79,7 +82,8 @@ impl JavaPattern {
     pub fn new(pattern: &str, case: Case) -> Result<Self, PatternError> {
         let translation = translate::translate(pattern, case)?;
         let compile = |regex: &str| {
-            Regex::new(regex).map_err(|error| PatternError {
+            let compiled = Regex::new(regex).map(OpaqueRegex::new);
+            compiled.map_err(|error| PatternError {
                 reason: format!("could not compile the pattern: {error}"),
                 position: 1,
             })
@@ -109,6 +113,7 @@ impl JavaPattern {
     /// Fails if the match exceeds the backtracking limit.
     pub fn matches(&self, text: &str) -> Result<bool, MatchError> {
         self.anchored_regex
+            .get()
             .is_match(text)
             .map_err(|_| self.backtrack_error(text))
     }
@@ -130,6 +135,7 @@ impl JavaPattern {
         }
         let first_match = self
             .unanchored_regex
+            .get()
             .captures(text)
             .map_err(|_| self.backtrack_error(text))?;
         let Some((captures, matched)) = first_match.and_then(|captures| {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use lapin::ExchangeKind;
 use lapin::options::{ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::types::{FieldTable, ShortString};
@@ -88,7 +89,7 @@ impl Client {
         {
             return Err(error.clone());
         }
-        match Box::pin(self.try_each_host(&mut attempts)).await {
+        match self.try_each_host(&mut attempts).boxed().await {
             Ok(connection) => Ok(Arc::clone(self.current.lock().insert(Arc::new(connection)))),
             Err(error) => {
                 attempts.last_failure = Some((Instant::now(), error.clone()));

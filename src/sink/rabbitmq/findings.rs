@@ -15,7 +15,15 @@ use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::queued::{ErrorKind, TransportError};
 
 /// Logs in and looks for the exchanges. Sends and creates nothing.
-pub(super) async fn check(
+pub(super) fn check<'a>(
+    options: &'a RabbitMqOptions,
+    scope: BoxFuture<'a, CheckScope>,
+) -> BoxFuture<'a, Vec<Finding>> {
+    // The compiler needs seconds to prove `Send` for lapin's types within an `#[async_trait]` method.
+    Box::pin(log_in_and_check(options, scope))
+}
+
+async fn log_in_and_check(
     options: &RabbitMqOptions,
     scope: BoxFuture<'_, CheckScope>,
 ) -> Vec<Finding> {

@@ -12,6 +12,7 @@ use fe2o3_amqp::session::SessionHandle;
 use fe2o3_amqp::types::definitions::SenderSettleMode;
 use fe2o3_amqp::{Connection, Sender, Session};
 use fe2o3_amqp_cbs::client::CbsClient;
+use futures_util::FutureExt;
 use openssl::ssl::{SslConnector, SslMethod, SslVersion};
 use openssl::x509::store::X509StoreBuilder;
 use parking_lot::MutexGuard;
@@ -179,7 +180,7 @@ impl NamespaceClient {
         let attempt = async {
             let amqp_connection = match slot.as_mut() {
                 Some(amqp_connection) => amqp_connection,
-                None => slot.insert(self.connect().await?),
+                None => slot.insert(self.connect().boxed().await?),
             };
             request(amqp_connection).await
         };

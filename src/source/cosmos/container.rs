@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use futures_util::FutureExt;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
@@ -214,7 +215,7 @@ impl Container {
         const OPERATION: &str = "reading a document";
         let request =
             CosmosRequest::new("GET", "docs", &self.document_link(id)).with_partition_key(key);
-        let (class, response) = self.account.send(OPERATION, &request).await?;
+        let (class, response) = self.account.send(OPERATION, &request).boxed().await?;
         match (class, response.json(OPERATION)) {
             (ResponseClass::NotFound, _) => Ok(None),
             (_, Ok(Value::Object(document))) => Ok(Some(FetchedDocument {
@@ -249,7 +250,7 @@ impl Container {
             .with_header("if-match", etag)
             .with_header("prefer", "return=minimal")
             .with_body(&json!({ "operations": operations }));
-        let (class, response) = self.account.send(OPERATION, &request).await?;
+        let (class, response) = self.account.send(OPERATION, &request).boxed().await?;
         Ok(match class {
             ResponseClass::NotFound => PatchOutcome::Gone,
             ResponseClass::Conflict => PatchOutcome::Changed,
@@ -273,7 +274,7 @@ impl Container {
             .with_header("content-type", "application/json")
             .with_body(document);
         const OPERATION: &str = "creating a document";
-        match self.account.send(OPERATION, &request).await? {
+        match self.account.send(OPERATION, &request).boxed().await? {
             (ResponseClass::Success, response) => Ok(Some(response.etag.unwrap_or_default())),
             (ResponseClass::Conflict, _) => Ok(None),
             (_, response) => Err(response.to_error(OPERATION)),
@@ -290,7 +291,7 @@ impl Container {
         operation: &'static str,
         request: &CosmosRequest,
     ) -> Result<CosmosResponse, CosmosError> {
-        match self.account.send(operation, request).await? {
+        match self.account.send(operation, request).boxed().await? {
             (ResponseClass::Success, response) => Ok(response),
             (ResponseClass::NotFound, _) => Err(CosmosError::NoContainer {
                 said: self.link.clone(),

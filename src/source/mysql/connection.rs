@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::str::FromStr;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, DriverError, IoError, OptsBuilder, Value};
 use secrecy::ExposeSecret;
@@ -63,7 +64,7 @@ impl Connection {
     /// Fails if the server is unreachable or rejects the login.
     pub(crate) async fn open(options: &MySqlOptions) -> Result<Self, MySqlError> {
         let options = login::current_options(options)?;
-        let opening = Box::pin(Self::set_up(&options));
+        let opening = Self::set_up(&options).boxed();
         let mut connection = login::within_timeout(&options, opening).await?;
         connection.timeout = options.query_timeout;
         Ok(connection)
@@ -179,7 +180,7 @@ impl Connection {
             let source = io::ErrorKind::NotConnected.into();
             return Err(MySqlError::from_io(&self.server.address, RUNNING, source));
         };
-        let outcome = Box::pin(self.exchange(&mut client, sql, visitor)).await;
+        let outcome = self.exchange(&mut client, sql, visitor).boxed().await;
         let is_usable = !outcome.as_ref().is_err_and(mysql_async::Error::is_fatal);
         *slot = is_usable.then_some(client);
         outcome.map_err(|error| convert(error, &self.server.address, RUNNING))

@@ -24,7 +24,7 @@ pub(crate) struct MySqlSurveyor {
     options: MySqlOptions,
 }
 
-#[async_trait]
+#[async_trait(?Send)]
 impl Surveyor for MySqlSurveyor {
     fn log_obstacle(&self) -> Option<&'static str> {
         let is_mariadb = self.connection.server().is_mariadb;

@@ -20,6 +20,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use postgres_protocol::escape::escape_identifier;
 use tokio::sync::Notify;
@@ -153,7 +154,7 @@ impl Database {
         server: &Server,
         backend: Backend,
     ) -> Result<Self, SourceError> {
-        let (mut database, backend_pid) = Self::log_in(options, server).await?;
+        let (mut database, backend_pid) = Self::log_in(options, server).boxed().await?;
         database.set_response_timeout(Some(SETUP_TIMEOUT));
         if database
             .detect_pooler(options, backend_pid, backend)

@@ -5,7 +5,7 @@ mod race;
 
 use std::borrow::Cow;
 
-use futures_util::TryStreamExt;
+use futures_util::{FutureExt, TryStreamExt};
 use tiberius::{Client, Row, ToSql};
 use tokio::sync::Mutex;
 
@@ -42,7 +42,7 @@ impl Session {
             None => Cow::Borrowed(options),
             Some(renewal) => Cow::Owned(renewal.read(options).map_err(SqlServerError::NotYet)?),
         };
-        let (client, server) = Box::pin(log_in(&options, database)).await?;
+        let (client, server) = log_in(&options, database).boxed().await?;
         let session = Self {
             server,
             client: Mutex::new(Some(client)),
@@ -88,7 +88,7 @@ impl Session {
     ) -> Result<Vec<Vec<Row>>, SqlServerError> {
         let run =
             async |client: &mut Client<_>| client.simple_query(sql).await?.into_results().await;
-        self.run(operation, run).await
+        self.run(operation, run).boxed().await
     }
 
     /// Runs a statement with parameters `@P1`, `@P2`, ... and returns the rows of each result set.
@@ -111,7 +111,7 @@ impl Session {
         let run = async |client: &mut Client<_>| {
             client.query(sql, parameters).await?.into_results().await
         };
-        self.run(operation, run).await
+        self.run(operation, run).boxed().await
     }
 
     /// Runs a query and streams each row to a callback, for results too large to keep in memory.

@@ -15,7 +15,7 @@ pub(crate) const SAMPLE_VALUE_LENGTH: usize = 100;
 pub(crate) const SEARCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A connection that can describe and sample tables. It changes nothing in the database.
-#[async_trait]
+#[async_trait(?Send)]
 pub(crate) trait Surveyor: Send + Sync {
     /// Returns whether the connection goes through a pooler in transaction mode.
     fn is_pooled(&self) -> bool {

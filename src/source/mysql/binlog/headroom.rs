@@ -1,5 +1,6 @@
 //! Measures how far a connector is behind, and how long the binlog that it needs will remain.
 
+use futures_util::FutureExt;
 use serde::Serialize;
 
 use super::event::Body;
@@ -173,7 +174,7 @@ async fn next_commit(
         server_id: 0,
         follows: false,
     };
-    let mut stream = Box::pin(EventStream::open(&source.options, request)).await?;
+    let mut stream = EventStream::open(&source.options, request).boxed().await?;
     let mut committed = None;
     while let Some(event) = stream.next().await? {
         let is_change = match event.body {

@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 
+use futures_util::FutureExt;
 use tokio::time::{Instant, timeout_at};
 
 use super::event::{BinlogEvent, Body};
@@ -113,7 +114,7 @@ impl Lookahead {
                     server_id: 0,
                     follows: false,
                 };
-                let stream = Box::pin(EventStream::open(options, request)).await?;
+                let stream = EventStream::open(options, request).boxed().await?;
                 self.place.verify_server(stream.server_uuid())?;
                 self.stream.insert(stream)
             }

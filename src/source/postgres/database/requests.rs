@@ -4,7 +4,7 @@ use std::future::ready;
 use std::io;
 
 use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use tokio_postgres::types::ToSql;
 use tokio_postgres::{Row, SimpleQueryMessage, SimpleQueryRow, Statement};
 
@@ -134,7 +134,7 @@ impl Database {
         };
         let parameters = with_types(parameters);
         let query = self.client.query_typed(sql, &parameters);
-        Box::pin(self.in_transaction(shared, operation, query)).await
+        self.in_transaction(shared, operation, query).boxed().await
     }
 
     pub(in crate::source::postgres) async fn query_one(

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tokio_postgres::types::{ToSql, Type};
@@ -144,7 +145,9 @@ impl Database {
 
     async fn take_turn(&self, operation: &'static str) -> Result<Option<Turn>, SourceError> {
         match &self.shared {
-            Some(shared) => Box::pin(self.wait_for_turn(shared, operation))
+            Some(shared) => self
+                .wait_for_turn(shared, operation)
+                .boxed()
                 .await
                 .map(Some),
             None => Ok(None),

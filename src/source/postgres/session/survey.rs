@@ -43,7 +43,7 @@ ORDER BY i.indisprimary DESC, i.indnkeyatts, i.indexrelid";
 const PARTITIONING_QUERY: &str =
     "SELECT EXISTS (SELECT FROM pg_catalog.pg_class WHERE oid = $1 AND relkind = 'p')";
 
-#[async_trait]
+#[async_trait(?Send)]
 impl Surveyor for Database {
     fn is_pooled(&self) -> bool {
         self.has_shared_backend()

@@ -21,7 +21,7 @@ use crate::source::table::survey::{
 
 const OPERATION: &str = "sampling the outbox table";
 
-#[async_trait]
+#[async_trait(?Send)]
 impl Surveyor for Database {
     async fn list_tables(&self) -> Result<Vec<Relation>, DatabaseError> {
         let mut columns: HashMap<RelationId, Vec<Column>> = HashMap::new();

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::BinlogSession;
@@ -93,9 +94,13 @@ impl BinlogSession {
             let logging = Logging::read(&self.connection).await?;
             let position: &BinlogPosition = reading.position.get()?;
             let was_stalled = due.elapsed() > scale_interval(CHECK_INTERVAL);
-            Box::pin(ensure_not_reset(self, position, &logging.end, was_stalled)).await?;
-            Box::pin(self.refresh_outboxes()).await?;
-            let standstill = Box::pin(follow_primary(&self.source.options, &logging)).await?;
+            ensure_not_reset(self, position, &logging.end, was_stalled)
+                .boxed()
+                .await?;
+            self.refresh_outboxes().boxed().await?;
+            let standstill = follow_primary(&self.source.options, &logging)
+                .boxed()
+                .await?;
             *self.standstill.lock() = standstill;
 
             reading.next_check = Some(Instant::now() + scale_interval(CHECK_INTERVAL));
@@ -110,7 +115,7 @@ impl BinlogSession {
 
         let batch = match reading.reader.read(context).await {
             Err(error) if find_refusal(&error).is_some_and(DumpRefusal::is_damage) => {
-                return Box::pin(self.pass_damage(reading)).await?.ok_or(error);
+                return self.pass_damage(reading).boxed().await?.ok_or(error);
             }
             batch => batch?,
         };
@@ -180,7 +185,7 @@ impl BinlogSession {
     /// Counts the events after a position. Returns `None` if that takes too long.
     pub(super) async fn count_after(&self, after: &BinlogPosition) -> Result<Option<u64>> {
         let start = self.start_reading(Some(after), None, FetchSize::MAX_BYTES);
-        let mut reader = Box::pin(start).await?.reader;
+        let mut reader = start.boxed().await?.reader;
         let outboxes = self.outboxes();
         let (mut count, deadline) = (0, Instant::now() + COUNT_TIMEOUT);
         while Instant::now() < deadline {
