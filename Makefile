@@ -1,5 +1,5 @@
 .DEFAULT_GOAL := help
-.PHONY: help build demo test test-all stress sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint deny bench micro image image-test install-test release
+.PHONY: help build demo test test-all stress drill sim unit it test-full-size test-sqlserver test-eventhubs test-servicebus test-cosmos test-collector golden cutover vectors take-over chaos exactly-once-kills exactly-once-faults exactly-once-large rabbitmq-kills mysql-kills gaps fuzz coverage mutants docs lint deny bench micro image image-test install-test release
 
 help: ## lists these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' $(MAKEFILE_LIST) | expand -t 20
@@ -19,6 +19,9 @@ test-all: ## runs make test, all other functional tests and the stress tests; ta
 
 stress: ## runs the chaos, kill, memory, cutover and bulk tests with fixed seeds; T=name selects some, SEED=n or random another seed, PG=16 the version
 	@SEED="$(SEED)" PG="$(PG)" dev/stress $(T)
+
+drill: ## takes two replicas, Patroni and two secured brokers through a month's incidents; STEPS="kill database" selects some, RELAY=debezium runs Debezium; not part of CI
+	@STEPS="$(STEPS)" RELAY="$(RELAY)" SPEEDUP="$(SPEEDUP)" dev/drill
 
 sim: ## runs the loops against simulated faulty peers on a virtual clock; SEED=n prints one run's history, SEED=a..b runs a range
 	@dev/install build

@@ -12,6 +12,7 @@ use tokio_postgres::Client;
 use super::database::{self, OUTBOXES};
 use crate::guarantee::oracle::Event;
 use crate::guarantee::writer::{new_event, transaction_sql};
+use crate::support::eventually;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(100);
 /// Enough to reach most partitions of a topic. Each outbox has half of them.
@@ -82,6 +83,12 @@ impl Application {
         self.journal().types = types.to_vec();
         self.task
             .spawn(keep_writing(port, Arc::clone(&self.journal)));
+    }
+
+    pub async fn wait_for_writes(&self, count: usize) {
+        let end = self.journal().next_id() + count;
+        let has_written = async || (self.journal().next_id() >= end).then_some(());
+        eventually("the application writes", has_written).await;
     }
 
     pub fn journal(&self) -> MutexGuard<'_, Journal> {

@@ -10,9 +10,6 @@ use crate::support::prometheus::Prometheus;
 use crate::support::size_from_env;
 use crate::support::worker::program;
 
-/// The time in which a change reaches the `ALERTS` series: the relay checks its slot every 10 s,
-/// and Prometheus then scrapes it and evaluates the rules.
-const REACTION_TIME: Duration = Duration::from_secs(13);
 /// The longest `for` of a rule. Only an alert that flaps is pending for longer.
 const MAX_PENDING_TIME: Duration = Duration::from_secs(30 * 60);
 
@@ -60,11 +57,11 @@ impl Monitoring {
     pub async fn wait_until_decided(&self) {
         let started = Instant::now();
         let mut ticks = tokio::time::interval(Duration::from_secs(1));
-        while started.elapsed() < MAX_PENDING_TIME / self.speedup + REACTION_TIME {
+        while started.elapsed() < MAX_PENDING_TIME / self.speedup {
             ticks.tick().await;
 
             let decided = &self.standing | &self.list_fired().await;
-            if started.elapsed() > REACTION_TIME && self.list_active().await.is_subset(&decided) {
+            if self.list_active().await.is_subset(&decided) {
                 return;
             }
         }

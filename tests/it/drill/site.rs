@@ -16,6 +16,9 @@ use crate::support::topic::{self, TopicReader};
 
 /// How long delivery may stall on healthy servers before a person restarts the replicas.
 const STALL_TIMEOUT: Duration = Duration::from_secs(75);
+/// The load that follows each incident, so that its late effects count for it. In these 13 s, outboxd
+/// checks its slot at least once, and Prometheus evaluates the result.
+const FOLLOWING_EVENTS: usize = 130;
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 const FIRST_PASSWORD: &str = "first-password";
 
@@ -85,6 +88,7 @@ impl Site {
     /// Waits for the consequences of a step, and judges the events that were written meanwhile.
     pub async fn end_step(&mut self, name: &'static str) -> Row {
         let has_resumed = self.ensure_delivery().await;
+        self.application.wait_for_writes(FOLLOWING_EVENTS).await;
         if let Some(monitoring) = &self.monitoring {
             monitoring.wait_until_decided().await;
         }

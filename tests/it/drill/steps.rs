@@ -5,7 +5,6 @@ use uuid::Uuid;
 use super::database::{NAME, OUTBOXES, RELAY_ROLE};
 use super::site::Site;
 use super::workers::{DATABASE_SECRET, KAFKA_SECRET, topic_of};
-use crate::support::eventually;
 
 /// The aggregate types. The topic of the first gets more partitions, that of the second is
 /// recreated, and the connector must create that of the third.
@@ -199,10 +198,6 @@ async fn plant_loss(site: &Site) {
     let [_, (table, _)] = OUTBOXES;
     let alter = |action| format!("ALTER PUBLICATION {NAME} {action} TABLE {table}");
     site.database.migrate(&alter("DROP")).await;
-
-    let end = site.application.journal().next_id() + 10 * OUTBOXES.len();
-    let has_written = async || (site.application.journal().next_id() >= end).then_some(());
-    eventually("the application writes", has_written).await;
-
+    site.application.wait_for_writes(10 * OUTBOXES.len()).await;
     site.database.migrate(&alter("ADD")).await;
 }
