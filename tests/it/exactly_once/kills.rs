@@ -164,7 +164,7 @@ async fn kill_under_load(source: Source, has_transactions: bool) -> Anomalies {
     let mut random = Rng::with_seed(seed);
     let mut round = || Kill::round(&mut random, source, has_transactions);
     let first_round = round();
-    let default_count = if has_transactions {
+    let default_count = if has_transactions || source == Source::Wal {
         first_round.len()
     } else {
         2
