@@ -40,6 +40,9 @@ async fn ordinary_month_needs_no_person() {
 
         println!("{row}");
         assert!(row.is_delivering, "even a restart does not resume delivery");
+        if matches!(step, Step::PlantedLoss) {
+            assert!(row.tally.missing > 0, "the oracle has not noticed the loss");
+        }
         if !row.is_clean() {
             failed.push(name);
         }

@@ -13,13 +13,21 @@ use crate::support::worker::program;
 /// The longest `for` of a rule. Only an alert that flaps is pending for longer.
 const MAX_PENDING_TIME: Duration = Duration::from_secs(30 * 60);
 
+/// An alert of one replica.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Alert {
+    /// Its name, severity and cause.
+    description: String,
+    instance: String,
+}
+
 pub struct Monitoring {
     prometheus: Prometheus,
     speedup: u32,
     step_start: Instant,
     /// The alerts that an earlier step has reported, and that were active when this one began.
-    standing: BTreeSet<String>,
-    reported: BTreeSet<String>,
+    standing: BTreeSet<Alert>,
+    reported: BTreeSet<Alert>,
 }
 
 impl Monitoring {
@@ -67,39 +75,48 @@ impl Monitoring {
         }
     }
 
-    /// Returns the alerts that the step has raised.
+    /// Describes the alerts that the step has raised.
     pub async fn end_step(&mut self) -> BTreeSet<String> {
+        self.wait_until_decided().await;
+
         let raised = &self.list_fired().await - &self.standing;
         self.reported.extend(raised.clone());
-        raised
+        describe(raised)
+    }
+
+    pub async fn describe_active(&self) -> BTreeSet<String> {
+        describe(self.list_active().await)
     }
 
     /// Returns the alerts that are pending or firing.
-    pub async fn list_active(&self) -> BTreeSet<String> {
+    async fn list_active(&self) -> BTreeSet<Alert> {
         self.list("ALERTS").await
     }
 
-    async fn list_fired(&self) -> BTreeSet<String> {
+    async fn list_fired(&self) -> BTreeSet<Alert> {
         let window = self.step_start.elapsed().as_millis();
         self.list(&format!("ALERTS{{alertstate='firing'}}[{window}ms]"))
             .await
     }
 
-    /// Returns the name, severity and cause of the selected alerts, whichever replica has them.
-    async fn list(&self, query: &str) -> BTreeSet<String> {
+    async fn list(&self, query: &str) -> BTreeSet<Alert> {
         let series = self.prometheus.query(query).await;
-        let descriptions = series.iter().map(|series| {
+        let alerts = series.iter().map(|series| {
             let label = |name| series["metric"][name].as_str();
             let name = label("alertname").expect("an alert's name");
+            let name = name.trim_start_matches("Outboxd");
             let details = Vec::from_iter(["severity", "cause"].into_iter().filter_map(label));
-            format!(
-                "{} ({})",
-                name.trim_start_matches("Outboxd"),
-                details.join(": ")
-            )
+            Alert {
+                description: format!("{name} ({})", details.join(": ")),
+                instance: label("instance").unwrap_or_default().to_owned(),
+            }
         });
-        descriptions.collect()
+        alerts.collect()
     }
+}
+
+fn describe(alerts: BTreeSet<Alert>) -> BTreeSet<String> {
+    alerts.into_iter().map(|alert| alert.description).collect()
 }
 
 /// Divides each rule's `for` and each range by one factor. Thresholds stay as they are.

@@ -1,13 +1,14 @@
 //! One worker process, which starts again whenever it exits, as it would under Kubernetes.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
 use crate::support::services::{dev_script_path, scratch_dir, send_signal};
@@ -18,6 +19,7 @@ use crate::support::{eventually, free_port, http};
 const RESTART_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between SIGTERM and SIGKILL, as in Kubernetes.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Product {
@@ -60,7 +62,20 @@ pub struct Replica {
     product: Product,
     worker_file: PathBuf,
     log: File,
-    process: Option<Arc<Mutex<Child>>>,
+    process: Option<Arc<Mutex<Process>>>,
+}
+
+struct Process {
+    child: Child,
+    is_exit_requested: bool,
+    /// The exits that nobody has asked for, and the shutdowns that did not end.
+    crashes: BTreeSet<String>,
+}
+
+impl Process {
+    fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.child.try_wait().expect("check the process")
+    }
 }
 
 impl Replica {
@@ -85,11 +100,15 @@ impl Replica {
         let mut command = self.product.command(&self.worker_file);
         let log = || self.log.try_clone().expect("share the log");
         command.stdin(Stdio::null()).stdout(log()).stderr(log());
-        let process = Arc::new(Mutex::new(command.spawn().expect("start the replica")));
+        let process = Arc::new(Mutex::new(Process {
+            child: command.spawn().expect("start the replica"),
+            is_exit_requested: false,
+            crashes: BTreeSet::new(),
+        }));
         self.process = Some(Arc::clone(&process));
 
         let is_serving = eventually("the replica serves or exits", async || {
-            if has_exited(&mut process.lock()) {
+            if process.lock().exit_status().is_some() {
                 return Some(false);
             }
             self.get("/connectors").await?.is_array().then_some(true)
@@ -111,16 +130,16 @@ impl Replica {
 
     /// Sends a signal, and waits until the supervisor's new process serves requests.
     pub async fn restart(&self, signal: &str) {
-        let process = self.process.as_ref().expect("the replica was started");
-        let old_pid = process.lock().id();
-        send_signal(&old_pid.to_string(), signal);
+        self.process().is_exit_requested = true;
+        send_signal(&self.process().child.id().to_string(), signal);
 
         let deadline = Instant::now() + GRACE_PERIOD;
         eventually("the process is replaced", async || {
-            let mut child = process.lock();
-            let is_replaced = child.id() != old_pid;
-            if !is_replaced && Instant::now() > deadline {
-                child.kill().expect("kill the replica");
+            let mut process = self.process();
+            let is_replaced = !process.is_exit_requested;
+            if !is_replaced && Instant::now() > deadline && process.exit_status().is_none() {
+                process.child.kill().expect("kill the replica");
+                process.crashes.insert("a shutdown timed out".to_owned());
             }
             is_replaced.then_some(())
         })
@@ -149,20 +168,31 @@ impl Replica {
         writeln!(&self.log, "===== {heading}").expect("write to the log");
     }
 
+    pub fn take_crashes(&self) -> BTreeSet<String> {
+        std::mem::take(&mut self.process().crashes)
+    }
+
+    fn process(&self) -> MutexGuard<'_, Process> {
+        let process = self.process.as_ref();
+        process.expect("the replica was started").lock()
+    }
+
     async fn get(&self, path: &str) -> Option<Value> {
-        serde_json::from_str(&http::try_get(&self.api.address, path).await?).ok()
+        let request = http::try_get(&self.api.address, path);
+        let body = tokio::time::timeout(RESPONSE_TIMEOUT, request).await.ok()?;
+        serde_json::from_str(&body?).ok()
     }
 }
 
 impl Drop for Replica {
     fn drop(&mut self) {
         if let Some(process) = &self.process {
-            let _ = process.lock().kill();
+            let _ = process.lock().child.kill();
         }
     }
 }
 
-async fn supervise(process: Weak<Mutex<Child>>, mut command: Command) {
+async fn supervise(process: Weak<Mutex<Process>>, mut command: Command) {
     let mut ticks = tokio::time::interval(RESTART_INTERVAL);
     loop {
         ticks.tick().await;
@@ -170,13 +200,15 @@ async fn supervise(process: Weak<Mutex<Child>>, mut command: Command) {
             return;
         };
 
-        let mut child = process.lock();
-        if has_exited(&mut child) {
-            *child = command.spawn().expect("restart the replica");
+        let mut process = process.lock();
+        if let Some(status) = process.exit_status() {
+            if !process.is_exit_requested {
+                process
+                    .crashes
+                    .insert(format!("a replica ended with {status}"));
+            }
+            process.child = command.spawn().expect("restart the replica");
+            process.is_exit_requested = false;
         }
     }
-}
-
-fn has_exited(child: &mut Child) -> bool {
-    child.try_wait().expect("check the process").is_some()
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::guarantee::oracle::Tally;
 
 pub const HEADER: &str = "\
-| Step              | Events | Missing | Repeated | Out of order | No writes |   Pause | Person                    | Alerts |
-|-------------------|-------:|--------:|---------:|-------------:|----------:|--------:|---------------------------|--------|";
+| Step              | Events | Missing | Repeated | Out of order | No writes |   Pause | Person                    | Alerts and crashes |
+|-------------------|-------:|--------:|---------:|-------------:|----------:|--------:|---------------------------|--------------------|";
 
 /// The result of one step.
 pub struct Row {
@@ -21,8 +21,7 @@ pub struct Row {
     pub pause: Duration,
     /// What a person had to do.
     pub interventions: Vec<&'static str>,
-    /// `None` for a product that ships no rules.
-    pub alerts: Option<BTreeSet<String>>,
+    pub alerts_and_crashes: BTreeSet<String>,
     pub is_delivering: bool,
 }
 
@@ -32,7 +31,7 @@ impl Row {
         self.tally.missing == 0
             && self.tally.out_of_order == 0
             && self.interventions.is_empty()
-            && self.alerts.as_ref().is_none_or(BTreeSet::is_empty)
+            && self.alerts_and_crashes.is_empty()
     }
 }
 
@@ -49,7 +48,7 @@ impl fmt::Display for Row {
             self.outage.as_secs_f64(),
             self.pause.as_secs_f64(),
             list(&self.interventions),
-            self.alerts.as_ref().map_or("no rules".to_owned(), list),
+            list(&self.alerts_and_crashes),
         )
     }
 }

@@ -1,6 +1,6 @@
 //! The whole deployment, and the measurement of a step on it.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -8,11 +8,11 @@ use super::application::Application;
 use super::brokers::Brokers;
 use super::database::Database;
 use super::monitoring::Monitoring;
-use super::replica::Product;
+use super::replica::{Product, Replica};
 use super::report::{self, Row};
 use super::workers::{DATABASE_SECRET, KAFKA_SECRET, Workers, topic_of};
 use crate::guarantee::oracle::{Oracle, Promise};
-use crate::support::topic::{self, TopicReader};
+use crate::support::topic::{self, Record, TopicReader};
 
 /// How long delivery may stall on healthy servers before a person restarts the replicas.
 const STALL_TIMEOUT: Duration = Duration::from_secs(75);
@@ -34,6 +34,7 @@ pub struct Site {
     step_start: SystemTime,
     /// The first event that no step has judged.
     first_id: usize,
+    last_record: Option<Record>,
     /// What a person has done in this step.
     interventions: Vec<&'static str>,
 }
@@ -60,6 +61,7 @@ impl Site {
             product,
             step_start: SystemTime::now(),
             first_id: 1,
+            last_record: None,
             interventions: Vec::new(),
         }
     }
@@ -104,10 +106,11 @@ impl Site {
             self.oracle.events[id - 1].promise = Promise::Nothing;
         }
 
-        let alerts = match &mut self.monitoring {
-            Some(monitoring) => Some(monitoring.end_step().await),
-            None => None,
+        let mut alerts_and_crashes = match &mut self.monitoring {
+            Some(monitoring) => monitoring.end_step().await,
+            None => BTreeSet::new(),
         };
+        alerts_and_crashes.extend(self.workers.replicas.iter().flat_map(Replica::take_crashes));
 
         let journal = self.application.journal();
         let arrivals = self.oracle.first_arrivals(ids.clone());
@@ -119,7 +122,7 @@ impl Site {
             pause: waits.max().unwrap_or_default(),
             tally: self.oracle.tally(ids),
             interventions: std::mem::take(&mut self.interventions),
-            alerts,
+            alerts_and_crashes,
             is_delivering,
         }
     }
@@ -128,43 +131,75 @@ impl Site {
         let mut missing = self.oracle.missing();
         missing.retain(|id| *id < self.first_id);
 
-        let mut summary = format!("Events still missing: {}", missing.len());
-        if let Some(monitoring) = &self.monitoring {
-            let alerts = report::list(monitoring.list_active().await);
-            summary += &format!("\nAlerts still active: {alerts}");
-        }
-        summary
+        let alerts = match &self.monitoring {
+            Some(monitoring) => report::list(monitoring.describe_active().await),
+            None => "unknown, because only outboxd has rules".to_owned(),
+        };
+        format!(
+            "Events still missing: {}\nAlerts still active: {alerts}",
+            missing.len()
+        )
     }
 
-    /// Returns whether all keys are being delivered, if necessary after a person has stepped in.
-    pub async fn ensure_delivery(&mut self) -> bool {
-        if self.wait_for_each_key().await {
+    /// Waits until the records have this header.
+    pub async fn ensure_header(&mut self, name: &str) {
+        let has_header = |site: &Self| {
+            let record = site.last_record.as_ref();
+            record.is_some_and(|record| record.header(name).is_some())
+        };
+        assert!(
+            self.ensure(has_header).await,
+            "no record has the new header"
+        );
+    }
+
+    /// Waits for the events that this step has written so far. Its row shows any that stay missing.
+    pub async fn drain(&mut self) {
+        let ids = self.first_id..self.application.journal().next_id();
+        let is_drained = |site: &Self| !site.oracle.missing().iter().any(|id| ids.contains(id));
+        self.ensure(is_drained).await;
+    }
+
+    /// Returns whether each key delivers a new event. A stall can affect a single partition.
+    async fn ensure_delivery(&mut self) -> bool {
+        let first_new_id = self.application.journal().next_id();
+        let keys = self.application.journal().keys();
+
+        let has_each_key = |site: &Self| {
+            let arrivals = site.oracle.first_arrivals(first_new_id..usize::MAX);
+            let delivered: HashSet<_> = arrivals
+                .map(|arrival| &site.oracle.events[arrival.id - 1].key)
+                .collect();
+            keys.iter().all(|key| delivered.contains(key))
+        };
+        self.ensure(has_each_key).await
+    }
+
+    /// Returns whether the topics reach a state, if necessary after a person has stepped in.
+    async fn ensure(&mut self, is_reached: impl Fn(&Self) -> bool) -> bool {
+        if self.read_until(&is_reached).await {
             return true;
         }
 
+        // This fails if the database is at fault, instead of the relay.
+        self.application.wait_for_writes(1).await;
+
         self.count_intervention("restarted the replicas");
         self.workers.roll().await;
-        self.wait_for_each_key().await
+        self.read_until(&is_reached).await
     }
 
-    /// Returns whether each key delivers a new event in time. A stall can affect a single partition.
-    async fn wait_for_each_key(&mut self) -> bool {
-        let first_new_id = self.application.journal().next_id();
-        let mut awaited = HashSet::<String>::from_iter(self.application.journal().keys());
-
+    async fn read_until(&mut self, is_reached: &impl Fn(&Self) -> bool) -> bool {
         let deadline = Instant::now() + STALL_TIMEOUT;
         let mut ticks = tokio::time::interval(READ_INTERVAL);
-        while !awaited.is_empty() && Instant::now() < deadline {
+        while Instant::now() < deadline {
             ticks.tick().await;
             self.read_topics();
-            for arrival in self.oracle.first_arrivals(first_new_id..usize::MAX) {
-                awaited.remove(&self.oracle.events[arrival.id - 1].key);
+            if is_reached(self) {
+                return true;
             }
         }
-
-        let is_writing = self.application.journal().next_id() > first_new_id;
-        assert!(is_writing, "the application cannot reach the database");
-        awaited.is_empty()
+        false
     }
 
     fn read_topics(&mut self) {
@@ -181,8 +216,9 @@ impl Site {
         self.oracle
             .events
             .append(&mut self.application.journal().new_events);
-        for record in &records {
-            self.oracle.accept(record);
+        for record in records {
+            self.oracle.accept(&record);
+            self.last_record = Some(record);
         }
     }
 }

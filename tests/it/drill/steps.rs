@@ -127,8 +127,10 @@ async fn start_replicas(site: &mut Site) {
 
 async fn update_connector(site: &mut Site) {
     let option = "transforms.outbox.table.fields.additional.placement";
-    site.workers.connector[option] = format!("aggregatetype:header:{}", new_word()).into();
+    let header = new_word();
+    site.workers.connector[option] = format!("aggregatetype:header:{header}").into();
     site.workers.register().await;
+    site.ensure_header(&header).await;
 }
 
 async fn migrate_outboxes(site: &Site) {
@@ -178,7 +180,7 @@ async fn recreate_topic(site: &mut Site) {
         .journal()
         .types
         .retain(|name| *name != PAYMENT);
-    site.ensure_delivery().await;
+    site.drain().await;
 
     site.oracle.forget_topic(&topic);
     site.brokers.recreate_topic(&topic).await;

@@ -9,9 +9,9 @@ use super::brokers::{BROKER_COUNT, CONNECTOR, PARTITIONS, WORKER};
 use super::database::{NAME, OUTBOXES, RELAY_ROLE};
 use super::replica::{Product, Replica};
 use crate::guarantee::deployment::STRING_CONVERTER;
-use crate::support::eventually;
 use crate::support::secured_kafka::{SCRAM_MODULE, certificates};
 use crate::support::services::scratch_dir;
+use crate::support::{WAIT_TIMEOUT, eventually};
 
 pub const DATABASE_SECRET: &str = "database.properties";
 pub const KAFKA_SECRET: &str = "kafka.properties";
@@ -64,10 +64,8 @@ impl Workers {
     pub async fn register(&self) {
         let path = format!("/connectors/{NAME}/config");
         eventually("the worker accepts the connector", async || {
-            let (code, body) = self.replicas[0]
-                .api
-                .request("PUT", &path, &self.connector)
-                .await;
+            let request = self.replicas[0].api.request("PUT", &path, &self.connector);
+            let (code, body) = tokio::time::timeout(WAIT_TIMEOUT, request).await.ok()?;
             // A worker that is starting or rebalancing asks its client to try again.
             assert!(
                 matches!(code, 200 | 201 | 409 | 500 | 503),
