@@ -14,7 +14,7 @@ mod computed;
 mod conditions;
 mod database;
 pub(in crate::source) mod dead_rows;
-mod default_row;
+pub(in crate::source) mod default_row;
 mod dialect;
 pub(in crate::source) mod evaluator;
 mod held_rows;

@@ -174,6 +174,11 @@ impl Connection {
     }
 
     async fn run(&self, sql: &str, visitor: &mut Visitor<'_>) -> Result<u64, MySqlError> {
+        #[cfg(test)]
+        if self.server.address.is_empty() {
+            return tests::run_recorded(sql, visitor);
+        }
+
         let mut slot = self.client.lock().await;
         let Some(mut client) = slot.take() else {
             let source = io::ErrorKind::NotConnected.into();
@@ -323,6 +328,30 @@ pub(crate) fn literal(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::source::poll::snapshots::record;
+
+    impl Connection {
+        /// Returns a connection without a server, whose statements are recorded.
+        pub(in crate::source::mysql) fn recording() -> Self {
+            Self {
+                client: Mutex::default(),
+                id: 1,
+                server: ServerInfo::default(),
+                timeout: Duration::ZERO,
+            }
+        }
+    }
+
+    /// Visits the rows of the prepared reply, which also count as the affected rows.
+    pub(super) fn run_recorded(sql: &str, visitor: &mut Visitor<'_>) -> Result<u64, MySqlError> {
+        let rows = record(sql).map_err(|code| MySqlError::from_server(code, "refused"))?;
+        let count = rows.len() as u64;
+        let _ = rows.into_iter().try_for_each(|row| {
+            let values = row.into_iter().map(|value| value.map(String::into_bytes));
+            visitor(TextRow(values.collect()))
+        });
+        Ok(count)
+    }
 
     #[test]
     fn text_cannot_end_its_quotes() {
@@ -331,5 +360,18 @@ mod tests {
         assert_eq!(literal("\\'"), "_utf8mb4 X'5c27'");
         assert_eq!(literal("a\0"), "_utf8mb4 X'6100'");
         assert_eq!(literal(""), "_utf8mb4 X''");
+    }
+
+    #[test]
+    fn session_reads_every_committed_row_whatever_the_server_defaults() {
+        for setting in [
+            "ISOLATION LEVEL READ COMMITTED",
+            "autocommit = 1",
+            "completion_type = 'NO_CHAIN'",
+            "sql_select_limit = 18446744073709551615",
+            "sql_mode = 'STRICT_ALL_TABLES'",
+        ] {
+            assert!(SESSION_SETTINGS_SQL.contains(setting), "{setting}");
+        }
     }
 }

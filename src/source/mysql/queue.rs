@@ -19,6 +19,8 @@ mod pages;
 mod peers;
 mod rows;
 mod stranded;
+#[cfg(test)]
+mod tests;
 mod time_zones;
 mod writes;
 

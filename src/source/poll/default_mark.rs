@@ -83,3 +83,33 @@ fn default_mark_advice() -> Fix {
          again; or correct the mapping",
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::DatabaseKind;
+    use crate::source::poll::snapshots::mapping;
+
+    #[test]
+    fn retention_applies_only_if_defaults_are_known_to_be_harmless() {
+        let unknown = DefaultRow::Unknown {
+            reason: String::new(),
+            fix: advice(""),
+        };
+        for (row, keep) in [
+            (DefaultRow::Harmless, Keep::Days(7)),
+            (DefaultRow::LooksDelivered(String::new()), Keep::Forever),
+            (unknown, Keep::Forever),
+        ] {
+            let mut table = mapping(DatabaseKind::Postgres, "time");
+            table.set_default_row(row.clone());
+
+            assert_eq!(table.keep(), keep, "{row:?}");
+            assert_eq!(table.has_default_mark(), keep == Keep::Forever);
+            assert_eq!(
+                table.default_mark_warning().is_some(),
+                keep == Keep::Forever
+            );
+        }
+    }
+}

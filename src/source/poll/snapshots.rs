@@ -3,6 +3,9 @@
 //! Existing partial indexes must match the conditions for pending rows, and earlier releases must
 //! contend for the same locks. After a deliberate change, run the tests with
 //! `OUTBOXD_TEST_UPDATE_SNAPSHOTS=1` and review the difference.
+//!
+//! A session without a server records its statements here. They return no rows, unless the test has
+//! prepared a [`reply`].
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -127,13 +130,61 @@ impl Arguments {
     }
 }
 
-thread_local! {
-    static STATEMENTS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+/// Returns the mapping of the case with this name.
+pub(in crate::source) fn mapping(database: DatabaseKind, name: &str) -> TableMapping {
+    mappings(database)
+        .find(|(case, _)| *case == name)
+        .unwrap()
+        .1
 }
 
-/// Notes a statement that a session without a server has received.
-pub(in crate::source) fn record(statement: String) {
+/// A statement's rows, or the server's error code.
+type ScriptedReply = Result<Vec<Vec<Option<String>>>, u16>;
+
+thread_local! {
+    static STATEMENTS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    static REPLIES: RefCell<Vec<(&'static str, ScriptedReply)>> = const { RefCell::new(Vec::new()) };
+}
+
+/// Makes the next statement that contains `fragment` return these rows. `NULL` is a null value.
+pub(in crate::source) fn reply(fragment: &'static str, rows: &[&[&str]]) {
+    let to_value = |text: &&str| (*text != "NULL").then(|| (*text).to_owned());
+    let rows = rows.iter().map(|row| row.iter().map(to_value).collect());
+    REPLIES.with_borrow_mut(|replies| replies.push((fragment, Ok(rows.collect()))));
+}
+
+/// Makes the next statement that contains `fragment` fail. Only MySQL's session supports this.
+pub(in crate::source) fn refuse(fragment: &'static str, code: u16) {
+    REPLIES.with_borrow_mut(|replies| replies.push((fragment, Err(code))));
+}
+
+/// Notes a statement that a session without a server has received, and returns its result.
+pub(in crate::source) fn record(statement: &str) -> ScriptedReply {
+    let statement = Vec::from_iter(statement.split_whitespace()).join(" ");
+    let result = REPLIES.with_borrow_mut(|replies| {
+        let index = replies
+            .iter()
+            .position(|(fragment, _)| statement.contains(fragment))?;
+        Some(replies.remove(index).1)
+    });
+
     STATEMENTS.with_borrow_mut(|statements| statements.push(statement));
+    result.unwrap_or(Ok(Vec::new()))
+}
+
+/// Returns the recorded statements, and forgets them and any unused replies.
+pub(in crate::source) fn take_statements() -> Vec<String> {
+    REPLIES.take();
+    STATEMENTS.take()
+}
+
+/// Takes the recorded statements, and asserts that they contain each fragment.
+#[track_caller]
+pub(in crate::source) fn assert_sent(fragments: &[&str]) {
+    let statements = take_statements().join("\n");
+    for fragment in fragments {
+        assert!(statements.contains(fragment), "{fragment}:\n{statements}");
+    }
 }
 
 /// The text of a snapshot. A line that an earlier mapping has produced is omitted.
@@ -156,10 +207,10 @@ impl StatementSnapshot {
         }
     }
 
-    /// Adds the statements that an operation sends if every result is empty.
+    /// Adds the statements that an operation sends.
     pub(in crate::source) async fn run(&mut self, label: &str, operation: impl Future) {
         operation.await;
-        for statement in STATEMENTS.take() {
+        for statement in take_statements() {
             self.add(label, &statement);
         }
     }

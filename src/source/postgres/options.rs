@@ -139,3 +139,35 @@ pub enum SnapshotMode {
     /// Like `Initial`, but also takes a snapshot if a previously used slot is missing.
     WhenNeeded,
 }
+
+#[cfg(test)]
+impl SourceOptions {
+    /// Returns the options of a connector that reads both rows and logical decoding messages.
+    pub(super) fn example() -> Self {
+        let tables = crate::model::TableFilter::new(Some("public.outbox"), None).unwrap();
+        Self {
+            servers: ServerList::new("unused", "5432").unwrap(),
+            user: "relay".to_owned(),
+            password: None,
+            database: "app".to_owned(),
+            tls: TlsOptions {
+                mode: SslMode::Disable,
+                authorities: Authorities::System,
+                client: None,
+            },
+            renewal: None,
+            connect_timeout: Duration::ZERO,
+            tcp_keepalive: false,
+            slot: SlotName::new("claims").unwrap(),
+            failover: false,
+            drop_on_stop: false,
+            publication: PublicationName::new("claims_pub").unwrap(),
+            autocreate: PublicationAutocreate::Filtered,
+            tables: TableSelection::new(tables),
+            messages: Some(NameFilter::All),
+            snapshot: SnapshotMode::Initial,
+            snapshot_order: Vec::new(),
+            status_interval: Duration::ZERO,
+        }
+    }
+}

@@ -499,3 +499,58 @@ impl PollSession for Session {
         Ok(Box::new(RowReader::begin_current(self.database).await?))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::DatabaseKind;
+    use crate::source::poll::snapshots::{assert_sent, mapping, reply};
+
+    async fn open() -> Session {
+        Session {
+            database: Database::recording().await,
+            options: Mapped {
+                options: SourceOptions::example(),
+                mapping: MappingOptions::default(),
+            },
+            shutdown_watch: Mutex::default(),
+            matched_tables: tokio::sync::Mutex::default(),
+            coordination: Coordination::new().into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn durable_marks_never_commit_asynchronously() {
+        let session = open().await;
+        session.make_marks_durable().await.unwrap();
+        assert_sent(&["WHEN 'off' THEN 'local'", "('synchronous_commit', 'local')"]);
+
+        reply("reset_val", &[&["on"]]);
+        session.make_marks_durable().await.unwrap();
+        assert_sent(&["('synchronous_commit', 'on')"]);
+    }
+
+    #[tokio::test]
+    async fn discard_counts_the_rows_with_the_id_in_the_same_statement() {
+        let session = open().await;
+        let table = mapping(DatabaseKind::Postgres, "time");
+        let by_id = DeadSelection::Ids(vec!["7".to_owned()]);
+
+        session
+            .discard(&table, &by_id, "old", Some(1))
+            .await
+            .unwrap();
+        assert_sent(&[" AND (SELECT count(*) FROM ", ") <= 1 RETURNING"]);
+    }
+
+    #[tokio::test]
+    async fn mark_of_a_partitioned_table_compares_the_partition_too() {
+        let session = open().await;
+        let mut table = mapping(DatabaseKind::Postgres, "time");
+        table.table.is_partitioned = true;
+        let row = RowHandle::new(RowId::from_number(7), 42);
+
+        session.mark_delivered(&table, &[row]).await.unwrap();
+        assert_sent(&["(tableoid::bigint << 32 | xmin::text::bigint) = ('{42}'"]);
+    }
+}

@@ -66,5 +66,7 @@ mod survey;
 mod switchover;
 mod tables;
 pub(super) mod takeover;
+#[cfg(test)]
+mod tests;
 pub(super) mod time_zone;
 mod visibility;

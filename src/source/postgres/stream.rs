@@ -167,15 +167,7 @@ impl ReplicationStream {
     ) -> Result<(Self, Inbound), SourceError> {
         let backend_pid = backend_pid(&mut connection).await?;
 
-        let command = format!(
-            "START_REPLICATION SLOT {} LOGICAL 0/0 (proto_version '1', publication_names {}{})",
-            escape_identifier(slot),
-            quote_literal(&escape_identifier(options.publication.as_str())),
-            match options.messages {
-                Some(_) => ", messages 'true'",
-                None => "",
-            },
-        );
+        let command = start_command(options, slot);
         let (io, inbound, server) = connection
             .into_copy_both("starting the replication stream", &command)
             .await?;
@@ -440,6 +432,19 @@ fn quote_literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }
 
+/// Returns the command that streams from the position that the slot has confirmed.
+fn start_command(options: &SourceOptions, slot: &str) -> String {
+    format!(
+        "START_REPLICATION SLOT {} LOGICAL 0/0 (proto_version '1', publication_names {}{})",
+        escape_identifier(slot),
+        quote_literal(&escape_identifier(options.publication.as_str())),
+        match options.messages {
+            Some(_) => ", messages 'true'",
+            None => "",
+        },
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -458,6 +463,14 @@ mod tests {
         assert!(
             settings.contains("SET wal_sender_timeout = '60000ms'"),
             "{settings}"
+        );
+    }
+
+    #[test]
+    fn stream_starts_at_the_slot_and_includes_messages() {
+        assert_eq!(
+            start_command(&SourceOptions::example(), "claims"),
+            r#"START_REPLICATION SLOT "claims" LOGICAL 0/0 (proto_version '1', publication_names '"claims_pub"', messages 'true')"#
         );
     }
 }

@@ -20,7 +20,7 @@ pub(in crate::source) enum ColumnDefault {
 }
 
 /// Evaluates the row states on a row of defaults. `defaults` has every column, by name.
-pub(super) async fn examine<D: SqlDatabase>(
+pub(in crate::source) async fn examine<D: SqlDatabase>(
     database: &D,
     table: &TableMapping,
     mut defaults: Vec<(String, ColumnDefault)>,

@@ -32,6 +32,8 @@ mod source;
 mod stored_tables;
 mod table_changes;
 mod takeover;
+#[cfg(test)]
+mod tests;
 mod window;
 
 pub use position::{LogPosition, ParseLogPositionError};

@@ -86,6 +86,10 @@ impl Session {
         operation: &'static str,
         sql: &str,
     ) -> Result<Vec<Vec<Row>>, SqlServerError> {
+        #[cfg(test)]
+        if let Some(rows) = self.record(sql, &[]) {
+            return Ok(vec![rows]);
+        }
         let run =
             async |client: &mut Client<_>| client.simple_query(sql).await?.into_results().await;
         self.run(operation, run).await
@@ -105,8 +109,8 @@ impl Session {
         parameters: &[&dyn ToSql],
     ) -> Result<Vec<Vec<Row>>, SqlServerError> {
         #[cfg(test)]
-        if self.record(sql, parameters) {
-            return Ok(Vec::new());
+        if let Some(rows) = self.record(sql, parameters) {
+            return Ok(vec![rows]);
         }
         let run = async |client: &mut Client<_>| {
             client.query(sql, parameters).await?.into_results().await
@@ -126,7 +130,8 @@ impl Session {
         mut callback: impl FnMut(Row),
     ) -> Result<(), SqlServerError> {
         #[cfg(test)]
-        if self.record(sql, parameters) {
+        if let Some(rows) = self.record(sql, parameters) {
+            rows.into_iter().for_each(callback);
             return Ok(());
         }
         let run = async |client: &mut Client<_>| {
@@ -165,13 +170,13 @@ impl Session {
 
 #[cfg(test)]
 mod recording {
-    use tiberius::ColumnData;
+    use tiberius::{ColumnData, ColumnType};
 
     use super::*;
     use crate::source::poll::snapshots::record;
 
     impl Session {
-        /// Returns a session without a server, whose queries are recorded and return no rows.
+        /// Returns a session without a server, whose queries are recorded.
         pub(in crate::source::sqlserver) fn recording() -> Self {
             Self {
                 server: String::new(),
@@ -179,17 +184,43 @@ mod recording {
             }
         }
 
-        /// Records the query if this session has no server, and returns whether it did.
-        pub(super) fn record(&self, sql: &str, parameters: &[&dyn ToSql]) -> bool {
+        /// Records the query if this session has no server, and returns the prepared reply.
+        pub(super) fn record(&self, sql: &str, parameters: &[&dyn ToSql]) -> Option<Vec<Row>> {
+            if !self.server.is_empty() {
+                return None;
+            }
+
             let values = parameters.iter().map(|value| match value.to_sql() {
                 ColumnData::String(Some(text)) => format!(" -- {text}"),
                 ColumnData::I64(Some(number)) => format!(" -- {number}"),
                 other => format!(" -- {other:?}"),
             });
-            if self.server.is_empty() {
-                record(sql.to_owned() + &values.collect::<String>());
-            }
-            self.server.is_empty()
+            let rows = record(&(sql.to_owned() + &values.collect::<String>())).unwrap();
+            Some(rows.into_iter().map(to_row).collect())
+        }
+    }
+
+    fn to_row(values: Vec<Option<String>>) -> Row {
+        let mut row = Row::builder();
+        for value in values {
+            row = row.column(
+                "",
+                ColumnType::NVarchar,
+                ColumnData::String(value.map(Cow::Owned)),
+            );
+        }
+        row.build()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn session_reads_committed_rows_and_rolls_back_after_an_error() {
+        for setting in ["ISOLATION LEVEL READ COMMITTED", "XACT_ABORT ON"] {
+            assert!(SESSION_SETTINGS_SQL.contains(setting), "{setting}");
         }
     }
 }

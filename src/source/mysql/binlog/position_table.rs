@@ -304,3 +304,65 @@ fn invalid_offset(table: &TableName) -> MySqlError {
          restore the row, or use that release"
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::finding::Severity;
+    use crate::source::mysql::binlog::position::BinlogFile;
+    use crate::source::poll::snapshots::{assert_sent, refuse, reply};
+
+    fn open() -> PositionTable {
+        PositionTable {
+            connection: Arc::new(Connection::recording()),
+            name: TableName {
+                schema: "app".to_owned(),
+                name: "positions".to_owned(),
+            },
+            keys: RowKeys {
+                connector: "claims".to_owned(),
+                topic_prefix: "shop".to_owned(),
+            },
+            known: None,
+            is_unusable: false,
+        }
+    }
+
+    #[tokio::test]
+    async fn position_replaces_only_the_one_that_was_loaded() {
+        let file = BinlogFile::parse("binlog.000001").unwrap();
+        let position = SourcePosition::new(BinlogPosition::new(file, 4));
+        let mut table = open();
+
+        refuse("INSERT INTO", DUPLICATE_KEY);
+        assert!(table.initialise(&position).await.is_err());
+
+        table.known = Some("loaded".to_owned());
+        assert!(table.store(&position, &position).await.is_err());
+        assert_sent(&[&format!(
+            "WHERE (connector, topic_prefix) = ('claims', 'shop') AND SHA2(outboxd_offset, 256) = '{}'",
+            hex::encode(sha256(b"loaded"))
+        )]);
+
+        reply("UPDATE", &[&[]]);
+        table.store(&position, &position).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn unreadable_position_is_not_a_first_start() {
+        let mut table = open();
+        let mut findings = Vec::new();
+        for offset in ["damaged", "{}"] {
+            reply("SELECT stored_at", &[&["", offset]]);
+            assert!(table.load(&mut findings).await.is_err(), "{offset}");
+        }
+
+        refuse("SELECT stored_at", 1142);
+        table.load(&mut findings).await.unwrap();
+        assert_eq!(findings[0].severity, Severity::Error);
+
+        reply("information_schema", &[&["app", "former_positions"]]);
+        refuse("SELECT stored_at", 1142);
+        assert!(find_latest(&table.connection, &table.keys).await.is_err());
+    }
+}

@@ -181,6 +181,18 @@ fn altered(table: &TableName) -> MySqlError {
 mod tests {
     use super::*;
 
+    impl Layout {
+        /// Returns the layout of a table that has no index.
+        pub(in crate::source::mysql) fn without_indexes(definition: TableDefinition) -> Self {
+            Self {
+                definition,
+                indexes: Vec::new(),
+                index_names: Vec::new(),
+                statement: String::new(),
+            }
+        }
+    }
+
     #[test]
     fn inserts_do_not_change_the_statement() {
         let statement = |counter: &str| {

@@ -155,3 +155,58 @@ impl RowCounts {
         Ok(Some(counts))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::poll::snapshots::{refuse, reply, take_statements};
+
+    /// Examines a table that has lost no rows. Replies that the test has prepared take precedence.
+    async fn examine() -> Deletions {
+        reply("data_length", &[&["1", "1", "0", "1"]]);
+        reply("count_fetch", &[&["5", "0"]]);
+        reply("LIMIT 1", &[&["1"]]);
+        reply("count_fetch", &[&["6", "0"]]);
+        reply("Uptime", &[&["Uptime", "10"], &["100"]]);
+
+        let table = TableName {
+            schema: "app".to_owned(),
+            name: "outbox".to_owned(),
+        };
+        let deletions = read_deletions(&Connection::recording(), &table).await;
+        take_statements();
+        deletions.unwrap()
+    }
+
+    #[tokio::test]
+    async fn deletions_are_unknown_unless_the_server_would_have_counted_them() {
+        let since =
+            |seconds: i64| Deletions::NoneSince(Timestamp::from_unix_micros(seconds * 1_000_000));
+        assert_eq!(examine().await, since(90));
+
+        reply("data_length", &[&["1", "NULL", "0", "1"]]);
+        reply("Com_drop_table", &[&[]]);
+        assert_eq!(examine().await, since(u32::MAX.into()));
+
+        reply("count_fetch", &[&["5", "1"]]);
+        reply("count_fetch", &[&["6", "1"]]);
+        assert_eq!(examine().await, Deletions::Seen);
+
+        let doubts: [fn(); 5] = [
+            || refuse("count_fetch", 1142),
+            || reply("count_fetch", &[&["5", "0"]]),
+            || reply("LIMIT 1", &[]),
+            || reply("SHOW CREATE", &[&["outbox", "ON DELETE CASCADE"]]),
+            || {
+                reply(
+                    "'Com_truncate', 'Com_alter_table', 'Com_rename_table'",
+                    &[&[]],
+                )
+            },
+        ];
+        for (index, prepare) in doubts.into_iter().enumerate() {
+            prepare();
+            assert!(matches!(examine().await, Deletions::Unknown(_)), "{index}");
+        }
+    }
+}

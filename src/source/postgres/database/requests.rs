@@ -128,6 +128,11 @@ impl Database {
         sql: &str,
         parameters: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, SourceError> {
+        #[cfg(test)]
+        if self.record(sql, parameters) {
+            return Ok(Vec::new());
+        }
+
         let Some(shared) = &self.shared else {
             let rows = self.client.query(sql, parameters);
             return self.response(operation, rows).await;

@@ -229,3 +229,41 @@ fn host_name() -> String {
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname");
     name.map_or("unknown".to_owned(), |name| name.trim().to_owned())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::poll::snapshots::{assert_sent, reply};
+
+    #[tokio::test]
+    async fn lease_excludes_other_holders_and_fences_later_statements() {
+        let database = Database::recording().await;
+        let table = TableName {
+            schema: "public".to_owned(),
+            name: "leases".to_owned(),
+        };
+        let instance = Uuid::nil();
+        let mut lease = Lease::new(&table, instance, Duration::from_secs(30));
+        let claims = BTreeMap::from([(RelationId(1), 1)]);
+
+        assert!(!lease.store(&database, &claims, true).await.unwrap());
+        assert_sent(&[
+            "pg_advisory_xact_lock(",
+            &format!("<> '{instance}' AND expires_at <= pg_catalog.clock_timestamp();"),
+            "WHERE NOT EXISTS (",
+            &format!("<> '{instance}' AND theirs.id = ours.id AND theirs.parts & ours.parts <> 0)"),
+        ]);
+
+        reply("RETURNING true", &[&["t"]]);
+        assert!(lease.store(&database, &claims, true).await.unwrap());
+
+        // The renewal finds no row, as if another instance had removed it.
+        lease.renewed_at = Instant::now().checked_sub(RENEWAL_INTERVAL);
+        assert!(lease.renew(&database).await.is_err());
+        assert_sent(&[
+            "CASE WHEN NOT EXISTS (",
+            &format!("WHERE instance = '{instance}' AND version = "),
+            "::boolean END;UPDATE",
+        ]);
+    }
+}

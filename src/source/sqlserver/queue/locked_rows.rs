@@ -201,3 +201,32 @@ impl LockedRow {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::DatabaseKind;
+    use crate::source::poll::RowHandle;
+    use crate::source::poll::snapshots::{Arguments, mapping, reply};
+    use crate::source::sqlserver::queue::tests::recording_database;
+    use crate::source::table::StoredRow;
+
+    #[tokio::test]
+    async fn read_without_locks_finds_an_earlier_row_with_the_same_key() {
+        let database = recording_database();
+        let table = mapping(DatabaseKind::SqlServer, "time");
+        let arguments = Arguments::new(&table);
+        let request = arguments.request();
+        let values = StoredRow::from_texts(vec![None, Some("a".to_owned())]);
+        let batch = [PolledRow::new(
+            RowHandle::new(RowId::from_number(3), 1),
+            values,
+        )];
+        reply("WITH (NOLOCK)", &[&["1"], &["2"], &["3"]]);
+        reply("WITH (NOLOCK)", &[&["1", "b", "1"], &["2", "a", "2"]]);
+
+        let rows = database.find_overtaken(&table, &arguments.share, &request, &batch);
+        let events = Vec::from_iter(rows.await.unwrap().into_iter().map(|row| row.event));
+        assert_eq!(events, ["2"]);
+    }
+}

@@ -11,16 +11,18 @@ use super::liveness::{GROUP_PREFIX, SESSION_PREFIX, activity_prefix, holder_pref
 use super::peers::identity_prefix;
 use super::{Database, TableUse, TableUses, pending_index_sql};
 use crate::model::{DatabaseKind, RelationId, TableFilter, TableSelection, TypeOid};
-use crate::source::poll::snapshots::{Arguments, StatementSnapshot, mappings};
-use crate::source::poll::{Cursor, DeadSelection, Purge, TableMapping};
-use crate::source::sql::SqlDatabase;
+use crate::source::poll::snapshots::{
+    Arguments, StatementSnapshot, assert_sent, mapping, mappings, reply, take_statements,
+};
+use crate::source::poll::{Cursor, DeadSelection, Purge, Share, Sharing, TableMapping};
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::validation::sample_statuses;
+use crate::source::sql::{SqlDatabase, dead_rows};
 use crate::source::sqlserver::{
     ApplicationIntent, Encryption, ServerTrust, Session, SqlServerLogin, SqlServerOptions,
 };
 
-fn recording_database() -> Database {
+pub(super) fn recording_database() -> Database {
     let tables = TableSelection::new(TableFilter::new(None, None).unwrap());
     Database {
         session: Session::recording(),
@@ -140,4 +142,49 @@ fn locks_match_the_snapshot() {
     out.add("activity", &activity_prefix(session));
     out.add("connector", &identity_prefix(session));
     out.assert_matches("sqlserver-locks.txt");
+}
+
+#[tokio::test]
+async fn discard_changes_a_row_only_if_no_other_has_its_id() {
+    let database = recording_database();
+    let table = mapping(DatabaseKind::SqlServer, "time");
+    let by_id = Arguments::new(&table).by_id;
+    let discard = || dead_rows::discard(&database, &table, "k", &by_id, "old", Some(1));
+
+    reply("ORDER BY", &[&["1"], &["2"]]);
+    assert_eq!(discard().await.unwrap(), []);
+    assert_eq!(take_statements().len(), 1);
+
+    reply("ORDER BY", &[&["1"]]);
+    reply("SELECT @result", &[&["1"]]);
+    assert_eq!(discard().await.unwrap().len(), 1);
+    assert_sent(&["WHERE [id] IN (@P1) AND CASE WHEN [processed_at] IS NULL AND "]);
+}
+
+#[tokio::test]
+async fn read_stops_before_a_row_that_the_first_scan_missed() {
+    let database = recording_database();
+    let table = mapping(DatabaseKind::SqlServer, "time");
+    let arguments = Arguments::new(&table);
+    let request = &arguments.request();
+    reply("SELECT TOP", &[&["1", "0"], &["3", "0"]]);
+    reply("SELECT TOP", &[&["1", "42"], &["2", "42"], &["3", "42"]]);
+
+    let cursor = Cursor::default();
+    let read = database.read_batch(&table, &arguments.share, cursor.plan(request), None);
+    assert_eq!(read.await.unwrap().rows.len(), 1);
+}
+
+#[tokio::test]
+async fn instance_that_shares_rows_locks_what_it_reads() {
+    let database = recording_database();
+    let table = mapping(DatabaseKind::SqlServer, "all states");
+    let arguments = Arguments::new(&table);
+    let share = Share::new(table.relation().id, Sharing::Rows);
+
+    database
+        .read_ordered(&table, &share, &arguments.request())
+        .await
+        .unwrap();
+    assert_sent(&["BEGIN TRANSACTION", "WITH (UPDLOCK, READPAST, ROWLOCK"]);
 }

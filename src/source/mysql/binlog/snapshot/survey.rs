@@ -211,3 +211,23 @@ async fn last_values(
     let rest = format!("{source} ORDER BY {} LIMIT 1", key.order_list(true));
     first_values(connection, key, &rest).await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::mysql::binlog::snapshot::SURVEY_SQL;
+    use crate::source::poll::snapshots::assert_sent;
+
+    #[tokio::test]
+    async fn survey_sees_uncommitted_rows_and_waits_for_their_locks() {
+        assert!(SURVEY_SQL.contains("ISOLATION LEVEL READ UNCOMMITTED"));
+
+        let extent = TableExtent {
+            source: "outbox".to_owned(),
+            key: None,
+        };
+        let connection = Connection::recording();
+        connection.lock_rows(&extent, None, None).await.unwrap();
+        assert_sent(&["FROM outbox WHERE TRUE AND RAND() < 0 LOCK IN SHARE MODE"]);
+    }
+}

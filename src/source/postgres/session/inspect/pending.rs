@@ -178,3 +178,48 @@ fn parse_insert_relation(message_head: &[u8]) -> Option<RelationId> {
     let id = message_head.strip_prefix(b"I")?.try_into().ok()?;
     Some(RelationId(u32::from_be_bytes(id)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::source::poll::snapshots::assert_sent;
+    use crate::source::postgres::SlotFacts;
+
+    fn without_slot() -> StreamFacts {
+        StreamFacts {
+            slot: None,
+            publication: None,
+            tables: Vec::new(),
+            others: Vec::new(),
+            unmatched: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn count_of_an_unreadable_slot_is_unknown_instead_of_zero() {
+        let without_position = SlotFacts {
+            plugin: Some("pgoutput".to_owned()),
+            database: Some(String::new()),
+            ..SlotFacts::default()
+        };
+        for slot in [None, Some(SlotFacts::default()), Some(without_position)] {
+            let pending = pending_from_catalog(&StreamFacts {
+                slot,
+                ..without_slot()
+            });
+            assert!(matches!(pending, Some(Pending::Unknown(_))), "{pending:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn messages_count_as_pending_events() {
+        let options = SourceOptions::example();
+        assert!(is_event_message(b"Moutbox", &options).unwrap());
+
+        let database = Database::recording().await;
+        let _ = database
+            .count_pending_in_slot("copy", &without_slot(), &options)
+            .await;
+        assert_sent(&["peek_binary_changes", "'messages', $", r#"-- "true""#]);
+    }
+}
