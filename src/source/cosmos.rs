@@ -53,6 +53,8 @@ mod session;
 mod signature;
 mod spelling;
 mod survey;
+#[cfg(test)]
+mod tests;
 mod throughput;
 mod timestamp;
 mod tracker;
