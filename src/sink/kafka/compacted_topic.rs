@@ -39,9 +39,7 @@ pub(super) async fn create(
         return Err(CreationError::UsesTokens);
     }
     let segment_bytes = SEGMENT_BYTES.to_string();
-    let topic = NewTopic::new(name, 1, TopicReplication::Fixed(replication_factor))
-        .set("cleanup.policy", "compact")
-        .set("segment.bytes", &segment_bytes);
+    let topic = define(name, replication_factor, &segment_bytes);
     let options = AdminOptions::new()
         .request_timeout(Some(timeout))
         .validate_only(is_dry_run);
@@ -51,5 +49,24 @@ pub(super) async fn create(
         None => Ok(true),
         Some((_, RDKafkaErrorCode::TopicAlreadyExists)) => Ok(false),
         Some((_, code)) => Err(CreationError::Refused(code)),
+    }
+}
+
+fn define<'t>(name: &'t str, replication_factor: i32, segment_bytes: &'t str) -> NewTopic<'t> {
+    NewTopic::new(name, 1, TopicReplication::Fixed(replication_factor))
+        .set("cleanup.policy", "compact")
+        .set("segment.bytes", segment_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn state_topic_is_ordered_replicated_and_never_expires() {
+        let topic = define("positions", default_replication_factor(5), "1");
+        assert_eq!(topic.num_partitions, 1);
+        assert!(matches!(topic.replication, TopicReplication::Fixed(3)));
+        assert!(topic.config.contains(&("cleanup.policy", "compact")));
     }
 }

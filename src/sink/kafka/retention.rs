@@ -30,12 +30,18 @@ impl TopicRetention {
         }
 
         let reader = KafkaReader::open(kafka, CHECK_TIMEOUT, None).await?;
-        Ok(match reader.highest_start_offset(topic).await? {
+        let offset = reader.highest_start_offset(topic).await?;
+        Ok(Self::from_start_offset(offset, deletes))
+    }
+
+    /// Judges a topic that is not known to be compacted.
+    fn from_start_offset(offset: Option<i64>, deletes: Option<bool>) -> Self {
+        match offset {
             None => Self::Missing,
             Some(0) if deletes.is_none() => Self::Unknown,
             Some(0) => Self::Limited,
             Some(_) => Self::Expired,
-        })
+        }
     }
 
     /// Describes the risk to the topic's `contents`, such as "the position".
@@ -76,4 +82,16 @@ pub(super) async fn deletes_old_records(kafka: &KafkaOptions, topic: &str) -> Op
     let policy: String =
         fetch_topic_setting(&settings, topic, "cleanup.policy", CHECK_TIMEOUT).await?;
     Some(policy.contains("delete"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topic_with_an_unreadable_policy_is_not_taken_for_compacted() {
+        let judge = |offset| TopicRetention::from_start_offset(Some(offset), None);
+        assert_eq!(judge(0), TopicRetention::Unknown);
+        assert_eq!(judge(1), TopicRetention::Expired);
+    }
 }

@@ -258,4 +258,11 @@ mod tests {
             assert_eq!(message.size, bytes.len());
         }
     }
+
+    #[test]
+    fn messages_and_batches_are_durable() {
+        let message = build_message(b"key", &[]).unwrap();
+        assert!(build_batch(&[&message]).header.unwrap().durable);
+        assert!(message.message.header.unwrap().durable);
+    }
 }

@@ -7,9 +7,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use fe2o3_amqp::connection::ConnectionHandle;
+use fe2o3_amqp::link::builder::{Builder, WithName, WithSource, WithTarget};
+use fe2o3_amqp::link::role::SenderMarker;
 use fe2o3_amqp::sasl_profile::SaslProfile;
 use fe2o3_amqp::session::SessionHandle;
 use fe2o3_amqp::types::definitions::SenderSettleMode;
+use fe2o3_amqp::types::messaging::Target;
 use fe2o3_amqp::{Connection, Sender, Session};
 use fe2o3_amqp_cbs::client::CbsClient;
 use openssl::ssl::{SslConnector, SslMethod, SslVersion};
@@ -111,10 +114,7 @@ impl NamespaceClient {
         self.run_request(async |amqp_connection| {
             let renew_at = self.authenticate(amqp_connection, entity).await?;
             let (session, session_links) = amqp_connection.session().await?;
-            let sender = Sender::builder()
-                .name(format!("outboxd-{}", Uuid::new_v4()))
-                .target(entity)
-                .sender_settle_mode(SenderSettleMode::Unsettled)
+            let sender = sender_for(entity)
                 .attach(session)
                 .await
                 .map_err(|error| from_attach_error(&error, entity))?;
@@ -297,5 +297,24 @@ impl NamespaceClient {
 
     fn address(&self) -> String {
         format!("{}:{}", self.options.host, self.options.port)
+    }
+}
+
+/// Describes a link on which the service reports the outcome of each message.
+fn sender_for(entity: &str) -> Builder<SenderMarker, Target, WithName, WithSource, WithTarget> {
+    Sender::builder()
+        .name(format!("outboxd-{}", Uuid::new_v4()))
+        .target(entity)
+        .sender_settle_mode(SenderSettleMode::Unsettled)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_stay_unsettled_until_the_service_has_them() {
+        let mode = sender_for("claims").snd_settle_mode;
+        assert!(matches!(mode, SenderSettleMode::Unsettled));
     }
 }

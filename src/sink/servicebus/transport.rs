@@ -132,12 +132,16 @@ fn check_outcome(
     outcome: Result<Outcome, SendError>,
 ) -> Result<(), TransportError> {
     match outcome {
-        Ok(Outcome::Accepted(_)) => Ok(()),
-        Ok(Outcome::Rejected(rejected)) => {
-            Err(error::from_rejection(rejected.error.as_ref(), &link.entity))
-        }
-        Ok(_) => Err(error::from_rejection(None, &link.entity)),
+        Ok(outcome) => require_accepted(outcome, &link.entity),
         Err(error) => Err(handle_send_error(link, error)),
+    }
+}
+
+fn require_accepted(outcome: Outcome, entity: &str) -> Result<(), TransportError> {
+    match outcome {
+        Outcome::Accepted(_) => Ok(()),
+        Outcome::Rejected(rejected) => Err(error::from_rejection(rejected.error.as_ref(), entity)),
+        _ => Err(error::from_rejection(None, entity)),
     }
 }
 
@@ -145,4 +149,29 @@ fn check_outcome(
 fn handle_send_error(link: &mut Link, error: SendError) -> TransportError {
     link.is_broken |= !matches!(error, SendError::MessageSizeExceeded(_));
     error::from_send_error(error, &link.entity)
+}
+
+#[cfg(test)]
+mod tests {
+    use fe2o3_amqp::types::messaging::{Accepted, Modified, Rejected, Released};
+
+    use super::*;
+
+    #[test]
+    fn only_an_accepted_message_is_acknowledged() {
+        assert!(require_accepted(Outcome::Accepted(Accepted {}), "claims").is_ok());
+
+        let modified = Modified {
+            delivery_failed: None,
+            undeliverable_here: None,
+            message_annotations: None,
+        };
+        for outcome in [
+            Outcome::Rejected(Rejected { error: None }),
+            Outcome::Released(Released {}),
+            Outcome::Modified(modified),
+        ] {
+            assert!(require_accepted(outcome, "claims").is_err());
+        }
+    }
 }

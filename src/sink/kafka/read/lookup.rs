@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rdkafka::config::FromClientConfigAndContext;
+use rdkafka::config::{ClientConfig, FromClientConfigAndContext};
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::metadata::MetadataTopic;
@@ -46,46 +46,55 @@ impl Consumers {
         settings: &KafkaClientSettings,
         limits: Option<ReadLimits>,
     ) -> Result<Self, KafkaError> {
-        let mut config = settings.config.clone();
-        config.set("isolation.level", "read_uncommitted");
-        let uncommitted = BaseConsumer::from_config_and_context(&config, settings.quiet_context())?;
-        for (name, value) in [
-            ("isolation.level", "read_committed"),
-            // librdkafka assigns partitions only if it has a group id. The group is never joined.
-            ("group.id", "outboxd"),
-            ("enable.auto.commit", "false"),
-            ("enable.partition.eof", "true"),
-            // By default, the client silently skips to the end if its position has been deleted.
-            ("auto.offset.reset", "error"),
-            // The limit applies to all partitions together, because they share one queue.
-            ("queued.max.messages.kbytes", "16384"),
-            // By default, the client pauses for a second whenever the prefetch queue is full.
-            ("fetch.queue.backoff.ms", "10"),
-            ("fetch.wait.max.ms", "10"),
-        ] {
-            config.set(name, value);
-        }
-        if let Some(limits) = limits {
-            // A response expands when it is decompressed and split into records. Brokers return a
-            // larger batch regardless of the limit.
-            let fetch_bytes = (limits.buffer_bytes / 16).clamp(16 << 10, 1 << 20);
-            for (name, value) in [
-                ("fetch.max.bytes", fetch_bytes),
-                // The client requires this to be no larger.
-                ("message.max.bytes", fetch_bytes),
-                ("queued.max.messages.kbytes", fetch_bytes / 256),
-                ("queued.min.messages", fetch_bytes / 64),
-                ("fetch.queue.backoff.ms", 1),
-            ] {
-                config.set(name, value.to_string());
-            }
-        }
-        let committed = BaseConsumer::from_config_and_context(&config, settings.quiet_context())?;
+        let [uncommitted, committed] = consumer_configs(settings.config.clone(), limits);
+        let uncommitted =
+            BaseConsumer::from_config_and_context(&uncommitted, settings.quiet_context())?;
+        let committed =
+            BaseConsumer::from_config_and_context(&committed, settings.quiet_context())?;
         Ok(Self {
             committed,
             uncommitted,
         })
     }
+}
+
+/// Returns the settings of the consumer that sees open transactions, and of the one that fetches.
+fn consumer_configs(mut config: ClientConfig, limits: Option<ReadLimits>) -> [ClientConfig; 2] {
+    config.set("isolation.level", "read_uncommitted");
+    let uncommitted = config.clone();
+
+    for (name, value) in [
+        ("isolation.level", "read_committed"),
+        // librdkafka assigns partitions only if it has a group id. The group is never joined.
+        ("group.id", "outboxd"),
+        ("enable.auto.commit", "false"),
+        ("enable.partition.eof", "true"),
+        // By default, the client silently skips to the end if its position has been deleted.
+        ("auto.offset.reset", "error"),
+        // The limit applies to all partitions together, because they share one queue.
+        ("queued.max.messages.kbytes", "16384"),
+        // By default, the client pauses for a second whenever the prefetch queue is full.
+        ("fetch.queue.backoff.ms", "10"),
+        ("fetch.wait.max.ms", "10"),
+    ] {
+        config.set(name, value);
+    }
+    if let Some(limits) = limits {
+        // A response expands when it is decompressed and split into records. Brokers return a
+        // larger batch regardless of the limit.
+        let fetch_bytes = (limits.buffer_bytes / 16).clamp(16 << 10, 1 << 20);
+        for (name, value) in [
+            ("fetch.max.bytes", fetch_bytes),
+            // The client requires this to be no larger.
+            ("message.max.bytes", fetch_bytes),
+            ("queued.max.messages.kbytes", fetch_bytes / 256),
+            ("queued.min.messages", fetch_bytes / 64),
+            ("fetch.queue.backoff.ms", 1),
+        ] {
+            config.set(name, value.to_string());
+        }
+    }
+    [uncommitted, config]
 }
 
 /// The clients and limits of one blocking operation.
@@ -329,5 +338,19 @@ fn partition_numbers(topic: &MetadataTopic) -> Result<Vec<i32>, ReadError> {
             Err(ReadError::Denied(vec![topic.name().to_owned()]))
         }
         Some(code) => Err(KafkaError::MetadataFetch(code).into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reader_sees_open_transactions_and_fetches_every_committed_record() {
+        let [uncommitted, committed] = consumer_configs(ClientConfig::new(), None);
+        assert_eq!(uncommitted.get("isolation.level"), Some("read_uncommitted"));
+        assert_eq!(committed.get("isolation.level"), Some("read_committed"));
+        assert_eq!(committed.get("auto.offset.reset"), Some("error"));
+        assert_eq!(committed.get("enable.auto.commit"), Some("false"));
     }
 }

@@ -262,3 +262,17 @@ impl Drop for Clients {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn compaction_is_unknown_if_the_settings_are_denied() {
+        let denied = ConfigResource {
+            specifier: rdkafka::admin::OwnedResourceSpecifier::Topic("claims".to_owned()),
+            entries: Vec::new(),
+        };
+        assert_eq!(compaction_of(&denied), Compaction::Withheld);
+    }
+}
