@@ -24,6 +24,8 @@ pub(super) mod proof;
 mod rows;
 mod search;
 mod state;
+#[cfg(test)]
+mod tests;
 mod trace;
 mod verdict;
 

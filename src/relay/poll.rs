@@ -56,7 +56,7 @@ mod table;
 mod table_guard;
 mod tables;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 mod unmarked;
 mod upkeep;
 

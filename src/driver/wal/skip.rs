@@ -68,7 +68,16 @@ async fn find_transaction(
     };
     relay::wal::peek(config, &mut on_event).await?;
 
-    let reason = match matches[..] {
+    select_only_match(id, &matches, &in_other_tables)
+}
+
+/// Returns the position of the only match. A skip omits every event with the id at that position.
+fn select_only_match(
+    id: &str,
+    matches: &[Lsn],
+    in_other_tables: &[Lsn],
+) -> Result<Lsn, CommandError> {
+    let reason = match *matches {
         [lsn] if !in_other_tables.contains(&lsn) => return Ok(lsn),
         [] => format!("event {id} is not pending in the slot"),
         _ => format!(
@@ -91,5 +100,21 @@ fn success_message(SkipRequest { lsn, event, .. }: &SkipRequest) -> String {
              PostgreSQL could not stream. All earlier transactions were delivered, and the slot has advanced \
              past this one. Events that are still in the outbox table can be sent with outboxd replay."
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skip_is_refused_if_it_could_omit_another_event_with_the_id() {
+        let [first, second] = [1, 2].map(Lsn::new);
+        let select = |matches: &[Lsn], others: &[Lsn]| select_only_match("7", matches, others).ok();
+
+        assert_eq!(select(&[first], &[second]), Some(first));
+        assert_eq!(select(&[first], &[first]), None);
+        assert_eq!(select(&[first, first], &[]), None);
+        assert_eq!(select(&[first, second], &[]), None);
     }
 }

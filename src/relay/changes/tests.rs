@@ -265,3 +265,54 @@ async fn skip_omits_one_event_and_ends_with_its_transaction() {
     assert_eq!(connector.sink.ids(), ["a", "b"]);
     assert_eq!(connector.stored(), Some(1));
 }
+
+/// Returns an event that can be sent, but has the ID of the poison event.
+fn valid_event_with_poison_id() -> [String; 4] {
+    [POISON, "claim", "key", "valid"].map(str::to_owned)
+}
+
+#[tokio::test]
+async fn skip_spares_the_same_id_in_another_transaction_or_table() {
+    let connector = TestConnector::new(&[&[POISON]]);
+    connector.change(|log| {
+        log.transactions
+            .insert(0, vec![valid_event_with_poison_id()])
+    });
+
+    let request = ChangeSkipRequest {
+        table: Some("public.events".to_owned()),
+        events: vec![POISON.to_owned()],
+        commit: Some("2".to_owned()),
+        reason: "test".to_owned(),
+    };
+    let run = TestRun::new();
+    let result = skip_changes(&connector, &run.stop, &run.status, request).await;
+    assert!(matches!(result, Err(ChangeSkipError::NotPending { .. })));
+
+    assert_eq!(connector.skip(POISON, Some("2")).await.unwrap(), 1);
+    assert_eq!(connector.sink.ids(), [POISON]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn skip_of_a_blocker_spares_a_later_event_with_its_id() {
+    let connector = TestConnector::new(&[&[POISON, "a"]]);
+    connector.change(|log| log.transactions[0].push(valid_event_with_poison_id()));
+    let run = TestRun::new();
+    let status = run.status.clone();
+
+    let script = async {
+        let mut checks = tokio::time::interval(Duration::from_millis(100));
+        while status.blockers().is_empty() {
+            checks.tick().await;
+        }
+
+        // The task that stores and answers skips does not run here.
+        tokio::select! {
+            biased;
+            () = wait_for(&connector.log.state, |log| log.stored == Some(1)) => {}
+            result = status.skip_blocker(POISON, "public.outbox", "test") => panic!("{result:?}"),
+        }
+    };
+    connector.run(run, script).await.unwrap();
+    assert_eq!(connector.sink.ids(), ["a", POISON]);
+}

@@ -78,3 +78,22 @@ impl GapList {
         findings.chain(self.storage_warning.clone()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_is_unbroken_only_if_a_gap_would_have_been_stored() {
+        let is_unbroken = |ledger: GapLedger, warning| {
+            GapList::new(&ledger, 0, warning)
+                .into_log_history()
+                .is_unbroken
+        };
+        let not_stored = Finding::warning("Gaps are not stored.", advice(""));
+
+        assert!(is_unbroken(GapLedger::default(), None));
+        assert!(!is_unbroken(GapLedger::default(), Some(not_stored)));
+        assert!(!is_unbroken(GapLedger::damaged("unreadable"), None));
+    }
+}

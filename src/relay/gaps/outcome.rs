@@ -64,6 +64,9 @@ impl GapOutcome {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::relay::audit::{Assumptions, Omission};
+    use crate::relay::poll::tests::TestConnector;
+    use crate::relay::replay::{Replay, Selection, StoredEvents};
 
     #[test]
     fn unfinished_audit_keeps_a_known_loss() {
@@ -78,5 +81,52 @@ mod tests {
         };
         let outcome = GapOutcome::without_result(&gap, "disabled".to_owned());
         assert_eq!(outcome, GapOutcome::Open(Box::new(gap)));
+    }
+
+    /// Audits an empty table, which leaves nothing in doubt.
+    async fn complete_audit() -> GapAudit {
+        let connector = TestConnector::with_marked_rows(&[]);
+        let events = StoredEvents::Polled(connector.poll_config());
+        let rows = Replay::open(&events, &Selection::default()).await.unwrap();
+        let assumptions = Assumptions {
+            tolerates_unreadable: true,
+            ..Assumptions::default()
+        };
+        GapAudit::compare(&events, rows, &assumptions, &mut drop)
+            .await
+            .unwrap()
+    }
+
+    #[tokio::test]
+    async fn gap_is_proven_only_if_nothing_is_missing_or_unknown() {
+        let bypass = Gap::default();
+        let precaution = Gap {
+            is_tentative: true,
+            ..Gap::default()
+        };
+        let outcome = GapOutcome::of_result(&bypass, &complete_audit().await, false);
+        assert_eq!(outcome, GapOutcome::Proven);
+
+        let changes: [fn(&mut GapAudit); 5] = [
+            |result| result.audit.counts.missing = 1,
+            |result| result.audit.counts.removed = 1,
+            |result| result.audit.counts.same_id = 1,
+            |result| result.doubt = Some("rows were deleted".to_owned()),
+            |result| result.omitted_rows = Some(Omission::Memory),
+        ];
+        for (index, change) in changes.into_iter().enumerate() {
+            let mut result = complete_audit().await;
+            change(&mut result);
+
+            let outcome = GapOutcome::of_result(&bypass, &result, false);
+            assert!(matches!(outcome, GapOutcome::Open(_)), "{index}");
+
+            let outcome = GapOutcome::of_result(&precaution, &result, false);
+            if result.audit.counts.missing > 0 {
+                assert!(matches!(outcome, GapOutcome::Open(_)));
+            } else {
+                assert!(matches!(outcome, GapOutcome::Unverified(_)), "{index}");
+            }
+        }
     }
 }

@@ -436,4 +436,23 @@ mod tests {
         period.expires_at = Some(1);
         assert_eq!(gap(3).to_unverified(Some(period), &result(true)).id, 3);
     }
+
+    #[test]
+    fn unknown_boundary_excludes_no_event_from_a_gap() {
+        assert!(GapBoundary::default().may_precede(7));
+
+        for (moved_from, moved_to, expected) in [
+            (Some(1), Some(2), true),
+            (None, Some(2), false),
+            (Some(1), None, false),
+        ] {
+            let gap = Gap {
+                moved_from,
+                moved_to,
+                is_tentative: true,
+                ..Gap::default()
+            };
+            assert_eq!(gap.is_explained_by(&(Lsn::new(0)..=Lsn::new(9))), expected);
+        }
+    }
 }

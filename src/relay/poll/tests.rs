@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::retention::preview_retention;
-use super::{PollRelay, peek_pending_rows};
+use super::{PollRelay, PolledOutboxes, discard_row, peek_pending_rows};
 use crate::config::{self, Environment, PollConfig, PostgresSettings};
-use crate::ops::{ConnectorInfo, Monitor};
+use crate::ops::{ConnectorInfo, Monitor, SkipRefusal};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::source::memory::{InjectedFault, MemorySource, Shape};
@@ -30,7 +30,7 @@ const ROUTE: &str = "claim";
 /// A route that is invalid in a topic name, so the event is rejected.
 const INVALID_ROUTE: &str = "not a topic!";
 
-struct TestConnector {
+pub(in crate::relay) struct TestConnector {
     config: PostgresSettings,
     table: MemorySource,
 }
@@ -46,6 +46,16 @@ impl TestConnector {
         Self { config, table }
     }
 
+    /// Returns a connector whose table has a marked row for each ID and payload.
+    pub(in crate::relay) fn with_marked_rows(rows: &[(&str, &str)]) -> Self {
+        let connector = Self::new(&[]);
+        for (id, payload) in rows {
+            connector.table.insert(id, ROUTE, "a", payload);
+            connector.table.set_marked(id, true);
+        }
+        connector
+    }
+
     /// Inserts rows with descending IDs, cycling through three keys. Returns the IDs, which are
     /// also the payloads.
     fn insert_many(&self, count: usize) -> Vec<String> {
@@ -56,7 +66,7 @@ impl TestConnector {
         ids
     }
 
-    fn poll_config(&self) -> PollConfig<'_> {
+    pub(in crate::relay) fn poll_config(&self) -> PollConfig<'_> {
         let polling = self.config.polling.as_ref().unwrap();
         PollConfig {
             common: &self.config,
@@ -227,4 +237,26 @@ async fn preview_of_retention_counts_every_page_and_deletes_nothing() {
         "{findings:?}"
     );
     assert_eq!(connector.table.ids(true), ids);
+}
+
+#[tokio::test]
+async fn skip_discards_a_row_only_if_no_other_has_its_id() {
+    let connector = TestConnector::new(&[]);
+    for (id, key) in [("shared", "a"), ("shared", "b"), ("unique", "c")] {
+        connector.table.insert(id, ROUTE, key, "");
+    }
+    let outboxes = PolledOutboxes::open(connector.poll_config()).await.unwrap();
+
+    // A table that is listed twice stands for two tables with the same IDs.
+    for (id, table_count, expected) in [
+        ("shared", 1, Err(SkipRefusal::SharedId)),
+        ("unique", 2, Err(SkipRefusal::SharedId)),
+        ("unique", 1, Ok(())),
+        ("unique", 1, Err(SkipRefusal::NoRow)),
+    ] {
+        let tables = vec![outboxes.tables[0].clone(); table_count];
+        let result = discard_row(&*outboxes.session, &tables, id, "test").await;
+        assert_eq!(result, expected, "{id} in {table_count}");
+    }
+    assert_eq!(connector.table.ids(false), ["shared", "shared"]);
 }

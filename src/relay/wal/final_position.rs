@@ -4,7 +4,9 @@
 
 use super::gaps::Stored;
 use crate::model::Lsn;
-use crate::source::postgres::{SlotServer, SlotSession, SourceError, SourceOptions, StreamFacts};
+use crate::source::postgres::{
+    SlotServer, SlotSession, SourceError, SourceOptions, StreamFacts, TimelineSwitch,
+};
 
 /// Advances a slot that has fallen back, if all of the WAL that this passes was confirmed (rule R18).
 pub(super) async fn restore_position(
@@ -31,10 +33,9 @@ pub(super) async fn restore_position(
 
     // If the timeline has ended since, the WAL before the recorded position may no longer be the
     // WAL that was read. The slot also stays if that cannot be determined.
-    match servers.timeline_history(source, database.server()).await {
-        Ok(ended) if ended.iter().all(|switch| switch.timeline != stop.timeline) => {}
-        Err(error) if error.class().is_transient() => return Err(error),
-        _ => return Ok(()),
+    let history = servers.timeline_history(source, database.server()).await;
+    if may_have_ended(stop.timeline, history)? {
+        return Ok(());
     }
 
     let position = Lsn::new(stop.lsn);
@@ -45,4 +46,27 @@ pub(super) async fn restore_position(
         source.slot
     );
     Ok(())
+}
+
+fn may_have_ended(
+    timeline: u32,
+    history: Result<Vec<TimelineSwitch>, SourceError>,
+) -> Result<bool, SourceError> {
+    match history {
+        Ok(ended) => Ok(ended.iter().any(|switch| switch.timeline == timeline)),
+        Err(error) if error.class().is_transient() => Err(error),
+        Err(_) => Ok(true),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn timeline_may_have_ended_if_its_history_is_unreadable() {
+        assert!(!may_have_ended(1, Ok(Vec::new())).unwrap());
+        assert!(may_have_ended(1, Err(SourceError::Unusable(String::new()))).unwrap());
+        assert!(may_have_ended(1, Err(SourceError::NotYet(String::new()))).is_err());
+    }
 }

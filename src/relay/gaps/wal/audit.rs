@@ -339,3 +339,20 @@ async fn was_read_by_debezium(
     .await;
     matches!(offset, OffsetLookup::There(offset) if !offset.is_behind(Lsn::new(position)))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::relay::wal::findings::samples;
+
+    #[test]
+    fn nothing_is_assumed_about_a_gap_with_an_unknown_start_and_stream() {
+        let config = samples::config();
+        let gap = Gap::default();
+        assert!(!assume(&config, &gap, &[], false, None).is_rest_unsent);
+
+        let assumptions = assume(&config, &gap, &[], true, None);
+        assert_eq!(assumptions.new_since, Some(i64::MAX));
+        assert_eq!(assumptions.sent_after, None);
+    }
+}

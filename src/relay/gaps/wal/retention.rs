@@ -73,18 +73,11 @@ pub(super) async fn find_doubt(
     next_xid: Xid,
     limits: Option<AuditLimits>,
 ) -> Result<Option<String>, Failure> {
-    let source = &config.source;
     let tables: Vec<_> = outboxes
         .iter()
         .filter(|it| gap.covers(&it.table.name))
         .collect();
-    let needs_table = !source.has_messages_only() && gap.backfill.is_none();
-    if source.messages.is_some() && gap.moved_to.is_some() {
-        let reason = "logical decoding messages have no rows to compare";
-        return Ok(Some(reason.to_owned()));
-    }
-    if tables.len() < gap.tables.len().max(usize::from(needs_table)) {
-        let reason = "its outbox table no longer exists under that name";
+    if let Some(reason) = find_events_without_table(config, gap, tables.len()) {
         return Ok(Some(reason.to_owned()));
     }
     // The statistics that showed a deletion may since have been reset.
@@ -99,6 +92,22 @@ pub(super) async fn find_doubt(
         return Ok(Some(reason));
     }
     find_deletions(gap, (database, rows), changes, next_xid, limits).await
+}
+
+/// Returns a reason if the gap may contain events from outside the tables that still exist.
+fn find_events_without_table(
+    config: &PostgresSettings,
+    gap: &Gap,
+    table_count: usize,
+) -> Option<&'static str> {
+    let source = &config.source;
+    if source.messages.is_some() && gap.moved_to.is_some() {
+        return Some("logical decoding messages have no rows to compare");
+    }
+
+    let needs_table = !source.has_messages_only() && gap.backfill.is_none();
+    let is_table_gone = table_count < gap.tables.len().max(usize::from(needs_table));
+    is_table_gone.then_some("its outbox table no longer exists under that name")
 }
 
 /// Returns a reason if one of these tables is empty although it has had rows.
@@ -166,6 +175,8 @@ async fn find_deletions(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::model::NameFilter;
+    use crate::relay::wal::findings::samples;
 
     #[test]
     fn changes_are_overestimated_when_statistics_are_not_comparable() {
@@ -216,5 +227,19 @@ mod tests {
             );
             assert_eq!(result, expected, "{now:?}");
         }
+    }
+
+    #[test]
+    fn rows_prove_nothing_about_messages_or_a_dropped_table() {
+        let mut config = samples::config();
+        let gap = Gap {
+            moved_to: Some(1),
+            ..Gap::default()
+        };
+        assert_eq!(find_events_without_table(&config, &gap, 1), None);
+        assert!(find_events_without_table(&config, &gap, 0).is_some());
+
+        config.source.messages = Some(NameFilter::All);
+        assert!(find_events_without_table(&config, &gap, 1).is_some());
     }
 }

@@ -11,7 +11,7 @@ use crate::source::postgres::{
 };
 
 /// Returns the example connector's configuration, with a dedicated role, slot and publication.
-pub(in crate::relay::wal) fn config() -> PostgresSettings {
+pub(in crate::relay) fn config() -> PostgresSettings {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("connectors/claims-outbox.json");
     let overrides = [
         "bootstrap.servers=localhost:9092",
