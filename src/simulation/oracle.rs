@@ -24,6 +24,17 @@ pub(super) struct Row {
     pub(super) table: usize,
     /// Whether the transaction that inserts it also deletes it.
     pub(super) is_deleted: bool,
+    pub(super) form: EventForm,
+}
+
+/// The way in which the application writes an event. Only the WAL has messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EventForm {
+    Row,
+    /// A logical decoding message that commits with its transaction.
+    Message,
+    /// A logical decoding message outside any transaction. It must be written alone.
+    NonTransactionalMessage,
 }
 
 impl Row {
@@ -417,6 +428,7 @@ mod tests {
                 payload,
                 table: 0,
                 is_deleted: false,
+                form: EventForm::Row,
             };
             oracle.on_inserted(row, false);
         }

@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use super::broker::SIZE_LIMIT;
 use super::fault::{Fault, Kind};
 use super::options::{Listing, Options, Sink, Source};
-use super::oracle::INVALID_ROUTE;
+use super::oracle::{EventForm, INVALID_ROUTE};
 use super::scenario::{NewEvent, harmless_faults, simulate};
 use super::world::Outcome;
 use crate::source::poll::{Instances, OnRefusal};
@@ -169,6 +169,7 @@ fn choose_workload(
                 },
                 table: if has_second_table { key % 2 } else { 0 },
                 is_deleted: deletes_at_once,
+                form: EventForm::Row,
                 key: format!("k{key}"),
                 size: pick(rng, &[0, 20, 20, 300]),
             });

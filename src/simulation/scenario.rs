@@ -14,7 +14,7 @@ use super::broker::{Broker, SIZE_LIMIT};
 use super::database::{self, Database};
 use super::fault::Fault;
 use super::options::{self, Options, Sink, Source};
-use super::oracle::{INVALID_ROUTE, Promises, Row, Violation};
+use super::oracle::{EventForm, INVALID_ROUTE, Promises, Row, Violation};
 use super::replica::Replica;
 use super::world::{CURRENT, Outcome, World};
 use crate::config::PostgresSettings;
@@ -35,6 +35,7 @@ pub(super) struct NewEvent {
     pub(super) table: usize,
     /// Whether its transaction also deletes the row.
     pub(super) is_deleted: bool,
+    pub(super) form: EventForm,
 }
 
 /// Returns a small event with this key, in the first table and for the topic `claims`.
@@ -45,6 +46,7 @@ pub(super) fn event(key: &str) -> NewEvent {
         size: 0,
         table: 0,
         is_deleted: false,
+        form: EventForm::Row,
     }
 }
 
@@ -177,6 +179,7 @@ impl Scenario {
             payload: format!("{number}{}", ".".repeat(event.size)),
             table: event.table,
             is_deleted: event.is_deleted,
+            form: event.form,
         }));
         for row in &rows {
             let is_poison = row.route == INVALID_ROUTE || row.payload.len() > SIZE_LIMIT;

@@ -7,6 +7,7 @@ mod deletion;
 mod first_start;
 mod gaps;
 mod held_routes;
+mod messages;
 mod missing_bindings;
 mod missing_topics;
 mod outages;

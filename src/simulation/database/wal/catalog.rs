@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::state::State;
 use crate::simulation::link::Link;
 use crate::simulation::options::{Options, TABLE_COUNT};
-use crate::simulation::oracle::Row;
+use crate::simulation::oracle::{EventForm, Row};
 
 /// The transaction that has published something, and the WAL position from which that applies.
 #[derive(Debug, Clone, Copy)]
@@ -66,8 +66,10 @@ impl Catalog {
 
     /// Returns whether a row is in the stream if its transaction commits at this position.
     pub(super) fn is_streamed(&self, row: &Row, commit: u64) -> bool {
-        self.published(row.table)
-            .is_some_and(|published| published.lsn <= commit)
+        row.form != EventForm::Row
+            || self
+                .published(row.table)
+                .is_some_and(|published| published.lsn <= commit)
     }
 
     /// Returns the open addition, which ends with its session.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::json;
+
 use super::facts::OUTBOXES;
 use super::state::{RECORD_BYTES, Transaction};
 use crate::model::Relation;
-use crate::simulation::oracle::Row;
+use crate::simulation::oracle::{EventForm, Row};
 use crate::simulation::world::CURRENT;
 
 pub(super) const COPY_DONE: &[u8] = b"c\0\0\0\x04";
@@ -55,16 +57,40 @@ fn insert(lsn: u64, row: &Row) -> Vec<u8> {
     wal_data(lsn, &[b"I", &table, b"N", &tuple])
 }
 
+/// Encodes a logical decoding message. Unlike a row, it has the position at which its record ends.
+fn logical_message(end: u64, event: &Row) -> Vec<u8> {
+    let [id, route, key, payload] = event.values();
+    let content = json!({"id": id, "aggregatetype": route, "aggregateid": key, "payload": payload});
+    let content = content.to_string().into_bytes();
+
+    let head = [b'M', u8::from(event.form == EventForm::Message)];
+    let length = (content.len() as u32).to_be_bytes();
+    wal_data(
+        end,
+        &[&head, &end.to_be_bytes(), b"outbox\0", &length, &content],
+    )
+}
+
 /// Returns the messages of a transaction, and describes each table before its first row in a stream.
 pub(super) fn transaction(
     transaction: &Transaction,
     described: &mut BTreeSet<usize>,
 ) -> Vec<Vec<u8>> {
     let (commit, end) = (transaction.commit, transaction.commit + RECORD_BYTES);
+    if let [(_, event)] = &transaction.rows[..]
+        && event.form == EventForm::NonTransactionalMessage
+    {
+        return vec![logical_message(end, event)];
+    }
+
     let (lsn, time) = (commit.to_be_bytes(), transaction.time.to_be_bytes());
     let begin: [&[u8]; 4] = [b"B", &lsn, &time, &transaction.xid.to_be_bytes()];
     let mut messages = vec![wal_data(transaction.rows[0].0, &begin)];
     for (lsn, row) in &transaction.rows {
+        if row.form == EventForm::Message {
+            messages.push(logical_message(lsn + RECORD_BYTES, row));
+            continue;
+        }
         if described.insert(row.table) {
             messages.push(describe(&OUTBOXES[row.table].relation()));
         }

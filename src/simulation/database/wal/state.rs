@@ -10,7 +10,7 @@ use crate::model::{ConnectorIdentity, Lsn};
 use crate::simulation::fault::Fault;
 use crate::simulation::link::Link;
 use crate::simulation::options::TABLE_COUNT;
-use crate::simulation::oracle::{EventNumber, Row};
+use crate::simulation::oracle::{EventForm, EventNumber, Row};
 use crate::simulation::world::World;
 use crate::source::postgres::{SystemIdentity, TimelineSwitch};
 
@@ -127,12 +127,13 @@ impl State {
     }
 
     pub(super) fn begin(&mut self, rows: &[Row]) -> u64 {
-        for row in rows {
+        let is_row = |row: &Row| row.form == EventForm::Row;
+        for row in rows.iter().filter(|row| is_row(row)) {
             self.catalog.prepare_for_write(row.table, self.next_xid);
         }
 
         // COPY writes all rows in one record.
-        let copy = (fastrand::u8(..5) == 0).then(|| self.append());
+        let copy = (fastrand::u8(..5) == 0 && rows.iter().all(is_row)).then(|| self.append());
         let place = |row: &Row| (copy.unwrap_or_else(|| self.append()), row.clone());
         let transaction = Transaction {
             rows: rows.iter().map(place).collect(),
