@@ -71,7 +71,7 @@ pub(crate) struct Gap {
     pub(crate) until_xid: u32,
     /// The position from which the slot was moved. It is used only while the gap is tentative.
     pub(crate) moved_from: Option<u64>,
-    /// The position to which the slot was moved, if that is the cause.
+    /// The position to which the slot was moved, or at which it was found lost, if that is the cause.
     pub(crate) moved_to: Option<u64>,
     /// Whether the slot's statistics show that a client read it, which may have been Debezium.
     pub(crate) was_read: bool,

@@ -187,6 +187,8 @@ impl Gaps {
             system: now.reads.system,
             since: note.since.clone(),
             until_xid: now.next_xid.0,
+            // The logical decoding messages were lost with the position, which the audit must know.
+            moved_to: Some(now.log_end.offset()),
             routing: Some(tracker.settings.routing),
             ..Gap::default()
         };

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::facts::OUTBOXES;
 use super::state::State;
-use crate::simulation::oracle::{EventNumber, Row};
+use crate::simulation::oracle::{EventForm, EventNumber, Row};
 
 impl State {
     /// Returns the committed events that no snapshot or backfill can send, or is meant to.
@@ -108,6 +108,11 @@ impl State {
 }
 
 fn covers(gap: &Value, xid: u32, row: &Row) -> bool {
+    // An audit doubts messages only if a position was lost. Otherwise the rows alone close the gap.
+    if row.form != EventForm::Row && gap["moved_to"].is_null() {
+        return false;
+    }
+
     let name = OUTBOXES[row.table].table.name.to_string();
     let tables = gap["tables"].as_array().unwrap();
     let has_all_tables = tables.is_empty() && gap["backfill"].is_null();
