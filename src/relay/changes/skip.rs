@@ -53,6 +53,12 @@ pub(crate) enum ChangeSkipError {
         oldest: SourcePosition,
     },
     #[error(
+        "nothing was skipped: several events of one transaction have the id {0}; start outboxd and \
+         repeat the command with one --id and no --lsn, which then skips only the one that \
+         blocks it"
+    )]
+    SharedId(String),
+    #[error(
         "nothing was skipped: no unreadable part of the log stops delivery; to skip an event, give \
          its --id"
     )]
@@ -212,7 +218,7 @@ pub(crate) async fn skip_changes(
         () = stop.requested() => return Err(ChangeSkipError::Interrupted),
     };
     for event in &request.events {
-        ensure_one_transaction(&targets, event, request.commit.as_deref())?;
+        ensure_one_event(&targets, event, request.commit.as_deref())?;
     }
     let skip = ChangeSkip {
         end: targets.last().map(|it| it.position.transaction.clone()),
@@ -355,17 +361,20 @@ async fn find_targets(
     Ok(targets)
 }
 
-fn ensure_one_transaction(
+fn ensure_one_event(
     targets: &[Target],
     event: &str,
     commit: Option<&str>,
 ) -> Result<(), ChangeSkipError> {
     let matches = targets.iter().filter(|target| target.id == event);
     let mut transactions = Vec::from_iter(matches.map(|target| &target.position.transaction));
+    let event_count = transactions.len();
     transactions.dedup();
+
     let (event, commit) = (event.to_owned(), commit.map(str::to_owned));
     match transactions[..] {
         [] => Err(ChangeSkipError::NotPending { event, commit }),
+        [_] if event_count > 1 => Err(ChangeSkipError::SharedId(event)),
         [_] => Ok(()),
         [oldest, ..] => Err(ChangeSkipError::Ambiguous {
             event,

@@ -294,6 +294,18 @@ async fn skip_spares_the_same_id_in_another_transaction_or_table() {
     assert_eq!(connector.sink.ids(), [POISON]);
 }
 
+#[tokio::test]
+async fn skip_is_refused_if_its_transaction_has_the_id_twice() {
+    let connector = TestConnector::new(&[&[POISON]]);
+    connector.change(|log| log.transactions[0].push(valid_event_with_poison_id()));
+
+    for commit in [None, Some("1")] {
+        let result = connector.skip(POISON, commit).await;
+        assert!(matches!(result, Err(ChangeSkipError::SharedId(_))));
+    }
+    assert_ne!(connector.stored(), Some(1));
+}
+
 #[tokio::test(start_paused = true)]
 async fn skip_of_a_blocker_spares_a_later_event_with_its_id() {
     let connector = TestConnector::new(&[&[POISON, "a"]]);

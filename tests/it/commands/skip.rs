@@ -143,6 +143,35 @@ async fn wrong_lsn_or_id_skips_nothing() {
     assert_eq!(stored["skipped"][0]["event"], POISON_ID);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn skip_spares_another_event_with_the_id_in_its_transaction() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = Setup::new(&database);
+    let mut outboxd = setup.start().await;
+    let transaction = format!(
+        "INSERT INTO outbox VALUES ('{POISON_ID}', 'no topic', 'k', 't', '{{}}');
+         DELETE FROM outbox;
+         INSERT INTO outbox VALUES ('{POISON_ID}', 'claim', 'valid', 't', '{{}}')"
+    );
+    database.execute(&transaction).await;
+    let lsn = wait_for_poison_lsn(&mut outboxd).await;
+
+    let arguments = ["--lsn", &lsn, "--id", POISON_ID, "--reason", "a test"];
+    let refusal = setup.run_command("skip", &arguments);
+    refusal.assert_exit(1, &[]);
+    assert!(
+        refusal.stderr.contains("several pending events"),
+        "{refusal}"
+    );
+
+    // As advised, the instance decides which event blocks it.
+    let address = outboxd.wait_for_http_address().await;
+    let arguments = ["--id", POISON_ID, "--reason", "a test", "--http", &address];
+    setup.run_command("skip", &arguments).assert_exit(0, &[]);
+    database.wait_until_confirmed().await;
+    assert_eq!(keys(&database), ["valid"]);
+}
+
 /// Adds a column whose values the server can store but not output, like a 540 MB `bytea` value.
 pub const ADD_UNSENDABLE_COLUMN: &str = "
     CREATE TYPE unsendable;
