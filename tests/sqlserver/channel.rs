@@ -80,6 +80,8 @@ pub fn create_tls_acceptor(host: &str) -> (SslAcceptor, Vec<u8>) {
     certificate.append_extension(names.unwrap()).unwrap();
     certificate.sign(&key, MessageDigest::sha256()).unwrap();
     let mut acceptor = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
+    // Some clients prefer P-384, whose key exchange takes more than ten times as long.
+    acceptor.set_groups_list("X25519:P-256").unwrap();
     acceptor.set_private_key(&key).unwrap();
     let certificate = certificate.build();
     acceptor.set_certificate(&certificate).unwrap();
