@@ -97,12 +97,17 @@ impl Case {
         match description.split_once(' ') {
             None if description == "mariadb" => Server::shared_mariadb(),
             None => Server::shared(),
-            Some((_, options)) => {
-                let name = format!(
-                    "mysql-{}",
-                    options.replace(|it: char| !it.is_alphanumeric(), "")
-                );
-                Server::shared_in(&name, &Vec::from_iter(options.split(' ')))
+            // A start costs less than a shared server that is idle for the rest of the run.
+            Some((_, arguments)) => {
+                let mut server = Server::dedicated();
+                for argument in arguments.split(' ') {
+                    server = match argument {
+                        "--" => server,
+                        "--gtids" => server.gtids(),
+                        option => server.option(option),
+                    };
+                }
+                server.start()
             }
         }
     }
