@@ -158,6 +158,15 @@ run_live_tests() {
   OUTBOXD_TEST_BINARY="$(realpath "$OUTBOXD_TEST_BINARY")" PYTHONDONTWRITEBYTECODE=1 exec "$1/bin/python" "tests/live/$2.py"
 }
 
+# run_python_module ENVIRONMENT MODULE ARGUMENT...: replaces the shell, like `exec python -m`. By default, Python would
+# spend a quarter of a short run looking for garbage among its modules, during the imports and at exit.
+run_python_module() {
+  exec "$1/bin/python" -c 'import atexit, gc, runpy, sys
+gc.set_threshold(100_000)
+atexit.register(gc.freeze)
+runpy.run_module(sys.argv.pop(1), run_name="__main__", alter_sys=True)' "${@:2}"
+}
+
 # As MALLOC_CONF, this has rustc's allocator use huge pages, which saves about a tenth of its time.
 HUGE_PAGES_FOR_RUSTC=thp:always,metadata_thp:always
 
