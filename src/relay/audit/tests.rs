@@ -128,9 +128,8 @@ async fn streamed_event_does_not_account_for_another_with_its_id() {
 
 #[tokio::test]
 async fn row_of_unknown_delivery_is_resent_only_on_request() {
-    let selections: [(fn(Audit) -> Replay, _); 2] =
-        [(Audit::into_missing, 0), (Audit::into_unresolved, 1)];
-    for (select, expected) in selections {
+    let selections: [fn(Audit) -> Replay; 2] = [Audit::into_missing, Audit::into_unresolved];
+    for (select, expected) in selections.into_iter().zip([0, 1]) {
         let audit = audit(&[("7", "")], Assumptions::default()).await;
         assert_eq!(audit.counts.unknown_rows(), 1);
 
