@@ -25,7 +25,7 @@ async fn ordinary_month_needs_no_person() {
     let logs = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("drill-{product_name}"));
     std::fs::create_dir_all(&logs).expect("create the directory for the logs");
     println!(
-        "Starting the servers. The replicas log to {}.\n",
+        "\nStarting the servers. The replicas log to {}.\n",
         logs.display()
     );
 
