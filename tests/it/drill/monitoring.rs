@@ -77,6 +77,7 @@ impl Monitoring {
 
     /// Describes the alerts that the step has raised.
     pub async fn end_step(&mut self) -> BTreeSet<String> {
+        // The last check of delivery may have made further alerts pending.
         self.wait_until_decided().await;
 
         let raised = &self.list_fired().await - &self.standing;

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, Weak};
@@ -19,6 +20,7 @@ use crate::support::{eventually, free_port, http};
 const RESTART_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between SIGTERM and SIGKILL, as in Kubernetes.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
+const SIGKILL: i32 = 9;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -68,7 +70,7 @@ pub struct Replica {
 struct Process {
     child: Child,
     is_exit_requested: bool,
-    /// The exits that nobody has asked for, and the shutdowns that did not end.
+    /// The exits that nobody has asked for, and the shutdowns that failed.
     crashes: BTreeSet<String>,
 }
 
@@ -202,7 +204,10 @@ async fn supervise(process: Weak<Mutex<Process>>, mut command: Command) {
 
         let mut process = process.lock();
         if let Some(status) = process.exit_status() {
-            if !process.is_exit_requested {
+            // After SIGTERM, Java exits with code 143.
+            let is_orderly =
+                matches!(status.code(), Some(0 | 143)) || status.signal() == Some(SIGKILL);
+            if !process.is_exit_requested || !is_orderly {
                 process
                     .crashes
                     .insert(format!("a replica ended with {status}"));
