@@ -7,7 +7,7 @@ use crate::config::{OnFatal, PostgresSettings};
 use crate::driver::{CommandError, SkipTarget};
 use crate::model::Lsn;
 use crate::ops::ConnectorStatus;
-use crate::relay::{self, Failure, PendingEvent, SkipRequest, Stop};
+use crate::relay::{self, PendingEvent, SkipRequest, Stop};
 use crate::source::postgres::NetworkServer;
 
 pub(super) async fn skip(
@@ -19,7 +19,7 @@ pub(super) async fn skip(
     let position = target.position.map(|text| text.parse::<Lsn>()).transpose();
     let mut events = target.events.unwrap_or_default();
     let lsn = match (position, &events[..], &target.table) {
-        (Ok(Some(lsn)), [], None) => lsn,
+        (Ok(Some(lsn)), [] | [_], None) => lsn,
         (Ok(lsn), [id], table) => {
             Box::pin(find_transaction(config, id, table.as_ref(), lsn)).await?
         }
@@ -54,13 +54,9 @@ async fn find_transaction(
     table: Option<&String>,
     lsn: Option<Lsn>,
 ) -> Result<Lsn, CommandError> {
-    let is_later = |commit: Lsn| lsn.is_some_and(|lsn| commit > lsn);
     let mut matches = Vec::new();
     let mut in_other_tables = Vec::new();
     let mut on_event = |event: PendingEvent| {
-        if is_later(event.lsn) {
-            return ControlFlow::Break(());
-        }
         if event.id == id && lsn.is_none_or(|lsn| lsn == event.lsn) {
             if table.is_none() || event.table.as_ref() == table {
                 matches.push(event.lsn);
@@ -70,19 +66,12 @@ async fn find_transaction(
         }
         ControlFlow::Continue(())
     };
-    match relay::wal::peek(config, &mut on_event).await {
-        Err(Failure::Unreadable { lsn, .. }) if is_later(lsn) => {}
-        result => result?,
-    }
+    relay::wal::peek(config, &mut on_event).await?;
 
-    match lsn {
-        // The skip itself tells a wrong position from a wrong id.
-        Some(lsn) if matches.is_empty() && table.is_none() => Ok(lsn),
-        _ => select_only_match(id, &matches, &in_other_tables),
-    }
+    select_only_match(id, &matches, &in_other_tables)
 }
 
-/// Returns the position of the only match. A skip omits every event with the id at that position.
+/// Returns the position of the only match. A skip cannot tell events with one id and position apart.
 fn select_only_match(
     id: &str,
     matches: &[Lsn],
@@ -92,8 +81,7 @@ fn select_only_match(
         [lsn] if !in_other_tables.contains(&lsn) => return Ok(lsn),
         [] => format!("event {id} is not pending in the slot"),
         _ => format!(
-            "several pending events have the id {id}; start outboxd and repeat the command without \
-             --lsn, which then skips only the one that blocks it"
+            "several pending events have the id {id}; start outboxd, which then skips only the one that blocks it"
         ),
     };
     Err(CommandError::failed(format!(

@@ -53,9 +53,9 @@ pub(crate) enum ChangeSkipError {
         oldest: SourcePosition,
     },
     #[error(
-        "nothing was skipped: several events of one transaction have the id {0}; start outboxd and \
-         repeat the command with one --id and no --lsn, which then skips only the one that \
-         blocks it"
+        "nothing was skipped: several events of one transaction have the id {0}; add --table if their \
+         outboxes differ, or start outboxd and repeat the command with one --id and no --lsn, which then \
+         skips only the one that blocks it"
     )]
     SharedId(String),
     #[error(

@@ -25,6 +25,8 @@ pub(crate) struct SkipState {
     request: SkipRequest,
     /// The event, once the stream has had it.
     found: Option<Skipped>,
+    /// Its number among the transaction's row messages.
+    row: Option<u64>,
     is_done: bool,
     /// The transaction that is skipped as a whole.
     transaction: Option<Xid>,
@@ -35,6 +37,7 @@ impl SkipState {
         Self {
             request,
             found: None,
+            row: None,
             is_done: false,
             transaction: None,
         }
@@ -54,28 +57,43 @@ impl SkipState {
     }
 
     /// Returns whether this is the requested event, and if so reports it as skipped.
+    ///
+    /// # Errors
+    /// Fails at a second event with the id, so that the transaction is not confirmed.
     pub(super) fn skip_if_requested(
         &mut self,
         event: &Event<'_>,
         position: Position,
+        row: u64,
         translator: &EventTranslator,
         status: &ConnectorStatus,
-    ) -> bool {
+    ) -> Result<bool, Failure> {
         let Some((id, outbox)) = translator.identify(event) else {
-            return false;
+            return Ok(false);
         };
         let checksum = translator.row_checksum(event);
-        let Some(reason) = self.match_event(position.commit_lsn(), &id, &outbox.name(), checksum)
-        else {
-            return false;
-        };
+        if !self.match_event(position.commit_lsn(), &id, &outbox.name(), checksum) {
+            return Ok(false);
+        }
+        self.ensure_only_match(&id, row)?;
 
         status.record_unsent(UnsentReason::Operator, 1);
         tracing::warn!(
-            "Event {id} from {outbox}, {}, was skipped and will not be sent: {reason}",
-            EventLocation::from_position(position)
+            "Event {id} from {outbox}, {}, was skipped and will not be sent: {}",
+            EventLocation::from_position(position),
+            self.request.reason
         );
-        true
+        Ok(true)
+    }
+
+    fn ensure_only_match(&mut self, id: &str, row: u64) -> Result<(), Failure> {
+        if *self.row.get_or_insert(row) == row {
+            return Ok(());
+        }
+        Err(Failure::Unusable(format!(
+            "the skip was cancelled, because several events of the transaction have the id {id}; start \
+             outboxd and repeat the command without --lsn, which then skips only the one that blocks it"
+        )))
     }
 
     /// Waits until the events that were sent are acknowledged, and reports the rest of the requested
@@ -105,19 +123,19 @@ impl SkipState {
         Ok(())
     }
 
-    /// Returns the reason for skipping if this is the requested event.
+    /// Returns whether the event has the requested position and id.
     fn match_event(
         &mut self,
         lsn: Lsn,
         event: &str,
         table: &str,
         checksum: Option<RowChecksum>,
-    ) -> Option<&str> {
+    ) -> bool {
         let is_match = lsn == self.request.lsn && self.request.event.as_deref() == Some(event);
         if is_match {
             self.found = Some(Skipped::event(event, table, &self.request.reason, checksum));
         }
-        is_match.then_some(self.request.reason.as_str())
+        is_match
     }
 
     /// Returns whether the request is for the whole transaction that commits at `lsn`.
@@ -177,22 +195,26 @@ mod tests {
     fn only_requested_event_is_skipped_and_commit_completes_request() {
         let mut state = state();
         assert_eq!(state.on_position(Lsn::new(90)), Ok(()));
-        assert_eq!(state.match_event(Lsn::new(90), "e", "outbox", None), None);
+        assert!(!state.match_event(Lsn::new(90), "e", "outbox", None));
         assert_eq!(state.on_commit(Lsn::new(90)), Ok(()));
         assert_eq!(state.on_position(Lsn::new(100)), Ok(()));
-        assert_eq!(state.match_event(Lsn::new(100), "d", "outbox", None), None);
-        assert_eq!(
-            state.match_event(Lsn::new(100), "e", "outbox", None),
-            Some("why")
-        );
+        assert!(!state.match_event(Lsn::new(100), "d", "outbox", None));
+        assert!(state.match_event(Lsn::new(100), "e", "outbox", None));
         assert!(!state.is_done(), "the rest of the transaction is pending");
         // The producer was discarded, so the transaction is streamed again.
-        assert_eq!(
-            state.match_event(Lsn::new(100), "e", "outbox", None),
-            Some("why")
-        );
+        assert!(state.match_event(Lsn::new(100), "e", "outbox", None));
         assert_eq!(state.on_commit(Lsn::new(100)), Ok(()));
         assert!(state.is_done());
+    }
+
+    #[test]
+    fn event_may_be_streamed_again_but_no_other_may_have_its_id() {
+        let mut state = state();
+        let results = [3, 3, 4].map(|row| state.ensure_only_match("e", row));
+        assert!(matches!(
+            results,
+            [Ok(()), Ok(()), Err(Failure::Unusable(_))]
+        ));
     }
 
     #[test]
@@ -204,7 +226,7 @@ mod tests {
             event: "e".to_owned(),
         });
         let mut state = state();
-        assert_eq!(state.match_event(Lsn::new(100), "d", "outbox", None), None);
+        assert!(!state.match_event(Lsn::new(100), "d", "outbox", None));
         assert_eq!(state.on_commit(Lsn::new(100)), no_event);
     }
 
@@ -215,7 +237,7 @@ mod tests {
             event: None,
             reason: "why".to_owned(),
         });
-        assert_eq!(state.match_event(Lsn::new(100), "e", "outbox", None), None);
+        assert!(!state.match_event(Lsn::new(100), "e", "outbox", None));
         assert!(!state.targets_transaction(Lsn::new(90)));
         assert!(state.targets_transaction(Lsn::new(100)) && !state.is_done());
         let readable = Err(SkipError::Readable { lsn: Lsn::new(100) });
@@ -227,11 +249,7 @@ mod tests {
     #[test]
     fn skip_confirmed_before_disconnect_is_complete() {
         let mut state = state();
-        assert!(
-            state
-                .match_event(Lsn::new(100), "e", "outbox", None)
-                .is_some()
-        );
+        assert!(state.match_event(Lsn::new(100), "e", "outbox", None));
         assert_eq!(state.on_position(Lsn::new(150)), Ok(()));
         assert!(state.is_done());
     }

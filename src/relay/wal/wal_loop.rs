@@ -289,7 +289,13 @@ impl WalLoop<'_> {
 
         let position = self.transactions.position()?;
         if let Some(skip_state) = &mut self.transactions.skip_state
-            && skip_state.skip_if_requested(event, position, &self.translator, self.status)
+            && skip_state.skip_if_requested(
+                event,
+                position,
+                self.delivery.rows_handled(),
+                &self.translator,
+                self.status,
+            )?
         {
             return Ok(());
         }

@@ -159,10 +159,7 @@ async fn skip_spares_another_event_with_the_id_in_its_transaction() {
     let arguments = ["--lsn", &lsn, "--id", POISON_ID, "--reason", "a test"];
     let refusal = setup.run_command("skip", &arguments);
     refusal.assert_exit(1, &[]);
-    assert!(
-        refusal.stderr.contains("several pending events"),
-        "{refusal}"
-    );
+    assert!(refusal.stderr.contains("several events"), "{refusal}");
 
     // As advised, the instance decides which event blocks it.
     let address = outboxd.wait_for_http_address().await;

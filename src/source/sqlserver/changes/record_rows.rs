@@ -124,6 +124,9 @@ impl ChangeLog {
     }
 
     /// Like [`Self::store`], and writes the position's details in the same transaction.
+    ///
+    /// Only the session with the claim calls this, so the position differs only if somebody has edited
+    /// the table. The details are then written all the same, and ignored because of their LSN.
     pub(super) async fn store_point(
         &self,
         table: &TableName,
