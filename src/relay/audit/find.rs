@@ -172,6 +172,8 @@ impl EventSearch {
     ) -> Option<EventState> {
         let unknown = |reason: &str| EventState::Unknown(reason.to_owned());
         let is_blocker = |blocker: &Blocker| blocker.is_event(&event.id, &table.to_string());
+        let decision = audit.decisions.get(&(table.clone(), digest.id));
+        let discarded = decision.map(|decision| EventState::Discarded(decision.reason.clone()));
 
         Some(match audit.verdicts.get(digest) {
             _ if event.absence.is_some() => unknown("the configuration produces no record for it"),
@@ -180,9 +182,7 @@ impl EventSearch {
             Some(RowVerdict::Unknown(doubt)) => unknown(doubt.explanation()),
             _ if !event.places.is_empty() => return None,
             Some(RowVerdict::Delivered) => unknown("a record has its content, but no id"),
-            _ if let Some(decision) = audit.decisions.get(&(table.clone(), digest.id)) => {
-                EventState::Discarded(decision.reason.clone())
-            }
+            _ if discarded.is_some() => return discarded,
             _ if audit.dead.contains(digest.id) => EventState::Dead,
             _ if self.blockers.iter().any(is_blocker) => EventState::Blocking,
             _ => match (polled, self.blockers.first()) {
