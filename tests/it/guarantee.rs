@@ -6,6 +6,10 @@
 //! result. The table below makes a test of each scenario and source, such as
 //! `guarantee::outbox_is_renamed::binlog`. [`polled`] has the same for polled tables.
 
+#[macro_use]
+mod cells;
+
+pub mod advice;
 pub mod deployment;
 mod first_start;
 mod log;
@@ -16,35 +20,12 @@ mod planned;
 mod polled;
 pub mod relay;
 pub mod source;
+mod states;
+mod visibility;
 pub mod writer;
 
 use source::PositionStore::{Table, Topic};
 use source::{Binlog, ChangeTables, Publication, Wal};
-
-/// Declares a module for each scenario. A row must name every source, with either the expression
-/// that creates it or the reason why it cannot have the case.
-macro_rules! cells {
-    ($($group:ident::$scenario:ident {
-        wal: $wal:ident $wal_detail:expr,
-        binlog: $binlog:ident $binlog_detail:expr,
-        change_tables: $change_tables:ident $change_tables_detail:expr,
-    })*) => {$(
-        mod $scenario {
-            use super::*;
-
-            cells!(@cell wal, $group::$scenario, $wal $wal_detail);
-            cells!(@cell binlog, $group::$scenario, $binlog $binlog_detail);
-            cells!(@cell change_tables, $group::$scenario, $change_tables $change_tables_detail);
-        }
-    )*};
-    (@cell $name:ident, $scenario:path, runs $source:expr) => {
-        #[tokio::test(flavor = "multi_thread")]
-        async fn $name() {
-            $scenario(Box::new($source.await)).await;
-        }
-    };
-    (@cell $name:ident, $scenario:path, cannot $reason:expr) => {};
-}
 
 cells! {
     first_start::table_comes_later {

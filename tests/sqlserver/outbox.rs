@@ -80,6 +80,20 @@ impl MockSqlServer {
         rows
     }
 
+    /// Like [`Self::run`], with the permissions of a user.
+    pub fn run_as(&self, user: &str, batch: &str) {
+        let transaction = self.begin();
+
+        let mut state = self.state();
+        state.permissions.current_user = Some(user.to_owned());
+        let results = scripts::execute(&mut state, transaction.session, batch);
+        state.permissions.current_user = None;
+        drop(state);
+
+        results.expect(batch);
+        transaction.commit();
+    }
+
     /// Writes a message in its own transaction.
     pub fn write(&self, claim: &str, kind: &str) -> WrittenMessage {
         let transaction = self.begin();

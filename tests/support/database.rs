@@ -1,5 +1,7 @@
 //! A database, replication slot and publication dedicated to one test.
 
+mod application;
+
 use std::sync::Mutex;
 use std::time::Instant;
 

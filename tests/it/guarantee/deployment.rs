@@ -115,7 +115,7 @@ impl Deployment {
     pub async fn rename_payload_column(&mut self, table: &str, new_name: &'static str) {
         let old_name = std::mem::replace(&mut self.payload_column, new_name);
         let sql = format!("ALTER TABLE {table} RENAME COLUMN {old_name} TO {new_name}");
-        self.source.execute(&sql).await;
+        self.source.execute_as_application(&sql).await;
     }
 
     /// Restores the backup, which undoes these events.
@@ -130,7 +130,7 @@ impl Deployment {
     pub async fn write(&mut self, table: &str, count: usize, rows: Rows) -> Vec<usize> {
         let first = self.next_id();
         for sql in self.prepare_events(table, count, rows) {
-            self.source.execute(&sql).await;
+            self.source.execute_as_application(&sql).await;
         }
         Vec::from_iter(first..self.next_id())
     }
@@ -150,7 +150,7 @@ impl Deployment {
         let id = event.id;
 
         let sql = self.prepare(event, ORDER);
-        self.source.execute(&sql).await;
+        self.source.execute_as_application(&sql).await;
         id
     }
 
@@ -160,7 +160,7 @@ impl Deployment {
         event.key = aggregate_type.to_owned();
 
         let sql = self.prepare(event, aggregate_type);
-        self.source.execute(&sql).await;
+        self.source.execute_as_application(&sql).await;
     }
 
     fn next_id(&self) -> usize {

@@ -59,11 +59,23 @@ pub trait Source {
         unreachable!("this source has no position table");
     }
 
-    /// Runs statements in one transaction.
+    /// Runs statements in one transaction, as the administrator.
     async fn execute(&self, sql: &str);
 
+    /// Like [`Self::execute`], with the application's own role.
+    async fn execute_as_application(&self, sql: &str);
+
+    /// Returns a line for each object that the application owns, and for each of its privileges.
+    async fn application_rights(&self) -> Vec<String>;
+
+    /// Runs a migration of the application.
+    async fn add_column(&self, table: &str, column: &str) {
+        let sql = format!("ALTER TABLE {table} ADD {column} int NULL");
+        self.execute_as_application(&sql).await;
+    }
+
     /// Creates a table with an integer `id`, the text columns `aggregatetype`, `aggregateid` and
-    /// `payload`, and a creation time.
+    /// `payload`, and a creation time. It belongs to the application.
     async fn create_table(&self, table: &str);
 
     /// Does whatever is still needed for the connector to read a table and its changes.

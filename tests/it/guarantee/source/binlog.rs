@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::{Loss, PositionStore, Source, print_setup_script};
-use crate::support::mysql::{Database, Server};
+use crate::support::mysql::{Database, Server, Session};
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 
@@ -11,6 +11,7 @@ const PASSWORD: &str = "relay-password";
 
 /// A database whose name is also that of the connector's account.
 pub struct Binlog {
+    application: Session,
     database: Database,
     store: PositionStore,
 }
@@ -42,10 +43,21 @@ impl Binlog {
         let name = &database.name;
         let account = format!(
             "CREATE USER {name} IDENTIFIED BY '{PASSWORD}';
-             GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {name}"
+             GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {name};
+             CREATE USER {name}_app IDENTIFIED BY '{PASSWORD}';
+             GRANT ALL ON {name}.* TO {name}_app"
         );
         database.execute(&account).await;
-        Self { database, store }
+
+        let application = server.try_session(&format!("{name}_app"), PASSWORD).await;
+        let application = application.expect("connect as the application");
+        application.execute(&format!("USE {name}")).await;
+
+        Self {
+            application,
+            database,
+            store,
+        }
     }
 
     async fn execute_unlogged(&self, sql: &str) {
@@ -95,6 +107,18 @@ impl Source for Binlog {
         self.database.execute(&sql).await;
     }
 
+    async fn execute_as_application(&self, sql: &str) {
+        let sql = format!("BEGIN; {sql}; COMMIT");
+        self.application.execute(&sql).await;
+    }
+
+    /// MySQL's tables have no owner.
+    async fn application_rights(&self) -> Vec<String> {
+        let sql = format!("SHOW GRANTS FOR {}_app", self.name());
+        let rows = self.database.query(&sql).await;
+        rows.into_iter().flatten().flatten().collect()
+    }
+
     /// The creation time is local to a zone that the server does not know, far behind UTC. A repair
     /// that takes it for UTC would find no row.
     async fn create_table(&self, table: &str) {
@@ -103,7 +127,7 @@ impl Source for Binlog {
              aggregateid varchar(64), payload text, \
              created_at datetime(6) NOT NULL DEFAULT (UTC_TIMESTAMP(6) - INTERVAL 11 HOUR))"
         );
-        self.execute(&sql).await;
+        self.execute_as_application(&sql).await;
     }
 
     async fn enable(&self, table: &str, setup: &Setup) {

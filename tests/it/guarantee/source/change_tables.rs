@@ -12,6 +12,7 @@ use crate::support::services::Services;
 
 /// The connector's user, which has only what `outboxd setup` grants.
 const USER: &str = "relay";
+const APPLICATION: &str = "application";
 
 /// A database in which the capture job runs after every commit.
 pub struct ChangeTables {
@@ -28,9 +29,11 @@ impl ChangeTables {
         server.run(&format!("CREATE DATABASE {name}"));
 
         let mock = server.database(&name).expect("the new database");
-        mock.run(&format!(
-            "CREATE LOGIN [{USER}] WITH PASSWORD = N'{PASSWORD}'; CREATE USER [{USER}] FOR LOGIN [{USER}]"
-        ));
+        for user in [USER, APPLICATION] {
+            mock.run(&format!(
+                "CREATE LOGIN [{user}] WITH PASSWORD = N'{PASSWORD}'; CREATE USER [{user}] FOR LOGIN [{user}]"
+            ));
+        }
 
         Self {
             name,
@@ -80,11 +83,30 @@ impl Source for ChangeTables {
         self.mock.run(sql);
     }
 
+    async fn execute_as_application(&self, sql: &str) {
+        self.mock.run_as(APPLICATION, sql);
+    }
+
+    async fn application_rights(&self) -> Vec<String> {
+        let entries = self.mock.state().permissions.entries.clone();
+        let own = entries.iter().filter(|(it, _)| it.user == APPLICATION);
+        own.map(|entry| format!("{entry:?}")).collect()
+    }
+
+    /// The mock has no owners, and lets only the administrator change a table.
+    async fn add_column(&self, table: &str, column: &str) {
+        let sql = format!("ALTER TABLE dbo.{table} ADD {column} int NULL");
+        self.mock.run(&sql);
+    }
+
     async fn create_table(&self, table: &str) {
         self.mock.run(&format!(
             "CREATE TABLE dbo.{table} (id bigint NOT NULL PRIMARY KEY, aggregatetype nvarchar(64) NULL, \
              aggregateid nvarchar(64) NULL, payload nvarchar(max) NULL, \
              created_at datetime2 NOT NULL DEFAULT SYSUTCDATETIME())"
+        ));
+        self.mock.run(&format!(
+            "GRANT SELECT, INSERT, UPDATE, DELETE ON dbo.{table} TO [{APPLICATION}]"
         ));
     }
 

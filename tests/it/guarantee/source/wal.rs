@@ -30,6 +30,7 @@ pub struct Wal {
 impl Wal {
     pub async fn new(publication: Publication) -> Self {
         let database = TestDatabase::empty(Services::shared()).await;
+        database.create_application_role().await;
         let wal = Self {
             database,
             publication,
@@ -119,8 +120,17 @@ impl Source for Wal {
         execute(&self.database.open_session().await, sql).await;
     }
 
+    async fn execute_as_application(&self, sql: &str) {
+        execute(&self.database.open_application_session().await, sql).await;
+    }
+
+    async fn application_rights(&self) -> Vec<String> {
+        self.database.application_rights().await
+    }
+
     async fn create_table(&self, table: &str) {
-        self.execute(&postgres_table_sql(table)).await;
+        self.execute_as_application(&postgres_table_sql(table))
+            .await;
     }
 
     async fn enable(&self, table: &str, _setup: &Setup) {
@@ -156,7 +166,8 @@ impl Source for Wal {
         let transactions = transactions
             .iter()
             .map(|sql| format!("BEGIN; {sql}; COMMIT;"));
-        self.execute(&String::from_iter(transactions)).await;
+        self.execute_as_application(&String::from_iter(transactions))
+            .await;
 
         if !matches!(loss, Loss::Purged) {
             self.alter_publication(&format!("SET TABLE {table}")).await;

@@ -1,0 +1,131 @@
+//! The way to test advice: follow it as printed, while the application writes and deletes events.
+//!
+//! A test provokes the advice, takes its [`Step`]s from the printed text, passes them to
+//! [`Deployment::follow`], and ends with [`Deployment::assert_unharmed`].
+
+mod other_sources;
+mod wal;
+
+use super::deployment::{Deployment, OUTBOX, Rows, find_between};
+use crate::support::missing_events::run_as_printed;
+
+/// One thing that advice tells its reader to do.
+#[derive(Debug)]
+pub enum Step {
+    /// One transaction, which the administrator runs.
+    Sql(String),
+    /// The arguments of an `outboxd` command, which must succeed.
+    Command(String),
+    /// A `key=value` line for the connector's file.
+    Set(String),
+    Stop,
+    Start,
+    /// Waits until every event so far has arrived.
+    CatchUp,
+}
+
+impl Step {
+    /// Splits a script into the transactions that a console would commit one by one.
+    pub fn script(sql: &str) -> Vec<Self> {
+        let lines = sql.lines().filter(|it| !it.trim_start().starts_with("--"));
+        let sql = Vec::from_iter(lines).join("\n");
+
+        let mut steps = Vec::new();
+        let mut pending = String::new();
+        for part in sql.split_inclusive(';') {
+            pending += part;
+            let text = pending.trim();
+
+            let is_open = |quote: &&str| text.matches(*quote).count() % 2 == 1;
+            let is_quoted = ["'", "$$", "$outboxd$"].iter().any(is_open);
+            let is_in_transaction = text.starts_with("BEGIN;") && !text.ends_with("COMMIT;");
+            if !text.is_empty() && !is_quoted && !is_in_transaction {
+                steps.push(Self::Sql(std::mem::take(&mut pending)));
+            }
+        }
+
+        assert!(
+            !steps.is_empty() && pending.trim().is_empty(),
+            "not a complete script: {sql}"
+        );
+        steps
+    }
+
+    /// Returns the command that a message gives as `` `outboxd NAME ...` ``.
+    pub fn command(message: &str, name: &str) -> Self {
+        let arguments = find_between(message, &format!("`outboxd {name} "), "`").expect(message);
+        Self::Command(format!("{name} {arguments}"))
+    }
+
+    /// Returns the first `key=value` that a message gives for this key.
+    pub fn setting(message: &str, key: &str) -> Self {
+        let start = message.find(&format!("{key}=")).expect(message);
+        let word = message[start..].split_whitespace().next().expect(message);
+        Self::Set(word.trim_end_matches(['.', ',', ';', '`', ')']).to_owned())
+    }
+}
+
+impl Deployment {
+    /// Performs the steps. Before, between and after them, the application writes one event whose row
+    /// it keeps and one whose row it deletes at once. No step may take a right from it.
+    pub async fn follow(&mut self, steps: impl IntoIterator<Item = Step>) {
+        self.follow_while_writing(&[Rows::Kept, Rows::Deleted], steps)
+            .await;
+    }
+
+    /// Like [`Self::follow`], for a state that already rules out some events. For example, nothing can
+    /// deliver a deleted row while the log lacks the outbox.
+    pub async fn follow_while_writing(
+        &mut self,
+        events: &[Rows],
+        steps: impl IntoIterator<Item = Step>,
+    ) {
+        let rights = self.source.application_rights().await;
+        assert!(!rights.is_empty(), "the application has no rights to lose");
+        self.write_each(events).await;
+
+        for step in steps {
+            println!("following {step:?}");
+            self.perform(&step).await;
+
+            let remaining = self.source.application_rights().await;
+            let lost = Vec::from_iter(rights.iter().filter(|it| !remaining.contains(it)));
+            assert!(lost.is_empty(), "{step:?} has taken away {lost:?}");
+            self.write_each(events).await;
+        }
+    }
+
+    /// Checks that the application can still write, update, delete and migrate, that the running
+    /// connector delivers every event, and that nothing pages.
+    pub async fn assert_unharmed(&mut self) {
+        let id = self.write(OUTBOX, 1, Rows::Kept).await[0];
+        self.wait_for_last_event().await;
+
+        let update = format!("UPDATE {OUTBOX} SET aggregateid = aggregateid WHERE id = {id}");
+        self.source.execute_as_application(&update).await;
+        self.source.add_column(OUTBOX, &format!("added_{id}")).await;
+
+        self.write(OUTBOX, 1, Rows::Deleted).await;
+        self.assert_delivered_without_page().await;
+    }
+
+    async fn write_each(&mut self, events: &[Rows]) {
+        for rows in events {
+            self.write(OUTBOX, 1, *rows).await;
+        }
+    }
+
+    async fn perform(&mut self, step: &Step) {
+        match step {
+            Step::Sql(sql) => self.source.execute(sql).await,
+            Step::Command(arguments) => run_as_printed(arguments).assert_exit(0, &[]),
+            Step::Set(line) => {
+                let (key, value) = line.split_once('=').expect(line);
+                self.set(key, value);
+            }
+            Step::Stop => self.stop().await,
+            Step::Start => self.start().await,
+            Step::CatchUp => self.wait_for_last_event().await,
+        }
+    }
+}

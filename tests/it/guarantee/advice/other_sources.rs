@@ -1,0 +1,1 @@
+//! Advice about the sources other than PostgreSQL's WAL.

@@ -1,0 +1,1 @@
+//! Advice about PostgreSQL's WAL.

@@ -1,0 +1,1 @@
+//! Scenarios in which an outbox becomes visible to the connector after its first start.
