@@ -2,9 +2,11 @@
 --
 --   psql -d claims -v days=7 -f sql/cleanup.sql        default: older than 7 days
 --
--- Safe to run at any time, even while outboxd is stopped: events are read from the WAL, which retains
--- each insert until it is confirmed. The deletes produce no events. If the slot is ever lost, however,
--- events can only be resent from the table, so keep rows for longer than the longest expected outage.
+-- Only for a connector that reads the WAL, which retains each insert until it is confirmed, even while
+-- outboxd is stopped. The deletes produce no events.
+--
+-- WARNING: a row is the only copy of its event until the first snapshot is complete, while a gap is open,
+-- and after the slot is lost. Do not run this then, and keep rows for longer than any outage.
 
 \if :{?days}
 \else

@@ -6,6 +6,8 @@
 --
 -- Reading the WAL requires the REPLICATION attribute. Managed services grant it differently: on Amazon
 -- RDS, run GRANT rds_replication TO debezium; on Azure, run ALTER ROLE as the server administrator.
+--
+-- If the role exists, this replaces its password. For a role that is in use, run `outboxd setup` instead.
 
 SELECT 'CREATE ROLE debezium'
 WHERE NOT EXISTS (SELECT FROM pg_roles WHERE rolname = 'debezium') \gexec

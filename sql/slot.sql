@@ -12,5 +12,8 @@
 SELECT pg_create_logical_replication_slot('claims_outbox_slot', 'pgoutput')
 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'claims_outbox_slot');
 
--- Lets outboxd distinguish a lost slot from one that was never created.
-COMMENT ON PUBLICATION claims_outbox_pub IS 'outboxd slot=claims_outbox_slot';
+-- Lets outboxd distinguish a lost slot from one that was never created. An existing comment is kept,
+-- because outboxd stores gaps in it.
+SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, concat_ws('; ', comment, 'outboxd slot=claims_outbox_slot'))
+FROM pg_publication, obj_description(oid, 'pg_publication') AS comment
+WHERE pubname = 'claims_outbox_pub' AND coalesce(comment, '') !~ 'outboxd slot=claims_outbox_slot\M' \gexec

@@ -31,14 +31,14 @@ pub(crate) fn spelling(config: &Settings) -> Spelling {
 }
 
 /// Returns the command that finds and sends undelivered events written by transaction `since` or
-/// later. If `since` is `None`, the audit command covers all events and only lists them.
+/// later. If `since` is `None`, the command covers all events and only lists them.
 pub(crate) fn missing_events_command(config: &Settings, since: Option<u32>) -> String {
     // Records that can be read back are compared with the table. Otherwise, everything is resent.
     let (name, range_args) = match (config.sink.records(), since) {
         (Ok(_), Some(xid)) => ("audit", format!("--since-xid {xid} --send")),
         (Ok(_), None) => ("audit", "--all".to_owned()),
         (_, Some(xid)) => ("replay", format!("--since-xid {xid} --apply")),
-        (_, None) => ("replay", "--since TIME --apply".to_owned()),
+        (_, None) => ("replay", "--all".to_owned()),
     };
     command(config, name, &range_args)
 }

@@ -7,7 +7,6 @@ mod audit_verdicts;
 mod blockers;
 mod by_source;
 mod check;
-mod fixes;
 mod footprint;
 mod init;
 mod lookup;

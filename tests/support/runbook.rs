@@ -25,11 +25,15 @@ impl RunbookRunner {
     /// Loads the output of `outboxd runbook NAME` for a connector. `PAGE#SECTION` selects one
     /// section. The remaining variables are defined as in docs/runbooks/README.md.
     pub fn open(name: &'static str, database: &TestDatabase, setup: &Setup) -> Self {
+        Self::open_in(name, &database.name, &database.services, setup)
+    }
+
+    /// Like [`Self::open`], given the name of the database.
+    pub fn open_in(name: &'static str, database: &str, services: &Services, setup: &Setup) -> Self {
         let output = setup.run_subcommand(&["runbook", name], &[]);
         output.assert_exit(0, &["```sh"]);
         let text = output.stdout;
         let dir = scratch_dir("runbook");
-        let services = &database.services;
         let mut runbook = Self {
             name,
             blocks: blocks(&text),
@@ -48,17 +52,17 @@ impl RunbookRunner {
                     .to_owned(),
             ),
             ("NAME", "test".to_owned()),
-            ("SLOT", database.name.clone()),
-            ("PUBLICATION", database.name.clone()),
+            ("SLOT", database.to_owned()),
+            ("PUBLICATION", database.to_owned()),
             ("TABLE", "public.outbox".to_owned()),
             ("ID_COLUMN", "id".to_owned()),
             ("TIME_COLUMN", "created_at".to_owned()),
             ("BROKERS", services.kafka.clone()),
-            ("TOPIC", format!("{}.claim.events", database.name)),
+            ("TOPIC", format!("{database}.claim.events")),
             ("PGHOST", "localhost".to_owned()),
             ("PGUSER", "postgres".to_owned()),
             ("PGPASSWORD", "postgres".to_owned()),
-            ("PGDATABASE", database.name.clone()),
+            ("PGDATABASE", database.to_owned()),
         ] {
             runbook.set_variable(name, &value);
         }
@@ -111,13 +115,23 @@ impl RunbookRunner {
         stdout
     }
 
+    /// Returns the command that runs the first block with `fragment`, for a test that needs only some.
+    pub fn command_with(&self, fragment: &str) -> Command {
+        let block = self.blocks.iter().find(|block| block.contains(fragment));
+        self.command(block.expect(fragment))
+    }
+
     fn run(&self, block: &str) -> Output {
-        Command::new("bash")
+        self.command(block).output().expect("run bash")
+    }
+
+    fn command(&self, block: &str) -> Command {
+        let mut command = Command::new("bash");
+        command
             .args(["-euo", "pipefail", "-c", block])
             .current_dir(&self.dir)
-            .envs(self.variables.iter().cloned())
-            .output()
-            .expect("run bash")
+            .envs(self.variables.iter().cloned());
+        command
     }
 
     /// Runs each line of the next block separately and asserts that it fails. Keeps the block.

@@ -54,9 +54,10 @@ pub(crate) async fn check_cleanup(
             && !database.has_lookup_index(outbox, &id.name).await?
         {
             // PostgreSQL cannot index a partitioned table concurrently.
-            let concurrently = match outbox.table.partitioned {
-                true => "",
-                false => "CONCURRENTLY ",
+            let (concurrently, caution) = if outbox.table.partitioned {
+                ("", "  -- blocks the application's writes until it ends")
+            } else {
+                ("CONCURRENTLY ", "")
             };
             findings.push(Finding::warning(
                 format!(
@@ -64,7 +65,7 @@ pub(crate) async fn check_cleanup(
                     id.name
                 ),
                 sql(format!(
-                    "CREATE INDEX {concurrently}ON {} ({});",
+                    "CREATE INDEX {concurrently}ON {} ({});{caution}",
                     quoted(table),
                     escape_identifier(&id.name)
                 )),

@@ -22,6 +22,7 @@ mod slot_use;
 mod table;
 mod warning_log;
 
+pub(crate) use alteration::replica_identity_sql;
 pub(crate) use awaited_table::AwaitedTable;
 pub(crate) use holding_slot::check_holding_slot;
 pub(super) use isolation::{Isolated, exclusions};
@@ -97,7 +98,7 @@ fn complete(
     if holding_slot.is_none() {
         findings.extend(first_start::findings(facts, source, awaited.is_some()));
     }
-    findings.extend(role::findings(facts, source));
+    findings.extend(role::findings(facts, config));
     findings.extend(check_holding_slot(holding_slot, slot, config));
     findings.extend(of_stream);
     findings

@@ -6,8 +6,11 @@
 mod other_sources;
 mod wal;
 
+use std::process::Command;
+
 use super::deployment::{Deployment, OUTBOX, Rows, find_between};
 use crate::support::missing_events::run_as_printed;
+use crate::support::outboxd::CommandOutput;
 
 /// One thing that advice tells its reader to do.
 #[derive(Debug)]
@@ -16,6 +19,8 @@ pub enum Step {
     Sql(String),
     /// The arguments of an `outboxd` command, which must succeed.
     Command(String),
+    /// A block of a runbook, and the exit code that it must have.
+    Shell(Box<Command>, i32),
     /// A `key=value` line for the connector's file.
     Set(String),
     Stop,
@@ -27,7 +32,10 @@ pub enum Step {
 impl Step {
     /// Splits a script into the transactions that a console would commit one by one.
     pub fn script(sql: &str) -> Vec<Self> {
-        let lines = sql.lines().filter(|it| !it.trim_start().starts_with("--"));
+        let lines = sql
+            .lines()
+            .filter(|line| !line.trim_start().starts_with("--"));
+        let lines = lines.map(|line| line.split_once("  -- ").map_or(line, |(code, _)| code));
         let sql = Vec::from_iter(lines).join("\n");
 
         let mut steps = Vec::new();
@@ -37,7 +45,7 @@ impl Step {
             let text = pending.trim();
 
             let is_open = |quote: &&str| text.matches(*quote).count() % 2 == 1;
-            let is_quoted = ["'", "$$", "$outboxd$"].iter().any(is_open);
+            let is_quoted = ["'", "$$", "$_$"].iter().any(is_open);
             let is_in_transaction = text.starts_with("BEGIN;") && !text.ends_with("COMMIT;");
             if !text.is_empty() && !is_quoted && !is_in_transaction {
                 steps.push(Self::Sql(std::mem::take(&mut pending)));
@@ -84,9 +92,9 @@ impl Deployment {
         assert!(!rights.is_empty(), "the application has no rights to lose");
         self.write_each(events).await;
 
-        for step in steps {
+        for mut step in steps {
             println!("following {step:?}");
-            self.perform(&step).await;
+            self.perform(&mut step).await;
 
             let remaining = self.source.application_rights().await;
             let lost = Vec::from_iter(rights.iter().filter(|it| !remaining.contains(it)));
@@ -115,10 +123,14 @@ impl Deployment {
         }
     }
 
-    async fn perform(&mut self, step: &Step) {
+    async fn perform(&mut self, step: &mut Step) {
         match step {
             Step::Sql(sql) => self.source.execute(sql).await,
             Step::Command(arguments) => run_as_printed(arguments).assert_exit(0, &[]),
+            Step::Shell(command, code) => {
+                let output = command.output().expect("run the shell");
+                CommandOutput::from_output(output).assert_exit(*code, &[]);
+            }
             Step::Set(line) => {
                 let (key, value) = line.split_once('=').expect(line);
                 self.set(key, value);

@@ -165,7 +165,7 @@ async fn publication_autocreate_modes_match_debezium() {
     setup.set("publication.autocreate.mode", "disabled");
     let (code, output) = setup.run_until_exit();
     assert_eq!(code, 3, "{output}");
-    assert!(output.contains("CREATE PUBLICATION"), "{output}");
+    assert!(output.contains("outboxd setup"), "{output}");
     assert_eq!(publication_flags(&database).await, None);
 
     // An existing FOR ALL TABLES publication is used unchanged in every mode.

@@ -46,8 +46,17 @@ async fn table_role_publication_slot_lag_and_cleanup_work_together() {
         Some("debezium")
     );
     // Run twice: the script creates the slot only if it does not exist.
+    database
+        .execute("COMMENT ON PUBLICATION claims_outbox_pub IS 'earlier'")
+        .await;
     psql(&database, "slot.sql", &[]);
     psql(&database, "slot.sql", &[]);
+    let comment = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
+    assert_eq!(
+        database.query_text(comment).await.as_deref(),
+        Some("earlier; outboxd slot=claims_outbox_slot")
+    );
+
     let mut setup = Setup::new(&database);
     setup.set("database.user", "debezium");
     setup.set("database.password", "it's");

@@ -4,13 +4,14 @@ use tokio_postgres::Client;
 
 use super::{TestDatabase, execute};
 
-/// Lists what the role `$1` owns, and its privileges on tables, schemas and the database.
+/// Lists what the role `$1` owns, and its privileges on tables, schemas and the database. A table is
+/// identified by its OID, because advice may rename it.
 const RIGHTS_SQL: &str = "
     WITH role AS (SELECT oid AS id FROM pg_roles WHERE rolname = $1::text)
-    SELECT 'ownership of ' || pg_describe_object(classid, objid, 0)
+    SELECT 'ownership of ' || classid::regclass || ' ' || objid
     FROM role, pg_shdepend WHERE refobjid = id AND deptype = 'o'
     UNION ALL
-    SELECT privilege || ' on table ' || oid::regclass
+    SELECT privilege || ' on table ' || oid
     FROM role, pg_class, unnest('{SELECT,INSERT,UPDATE,DELETE,TRUNCATE,REFERENCES,TRIGGER}'::text[]) privilege
     WHERE oid >= 16384 AND relkind IN ('r', 'p') AND has_table_privilege(id, oid, privilege)
     UNION ALL

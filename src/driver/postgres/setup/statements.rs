@@ -11,7 +11,7 @@ use crate::driver::setup::{ColumnTypes, event_columns};
 use crate::model::TableName;
 use crate::model::finding::Severity;
 use crate::relay::findings::SlotUse;
-use crate::relay::wal::findings::check_slot;
+use crate::relay::wal::findings::{check_slot, replica_identity_sql};
 use crate::router;
 use crate::source::postgres::{Facts, OutboxFacts, Password, publication_ownership_sql, quoted};
 
@@ -64,6 +64,7 @@ pub(super) fn plan_steps(
         .collect();
     steps.extend(plan_role_steps(facts, config));
     steps.extend(plan_grant_steps(facts, &tables, rows, config));
+    steps.extend(plan_identity_steps(facts));
     steps.push(plan_publication_step(facts, &tables, config));
     steps.push(plan_ownership_step(facts, config));
     let names: Vec<&TableName> = tables.iter().map(|(name, _)| name).collect();
@@ -206,6 +207,43 @@ fn plan_grant_steps(
     steps
 }
 
+/// Prepares the outboxes that are about to join a publication of updates or deletes.
+fn plan_identity_steps(facts: Option<&Facts>) -> Vec<SetupStep> {
+    let Some(Facts { stream, .. }) = facts else {
+        return Vec::new();
+    };
+    let Some(publication) = stream
+        .publication
+        .as_ref()
+        .filter(|publication| !publication.all_tables)
+    else {
+        return Vec::new();
+    };
+
+    let to_step = |outbox: &OutboxFacts| {
+        let sql = replica_identity_sql(outbox, publication)?;
+        Some(SetupStep {
+            note: "Without it, the publication would make the application's UPDATE or DELETE fail."
+                .to_owned(),
+            ..step(
+                format!("replica identity of table {}", outbox.table.name),
+                Some(sql),
+            )
+        })
+    };
+    publication
+        .lacks(&stream.tables)
+        .into_iter()
+        .filter_map(to_step)
+        .collect()
+}
+
+/// Names a table in a publication. Tables that inherit from it are left out, because they may have no
+/// replica identity.
+fn publication_member((name, existing): &(TableName, Option<&OutboxFacts>)) -> String {
+    existing.map_or_else(|| quoted(name), OutboxFacts::member)
+}
+
 fn plan_publication_step(
     facts: Option<&Facts>,
     tables: &Tables<'_>,
@@ -221,7 +259,7 @@ fn plan_publication_step(
             .filter(|(_, outbox)| {
                 !outbox.is_some_and(|outbox| publication.published_as(outbox).is_some())
             })
-            .map(|(table, _)| quoted(table))
+            .map(publication_member)
             .collect();
         let sql = (!publication.all_tables && !missing_tables.is_empty()).then(|| {
             format!(
@@ -241,12 +279,12 @@ fn plan_publication_step(
             Some(format!("CREATE PUBLICATION {quoted_name};")),
         );
     }
-    let names: Vec<String> = tables.iter().map(|(table, _)| quoted(table)).collect();
+    let names: Vec<String> = tables.iter().map(publication_member).collect();
     let mut sql = extract_statement(PUBLICATION_SQL, "CREATE PUBLICATION claims_outbox_pub")
         .replace("claims_outbox_pub", &quoted_name)
         .replace("public.outbox", &names.join(", "));
     let mut outboxes = tables.iter().filter_map(|(_, outbox)| *outbox);
-    if outboxes.clone().any(|outbox| !outbox.table.usable_identity) {
+    if !outboxes.clone().all(OutboxFacts::can_publish_updates) {
         sql = sql.replace("'insert, update'", "'insert'");
     }
     if outboxes.any(|outbox| outbox.table.partitioned) {

@@ -1,4 +1,4 @@
-//! Suggested `ALTER PUBLICATION` statements.
+//! The fixes that create or alter a publication.
 //!
 //! Each statement makes only the change that its finding requires, because other subscribers may
 //! use the publication.
@@ -7,9 +7,12 @@ use std::collections::HashSet;
 
 use postgres_protocol::escape::escape_identifier;
 
-use crate::model::TableName;
+use crate::config::PostgresSettings;
+use crate::model::{Fix, TableName, advice};
+use crate::relay::recovery_command;
 use crate::source::postgres::{
-    PublicationAutocreate, PublicationFacts, PublishedTable, SourceOptions, StreamFacts, quoted,
+    OutboxFacts, PublicationAutocreate, PublicationFacts, PublishedTable, SourceOptions, Storage,
+    StreamFacts, publication_addition, quoted,
 };
 
 /// Returns whether the publication contains only this connector's outboxes, so that a
@@ -34,6 +37,61 @@ pub(super) fn is_created_on_startup(stream: &StreamFacts, source: &SourceOptions
         | PublicationAutocreate::AllTables => true,
     };
     can_create && stream.slot.is_none()
+}
+
+/// Returns the fix for a publication that is missing before the first start.
+pub(super) fn create_with_setup(config: &PostgresSettings) -> Fix {
+    let server = match Vec::from_iter(config.source.servers.iter()).as_slice() {
+        [server] => server.to_string(),
+        _ => "PRIMARY:PORT".to_owned(),
+    };
+
+    let arguments = format!("--apply --as postgres://ADMIN@{server}");
+    advice(format!(
+        "run `{}`, with an administrator's name for ADMIN and its password in PGPASSWORD",
+        recovery_command::command(config, "setup", &arguments)
+    ))
+}
+
+/// Returns the SQL that adds outboxes to the publication, without making any statement on them fail.
+pub(super) fn add_tables(
+    source: &SourceOptions,
+    publication: &PublicationFacts,
+    outboxes: &[&OutboxFacts],
+) -> String {
+    let identities = outboxes
+        .iter()
+        .filter_map(|outbox| replica_identity_sql(outbox, publication));
+
+    let mut statements = Vec::from_iter(identities);
+    statements.push(publication_addition(source, outboxes));
+    statements.join("\n")
+}
+
+/// Returns the SQL that gives an outbox a replica identity, if PostgreSQL would otherwise refuse the
+/// application's updates or deletes while the outbox is in this publication.
+pub(crate) fn replica_identity_sql(
+    outbox: &OutboxFacts,
+    publication: &PublicationFacts,
+) -> Option<String> {
+    if outbox.table.usable_identity || !(publication.updates || publication.deletes) {
+        return None;
+    }
+
+    // A primary key that is the identity already, and yet unusable, is deferrable.
+    let is_key_unused = outbox.primary_key && outbox.identity.as_ref().is_some_and(Vec::is_empty);
+    let identity = if is_key_unused { "DEFAULT" } else { "FULL" };
+
+    // Partitions do not inherit the setting.
+    let partitions = outbox.partitions.iter();
+    let local_partitions =
+        partitions.filter(|partition| !matches!(partition.storage, Storage::Foreign));
+    let names = local_partitions
+        .map(|partition| &partition.name)
+        .chain([&outbox.table.name]);
+    let statements =
+        names.map(|name| format!("ALTER TABLE {} REPLICA IDENTITY {identity};", quoted(name)));
+    Some(Vec::from_iter(statements).join("\n"))
 }
 
 /// Returns the SQL that sets a publication-wide option.

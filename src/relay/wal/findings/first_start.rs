@@ -1,7 +1,7 @@
 //! Checks that enough replication slots are free for the first start.
 
+use super::server::raise_slot_limit;
 use crate::model::finding::Finding;
-use crate::model::sql;
 use crate::source::postgres::{Facts, SnapshotMode, SourceOptions};
 
 /// Checks for the extra slot that a first start needs. During a snapshot or the wait for a table, a
@@ -20,26 +20,17 @@ pub(super) fn findings(
         return None;
     }
 
-    let (step, alternative) = if awaits_table {
-        ("the wait for the outbox table", "create the table first")
+    let step = if awaits_table {
+        "the wait for the outbox table"
     } else {
-        (
-            "the initial snapshot",
-            "set snapshot.mode=no_data, which needs one slot, and send the rows afterwards: outboxd replay",
-        )
+        "the initial snapshot"
     };
     Some(Finding::wait(
         format!(
             "Only 1 of {limit} replication slots is free (max_replication_slots={limit}), but {step} \
              requires two."
         ),
-        sql(format!(
-            "SELECT pg_drop_replication_slot('name of an unused slot');\n\
-             -- or, with a server restart:\n\
-             ALTER SYSTEM SET max_replication_slots = {};\n\
-             -- or {alternative}",
-            limit + 5
-        )),
+        raise_slot_limit(limit),
     ))
 }
 

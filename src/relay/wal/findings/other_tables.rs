@@ -160,7 +160,8 @@ pub(super) fn unreadable_tables_finding(
             describe_event_columns(&config.router)
         ),
         advice(format!(
-            "{}; if this is an outbox table, set these options to the matching column names",
+            "if this is an outbox table, set these options to the matching column names; only if its rows are not \
+             events, {}",
             exclusion_advice(others, config)
         )),
     )

@@ -1,17 +1,17 @@
 //! Findings about the publication.
 
-use super::alteration::{is_created_on_startup, publish_inserts};
+use super::alteration::{add_tables, create_with_setup, is_created_on_startup, publish_inserts};
 use super::isolation::{ErrorScope, ScopedFindings};
 use super::new_outboxes::NewOutboxes;
 use super::published;
 use crate::config::PostgresSettings;
+use crate::model::advice;
 use crate::model::finding::Finding;
-use crate::model::{advice, sql};
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::slot_use::sql_with_recovery_hint;
 use crate::source::postgres::{
     OutboxFacts, PublicationAutocreate, SnapshotMode, SourceOptions, StreamFacts,
-    publication_addition, publication_creation,
+    publication_creation,
 };
 
 fn missed_events_advice(config: &PostgresSettings) -> String {
@@ -103,7 +103,7 @@ fn missing_publication_finding(stream: &StreamFacts, config: &PostgresSettings) 
     };
     Finding::error(
         format!("Publication {name} does not exist, and {reason}."),
-        sql(publication_creation(source, &stream.tables)),
+        create_with_setup(config),
     )
 }
 
@@ -160,7 +160,9 @@ pub(super) fn check_membership(
             format!(
                 "Publication {name} does not include table {table}; `run` will add the table on the first start."
             ),
-            advice("set publication.autocreate.mode=disabled to leave the publication unchanged"),
+            advice(
+                "the publication's other subscribers, if there are any, will receive the table too",
+            ),
         ));
     }
     Some(Finding::error(
@@ -169,7 +171,7 @@ pub(super) fn check_membership(
              the table will not recover earlier events."
         ),
         sql_with_recovery_hint(
-            publication_addition(source, &[outbox]),
+            add_tables(source, publication, &[outbox]),
             stream,
             &missed_events_advice(config),
         ),
@@ -227,9 +229,7 @@ mod tests {
                 source.autocreate = PublicationAutocreate::Disabled;
             }),
             Severity::Error,
-            &[
-                r#"CREATE PUBLICATION "claims_pub" FOR TABLE "public"."outbox" WITH (publish = 'insert, update');"#,
-            ],
+            &["outboxd setup", "--apply --as postgres://ADMIN@"],
         );
     }
 

@@ -96,9 +96,7 @@ fn check_row_filter(
     };
     // The filter may be one of several shards, so no fix removes it.
     let fix = if side_effect.is_empty() {
-        advice(
-            "if no other connector sends the other rows, remove the filter with ALTER PUBLICATION",
-        )
+        advice("check that another connector sends the other rows")
     } else if has_only_outboxes(publication, stream) {
         sql(set_option(&config.source, "publish = 'insert'"))
     } else if table.has_column_list {
@@ -210,8 +208,7 @@ mod tests {
             Severity::Error,
             &[
                 "is a virtual generated column",
-                r#"DROP COLUMN "payload", ADD COLUMN payload text GENERATED ALWAYS AS"#,
-                "SET (publish_generated_columns = stored);",
+                "set table.field.event.payload to a column that is not generated",
             ],
         );
     }

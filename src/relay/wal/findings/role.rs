@@ -2,15 +2,17 @@
 
 use postgres_protocol::escape::escape_identifier;
 
+use super::alteration::{add_tables, create_with_setup, is_created_on_startup};
+use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{advice, sql};
 use crate::source::postgres::{
     Facts, OutboxFacts, PublicationAutocreate, RoleFacts, RowSecurity, SnapshotMode, SourceOptions,
-    publication_addition,
 };
 
 /// Reports each privilege that the role lacks, with the statement that grants it.
-pub(super) fn findings(facts: &Facts, source: &SourceOptions) -> Vec<Finding> {
+pub(super) fn findings(facts: &Facts, config: &PostgresSettings) -> Vec<Finding> {
+    let source = &config.source;
     let Some(role) = &facts.role else {
         return vec![Finding::error(
             format!("Role {} does not exist.", source.user),
@@ -27,7 +29,10 @@ pub(super) fn findings(facts: &Facts, source: &SourceOptions) -> Vec<Finding> {
             source,
         ));
     }
-    findings.extend(check_publication_privileges(role, facts, source));
+    if !role.superuser {
+        findings.extend(check_publication_creation(role, facts, config));
+        findings.extend(check_publication_addition(role, facts, source));
+    }
     if findings.is_empty() {
         findings.push(Finding::ok(format!(
             "Role {} has the required privileges.",
@@ -108,98 +113,62 @@ fn check_read_access(
     findings
 }
 
-/// Checks the privileges needed to create or alter the publication (PostgreSQL documentation,
-/// "CREATE PUBLICATION", "ALTER PUBLICATION").
-fn check_publication_privileges(
+/// Reports a publication that the first start would fail to create.
+///
+/// PostgreSQL lets only a table's owner publish it. The fix is never to make the role that owner,
+/// because the application would lose its own table (rule R16).
+fn check_publication_creation(
+    role: &RoleFacts,
+    facts: &Facts,
+    config: &PostgresSettings,
+) -> Option<Finding> {
+    let stream = &facts.stream;
+    let source = &config.source;
+    // The publication check reports a missing publication that no start would create.
+    if stream.publication.is_some() || !is_created_on_startup(stream, source) {
+        return None;
+    }
+
+    let reason = if source.autocreate == PublicationAutocreate::AllTables {
+        " (publication.autocreate.mode=all_tables requires a superuser)"
+    } else if role.may_create && stream.tables.iter().all(|outbox| outbox.owned) {
+        return None;
+    } else {
+        ""
+    };
+
+    let message = format!(
+        "Publication {} does not exist, and role {} may not create it{reason}.",
+        source.publication, role.name
+    );
+    Some(Finding::error(message, create_with_setup(config)))
+}
+
+/// Reports the outboxes that the first start would fail to add to the publication.
+fn check_publication_addition(
     role: &RoleFacts,
     facts: &Facts,
     source: &SourceOptions,
-) -> Vec<Finding> {
+) -> Option<Finding> {
     let stream = &facts.stream;
-    if role.superuser {
-        return Vec::new();
+    let publication = stream.publication.as_ref()?;
+    // Otherwise, the publication check reports the missing tables.
+    let is_added_on_startup = source.autocreate == PublicationAutocreate::Filtered
+        && stream.slot.is_none()
+        && !publication.all_tables;
+
+    let missing_tables = publication.lacks(&stream.tables);
+    let may_add = |outbox: &&OutboxFacts| publication.may_alter && outbox.owned;
+    if !is_added_on_startup || missing_tables.iter().all(may_add) {
+        return None;
     }
-    let name = &source.publication;
-    let mut findings = Vec::new();
-    let (action, tables) = match &stream.publication {
-        None => match source.autocreate {
-            // The publication check reports the missing publication.
-            PublicationAutocreate::Disabled => return Vec::new(),
-            PublicationAutocreate::AllTables => {
-                return vec![Finding::error(
-                    format!(
-                        "Publication {name} does not exist, and only a superuser can create a publication FOR ALL TABLES \
-                         (publication.autocreate.mode=all_tables)."
-                    ),
-                    advice(
-                        "set publication.autocreate.mode=filtered, or create the publication in advance; \
-                         `outboxd setup` prints the SQL",
-                    ),
-                )];
-            }
-            PublicationAutocreate::Filtered
-            | PublicationAutocreate::Unsaid
-            | PublicationAutocreate::NoTables => {
-                if !role.may_create {
-                    findings.push(Finding::error(
-                        format!(
-                            "Role {} lacks CREATE on database {}, which is required to create publication {name}. \
-                             If the publication is created in advance, the role needs neither this privilege nor \
-                             ownership of the table; `outboxd setup` prints the SQL.",
-                            role.name, facts.server.database
-                        ),
-                        sql(format!(
-                            "GRANT CREATE ON DATABASE {} TO {};",
-                            escape_identifier(&facts.server.database),
-                            escape_identifier(&role.name)
-                        )),
-                    ));
-                }
-                ("create", stream.tables.iter().collect())
-            }
-        },
-        Some(publication) => {
-            let missing_tables = publication.lacks(&stream.tables);
-            // Once the slot exists, the publication check reports what the role cannot add.
-            if source.autocreate != PublicationAutocreate::Filtered
-                || stream.slot.is_some()
-                || publication.all_tables
-                || missing_tables.is_empty()
-            {
-                return Vec::new();
-            }
-            if !publication.may_alter {
-                return vec![Finding::error(
-                    format!(
-                        "Publication {name} is missing tables that match table.include.list, and role {} cannot alter the publication.",
-                        role.name
-                    ),
-                    sql(publication_addition(source, &missing_tables)),
-                )];
-            }
-            ("alter", missing_tables)
-        }
-    };
-    if matches!(
-        source.autocreate,
-        PublicationAutocreate::Filtered | PublicationAutocreate::Unsaid
-    ) {
-        let unowned_tables = tables.into_iter().filter(|outbox| !outbox.owned);
-        findings.extend(unowned_tables.map(|outbox| {
-            Finding::error(
-                format!(
-                    "Role {} must be the owner of table {} to {action} publication {name}.",
-                    role.name, outbox.table.name
-                ),
-                sql(format!(
-                    "ALTER TABLE {} OWNER TO {};",
-                    outbox.table.quoted(),
-                    escape_identifier(&role.name)
-                )),
-            )
-        }));
-    }
-    findings
+
+    let message = format!(
+        "Publication {} is missing tables that match table.include.list, and role {} may not add them.",
+        source.publication, role.name
+    );
+    let fix = add_tables(source, publication, &missing_tables);
+    Some(Finding::error(message, sql(fix)))
 }
 
 #[cfg(test)]
@@ -209,8 +178,8 @@ mod tests {
     use crate::model::Fix;
     use crate::model::finding::Severity;
 
-    fn statements(facts: &Facts, source: &SourceOptions) -> Vec<String> {
-        findings(facts, source)
+    fn statements(facts: &Facts, config: &PostgresSettings) -> Vec<String> {
+        findings(facts, config)
             .into_iter()
             .filter_map(|finding| match finding.mend {
                 Some(Fix::Sql(sql)) => Some(sql),
@@ -238,26 +207,22 @@ mod tests {
         facts.stream.publication = None;
         let config = samples::config();
         assert_eq!(
-            statements(&facts, &config.source),
+            statements(&facts, &config),
             [
                 r#"ALTER ROLE "relay" REPLICATION;"#,
                 r#"GRANT USAGE ON SCHEMA "public" TO "relay";"#,
                 r#"GRANT SELECT ON "public"."outbox" TO "relay";"#,
-                r#"GRANT CREATE ON DATABASE "claims" TO "relay";"#,
-                r#"ALTER TABLE "public"."outbox" OWNER TO "relay";"#,
             ]
         );
         facts.server.on_rds = true;
         assert_eq!(
-            statements(&facts, &config.source)
-                .first()
-                .map(String::as_str),
+            statements(&facts, &config).first().map(String::as_str),
             Some(r#"GRANT rds_replication TO "relay";"#)
         );
     }
 
     #[test]
-    fn only_unpublished_tables_require_ownership() {
+    fn table_of_another_role_is_added_by_an_administrator() {
         let mut facts = samples::facts();
         facts.stream.slot = None;
         facts.stream.publication.as_mut().unwrap().may_alter = true;
@@ -265,15 +230,15 @@ mod tests {
         extra_table.table.name.name = "further".to_owned();
         facts.stream.tables.push(extra_table);
         assert_eq!(
-            statements(&facts, &samples::config().source),
-            [r#"ALTER TABLE "public"."further" OWNER TO "relay";"#]
+            statements(&facts, &samples::config()),
+            [r#"ALTER PUBLICATION "claims_pub" ADD TABLE "public"."further";"#]
         );
     }
 
     #[test]
     fn existing_publication_requires_no_extra_privileges() {
         let facts = samples::facts();
-        let results = findings(&facts, &samples::config().source);
+        let results = findings(&facts, &samples::config());
         assert!(
             results
                 .iter()
@@ -288,7 +253,7 @@ mod tests {
         facts.stream.publication.as_mut().unwrap().tables.clear();
         facts.stream.slot = None;
         assert_eq!(
-            statements(&facts, &samples::config().source),
+            statements(&facts, &samples::config()),
             [r#"ALTER PUBLICATION "claims_pub" ADD TABLE "public"."outbox";"#]
         );
     }

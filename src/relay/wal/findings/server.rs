@@ -1,7 +1,7 @@
 //! Findings about PostgreSQL server settings and limits.
 
 use crate::model::finding::Finding;
-use crate::model::{advice, sql};
+use crate::model::{Fix, advice, sql};
 use crate::source::postgres::findings::check_version;
 use crate::source::postgres::{APPLICATION_NAME, ServerFacts, SlotFacts, Standbys};
 
@@ -92,13 +92,17 @@ fn check_slot_limit(server: &ServerFacts, has_own_slot: bool) -> Finding {
             "All {limit} replication slots are in use (max_replication_slots={limit}), so a new slot cannot be created; \
              see SELECT slot_name, active FROM pg_replication_slots."
         ),
-        sql(format!(
-            "SELECT pg_drop_replication_slot('name of an unused slot');\n\
-             -- or, with a server restart:\n\
-             ALTER SYSTEM SET max_replication_slots = {};",
-            limit + 5
-        )),
+        raise_slot_limit(limit),
     )
+}
+
+/// Returns the fix for a lack of free slots. It drops none, because a slot that looks unused can have
+/// the only copy of a stopped connector's events.
+pub(super) fn raise_slot_limit(limit: i64) -> Fix {
+    sql(format!(
+        "ALTER SYSTEM SET max_replication_slots = {};  -- then restart the server",
+        limit + 5
+    ))
 }
 
 fn check_walsender_limit(server: &ServerFacts, has_own_walsender: bool) -> Finding {
@@ -112,7 +116,7 @@ fn check_walsender_limit(server: &ServerFacts, has_own_walsender: bool) -> Findi
             "All {limit} walsenders are in use (max_wal_senders={limit}), so the WAL cannot be read; see SELECT pid, application_name FROM pg_stat_replication."
         ),
         sql(format!(
-            "ALTER SYSTEM SET max_wal_senders = {};  -- then restart the server",
+            "ALTER SYSTEM SET max_wal_senders = {};  -- then restart the server; do both on its standbys first",
             limit + 5
         )),
     )
@@ -123,7 +127,7 @@ fn check_wal_sender_timeout(server: &ServerFacts) -> Option<Finding> {
         Finding::warning(
             "wal_sender_timeout is 0, so the server will never detect a dead replication client. outboxd uses \
              60 s for its own session; other clients are unaffected.",
-            sql("ALTER SYSTEM SET wal_sender_timeout = '60s';\nSELECT pg_reload_conf();"),
+            advice("no action is needed for outboxd"),
         )
     })
 }
@@ -140,9 +144,9 @@ fn check_wal_retention(server: &ServerFacts) -> Option<Finding> {
         Finding::warning(
             "max_slot_wal_keep_size is -1, so the server will retain unlimited WAL for the slot while outboxd is \
              not running, and the disk may fill up.",
-            sql(
-                "ALTER SYSTEM SET max_slot_wal_keep_size = '50GB';  -- adjust to the free disk space; beyond this limit \
-                 the slot is invalidated\nSELECT pg_reload_conf();",
+            advice(
+                "alert on the free disk space; a limit in max_slot_wal_keep_size protects the disk, but any slot \
+                 that exceeds it loses its waiting events",
             ),
         )
     } else {
@@ -232,8 +236,9 @@ pub(crate) fn check_synchronous_standby_names(setting: &str) -> Option<Finding> 
              (application_name {APPLICATION_NAME}), so every commit in the database would wait for the broker and \
              would be considered replicated without having reached any standby."
         ),
-        sql(
-            "ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (names_of_the_standbys)';  -- list each standby by name; do not use *\nSELECT pg_reload_conf();",
+        advice(
+            "list only the real standbys in synchronous_standby_names, each by its application_name in \
+             pg_stat_replication; commits wait for ever if the names match no standby",
         ),
     ))
 }

@@ -1,11 +1,9 @@
 //! Findings about the outbox tables and their columns.
 
-use postgres_protocol::escape::escape_identifier;
-
 use super::isolation::{ErrorScope, ScopedFindings};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Relation, TableName, advice, sql};
+use crate::model::{Relation, TableName, advice};
 use crate::relay::event::translation;
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::slot_use::sql_with_recovery_hint;
@@ -201,10 +199,7 @@ fn check_child_tables(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Fi
                 "Table {child} inherits from table {name} but does not match table.include.list, so events written to the child table will not be sent."
             ),
             advice(format!(
-                "add {child} to table.include.list if it receives events; otherwise no action is needed, but you \
-                 can clear this warning by removing the inheritance: ALTER TABLE {} NO INHERIT {}",
-                quoted(child),
-                quoted(name)
+                "add {child} to table.include.list if it receives events; otherwise no action is needed"
             )),
         )
     };
@@ -250,7 +245,7 @@ fn check_columns(outbox: &OutboxFacts, config: &PostgresSettings) -> Vec<Finding
             Finding::error(
                 format!("{problem}."),
                 advice(
-                    "change the column's type, or configure the router to use a different column",
+                    "configure the router to use a different column, or change the column's type together with the application",
                 ),
             )
             .defer_to_stream()
@@ -285,7 +280,7 @@ fn default_finding(relation: &Relation, column: &str) -> Finding {
             relation.table
         ),
         advice(
-            "if consumers or partitioning depend on the exact bytes, drop the default before taking over from Debezium",
+            "if consumers or partitioning depend on the exact bytes, compare the output of `outboxd peek` with Debezium's records before taking over",
         ),
     )
 }
@@ -342,11 +337,8 @@ fn check_primary_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<
                 "Table {} has no primary key, so two events could share an id. Consumers rely on the id to detect duplicates.",
                 outbox.table.name
             ),
-            sql(format!(
-                "ALTER TABLE {} ADD PRIMARY KEY ({});",
-                outbox.table.quoted(),
-                escape_identifier(&router.id_column)
-            )),
+advice(format!(
+"check that the application never repeats a value in column '{}'", router.id_column)),
         )
     })
 }
@@ -474,7 +466,7 @@ mod tests {
         assert_findings(
             &findings_with(|stream| stream.tables[0].primary_key = false),
             Severity::Warning,
-            &[r#"ALTER TABLE "public"."outbox" ADD PRIMARY KEY ("id")"#],
+            &["never repeats a value in column 'id'"],
         );
     }
 }

@@ -34,7 +34,7 @@ pub fn publication_creation(options: &SourceOptions, tables: &[OutboxFacts]) -> 
         | PublicationAutocreate::NoTables => format!(
             "CREATE PUBLICATION {name} FOR TABLE {} WITH (publish = '{}'{via_root});",
             format_table_list(tables),
-            match tables.iter().all(|outbox| outbox.table.usable_identity) {
+            match tables.iter().all(OutboxFacts::can_publish_updates) {
                 true => "insert, update",
                 false => "insert",
             },

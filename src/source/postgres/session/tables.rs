@@ -22,7 +22,7 @@ impl Database {
                 "SELECT c.oid, n.nspname, c.relname,
                         c.relreplident = 'f' OR EXISTS (
                             SELECT FROM pg_catalog.pg_index i
-                            WHERE i.indrelid = c.oid AND i.indisvalid
+                            WHERE i.indrelid = c.oid AND i.indisvalid AND i.indimmediate
                               AND (c.relreplident = 'd' AND i.indisprimary
                                    OR c.relreplident = 'i' AND i.indisreplident)),
                         c.relkind = 'p', c.relpersistence = 'p'

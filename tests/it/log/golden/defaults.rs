@@ -127,7 +127,7 @@ async fn check_warns_about_default_that_differs_from_debezium() {
         "expires:header",
     );
     let output = setup.run_command("check", &[]);
-    output.assert_exit(0, &["default of column 'expires'", "drop the default"]);
+    output.assert_exit(0, &["default of column 'expires'", "records differ"]);
     assert!(!output.stdout.contains("'unused'"), "{output}");
     database
         .execute("ALTER TABLE outbox ALTER expires DROP DEFAULT")

@@ -100,6 +100,8 @@ async fn lost_slot_runbook_supports_service_bus_and_failover_slots() {
     })
     .await;
     database.insert_unchecked_event("CLM-2", "{}").await;
+    let lose_slot = format!("SELECT pg_drop_replication_slot('{}')", database.name);
+    database.execute(&lose_slot).await;
     if postgres_version() >= 17 {
         runbook.skip_next("'pgoutput')");
         runbook.run_next("false, false, true");
@@ -153,7 +155,7 @@ async fn disk_filling_runbook_finds_open_transaction() {
                    WHERE name = 'max_slot_wal_keep_size' AND sourcefile LIKE '%postgresql.auto.conf'";
     assert_eq!(
         database.query_text(configured_limit).await.as_deref(),
-        Some("50GB")
+        Some("40960")
     );
     runbook.run_next("CHECKPOINT");
     runbook.assert_finished();
@@ -235,6 +237,7 @@ async fn decommission_runbook_removes_slot_publication_and_role() {
     let holding_slot = holding_slot_of(&database, &database.name).await;
     let create = format!("SELECT pg_create_logical_replication_slot('{holding_slot}', 'pgoutput')");
     database.execute(&create).await;
+    runbook.run_next("pg_drop_replication_slot");
     runbook.run_next("DROP PUBLICATION");
     runbook.run_next("DROP ROLE");
     let roles = format!("SELECT count(*)::text FROM pg_roles WHERE rolname = '{role}'");

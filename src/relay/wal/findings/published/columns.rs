@@ -1,7 +1,5 @@
 //! Findings about required columns that the publication omits.
 
-use postgres_protocol::escape::escape_identifier;
-
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{advice, sql};
@@ -45,6 +43,8 @@ fn unpublished_column_finding(
         "Column '{}' of table {table}, specified by {option},",
         column.column.name
     );
+    let use_other_column = advice(format!("set {option} to a column that is not generated"));
+
     match &column.generated {
         None => Finding::error(
             format!("{subject} is not in the column list of publication {publication}."),
@@ -56,25 +56,17 @@ fn unpublished_column_finding(
             ),
             sql(publish_required_columns(outbox, stream, config)),
         ),
-        Some(Generated::Virtual { stored }) => Finding::error(
+        Some(Generated::Virtual { .. }) => Finding::error(
             format!(
                 "{subject} is a virtual generated column: it is computed on read and is not written to the WAL."
             ),
-            sql(format!(
-                "ALTER TABLE {} DROP COLUMN {}, ADD COLUMN {stored};  -- rewrites the whole table\n{}",
-                outbox.table.quoted(),
-                escape_identifier(&column.column.name),
-                publish_required_columns(outbox, stream, config)
-            )),
+            use_other_column,
         ),
         Some(Generated::Unpublishable) => Finding::error(
             format!(
                 "{subject} is a generated column, which PostgreSQL publishes only in version 18 and later."
             ),
-            advice(
-                "populate the column from the application or a trigger (ALTER TABLE … ALTER COLUMN … DROP \
-                 EXPRESSION converts it to a regular column), or set the option to a different column",
-            ),
+            use_other_column,
         ),
     }
 }

@@ -4,7 +4,9 @@ use super::columns::{affected_statements, extend_column_list};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::sql;
-use crate::relay::wal::findings::alteration::{has_only_outboxes, set_option};
+use crate::relay::wal::findings::alteration::{
+    has_only_outboxes, replica_identity_sql, set_option,
+};
 use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
 
 pub(super) fn check_missing_identity(
@@ -14,20 +16,19 @@ pub(super) fn check_missing_identity(
     config: &PostgresSettings,
 ) -> Option<Finding> {
     let statements = affected_statements(publication)?;
-    let table = outbox.table.quoted();
+    let fix = if !outbox.primary_key && has_only_outboxes(publication, stream) {
+        set_option(&config.source, "publish = 'insert'")
+    } else {
+        replica_identity_sql(outbox, publication)?
+    };
+
     Some(Finding::warning(
         format!(
             "Table {} has no replica identity, and publication {} publishes {statements}, so the application's own \
              {statements} statements on the table will fail.",
             outbox.table.name, config.source.publication
         ),
-        sql(match outbox.primary_key {
-            true => format!("ALTER TABLE {table} REPLICA IDENTITY DEFAULT;"),
-            false if has_only_outboxes(publication, stream) => {
-                set_option(&config.source, "publish = 'insert'")
-            }
-            false => format!("ALTER TABLE {table} REPLICA IDENTITY FULL;"),
-        }),
+        sql(fix),
     ))
 }
 

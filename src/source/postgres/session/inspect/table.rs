@@ -29,6 +29,21 @@ impl OutboxFacts {
             false => format!("ONLY {}", self.table.quoted()),
         }
     }
+
+    /// Returns whether the application can still update the table once its updates are published.
+    ///
+    /// Partitions inherit a primary key, but no other replica identity. From version 18, PostgreSQL
+    /// refuses an identity that has an unpublished generated column.
+    pub(crate) fn can_publish_updates(&self) -> bool {
+        let has_generated_identity = self.columns.iter().any(|column| {
+            let identity = self.identity.as_ref();
+            column.generated.is_some()
+                && identity.is_none_or(|names| names.contains(&column.column.name))
+        });
+        let covers_partitions = self.primary_key || !self.table.partitioned;
+
+        self.table.usable_identity && covers_partitions && !has_generated_identity
+    }
 }
 
 /// Splits the captured tables into outboxes and others. Partitions of an outbox are not listed

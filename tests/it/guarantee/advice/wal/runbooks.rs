@@ -1,0 +1,102 @@
+//! The steps of runbooks that drop a slot, a publication or a role, or that replace the outbox.
+//!
+//! `operations::runbooks` runs each runbook from start to end.
+
+use super::{administer, deployment_after};
+use crate::guarantee::advice::Step;
+use crate::guarantee::deployment::{Deployment, OUTBOX};
+use crate::support::runbook::RunbookRunner;
+use crate::support::services::Services;
+
+fn open(name: &'static str, deployment: &Deployment) -> RunbookRunner {
+    let database = deployment.source.name();
+    let mut runbook =
+        RunbookRunner::open_in(name, database, &Services::shared(), &deployment.relay.setup);
+    runbook.set_variable("SCHEMA", "public");
+    runbook.set_variable("OUTBOX", OUTBOX);
+    runbook
+}
+
+fn block(runbook: &RunbookRunner, fragment: &str) -> Step {
+    Step::Shell(Box::new(runbook.command_with(fragment)), 0)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_slot_runbook_keeps_an_intact_slot() {
+    let mut deployment = deployment_after("").await;
+    deployment.start().await;
+
+    let create_slot = open("slot-lost", &deployment).command_with("pg_create_logical");
+    deployment
+        .follow([
+            Step::Stop,
+            Step::Shell(Box::new(create_slot), 1),
+            Step::Start,
+        ])
+        .await;
+    deployment.assert_unharmed().await;
+}
+
+/// The retired connector has shared the publication, and has used either role.
+#[tokio::test(flavor = "multi_thread")]
+async fn decommission_runbook_spares_what_others_use() {
+    let mut deployment = deployment_after("").await;
+    deployment.start().await;
+
+    let name = deployment.source.name().to_owned();
+    let file = deployment.relay.setup.connector.clone();
+    for role in [format!("{name}_app"), name.clone()] {
+        let create_slot = "SELECT pg_create_logical_replication_slot('$N_retired', 'pgoutput')";
+        administer(&deployment, create_slot).await;
+        deployment.set("slot.name", &format!("{name}_retired"));
+        deployment.set("database.user", &role);
+        let runbook = open("decommission", &deployment);
+        deployment.relay.setup.connector = file.clone();
+
+        let steps = ["pg_drop_replication_slot", "DROP PUBLICATION", "DROP ROLE"];
+        deployment
+            .follow(steps.map(|fragment| block(&runbook, fragment)))
+            .await;
+    }
+    deployment.assert_unharmed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replaced_outbox_keeps_its_owner_and_replica_identity() {
+    let sql = "ALTER TABLE outbox DROP CONSTRAINT outbox_pkey, REPLICA IDENTITY FULL;
+        ALTER PUBLICATION $N SET (publish = 'insert, update, delete')";
+
+    for creation in ["INCLUDING ALL);", "PARTITION BY"] {
+        let mut deployment = deployment_after(sql).await;
+        deployment.start().await;
+        let runbook = open("change-outbox#replace-or-partition-the-table", &deployment);
+
+        let preparation = [
+            block(&runbook, creation),
+            block(&runbook, "OWNER TO"),
+            Step::Set("table.include.list=public.outbox,public.outbox_(new|old)".to_owned()),
+            Step::Stop,
+            Step::Start,
+        ];
+        deployment.follow(preparation).await;
+        deployment.assert_delivered_without_page().await;
+
+        deployment.follow([block(&runbook, "RENAME TO")]).await;
+        deployment.assert_unharmed().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn view_of_a_renamed_outbox_belongs_to_the_application() {
+    let mut deployment = deployment_after("").await;
+    deployment.list(&[OUTBOX, "events"]);
+    deployment.start().await;
+
+    let mut runbook = open("change-outbox", &deployment);
+    runbook.set_variable("NEW_NAME", "events");
+    deployment.follow([block(&runbook, "CREATE VIEW")]).await;
+
+    let migration = "DROP VIEW outbox; ALTER TABLE events RENAME TO outbox";
+    deployment.source.execute_as_application(migration).await;
+    deployment.assert_unharmed().await;
+}
