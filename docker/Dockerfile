@@ -40,9 +40,11 @@ COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=build /outboxd /usr/local/bin/
 # The SBOM. Image scanners recognise it by its file extension.
 COPY --from=build /outboxd.cdx.json /usr/share/sbom/
-# The paths that commands and health checks use in Debezium's and Confluent's images.
+# The paths that commands and health checks use in Debezium's, Confluent's and Strimzi's images.
 COPY docker/entrypoint.sh /docker-entrypoint.sh
 COPY docker/entrypoint.sh /etc/confluent/docker/run
+COPY docker/entrypoint.sh /opt/kafka/kafka_connect_run.sh
+COPY docker/confluent-hub.sh /usr/local/bin/confluent-hub
 COPY docker/healthcheck.sh /etc/confluent/docker/
 # A numeric user id lets Kubernetes verify runAsNonRoot without inspecting the image.
 USER 65532:65532
