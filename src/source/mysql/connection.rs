@@ -87,6 +87,8 @@ impl Connection {
         let mut number = || numbers.next().unwrap_or(0);
         connection.server.version = (number(), number(), number());
         connection.server.is_mariadb = version.contains("MariaDB");
+        connection.server.require_supported_version()?;
+
         if let Some(database) = &options.database {
             // The checks report a missing database or privilege, with the fix.
             match connection
@@ -299,6 +301,19 @@ impl From<mysql_async::Row> for TextRow {
     }
 }
 
+impl ServerInfo {
+    /// Fails if neither the binlog nor polling works with this server.
+    fn require_supported_version(&self) -> Result<(), MySqlError> {
+        if self.is_mariadb || self.version.0 >= 8 {
+            return Ok(());
+        }
+        Err(MySqlError::Unusable(format!(
+            "{self} at {} is not supported; outboxd requires MySQL 8.0 or later",
+            self.address
+        )))
+    }
+}
+
 /// The product and its version, such as "MySQL 8.4.2".
 impl fmt::Display for ServerInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -330,6 +345,24 @@ pub(crate) fn literal(text: &str) -> String {
 mod tests {
     use super::*;
     use crate::source::poll::snapshots::record;
+
+    #[test]
+    fn mysql_before_8_is_refused() {
+        let check = |version| {
+            ServerInfo {
+                version,
+                ..ServerInfo::default()
+            }
+            .require_supported_version()
+        };
+        assert!(
+            check((5, 7, 44))
+                .unwrap_err()
+                .to_string()
+                .starts_with("MySQL 5.7.44")
+        );
+        assert!(check((8, 0, 1)).is_ok());
+    }
 
     impl Connection {
         /// Returns a connection without a server, whose statements are recorded.

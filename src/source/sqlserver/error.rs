@@ -172,6 +172,9 @@ fn hint(number: u32) -> String {
         40615 => "allow this host's IP address in the server's firewall",
         4060 => "check the database name, and that the user is allowed to connect to it",
         229 | 230 | 297 | 300 => "run outboxd check to find the missing privilege",
+        195 => {
+            "if that function is DATEDIFF_BIG, the server is too old: outboxd requires SQL Server 2016 or later"
+        }
         208 => "run outboxd check to find the missing object",
         3906 => {
             "this is expected during a failover; if it persists, connect to the primary replica or the availability group's listener, without ApplicationIntent=ReadOnly"
