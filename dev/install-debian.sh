@@ -45,6 +45,10 @@ need_http_client() { need curl && need jq; }
 list_missing_packages() {
   case "$1" in
     build) need_compiler ;;
+    decoderbufs)
+      list_missing_packages repack
+      compgen -G '/usr/lib/*/libprotobuf-c.so.1' >/dev/null || echo libprotobuf-c1
+      ;;
     [0-9]* | repack)
       need_download
       need openssl
@@ -237,10 +241,11 @@ unpack_debian_rabbitmq() {
   rm -r "$1/packages"
 }
 
-unpack_repack() {
+# unpack_extension FOLDER NAME: a PostgreSQL extension, for the newest version that the distribution has.
+unpack_extension() {
   local package
   update_package_lists
-  package="$(find_packages 'postgresql-1[4-8]-repack' | tail -n 1)"
-  [[ -n "$package" ]] || die "the distribution has no pg_repack for PostgreSQL 14 to 18"
+  package="$(find_packages "postgresql-1[4-8]-$2" | tail -n 1)"
+  [[ -n "$package" ]] || die "the distribution has no $2 for PostgreSQL 14 to 18"
   unpack_packages "$1" "$package"
 }

@@ -88,6 +88,7 @@ else
   AS_POSTGRES=()
 fi
 REPACK="$POSTGRES_HOME/repack"
+DECODERBUFS="$POSTGRES_HOME/decoderbufs"
 PATRONI="$POSTGRES_HOME/patroni-$PATRONI_VERSION"
 
 # is_lean: whether to tune the servers for many short tests, as dev/it does. Benchmarks and demos do not.

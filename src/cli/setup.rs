@@ -27,6 +27,10 @@ pub(super) struct SetupArgs {
     /// record. The other one is then refused.
     #[arg(long)]
     take_over: bool,
+    /// Only convert the inactive replication slot from another plug-in, such as decoderbufs, to
+    /// pgoutput. Refuses if that would lose an event. If it is interrupted, run it again.
+    #[arg(long, requires = "apply", conflicts_with = "take_over")]
+    convert_slot: bool,
 }
 
 impl SetupArgs {
@@ -39,6 +43,7 @@ impl SetupArgs {
             login_url: self.url,
             should_apply: self.apply,
             takes_over: self.take_over,
+            converts_slot: self.convert_slot,
         };
         run_command(async {
             driver::set_up(&config, &request, &Terminal).await?;

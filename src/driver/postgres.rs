@@ -52,9 +52,12 @@ pub(super) async fn set_up(
         request,
         output,
     };
-    match request.should_apply {
-        true => Box::pin(setup.apply()).await,
-        false => Box::pin(setup.write_script()).await,
+    if request.converts_slot {
+        Box::pin(setup.convert_slot()).await
+    } else if request.should_apply {
+        Box::pin(setup.apply()).await
+    } else {
+        Box::pin(setup.write_script()).await
     }
 }
 

@@ -22,6 +22,8 @@ pub(crate) struct SetupRequest {
     pub(crate) should_apply: bool,
     /// Whether the slot may be taken from another connector that has stopped.
     pub(crate) takes_over: bool,
+    /// Whether the slot is converted to pgoutput, instead of the other steps.
+    pub(crate) converts_slot: bool,
 }
 
 /// What `init` needs to know besides the SQL that creates an outbox.

@@ -50,10 +50,20 @@ impl SlotName {
     }
 
     /// Returns the name of the slot that holds this one's position until the first start is
-    /// complete. The hash separates long names that begin alike, and avoids the names of other slots.
+    /// complete.
     pub(crate) fn holding(&self) -> Self {
+        self.derive("holding")
+    }
+
+    /// Returns the name of the slot that keeps this one's events while it is converted to pgoutput.
+    pub(crate) fn conversion_copy(&self) -> Self {
+        self.derive("converting")
+    }
+
+    /// The hash separates long names that begin alike, and avoids the names of other slots.
+    fn derive(&self, purpose: &str) -> Self {
         let hash = u32::from_be_bytes(short_digest(&self.0));
-        let suffix = format!("_holding_{hash:08x}");
+        let suffix = format!("_{purpose}_{hash:08x}");
 
         let mut name = self.0.clone();
         name.truncate(MAX_IDENTIFIER_BYTES - suffix.len());

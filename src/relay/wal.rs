@@ -31,6 +31,7 @@
 //! For the commands:
 //!
 //! - `adopt` inspects a Debezium connector's slot and offset.
+//! - `conversion` judges whether a slot of another plug-in can become a pgoutput slot.
 //! - `peek` reads pending events without consuming them.
 //! - `skip` runs a connector until `skip_state` has skipped one event or transaction.
 //! - `coverage` finds the tables whose rows a slot's reader delivers.
@@ -38,6 +39,7 @@
 mod adopt;
 mod backfill;
 mod cluster;
+mod conversion;
 mod coverage;
 mod disconnect;
 mod events;
@@ -68,6 +70,7 @@ mod upstream;
 mod wal_loop;
 
 pub(crate) use adopt::{Adoption, Handover, Rollback};
+pub(crate) use conversion::{Convertibility, check_external_slot};
 pub(crate) use coverage::streamed_tables;
 pub(crate) use former_publication::FormerPublication;
 pub(crate) use former_slots::FormerSlots;

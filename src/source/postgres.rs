@@ -21,6 +21,7 @@ mod settings;
 mod slot_rows;
 mod slot_server;
 mod stream;
+mod version;
 
 #[allow(deprecated)]
 pub use crate::compat::postgres::{create_slot, publication_comment, view_slot};
@@ -84,11 +85,13 @@ pub(crate) use session::restored::RestoredRows;
 pub(crate) use session::row_order::OrderFacts;
 pub use session::rows::RowReader;
 pub(crate) use session::sampling::Sampler;
+pub(crate) use session::slot_conversion::{create_conversion_copy, replace_with_conversion_copy};
 pub(crate) use session::slot_owner::{RecordedSlot, SlotOwner, owner_record_sql};
 pub(crate) use session::slot_record::STATS_DELAY;
 pub use session::slot_record::{
     RecordedPosition, SlotHistory, SlotReads, SlotRecord, forget_slot_record, record_slot,
 };
+pub(crate) use session::slot_trial::{Decoding, SlotTrial};
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
 pub(crate) use slot_rows::SlotReader;

@@ -36,6 +36,7 @@ mod row_filters;
 mod schema_change;
 mod server_shutdown;
 mod session_settings;
+mod slot_conversion;
 mod slot_creation;
 mod slot_moves;
 mod slot_options;

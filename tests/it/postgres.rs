@@ -6,3 +6,4 @@ mod poolers;
 mod privileges;
 mod sql_files;
 mod tls;
+mod versions;

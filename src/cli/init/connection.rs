@@ -32,6 +32,7 @@ pub(super) async fn connect(
             .await
             {
                 Ok(database) => return Ok(Box::new(database)),
+                Err(error) if error.is_unsupported_version() => return Err(error.to_string()),
                 Err(error) => diagnose_login(&error, &config.source),
             }
         }

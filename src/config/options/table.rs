@@ -415,7 +415,7 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("connection.validation.timeout.ms", "60000", ALL, NoEffect("this option applies only to Kafka Connect's validation request"), "Timeout for validating a connection."),
 
     // Slot and publication.
-    connector("plugin.name", "pgoutput", WAL, Honoured, "Logical decoding plug-in. outboxd uses pgoutput, which is built into PostgreSQL. Debezium's default is decoderbufs."),
+    connector("plugin.name", "pgoutput", WAL, Honoured, "Logical decoding plug-in. outboxd always uses pgoutput, which is built into PostgreSQL, even if this is decoderbufs (Debezium's default) or wal2json. If the slot has another plug-in, outboxd check prints the steps to convert it."),
     connector("slot.name", "debezium", WAL, Honoured, "Name of the replication slot. The slot is created if it does not exist.").with_exceptions(SWITCH_TO_POLLING),
     connector("slot.drop.on.stop", "false", WAL, Honoured, "Whether the slot is dropped on a clean shutdown. If it is dropped, events written before the next startup will not be streamed."),
     connector("slot.failover", "false", WAL, Honoured, "Whether a slot that outboxd creates is synchronised to standbys, so that it survives a failover (PostgreSQL 17)."),

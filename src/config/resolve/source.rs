@@ -61,20 +61,16 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, has_messages: bool) -> Opti
     let publication = reader.parse_with("publication.name", "rename the publication", |name| {
         PublicationName::new(name)
     });
-    reader.choice(
-        "plugin.name",
-        &[
-            ("pgoutput", Ok(())),
-            (
-                "decoderbufs",
-                Err("use pgoutput, which is built into PostgreSQL, and recreate the slot"),
-            ),
-            (
-                "wal2json",
-                Err("use pgoutput, which is built into PostgreSQL, and recreate the slot"),
-            ),
-        ],
-    );
+    // The slot's own plug-in is what matters, and a new slot always gets pgoutput.
+    let plugins = [
+        "pgoutput",
+        "decoderbufs",
+        "wal2json",
+        "wal2json_rds",
+        "wal2json_streaming",
+        "wal2json_rds_streaming",
+    ];
+    reader.choice("plugin.name", &plugins.map(|plugin| (plugin, Ok(()))));
     let tables = tables(reader);
     let autocreate = autocreate(reader);
     let messages = messages(reader, has_messages);

@@ -106,7 +106,6 @@ fn invalid_values_are_rejected() {
         ("table.exclude.list", "x", "remove one of them"),
         ("schema.include.list", "public.(", "schema.include.list"),
         ("column.mask.with.3.chars", "x", "cannot be set"),
-        ("plugin.name", "decoderbufs", "use pgoutput"),
         ("plugin.name", "pgouput", "use one of: pgoutput"),
         ("slot.name", "My-Slot", "rename the slot"),
         (

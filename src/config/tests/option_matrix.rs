@@ -158,7 +158,7 @@ fn keys_read(source: SourceKind) -> BTreeSet<String> {
 /// Returns a valid value other than the default.
 fn non_default_value(row: &OptionRow) -> String {
     let value = match (row.key, row.default) {
-        // This option has no other valid value.
+        // Its other values have the same effect.
         ("plugin.name", default) => default,
         ("snapshot.mode", _) => "no_data",
         ("publication.autocreate.mode", _) => "filtered",

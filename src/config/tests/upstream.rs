@@ -99,8 +99,6 @@ fn explicit_defaults_cause_no_warnings() {
     let mut changes: Vec<_> = upstream
         .map(|upstream| (upstream.full_key(), upstream.default))
         .filter(|(_, default)| !default.is_empty())
-        // outboxd defaults to pgoutput; an explicit decoderbufs implies a slot for that plug-in.
-        .filter(|(key, _)| key != "plugin.name")
         // Debezium's event router treats an explicit false differently from an absent option.
         .filter(|(key, _)| !key.ends_with("tracing.with.context.field.only"))
         .collect();
@@ -148,11 +146,7 @@ fn only_expected_debezium_enum_values_are_rejected() {
         }
     }
     rejected_settings.sort();
-    let expected = [
-        "plugin.name=decoderbufs",
-        "snapshot.mode=custom",
-        "snapshot.mode=initial_only",
-    ];
+    let expected = ["snapshot.mode=custom", "snapshot.mode=initial_only"];
     assert_eq!(rejected_settings, expected);
 }
 

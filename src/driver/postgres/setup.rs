@@ -1,5 +1,6 @@
 //! Plans the SQL that prepares a PostgreSQL database, and writes or runs it.
 
+mod conversion;
 mod owner;
 mod polled;
 mod slot;
@@ -10,12 +11,14 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
+use self::conversion::SlotConversion;
 use self::polled::PollSetupState;
 use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, plan_steps};
 use self::step::SetupStep;
 use crate::config::PostgresSettings;
 use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
+use crate::relay::wal::findings::conversion::{check_unfinished_conversion, unconverted_slot};
 use crate::relay::{Failure, check_slot_owner, find_slot_owner, with_blocker_reports};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
@@ -144,6 +147,45 @@ impl Setup<'_> {
         Ok(())
     }
 
+    pub(super) async fn convert_slot(&self) -> Result<(), CommandError> {
+        if self.config.polling.is_some() {
+            return Err(CommandError::usage(
+                "--convert-slot does not apply to a polled table, which has no slot",
+            ));
+        }
+
+        let options = self.connection_options().map_err(CommandError::Failed)?;
+        let database = self.connect(&options).await;
+        let database =
+            database.map_err(|error| CommandError::failed(diagnose_login(&error, &options)))?;
+
+        let conversion = SlotConversion {
+            database: &database,
+            options: &options,
+            config: self.config,
+            output: self.output,
+        };
+        Box::pin(conversion.run()).await
+    }
+
+    /// Opens a session. If it is to make changes, it excludes other setups and first starts.
+    async fn connect(&self, options: &SourceOptions) -> Result<Database, SourceError> {
+        let Self { config, output, .. } = *self;
+        let backend = match config.polling {
+            Some(_) => Backend::for_polling(&config.source.mapping),
+            None => Backend::Dedicated,
+        };
+        let database = Database::connect_with(options, backend).await?;
+
+        // These locks belong to a session.
+        if self.request.should_apply && !database.has_shared_backend() {
+            let slot = &config.source.slot;
+            wait_for_lock(async || database.claim_setup().await, output).await?;
+            wait_for_lock(async || database.claim_slot(slot).await, output).await?;
+        }
+        Ok(database)
+    }
+
     /// Runs a statement and reports any session that blocks it.
     async fn run_statement(
         &self,
@@ -174,17 +216,7 @@ impl Setup<'_> {
         let Self { config, output, .. } = *self;
         let options = self.connection_options()?;
         let plan_future = async {
-            let backend = match config.polling {
-                Some(_) => Backend::for_polling(&config.source.mapping),
-                None => Backend::Dedicated,
-            };
-            let database = Database::connect_with(&options, backend).await?;
-            // These locks belong to a session.
-            if self.request.should_apply && !database.has_shared_backend() {
-                let slot = &config.source.slot;
-                wait_for_lock(async || database.claim_setup().await, output).await?;
-                wait_for_lock(async || database.claim_slot(slot).await, output).await?;
-            }
+            let database = self.connect(&options).await?;
             let steps = match &config.polling {
                 None => {
                     let facts = database.facts_for_role(&config.source).await?;
@@ -192,9 +224,15 @@ impl Setup<'_> {
                     let owner = find_slot_owner(&database, config).await?;
                     let is_taken_over = self.request.takes_over && owner.reader_pid.is_none();
                     let difference = check_slot_owner(&owner, config).filter(|_| !is_taken_over);
-                    admit(difference, output).and_then(|()| {
+                    let first_start = database.first_start_facts(&config.source).await?;
+                    let unfinished = check_unfinished_conversion(&first_start, config);
+                    admit(difference.into_iter().chain(unfinished), output).and_then(|()| {
                         let mut steps = plan_steps(Some(&facts), &rows, config)?;
-                        if !rows.is_snapshot_due {
+                        if unconverted_slot(&facts.stream).is_some() {
+                            // Preparing a conversion takes no publication from its owner.
+                            let is_new = facts.stream.publication.is_none();
+                            steps.retain(|step| is_new || !step.is_ownership_transfer);
+                        } else if !rows.is_snapshot_due {
                             steps.extend(owner::plan_owner_step(&owner, &facts, config));
                         }
                         Ok(steps)

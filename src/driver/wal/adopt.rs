@@ -178,7 +178,8 @@ fn format_steps(config: &PostgresSettings, confirmed: Option<Lsn>, plan: &Rollba
         ),
     };
     format!(
-        "{takeover}\nTo roll back\n  1. Stop outboxd with SIGTERM so that it confirms the delivered events.\n  \
+        "{takeover}\nTo roll back\n  Debezium's connector must have plugin.name=pgoutput, which is not its default.\n  \
+         1. Stop outboxd with SIGTERM so that it confirms the delivered events.\n  \
          2. Run {adopt} again to get the final position.\n{rollback}{duplicates}"
     )
 }

@@ -8,8 +8,13 @@ use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::SlotUse;
+use crate::relay::wal::findings::conversion::{
+    check_unfinished_conversion, unconverted_finding, unconverted_slot,
+};
 use crate::relay::wal::findings::existing_rows_warning;
-use crate::relay::wal::{FormerPublication, FormerSlots, check_standby_lag};
+use crate::relay::wal::{
+    Convertibility, FormerPublication, FormerSlots, check_external_slot, check_standby_lag,
+};
 use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server, wal};
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
 use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
@@ -36,6 +41,10 @@ pub(super) async fn check_database(
         // The fixes of other findings would alter the other connector's publication.
         return (findings, Vec::new());
     }
+    if let Some(unfinished) = check_unfinished_conversion(&first_start, config) {
+        // The other findings would take a missing slot for a first start or a loss.
+        return (vec![unfinished], Vec::new());
+    }
     let former = FormerPublication::find(&database, config, &facts.stream).await;
     match former.map(|former| former?.check(&facts.stream, source)) {
         // Their fixes would give up the events that only the former publication has.
@@ -50,6 +59,24 @@ pub(super) async fn check_database(
         &first_start,
         config,
         SlotUse::Unknown,
+    ));
+    Box::pin(add_conversion_step(
+        &mut findings,
+        &database,
+        &facts,
+        config,
+    ))
+    .await;
+    let external = Box::pin(check_external_slot(
+        &database,
+        &facts.stream,
+        &first_start,
+        source,
+    ))
+    .await;
+    findings.extend(or_unknown(
+        external,
+        "the publication has the slot's events",
     ));
     let former = FormerSlots::find_for_start(&database, config, &facts.stream).await;
     let former = former.map(|former| former.findings(&facts.stream, source));
@@ -75,6 +102,25 @@ pub(super) async fn check_database(
         findings,
         sample_route_values(&database, &facts, config).await,
     )
+}
+
+/// Tries a slot that has to be converted, and puts the result into the finding about it.
+async fn add_conversion_step(
+    findings: &mut [Finding],
+    database: &Database,
+    facts: &Facts,
+    config: &PostgresSettings,
+) {
+    let source = &config.source;
+    let Some(slot) = unconverted_slot(&facts.stream) else {
+        return;
+    };
+
+    let problem = unconverted_finding(slot, &source.slot).what;
+    let convertibility = Convertibility::find(database, source, &facts.stream, config).await;
+    if let Some(finding) = findings.iter_mut().find(|finding| finding.what == problem) {
+        *finding = convertibility.explain(&problem, &facts.stream, source);
+    }
 }
 
 /// Returns the findings of a query or, if it has failed, the question that remains.

@@ -5,6 +5,7 @@
 
 mod alteration;
 mod awaited_table;
+pub(crate) mod conversion;
 mod copied_database;
 mod first_start;
 mod holding_slot;
@@ -39,7 +40,7 @@ use isolation::{ErrorScope, ScopedFindings, isolate};
 
 use crate::config::PostgresSettings;
 use crate::model::Cause;
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, Severity};
 use crate::source::postgres::{Facts, FirstStartFacts, ServerFacts, StreamFacts};
 
 /// Checks the server's settings and limits for a connector whose slot does not exist yet.
@@ -136,7 +137,15 @@ fn check_stream_scoped(
     // Listed in the order in which they should be fixed.
     findings.0.extend(table::findings(stream, config).0);
     findings.0.extend(other_tables::findings(stream, config).0);
-    for (scope, finding) in publication::findings(stream, config).0 {
+
+    let mut of_publication = publication::findings(stream, config).0;
+    if conversion::unconverted_slot(stream).is_some() {
+        // The steps of the conversion create the publication, and try it instead of warning.
+        of_publication.retain(|(_, finding)| {
+            stream.publication.is_some() && finding.severity == Severity::Error
+        });
+    }
+    for (scope, finding) in of_publication {
         findings.add(scope, [finding.with_cause(Cause::TableNotCaptured)]);
     }
     findings

@@ -104,7 +104,7 @@ impl FormerPublication {
     }
 }
 
-async fn observe(
+pub(super) async fn observe(
     database: &dyn SlotSession,
     stream: &StreamFacts,
     source: &SourceOptions,
@@ -114,7 +114,7 @@ async fn observe(
 }
 
 /// Returns whether the publication and its outboxes' entries are older than every waiting event.
-fn predates_slot(now: &Observation) -> bool {
+pub(super) fn predates_slot(now: &Observation) -> bool {
     let oldest_needed = now.slot.as_ref().and_then(|slot| slot.catalog_xmin);
     let Some((publication, oldest_needed)) = now.publication.as_ref().zip(oldest_needed) else {
         return false;

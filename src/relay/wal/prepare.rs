@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
+use super::conversion::check_external_slot;
 use super::final_position::restore_position;
 use super::findings;
+use super::findings::conversion::{check_unfinished_conversion, unconverted_slot};
 use super::findings::{AwaitedTable, SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::former_publication::FormerPublication;
@@ -18,7 +20,7 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, Problem, SlotName};
 use crate::ops;
 use crate::relay::delivery::standby_check;
-use crate::relay::error::Failure;
+use crate::relay::error::{Failure, PreflightError};
 use crate::source::postgres::{
     Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotHistory,
     SlotHolder, SlotOwner, SlotSession, SourceError,
@@ -207,6 +209,8 @@ impl WalPreflight<'_, '_> {
         let rivalry = difference.as_ref().filter(|_| has_rival);
         status.set_replica_difference(rivalry.map(Finding::to_string));
 
+        refuse_unconverted_slot(database, &facts, &first_start, config).await?;
+
         // The other fixes would give up the events that only the former publication has.
         let former_publication = FormerPublication::find(database, config, stream).await?;
         if let Some(former) = &former_publication {
@@ -289,6 +293,29 @@ impl WalPreflight<'_, '_> {
         self.gaps.check(database, start).await?;
         self.first_start.holding_slot.forget(database).await
     }
+}
+
+/// Fails while the events are in a slot of another plug-in, or in the copy of an unfinished conversion.
+/// Nothing may be created or stored then, because Debezium may have to read the slot again.
+async fn refuse_unconverted_slot(
+    database: &dyn SlotSession,
+    facts: &Facts,
+    first_start: &FirstStartFacts,
+    config: &PostgresSettings,
+) -> Result<(), Failure> {
+    let refusals = if let Some(unfinished) = check_unfinished_conversion(first_start, config) {
+        vec![unfinished]
+    } else if unconverted_slot(&facts.stream).is_some() {
+        findings::check_start(facts, first_start, config, SlotUse::Unknown)
+    } else if first_start.original_slot.is_some() {
+        // A copy that cannot be tried, as without a free slot, is left to the stream and gap detection.
+        let trial = check_external_slot(database, &facts.stream, first_start, &config.source);
+        Vec::from_iter(Box::pin(trial).await.ok().flatten())
+    } else {
+        Vec::new()
+    };
+
+    PreflightError::from_findings(&refusals).map_or(Ok(()), |error| Err(error.into()))
 }
 
 /// Waits until the slot is inactive. Earlier check results may be stale afterwards.

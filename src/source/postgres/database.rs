@@ -18,6 +18,7 @@ mod tests;
 
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -29,9 +30,12 @@ use tokio_postgres::error::SqlState;
 use tokio_postgres::{AsyncMessage, Client, NoTls};
 
 use super::connect::authenticated_stream::AuthenticatedStream;
+use super::connect::connection::ServerMessage;
 use super::connect::login::{self, SessionKind};
 use super::pooler::Backend;
 use super::settings::{FAST_KEEPALIVE, NO_TIMEOUTS, POLLING, SQL_SESSION, TEXT_FORMAT};
+use super::stream::is_missing_publication;
+use super::version::require_supported_version;
 use super::{APPLICATION_NAME, Server, SourceError, SourceOptions};
 use crate::model::{ErrorClass, TableName};
 use crate::source::table::{CapturedTable, Table};
@@ -44,6 +48,8 @@ pub struct Database {
     client: Client,
     server: Server,
     notified: Arc<Notify>,
+    /// Whether the server has warned that it decodes a slot without its publication.
+    pub(super) has_skipped_publication: Arc<AtomicBool>,
     /// The session's state, if a pooler shares its backend with other clients.
     shared: Option<SharedBackend>,
     /// A statement that precedes each request in text format. See [`Self::set_guard`].
@@ -170,13 +176,14 @@ impl Database {
         Ok(database)
     }
 
-    /// Opens a session without running any statement. Also returns the reported backend process id.
+    /// Opens a session without changing any setting. Also returns the reported backend process id.
     pub(super) async fn log_in(
         options: &SourceOptions,
         server: &Server,
     ) -> Result<(Self, Option<i32>), SourceError> {
         let connection = login::open(options, server, SessionKind::Sql).await?;
         let backend_pid = connection.backend_pid();
+        let version = connection.major_version();
         let (client, mut connection) = tokio_postgres::Config::new()
             // Only used in the startup message, which is discarded.
             .user(&options.user)
@@ -186,10 +193,17 @@ impl Database {
             .map_err(|error| SourceError::from_client("connecting", server, error))?;
         let notified = Arc::new(Notify::new());
         let notify = Arc::clone(&notified);
+        let has_skipped_publication = Arc::new(AtomicBool::new(false));
+        let has_skipped = Arc::clone(&has_skipped_publication);
         let session = async move {
             let result = loop {
                 match poll_fn(|cx| connection.poll_message(cx)).await {
                     Some(Ok(AsyncMessage::Notification(_))) => notify.notify_one(),
+                    Some(Ok(AsyncMessage::Notice(notice)))
+                        if is_missing_publication(&ServerMessage::from(&notice)) =>
+                    {
+                        has_skipped.store(true, Ordering::SeqCst)
+                    }
                     Some(Ok(_)) => {}
                     Some(Err(error)) => break Err(error),
                     None => break Ok(()),
@@ -204,11 +218,16 @@ impl Database {
             client,
             server: server.clone(),
             notified,
+            has_skipped_publication,
             shared: None,
             guard: Mutex::default(),
             response_timeout: Mutex::default(),
             session: tokio::spawn(session),
         };
+
+        database.set_response_timeout(Some(SETUP_TIMEOUT));
+        require_supported_version(&database, version).await?;
+        database.set_response_timeout(None);
         Ok((database, backend_pid))
     }
 

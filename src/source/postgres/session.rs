@@ -4,6 +4,7 @@
 //!
 //! - `slot` creates, moves and drops them, and `holding_slot` has the facts for a first start.
 //! - `slot_owner` and `identity` tell whose a slot is, and `slot_record` where it was left.
+//! - `slot_trial` tries a slot with pgoutput, and `slot_conversion` gives it that plug-in.
 //! - `takeover` waits for a free slot, `standbys` inspects the standby servers, and `switchover`
 //!   finds a new primary.
 //!
@@ -58,8 +59,10 @@ pub(super) mod row_security;
 pub(super) mod rows;
 pub(super) mod sampling;
 pub(super) mod slot;
+pub(super) mod slot_conversion;
 pub(super) mod slot_owner;
 pub(super) mod slot_record;
+pub(super) mod slot_trial;
 pub(super) mod snapshot;
 pub(super) mod standbys;
 mod survey;

@@ -379,7 +379,7 @@ impl ReplicationStream {
 /// Returns whether the publication does not exist at the WAL position being decoded. Up to
 /// PostgreSQL 17, `LoadPublications` (pgoutput.c) fails with `undefined_object`. From 18, it warns
 /// and skips every row.
-fn is_missing_publication(response: &ServerMessage) -> bool {
+pub(super) fn is_missing_publication(response: &ServerMessage) -> bool {
     response.code == "42704" || response.routine == "LoadPublications"
 }
 

@@ -140,19 +140,25 @@ async fn connectors_that_cannot_move_are_reported_and_their_slots_watched() {
     let kafka = &database.services.kafka;
     let configs = &setup.environment["CONFIG_STORAGE_TOPIC"];
     topic::create_with_config(kafka, configs, 1, &[("cleanup.policy", "compact")]).await;
-    let mut config = example_connector(&database);
+    let config = example_connector(&database);
     let mut without_router = config.clone();
     without_router.retain(|key, _| !key.starts_with("transforms"));
+    let other_slot = format!("{slot}_envelope");
+    database
+        .execute(&format!(
+            "SELECT pg_copy_logical_replication_slot('{slot}', '{other_slot}')"
+        ))
+        .await;
+    without_router.insert("slot.name".to_owned(), other_slot.into());
     setup.store("envelope", &without_router);
     setup.store("test", &config);
 
     let check = setup.run_command(&["check"]);
     check.assert_exit(2, &["test_decoding"]);
     assert!(check.stderr.contains("connector:envelope"), "{check}");
-    let copy = check.stdout.lines().find(|line| line.contains("pg_copy_"));
-    database.execute(copy.unwrap()).await;
-    config.insert("slot.name".to_owned(), format!("{slot}_pgoutput").into());
-    setup.store("test", &config);
+    let convert = ["setup", "connector:test", "--apply", "--convert-slot"];
+    assert!(check.stdout.contains(&convert.join(" ")), "{check}");
+    setup.run_command(&convert).assert_exit(0, &[]);
 
     let worker = setup.start().await;
     let records = topic::read_until(kafka, &format!("{slot}.claim.events"), |records| {

@@ -9,6 +9,7 @@ use postgres_protocol::escape::escape_literal;
 use super::step::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
+use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::relay::wal::{FormerSlots, has_unfinished_start};
 use crate::source::postgres::{
     Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
@@ -63,6 +64,12 @@ pub(super) fn plan_steps(
              former slot, if there is one, or else first sends the existing rows (snapshot.mode). Rows deleted \
              before a first start are not sent. If the role does not own publication \
              {publication}, run setup again afterwards to mark the slot as in use"
+        ))];
+    }
+    // The marker would assert that the publication has every event of the slot.
+    if facts.is_some_and(|facts| unconverted_slot(&facts.stream).is_some()) {
+        return vec![notice(format!(
+            "Replication slot {name} has yet to be converted. Keep Debezium running until `outboxd check` says that it can stop"
         ))];
     }
     let exists = facts.is_some_and(|facts| facts.stream.slot.is_some());

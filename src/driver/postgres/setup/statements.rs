@@ -11,6 +11,7 @@ use crate::driver::setup::{ColumnTypes, event_columns};
 use crate::model::TableName;
 use crate::model::finding::Severity;
 use crate::relay::findings::SlotUse;
+use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::relay::wal::findings::{check_slot, replica_identity_sql};
 use crate::router;
 use crate::source::postgres::{Facts, OutboxFacts, Password, publication_ownership_sql, quoted};
@@ -44,7 +45,8 @@ pub(super) fn plan_steps(
     rows: &RowFacts,
     config: &PostgresSettings,
 ) -> Result<Vec<SetupStep>, String> {
-    if let Some(facts) = facts {
+    // A slot that has to be converted needs the publication first.
+    if let Some(facts) = facts.filter(|facts| unconverted_slot(&facts.stream).is_none()) {
         let error = check_slot(&facts.stream, config, SlotUse::Unknown)
             .into_iter()
             .find(|finding| finding.severity == Severity::Error);

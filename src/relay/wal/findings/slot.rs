@@ -2,6 +2,7 @@
 
 use postgres_protocol::escape::escape_literal;
 
+use super::conversion::unconverted_finding;
 use super::copied_database::check_copy;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
@@ -26,22 +27,22 @@ pub(super) fn findings(
             missing_slot_finding(stream, config, slot_use).with_cause(Cause::PositionLost),
         ];
     };
+    if slot.needs_conversion() {
+        return vec![unconverted_finding(slot, name)];
+    }
     if let Some(finding) = check_compatibility(slot, name) {
         return vec![finding];
     }
-    let mut findings = Vec::new();
-    findings.extend(
-        check_invalidation(slot, config).map(|finding| finding.with_cause(Cause::PositionLost)),
-    );
-    findings.extend(check_two_phase(slot, name));
-    if findings.is_empty() {
-        findings.extend(check_readiness(slot, name));
-        findings.extend(
-            check_wal_status(slot, name).map(|finding| finding.with_cause(Cause::LogRetention)),
-        );
-        findings.extend(check_mark(stream, source));
-        findings.push(check_holder(slot, source).with_cause(Cause::SourceInUse));
+    if let Some(finding) = check_invalidation(slot, config) {
+        return vec![finding.with_cause(Cause::PositionLost)];
     }
+
+    let mut findings = Vec::from_iter(check_readiness(slot, name));
+    findings.extend(
+        check_wal_status(slot, name).map(|finding| finding.with_cause(Cause::LogRetention)),
+    );
+    findings.extend(check_mark(stream, source));
+    findings.push(check_holder(slot, source).with_cause(Cause::SourceInUse));
     findings
 }
 
@@ -99,7 +100,7 @@ pub(crate) fn existing_rows_warning(table: &TableName) -> Finding {
         format!(
             "Table {table} contains rows and the slot does not exist yet, so `run` will send those rows first (snapshot.mode)."
         ),
-        advice("set snapshot.mode=no_data to send only the rows written from now on"),
+        advice("only if those rows must never be sent, set snapshot.mode=no_data"),
     )
 }
 
@@ -113,19 +114,8 @@ pub(super) fn check_compatibility(slot: &SlotFacts, name: &SlotName) -> Option<F
     if slot.slot_type != "logical" {
         return error("is a physical slot, but outboxd requires a logical slot".to_owned());
     }
-    if let Some(plugin) = slot.plugin.as_ref().filter(|plugin| *plugin != "pgoutput") {
-        // A new slot would begin after the waiting events. A name has at most 63 characters.
-        let copy = format!("{:.54}_pgoutput", name.as_str());
-        return Some(Finding::error(
-            format!(
-                "Replication slot {name} uses the plugin {plugin}, but outboxd requires pgoutput."
-            ),
-            sql(format!(
-                "-- create the publication (outboxd setup prints it), let the slot's reader catch up, and stop it; then:\n\
-                 SELECT pg_copy_logical_replication_slot('{name}', '{copy}', false, 'pgoutput');\n\
-                 -- set slot.name={copy}, and drop the old slot once nothing needs it"
-            )),
-        ));
+    if slot.needs_conversion() {
+        return error("was not created for outboxd's use of pgoutput".to_owned());
     }
     let database = slot
         .database
@@ -195,23 +185,6 @@ fn describe_invalidation(reason: &str) -> &'static str {
     }
 }
 
-fn check_two_phase(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
-    slot.two_phase.then(|| {
-        Finding::error(
-            format!(
-                "Replication slot {name} decodes prepared transactions (two_phase is on): the server would send \
-                 rows at PREPARE TRANSACTION, while they can still be rolled back."
-            ),
-            sql(format!(
-                "-- stop writing, wait until all events are sent, then recreate the slot without two_phase:\n\
-                 SELECT pg_drop_replication_slot({0});\n\
-                 SELECT pg_create_logical_replication_slot({0}, 'pgoutput');",
-                escape_literal(name.as_str())
-            )),
-        )
-    })
-}
-
 fn check_readiness(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
     slot.confirmed_flush_lsn.is_none().then(|| {
         Finding::wait(
@@ -219,7 +192,7 @@ fn check_readiness(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
                 "Replication slot {name} is not ready: slot creation is waiting for transactions that were already \
                  open when it started."
             ),
-            sql("SELECT pid, xact_start, query FROM pg_stat_activity WHERE backend_xid IS NOT NULL ORDER BY xact_start;  -- end the oldest transaction"),
+            sql("SELECT pid, xact_start, query FROM pg_stat_activity WHERE backend_xid IS NOT NULL ORDER BY xact_start;  -- lists them"),
         )
     })
 }
@@ -231,9 +204,7 @@ fn check_wal_status(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
                 "Replication slot {name} is about to be lost (wal_status=unreserved): it retains {} bytes of WAL, more than max_slot_wal_keep_size.",
                 slot.retained_bytes().unwrap_or_default()
             ),
-            sql(
-                "ALTER SYSTEM SET max_slot_wal_keep_size = '…';  -- if disk space allows, raise the limit until outboxd has caught up\nSELECT pg_reload_conf();",
-            ),
+advice("if disk space allows, raise that limit until outboxd has caught up, as `outboxd runbook disk-filling` shows"),
         )
     })
 }
@@ -283,10 +254,9 @@ fn check_holder(slot: &SlotFacts, source: &SourceOptions) -> Finding {
     {
         advice("this is expected before a switch: outboxd takes the slot over once Debezium stops")
     } else {
-        sql(format!(
-            "SELECT pg_terminate_backend({});  -- or give this connector its own slot.name",
-            slot_holder.pid
-        ))
+        advice(
+            "if the slot is this connector's, stop that client, which consumes its events; otherwise give this connector its own slot.name",
+        )
     };
     Finding::wait(
         format!(
@@ -426,11 +396,7 @@ mod tests {
         assert_single_finding(
             &findings_with_holder(None),
             Severity::Wait,
-            &[
-                "process 77",
-                "application unknown",
-                "pg_terminate_backend(77)",
-            ],
+            &["process 77", "application unknown", "stop that client"],
         );
     }
 

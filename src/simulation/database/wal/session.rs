@@ -215,7 +215,7 @@ impl SlotSession for CatalogSession {
     async fn first_start_facts(&self, _: &SourceOptions) -> Result<FirstStartFacts> {
         Ok(FirstStartFacts {
             holding_slot: self.query(|state| state.holding_slot_facts()).await?,
-            published_schemas: Vec::new(),
+            ..FirstStartFacts::default()
         })
     }
 

@@ -92,6 +92,7 @@ impl Database {
                 address: ([0, 0, 0, 0], 0).into(),
             },
             notified: Arc::default(),
+            has_skipped_publication: Arc::default(),
             shared: None,
             guard: Mutex::default(),
             response_timeout: Mutex::default(),

@@ -1,6 +1,7 @@
 //! The facts for a first start that keeps its position in a holding slot.
 
 use super::gap::oids;
+use super::slot_conversion::find_original_slot;
 use crate::model::{RelationId, Xid};
 use crate::source::postgres::{Database, SlotFacts, SourceError, SourceOptions};
 
@@ -9,6 +10,10 @@ use crate::source::postgres::{Database, SlotFacts, SourceError, SourceOptions};
 pub(crate) struct FirstStartFacts {
     /// The slot named by [`SlotName::holding`](crate::model::SlotName::holding), if it exists.
     pub(crate) holding_slot: Option<SlotFacts>,
+    /// The copy that an unfinished conversion of the slot has left in this database.
+    pub(crate) conversion_copy: Option<SlotFacts>,
+    /// The slot of another plug-in from which somebody has copied the configured one.
+    pub(crate) original_slot: Option<String>,
     /// The schemas of which the publication includes every present and future table.
     pub(crate) published_schemas: Vec<String>,
 }
@@ -35,7 +40,7 @@ WHERE c.oid = ANY ($1) AND c.relkind = 'r' AND c.relfilenode = c.oid
   AND pg_catalog.age(created.xmin) BETWEEN 0 AND pg_catalog.age($2::text::xid)";
 
 impl Database {
-    /// Looks up the holding slot and the published schemas.
+    /// Looks up the related slots and the published schemas.
     pub(crate) async fn first_start_facts(
         &self,
         options: &SourceOptions,
@@ -45,8 +50,11 @@ impl Database {
         let schemas = self
             .query(OPERATION, PUBLISHED_SCHEMAS_QUERY, &[&publication])
             .await?;
+        let conversion_copy = self.slot_facts(&options.slot.conversion_copy()).await?;
 
         Ok(FirstStartFacts {
+            conversion_copy: conversion_copy.filter(SlotFacts::is_in_this_database),
+            original_slot: find_original_slot(self, &options.slot).await?,
             holding_slot: self.slot_facts(&options.slot.holding()).await?,
             published_schemas: schemas.iter().map(|row| row.get(0)).collect(),
         })

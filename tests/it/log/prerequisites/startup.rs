@@ -34,22 +34,6 @@ async fn assert_startup_fails(database: &TestDatabase, setup: &Setup, expected: 
 const CREATE_SLOT: &str = "SELECT pg_create_logical_replication_slot('$N', 'pgoutput')";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_phase_slot_is_rejected() {
-    assert_rejected_after(
-        &[
-            "CREATE PUBLICATION $N FOR TABLE outbox",
-            "SELECT pg_create_logical_replication_slot('$N', 'pgoutput', false, true)",
-        ],
-        &[
-            "two_phase is on",
-            "PREPARE TRANSACTION",
-            "pg_drop_replication_slot('$N')",
-        ],
-    )
-    .await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn missing_publication_is_not_created_if_slot_exists() {
     assert_rejected_after(
         &[CREATE_SLOT],
@@ -309,7 +293,7 @@ async fn startup_waits_for_slot_held_by_another_client() {
         .await;
     let (code, body) = outboxd.get("/health/ready").await;
     assert_eq!(code, 503);
-    assert!(body.contains("pg_terminate_backend("), "{body}");
+    assert!(body.contains("stop that client"), "{body}");
     assert!(outboxd.metric("outboxd_errors_total,class=\"retry\"").await > Some(0.0));
     assert_eq!(replication_state(&database).await, before);
     drop(reader);

@@ -1,0 +1,227 @@
+//! `setup --apply --convert-slot`: replaces a slot with a pgoutput slot of the same name and position.
+//!
+//! A slot can be neither renamed nor given another plug-in, so it is copied, dropped and copied back.
+//! The copy lasts until the final slot exists and is no further ahead, and no connector starts while
+//! it does. The two slots are the only state, so another run finishes an interrupted one.
+
+use crate::config::PostgresSettings;
+use crate::driver::setup::admit;
+use crate::driver::{CommandError, Output};
+use crate::model::SlotName;
+use crate::relay::wal::Convertibility;
+use crate::relay::wal::findings::conversion::{
+    CONVERT_COMMAND, check_unfinished_conversion, unconverted_finding, unusable_copy_finding,
+};
+use crate::relay::wal::findings::{SlotUse, check_slot};
+use crate::relay::{check_slot_owner, find_slot_owner};
+use crate::source::postgres::{
+    Database, SlotFacts, SourceError, SourceOptions, StreamFacts, create_conversion_copy,
+    remember_slot, replace_with_conversion_copy,
+};
+
+/// One conversion, on a session that has claimed the slot.
+pub(super) struct SlotConversion<'a> {
+    pub(super) database: &'a Database,
+    /// The connector's options, with the session's login.
+    pub(super) options: &'a SourceOptions,
+    pub(super) config: &'a PostgresSettings,
+    pub(super) output: &'a dyn Output,
+}
+
+impl SlotConversion<'_> {
+    pub(super) async fn run(&self) -> Result<(), CommandError> {
+        let Self {
+            database, config, ..
+        } = *self;
+        let source = &config.source;
+        let name = &source.slot;
+
+        let owner = find_slot_owner(database, config)
+            .await
+            .map_err(interrupted)?;
+        admit(check_slot_owner(&owner, config), self.output).map_err(CommandError::Preflight)?;
+
+        let stream = database
+            .facts_for_role(source)
+            .await
+            .map_err(interrupted)?
+            .stream;
+        let first_start = database
+            .first_start_facts(source)
+            .await
+            .map_err(interrupted)?;
+        let slot = stream.slot.as_ref();
+        let copy = first_start.conversion_copy.as_ref();
+        if copy.is_none() && !slot.is_some_and(SlotFacts::needs_conversion) {
+            return self.report_nothing_to_convert(&stream);
+        }
+
+        if let Some(holder) = slot.and_then(|slot| slot.holder.as_ref()) {
+            return Err(CommandError::Preflight(format!(
+                "replication slot {name} is in use by server process {}; stop Debezium once `outboxd check FILE` \
+                 says so, and run this command again",
+                holder.pid
+            )));
+        }
+        if copy.is_some_and(SlotFacts::is_lost) {
+            admit(
+                check_unfinished_conversion(&first_start, config),
+                self.output,
+            )
+            .map_err(CommandError::Preflight)?;
+        }
+
+        match (slot, copy) {
+            (Some(slot), Some(copy)) if !copy.is_covered_by(slot) => {
+                self.rewind(slot, &stream).await?
+            }
+            (Some(slot), _) if slot.needs_conversion() => self.begin(slot, &stream).await?,
+            (Some(_), _) => {}
+            (None, _) => self.replace_slot().await?,
+        }
+
+        let had_failover = slot.is_some_and(|slot| slot.failover == Some(true));
+        self.finish(source.failover || had_failover).await
+    }
+
+    fn report_nothing_to_convert(&self, stream: &StreamFacts) -> Result<(), CommandError> {
+        let name = &self.config.source.slot;
+        if stream.slot.is_none() {
+            return Err(CommandError::Preflight(format!(
+                "replication slot {name} does not exist, so there is nothing to convert; check slot.name"
+            )));
+        }
+
+        let mut findings = check_slot(stream, self.config, SlotUse::Unknown);
+        findings.retain(|finding| finding.mend.is_some());
+        admit(findings, self.output).map_err(CommandError::Preflight)?;
+
+        self.output.line(&format_args!(
+            "already exists: replication slot {name} with pgoutput"
+        ));
+        Ok(())
+    }
+
+    /// Converts a slot that has everything that an earlier copy has.
+    async fn begin(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
+        let name = &self.config.source.slot;
+        self.drop_covered_copy().await?;
+
+        match self.try_slot(name, stream).await {
+            Convertibility::Ready => {}
+            obstacle => return Err(self.refuse(slot, stream, &obstacle)),
+        }
+
+        create_conversion_copy(self.database, name)
+            .await
+            .map_err(interrupted)?;
+        self.replace_slot().await
+    }
+
+    /// Replaces a slot that is ahead of the copy. Debezium may have delivered the events in between,
+    /// or have created a new slot after them, so they are sent.
+    async fn rewind(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
+        let name = &self.config.source.slot;
+        match self.try_slot(&name.conversion_copy(), stream).await {
+            // The copy was tried when it was made, and may have taken the last free slot.
+            Convertibility::Ready | Convertibility::NoFreeSlot => {}
+            Convertibility::Behind | Convertibility::Unpublished => {
+                let finding =
+                    unusable_copy_finding("the publication has been changed since", self.config);
+                return Err(CommandError::Preflight(finding.to_string()));
+            }
+            obstacle => return Err(self.refuse(slot, stream, &obstacle)),
+        }
+
+        self.output.notice(&format_args!(
+            "warning: replication slot {name} was read or recreated during its conversion. It returns to its \
+             earlier position, so some events may be sent twice."
+        ));
+        if self.config.transactions.is_some() {
+            self.output.notice(
+                &"warning: exactly-once delivery skips the events before Debezium's offset, even if a recreated slot \
+                  hid them from Debezium. Run outboxd without it until it has caught up.",
+            );
+        }
+        self.replace_slot().await
+    }
+
+    async fn try_slot(&self, name: &SlotName, stream: &StreamFacts) -> Convertibility {
+        let mut options = self.options.clone();
+        options.slot = name.clone();
+        Convertibility::find(self.database, &options, stream, self.config).await
+    }
+
+    fn refuse(
+        &self,
+        slot: &SlotFacts,
+        stream: &StreamFacts,
+        obstacle: &Convertibility,
+    ) -> CommandError {
+        let source = &self.config.source;
+        let problem = if slot.needs_conversion() {
+            unconverted_finding(slot, &source.slot).what
+        } else {
+            format!("Replication slot {} is ahead of its copy.", source.slot)
+        };
+        CommandError::Preflight(obstacle.explain(&problem, stream, source).to_string())
+    }
+
+    async fn replace_slot(&self) -> Result<(), CommandError> {
+        let replacement = replace_with_conversion_copy(self.database, &self.config.source.slot);
+        replacement.await.map_err(interrupted)
+    }
+
+    async fn finish(&self, needs_failover: bool) -> Result<(), CommandError> {
+        let source = &self.config.source;
+        let name = &source.slot;
+
+        // The marker tells gap detection that the publication has every event of the slot.
+        remember_slot(self.database, source)
+            .await
+            .map_err(interrupted)?;
+        if needs_failover {
+            self.database
+                .enable_failover(source)
+                .await
+                .map_err(interrupted)?;
+        }
+        self.drop_covered_copy().await?;
+
+        self.output
+            .line(&format_args!("done: replication slot {name} with pgoutput"));
+        self.output.line(&"    Start outboxd. To return to Debezium, first set plugin.name=pgoutput in its connector.");
+        Ok(())
+    }
+
+    /// Drops the copy, provided that the slot has all of its transactions at this moment.
+    async fn drop_covered_copy(&self) -> Result<(), CommandError> {
+        let name = &self.config.source.slot;
+        let copy_name = name.conversion_copy();
+        let Some(copy) = self
+            .database
+            .slot_facts(&copy_name)
+            .await
+            .map_err(interrupted)?
+        else {
+            return Ok(());
+        };
+
+        let slot = self.database.slot_facts(name).await.map_err(interrupted)?;
+        if !slot.is_some_and(|slot| !slot.is_lost() && copy.is_covered_by(&slot)) {
+            let reason =
+                format!("replication slot {name} no longer has all events of slot {copy_name}");
+            return Err(interrupted(SourceError::NotYet(reason)));
+        }
+        self.database
+            .drop_slot(&copy_name)
+            .await
+            .map_err(interrupted)
+    }
+}
+
+fn interrupted(error: SourceError) -> CommandError {
+    CommandError::Failed(format!(
+        "could not finish the conversion: {error}. Drop no slot; fix the cause, and run {CONVERT_COMMAND} again"
+    ))
+}

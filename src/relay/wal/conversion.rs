@@ -1,0 +1,250 @@
+//! Judges whether a slot of another plug-in can be converted to pgoutput without losing an event.
+//!
+//! Such a slot needs no publication, so it may have events from before there was one. Only its present
+//! reader can deliver those. Once it is past them, it stays convertible.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::findings::conversion::{unconverted_finding, unconverted_slot};
+use super::findings::{SlotUse, check_stream};
+use super::former_publication::{observe, predates_slot};
+use crate::config::PostgresSettings;
+use crate::model::finding::{Finding, Severity};
+use crate::model::{Cause, SlotName, advice, scale_interval};
+use crate::source::postgres::{
+    Decoding, FirstStartFacts, SlotSession, SlotTrial, SourceError, SourceOptions, StreamFacts,
+};
+
+const TRIAL_TIMEOUT: Duration = Duration::from_secs(120);
+const OPEN_TRANSACTION_WAIT: Duration = Duration::from_secs(5);
+const NO_FREE_SLOT: &str = "53400";
+
+/// Whether a pgoutput copy of a slot has all of its events, or else what prevents that.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Convertibility {
+    Ready,
+    /// The publication is missing, or lacks an outbox.
+    Unpublished,
+    /// This other error would stop outboxd, and its fix may change the publication.
+    Blocked(Box<Finding>),
+    /// This transaction may have written before the publication was created.
+    OpenTransaction(String),
+    /// The slot has changes from before the publication.
+    Behind,
+    NoFreeSlot,
+    /// The trial has failed for this reason.
+    Unknown(String),
+}
+
+impl Convertibility {
+    /// Tries the slot that `options` names, with their login, and changes nothing.
+    pub(crate) async fn find(
+        database: &dyn SlotSession,
+        options: &SourceOptions,
+        stream: &StreamFacts,
+        config: &PostgresSettings,
+    ) -> Self {
+        let publication = stream.publication.as_ref();
+        if publication.is_none_or(|publication| !publication.lacks(&stream.tables).is_empty()) {
+            return Self::Unpublished;
+        }
+
+        let known =
+            unconverted_slot(stream).map(|slot| unconverted_finding(slot, &config.source.slot));
+        let other_error = check_stream(stream, config, SlotUse::Unknown)
+            .into_iter()
+            .find(|finding| finding.severity == Severity::Error && Some(finding) != known.as_ref());
+        if let Some(error) = other_error {
+            return Self::Blocked(Box::new(error));
+        }
+
+        match limit_trial(Box::pin(Self::try_slot(database, options, stream))).await {
+            Ok(convertibility) => convertibility,
+            Err(error) if error.sqlstate() == Some(NO_FREE_SLOT) => Self::NoFreeSlot,
+            Err(error) => Self::Unknown(error.to_string()),
+        }
+    }
+
+    async fn try_slot(
+        database: &dyn SlotSession,
+        options: &SourceOptions,
+        stream: &StreamFacts,
+    ) -> Result<Self, SourceError> {
+        let trial = SlotTrial::open(options, database.server(), TRIAL_TIMEOUT).await?;
+
+        let decoding = if is_publication_older(database, options, stream).await? {
+            trial.decode(&options.slot, &[]).await?
+        } else {
+            let limit = scale_interval(OPEN_TRANSACTION_WAIT);
+            if let Some(transaction) = trial.wait_for_open_transactions(limit).await? {
+                return Ok(Self::OpenTransaction(transaction));
+            }
+            trial.decode(&options.slot, &stream.tables).await?
+        };
+
+        Ok(match decoding {
+            Decoding::Complete => Self::Ready,
+            Decoding::Fails | Decoding::OmitsEvents => Self::Behind,
+        })
+    }
+
+    /// Extends the sentence that says why the slot is unusable with this result and the next step.
+    pub(crate) fn explain(
+        &self,
+        problem: &str,
+        stream: &StreamFacts,
+        source: &SourceOptions,
+    ) -> Finding {
+        let publication = &source.publication;
+        let (obstacle, step) = match self {
+            Self::Ready => return ready_finding(problem, stream),
+            Self::Unpublished => (
+                format!("publication {publication} must first exist and include every outbox"),
+                "run `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT`",
+            ),
+            Self::Blocked(error) => (
+                format!(
+                    "there is another error ({})",
+                    error.what.trim_end_matches('.')
+                ),
+                "fix that error",
+            ),
+            Self::OpenTransaction(transaction) => (
+                format!(
+                    "{transaction} is still open, and may have written before publication {publication} existed"
+                ),
+                "wait for that transaction to end",
+            ),
+            Self::Behind => (
+                format!(
+                    "it still has changes from before publication {publication} included the outbox, which pgoutput cannot read"
+                ),
+                "let it deliver a new event, and wait until it commits its offset (every 60 s by default); on a quiet \
+                 outbox, have the application write one",
+            ),
+            Self::NoFreeSlot => (
+                "the server has no free slot for a copy".to_owned(),
+                "raise max_replication_slots, and restart the server",
+            ),
+            Self::Unknown(reason) => (
+                format!("it is unknown whether a copy would have every event ({reason})"),
+                "let it catch up, and fix any other cause",
+            ),
+        };
+
+        Finding::error(
+            format!("{problem} It cannot be converted yet: {obstacle}."),
+            advice(format!(
+                "keep Debezium running, or start it again; {step}; then run `outboxd check FILE` again"
+            )),
+        )
+    }
+}
+
+fn ready_finding(problem: &str, stream: &StreamFacts) -> Finding {
+    // Without the marker, which only an owner can store, the young publication would open a gap.
+    let can_mark = stream
+        .publication
+        .as_ref()
+        .is_some_and(|publication| publication.may_alter);
+    let login = if can_mark {
+        ""
+    } else {
+        " --as postgres://ADMIN@HOST:PORT"
+    };
+
+    Finding::error(
+        format!("{problem} A converted copy has all of its events, so Debezium can stop now."),
+        advice(format!(
+            "unless Debezium is still taking its initial snapshot, stop it, and run \
+             `outboxd setup FILE --apply --convert-slot{login}`"
+        )),
+    )
+}
+
+/// Tries an idle pgoutput slot that outboxd has not created, such as a copy that was made by hand.
+pub(crate) async fn check_external_slot(
+    database: &dyn SlotSession,
+    stream: &StreamFacts,
+    first_start: &FirstStartFacts,
+    source: &SourceOptions,
+) -> Result<Option<Finding>, SourceError> {
+    let (Some(slot), Some(publication)) = (&stream.slot, &stream.publication) else {
+        return Ok(None);
+    };
+    let original = first_start.original_slot.as_deref();
+    let is_external = original.is_some() || !publication.marks(&source.slot);
+    let is_readable = slot.is_in_this_database() && !slot.is_lost() && !slot.needs_conversion();
+    if !is_external
+        || !is_readable
+        || slot.active
+        || is_publication_older(database, source, stream).await?
+    {
+        return Ok(None);
+    }
+
+    // A row filter leaves out events on purpose, and an unpublished table has its own finding.
+    let mut outboxes = stream.tables.clone();
+    outboxes.retain(|outbox| {
+        publication.published_as(outbox).is_some() && publication.row_filter(outbox).is_none()
+    });
+
+    let trial = SlotTrial::open(source, database.server(), TRIAL_TIMEOUT).await?;
+    let decoding = limit_trial(Box::pin(trial.decode(&source.slot, &outboxes))).await?;
+    Ok(judge_external_slot(decoding, original, source))
+}
+
+fn judge_external_slot(
+    decoding: Decoding,
+    original: Option<&str>,
+    source: &SourceOptions,
+) -> Option<Finding> {
+    let severity = match (decoding, original) {
+        (Decoding::Complete, _) => return None,
+        // An outbox may have been added to the publication, which does not stop `run`.
+        (Decoding::OmitsEvents, None) => Severity::Warning,
+        (Decoding::Fails, _) | (Decoding::OmitsEvents, Some(_)) => Severity::Error,
+    };
+
+    let message = format!(
+        "Replication slot {} has changes from before publication {} included the outbox, which pgoutput cannot read.",
+        source.slot, source.publication
+    );
+    let fix = advice(return_to_original(&source.slot, original));
+    Some(Finding::with_fix(severity, message, fix).with_cause(Cause::TableNotCaptured))
+}
+
+fn return_to_original(copy: &SlotName, original: Option<&str>) -> String {
+    match original {
+        Some(original) => format!(
+            "set slot.name={original}, from which it was copied, and follow what `outboxd check FILE` then prints; \
+             once that slot is converted, drop the copy: SELECT pg_drop_replication_slot('{copy}')"
+        ),
+        None => "if it is a copy of a slot with another plugin, set slot.name to that slot, and run \
+                 `outboxd check FILE` again; otherwise, `outboxd run FILE` reports the affected events"
+            .to_owned(),
+    }
+}
+
+/// Returns whether the catalog proves that each change in the slot, committed or not, is decoded with
+/// today's publication. `catalog_xmin` lags behind the slot's position, so `false` proves nothing.
+async fn is_publication_older(
+    database: &dyn SlotSession,
+    options: &SourceOptions,
+    stream: &StreamFacts,
+) -> Result<bool, SourceError> {
+    Ok(predates_slot(&observe(database, stream, options).await?))
+}
+
+async fn limit_trial<T>(
+    trial: impl Future<Output = Result<T, SourceError>>,
+) -> Result<T, SourceError> {
+    timeout(TRIAL_TIMEOUT, trial).await.unwrap_or_else(|_| {
+        Err(SourceError::NotYet(format!(
+            "the slot's WAL could not be read within {} s",
+            TRIAL_TIMEOUT.as_secs()
+        )))
+    })
+}

@@ -1,0 +1,199 @@
+//! Tries whether pgoutput yields every event that waits in a slot, on temporary copies of it.
+//!
+//! The server applies a publication as it was when each row was written. If it did not exist then,
+//! PostgreSQL 17 and earlier fail, and 18 warns, also for the rows of other tables. If it lacked the
+//! row's table, every version omits the row silently. The result is therefore compared with that of
+//! `test_decoding`, which needs no publication.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use postgres_protocol::escape::escape_identifier;
+use tokio::time::{Instant, sleep};
+use tokio_postgres::Row;
+use tokio_postgres::types::{PgLsn, ToSql};
+
+use crate::model::SlotName;
+use crate::source::postgres::{Database, OutboxFacts, Server, SourceError, SourceOptions};
+
+const OPERATION: &str = "reading a temporary copy of the replication slot";
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const UNDEFINED_OBJECT: &str = "42704";
+
+/// The transactions that have written to this database and have not ended. Every role can see them.
+const OPEN_TRANSACTIONS_QUERY: &str = "
+SELECT backend_xid::text, 'the transaction of server process ' || pid FROM pg_catalog.pg_stat_activity
+WHERE datname = pg_catalog.current_database() AND backend_xid IS NOT NULL
+UNION ALL
+SELECT transaction::text, 'prepared transaction ' || transaction FROM pg_catalog.pg_prepared_xacts
+WHERE database = pg_catalog.current_database()";
+
+/// Each of these two queries consumes a batch, and returns its size and the positions of its inserts.
+/// Batches limit the server's temporary files.
+const PUBLISHED_INSERTS_QUERY: &str = "
+SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE get_byte(data, 0) = ascii('I')), '{}')
+FROM pg_catalog.pg_logical_slot_get_binary_changes($1::text::name, $2, 50000,
+    'proto_version', '1', 'publication_names', $3)";
+
+const OUTBOX_INSERTS_QUERY: &str = "
+SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE split_part(data, ': INSERT:', 1) IN (
+    SELECT format('table %I.%I', schema, name) FROM unnest($3::text[], $4::text[]) AS outbox (schema, name))), '{}')
+FROM pg_catalog.pg_logical_slot_get_changes($1::text::name, $2, 50000)";
+
+/// What pgoutput makes of the WAL after a slot's position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Decoding {
+    Complete,
+    /// The stream would stop at a change from before the publication existed.
+    Fails,
+    /// It leaves out an event.
+    OmitsEvents,
+}
+
+/// A session with at most one temporary slot, which the server drops if the trial fails or is cancelled.
+pub(crate) struct SlotTrial<'o> {
+    session: Database,
+    options: &'o SourceOptions,
+    copy: String,
+}
+
+impl<'o> SlotTrial<'o> {
+    pub(crate) async fn open(
+        options: &'o SourceOptions,
+        server: &Server,
+        statement_timeout: Duration,
+    ) -> Result<Self, SourceError> {
+        let session = Database::connect_to(options, server).await?;
+        session
+            .execute(OPERATION, "SET client_min_messages = warning")
+            .await?;
+        session.limit_statements(statement_timeout).await?;
+
+        Ok(Self {
+            session,
+            options,
+            copy: format!("outboxd_trial_{}", uuid::Uuid::new_v4().simple()),
+        })
+    }
+
+    /// Waits until the transactions that are open now can be decoded, because they may have written
+    /// before the publication was created. Returns a description of one that outlasts the limit.
+    pub(crate) async fn wait_for_open_transactions(
+        &self,
+        limit: Duration,
+    ) -> Result<Option<String>, SourceError> {
+        let deadline = Instant::now() + limit;
+        let mut open = self.query(OPEN_TRANSACTIONS_QUERY, &[]).await?;
+        let awaited: Vec<String> = open.iter().map(|row| row.get(0)).collect();
+        while let Some(transaction) = open.first() {
+            if Instant::now() > deadline {
+                return Ok(Some(transaction.get(1)));
+            }
+            sleep(POLL_INTERVAL).await;
+            open = self.query(OPEN_TRANSACTIONS_QUERY, &[]).await?;
+            open.retain(|row| awaited.contains(&row.get::<_, String>(0)));
+        }
+
+        // Only flushed WAL is decoded, and a commit can be asynchronous. Taking a transaction ID adds
+        // a commit record, after which the server flushes promptly.
+        let sql =
+            "SELECT pg_catalog.pg_current_wal_insert_lsn(), pg_catalog.pg_current_xact_id()::text";
+        let written: PgLsn = self.session.query_one(OPERATION, sql, &[]).await?.get(0);
+        while self.flushed_position().await? < written {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(None)
+    }
+
+    /// Decodes the slot with pgoutput, and checks that this yields every insert into `outboxes`.
+    pub(crate) async fn decode(
+        &self,
+        slot: &SlotName,
+        outboxes: &[OutboxFacts],
+    ) -> Result<Decoding, SourceError> {
+        let end = self.flushed_position().await?;
+        let publication = escape_identifier(self.options.publication.as_str());
+
+        // This copy comes first, so that it has everything that the second has if the slot is moving.
+        self.create_copy(slot, "pgoutput").await?;
+        let published = self
+            .consume_copy(PUBLISHED_INSERTS_QUERY, &[&self.copy, &end, &publication])
+            .await;
+        let mut published = match published {
+            Err(error) if error.sqlstate() == Some(UNDEFINED_OBJECT) => return Ok(Decoding::Fails),
+            result => result?,
+        };
+        // The warning precedes the response to the statement that has dropped the copy.
+        if self.session.has_skipped_publication.load(Ordering::SeqCst) {
+            return Ok(Decoding::Fails);
+        }
+        if outboxes.is_empty() {
+            return Ok(Decoding::Complete);
+        }
+
+        let (schemas, names) = list_tables(outboxes);
+        self.create_copy(slot, "test_decoding").await?;
+        let events = self
+            .consume_copy(OUTBOX_INSERTS_QUERY, &[&self.copy, &end, &schemas, &names])
+            .await?;
+
+        published.sort_unstable();
+        if events
+            .iter()
+            .all(|event| published.binary_search(event).is_ok())
+        {
+            Ok(Decoding::Complete)
+        } else {
+            Ok(Decoding::OmitsEvents)
+        }
+    }
+
+    async fn create_copy(&self, slot: &SlotName, plugin: &str) -> Result<(), SourceError> {
+        let sql = "SELECT pg_catalog.pg_copy_logical_replication_slot($1::text::name, $2::text::name, true, $3::text::name)";
+        self.query(sql, &[&slot.as_str(), &self.copy, &plugin])
+            .await?;
+        Ok(())
+    }
+
+    /// Returns the positions that `sql` selects from the whole copy, and drops the copy.
+    async fn consume_copy(
+        &self,
+        sql: &str,
+        parameters: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<PgLsn>, SourceError> {
+        let mut positions = Vec::new();
+        loop {
+            let batch = self.session.query_one(OPERATION, sql, parameters).await?;
+            if batch.get::<_, i64>(0) == 0 {
+                break;
+            }
+            positions.extend(batch.get::<_, Vec<PgLsn>>(1));
+        }
+
+        let sql = "SELECT pg_catalog.pg_drop_replication_slot($1::text::name)";
+        self.query(sql, &[&self.copy]).await?;
+        Ok(positions)
+    }
+
+    async fn flushed_position(&self) -> Result<PgLsn, SourceError> {
+        let sql = "SELECT pg_catalog.pg_current_wal_flush_lsn()";
+        Ok(self.session.query_one(OPERATION, sql, &[]).await?.get(0))
+    }
+
+    async fn query(
+        &self,
+        sql: &str,
+        parameters: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, SourceError> {
+        self.session.query(OPERATION, sql, parameters).await
+    }
+}
+
+/// Returns the schemas and the names of the outboxes and their partitions.
+fn list_tables(outboxes: &[OutboxFacts]) -> (Vec<&str>, Vec<&str>) {
+    let tables = outboxes.iter().flat_map(|outbox| {
+        let partitions = outbox.partitions.iter().map(|partition| &partition.name);
+        partitions.chain([&outbox.table.name])
+    });
+    tables.map(|table| (&*table.schema, &*table.name)).unzip()
+}
