@@ -31,7 +31,7 @@ pub(crate) use stored_tables::{Deletions, OrderColumns, StoredTables};
 use super::table::{StoredRow, Table};
 use super::{DatabaseError, SourceOrigin};
 use crate::model::finding::Finding;
-use crate::model::{CaptureView, ErrorClass, Problem, RelationId, Timestamp};
+use crate::model::{CaptureView, ErrorClass, Problem, RelationId, TableName, Timestamp};
 
 pub(crate) type Result<T> = std::result::Result<T, DatabaseError>;
 
@@ -146,9 +146,26 @@ pub(crate) enum Change {
     /// A sign of missed events, which must precede the `End` that passes its place. A source reports
     /// every one: the shared layer combines them, and limits the audits.
     Suspicion(Box<Suspicion>),
+    /// What the source has learnt about a table that the settings select. It may be repeated.
+    Table(Box<TableName>, TableFact),
     /// The end of the open transaction, if there is one. Everything up to this position has been
     /// returned, so reading can resume after it.
     End(SourcePosition),
+}
+
+/// The facts from which the shared layer decides whether the position covers an outbox. A source
+/// reports each outbox once it can see it, even if it has no new events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TableFact {
+    /// None of the outbox's events was passed, for example because the log has its creation.
+    Covered,
+    /// Rows were passed, because the role cannot see whether their table is an outbox.
+    Hidden,
+    /// The outbox is visible. Had it been created in the log, that would have been reported by now.
+    Visible {
+        /// Whether the log may have events of it before the position, apart from [hidden](Self::Hidden) ones.
+        has_earlier_events: bool,
+    },
 }
 
 /// Consecutive entries of the log. A batch can end inside a transaction.

@@ -168,6 +168,7 @@ impl ChangeLoop<'_, '_> {
                 Change::Suspicion(suspicion) => {
                     self.ledger.change(|record| record.on_suspicion(&suspicion));
                 }
+                Change::Table(table, fact) => self.ledger.on_table(&table, fact),
                 Change::End(position) => {
                     self.end(position)?;
 

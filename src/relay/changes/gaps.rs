@@ -21,10 +21,11 @@ pub(in crate::relay) use store::LedgerAccess;
 pub(super) use store::{LedgerStore, Loaded};
 
 use crate::config::Settings;
+use crate::model::TableName;
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::relay::ledger::{GapLedger, Skipped, routing_hash};
-use crate::source::changes::ChangeSource;
+use crate::source::changes::{ChangeSource, EarlierRows, TableFact};
 
 /// The time for which an audit waits until its result is stored.
 const STORE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,6 +38,7 @@ struct Shared {
     settings: Settings,
     status: ConnectorStatus,
     routing: u32,
+    earlier_rows: EarlierRows,
     state: Mutex<State>,
     /// Notified whenever the state changes.
     changes: watch::Sender<()>,
@@ -76,6 +78,7 @@ impl ChangeLedger {
             settings: settings.clone(),
             status: status.clone(),
             routing: routing_hash(settings, source.origin().tables),
+            earlier_rows: source.earlier_rows(),
             state: Mutex::default(),
             changes: watch::Sender::default(),
         }))
@@ -115,6 +118,11 @@ impl ChangeLedger {
             self.update(|_| ()).await?;
         }
         Ok(())
+    }
+
+    /// See [`LedgerRecord::on_table`].
+    pub(super) fn on_table(&self, table: &TableName, fact: TableFact) {
+        self.change(|record| record.on_table(table, fact, self.0.earlier_rows));
     }
 
     /// Changes the record in memory, and reports the gaps that this opens.

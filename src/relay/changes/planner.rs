@@ -1,6 +1,5 @@
-//! The connector's side of a session: its translator, and the outboxes that it has seen.
+//! The connector's side of a session: the translator with which it registers tables.
 
-use super::gaps::ChangeLedger;
 use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::relay::error::Failure;
@@ -14,8 +13,6 @@ use crate::translate::EventTranslator;
 pub(in crate::relay) struct ChangePlanner<'c> {
     pub(super) settings: &'c Settings,
     pub(super) translator: EventTranslator,
-    /// The ledger that records the outboxes which appear during delivery.
-    pub(super) ledger: Option<ChangeLedger>,
 }
 
 impl<'c> ChangePlanner<'c> {
@@ -27,7 +24,6 @@ impl<'c> ChangePlanner<'c> {
         Ok(Self {
             settings,
             translator: build_translator(settings, source.origin(), run_id)?,
-            ledger: None,
         })
     }
 
@@ -68,10 +64,6 @@ impl ChangeContext for ChangePlanner<'_> {
         failure.map_err(|failure| DatabaseError::new(failure.class(), failure))?;
 
         let plan = self.translator.plan(relation.id);
-        if let Some(ledger) = self.ledger.as_ref().filter(|_| plan.is_some()) {
-            ledger.change(|record| record.on_outbox(table.name()));
-        }
-
         let columns = 0..relation.columns.len();
         Ok(plan.map(|plan| columns.map(|index| plan.uses_column(index)).collect()))
     }

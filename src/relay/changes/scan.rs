@@ -58,7 +58,7 @@ pub(super) async fn scan(
                     step
                 }
                 Change::Obstacle(obstacle) => visit(translator, ScanEntry::Obstacle(&obstacle)),
-                Change::Suspicion(_) => continue,
+                Change::Suspicion(_) | Change::Table(..) => continue,
                 Change::End(position) => {
                     next = None;
                     visit(translator, ScanEntry::End(&position))

@@ -1,8 +1,8 @@
 //! The outboxes that a connector's position covers.
 //!
-//! As long as the settings select the same tables, the log has been read for every table that they
-//! match, including one that was created meanwhile. When they change, the position may have passed
-//! events of any outbox that is not known here.
+//! When the settings select other tables, the position may have passed events of any outbox that is
+//! not known here. While they stay the same, a new outbox is covered from its creation, unless it had
+//! another name at first or the role could not see it.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,7 @@ pub(crate) struct KnownTables {
     unlisted_since: Option<GapBoundary>,
 }
 
-/// The outboxes that a change of the settings has added.
+/// The outboxes whose events the position may have passed.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Uncovered<'t> {
     /// Those that have never been outboxes under their names.
@@ -101,14 +101,13 @@ impl Uncovered<'_> {
 }
 
 impl KnownTables {
-    /// Returns the outboxes whose events the position may have passed. A position that does not know
-    /// its settings covers all of them, so that an upgrade resends nothing.
-    pub(crate) fn find_uncovered<'t>(
+    /// Returns the outboxes that are not streamed. A position that does not know its settings covers
+    /// all of them, so that an upgrade resends nothing.
+    pub(crate) fn find_unknown<'t>(
         &self,
-        selection: u32,
         outboxes: impl IntoIterator<Item = &'t TableName>,
     ) -> Uncovered<'t> {
-        if self.selection.is_none_or(|known| known == selection) {
+        if self.selection.is_none() {
             return Uncovered::default();
         }
 
@@ -137,6 +136,15 @@ impl KnownTables {
         let name = hash(table);
         self.names.insert(name);
         self.dropped.retain(|dropped| *dropped != name);
+        self.awaited.retain(|awaited| *awaited != name);
+    }
+
+    /// Records that the rows of a listed table are being passed.
+    pub(crate) fn set_awaited(&mut self, table: &TableName) {
+        self.names.remove(&hash(table));
+        if !self.was_awaited(table) {
+            self.awaited.push(hash(table));
+        }
     }
 
     /// Takes over the current outboxes, of which those that fail `is_streamed` keep their origin.
@@ -182,9 +190,9 @@ impl KnownTables {
         self.names.contains(&hash(table))
     }
 
-    /// Returns whether the table has been listed before, although it was never streamed.
+    /// Returns whether the table may have been listed before, without being streamed.
     pub(crate) fn was_awaited(&self, table: &TableName) -> bool {
-        self.awaited.contains(&hash(table))
+        self.awaited.len() >= MAX_DROPPED || self.awaited.contains(&hash(table))
     }
 
     /// Returns whether the table with this OID was streamed, under any name.
@@ -245,21 +253,21 @@ mod tests {
     }
 
     #[test]
-    fn only_a_change_of_known_settings_uncovers_outboxes() {
+    fn outboxes_are_unknown_only_once_the_settings_are_known() {
         let [kept, relisted, new] = ["kept", "relisted", "new"].map(table);
         let all = [&kept, &relisted, &new];
         let tables = all.map(|name| (RelationId(1), name.clone()));
         let at = |time| GapBoundary::from_time(Some(Timestamp(time)));
         let mut known = KnownTables::default();
-        assert_eq!(known.find_uncovered(1, all), Uncovered::default());
+        assert_eq!(known.find_unknown(all), Uncovered::default());
 
         known.update(&tables[..2], |_| true, 1, at(1000));
-        assert_eq!(known.find_uncovered(1, all), Uncovered::default());
+        assert_eq!(known.find_unknown(all).new, [&new]);
 
         known.update(&tables[..1], |_| true, 2, at(2000));
         known.update(&[], |_| true, 3, at(3000));
         known.insert(&kept);
-        let uncovered = known.find_uncovered(1, all);
+        let uncovered = known.find_unknown(all);
         assert_eq!(uncovered.new, [&new]);
         assert_eq!(uncovered.relisted, [&relisted]);
         assert_eq!(known.unlisted_since(), at(2000));

@@ -7,7 +7,7 @@ use crate::model::{RelationId, TableName, Timestamp};
 use crate::relay::ledger::{
     Backfill, BackfillState, Dismissal, Gap, GapBoundary, GapKind, GapLedger, KnownTables, MAX_GAPS,
 };
-use crate::source::changes::{EarlierRows, Obstacle, Suspicion};
+use crate::source::changes::{EarlierRows, Obstacle, Suspicion, TableFact};
 
 /// The content of [`SideRecord::Ledger`](crate::source::changes::SideRecord::Ledger).
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -151,9 +151,19 @@ impl LedgerRecord {
     }
 
     /// Compares the outboxes with those that the position covers, and opens gaps for the others.
+    /// While the settings stay the same, that is left to [`Self::on_table`], unless the connector
+    /// still owes its first snapshot.
     pub(in crate::relay::changes) fn on_start(&mut self, listing: &ListedOutboxes<'_>) {
+        let was_held = self.holds_position;
+        self.holds_position &= listing.outboxes.is_empty();
+
+        let owes_snapshot = was_held && listing.earlier_rows == EarlierRows::Sent;
+        if self.outboxes.has_selection(listing.selection) && !owes_snapshot {
+            return;
+        }
+
         let names = listing.outboxes.iter().map(|(_, name)| name);
-        let mut uncovered = self.outboxes.find_uncovered(listing.selection, names);
+        let mut uncovered = self.outboxes.find_unknown(names);
 
         // An outbox that is gone may be one of the new ones, whose delivered rows must not be resent.
         let treatment = if self.outboxes.has_other_than(listing.outboxes) {
@@ -162,7 +172,8 @@ impl LedgerRecord {
             listing.earlier_rows
         };
         if treatment == EarlierRows::LeftOut {
-            uncovered.new.clear();
+            // Only the rows from before a table's first listing may be left out.
+            uncovered.new.retain(|name| self.outboxes.was_awaited(name));
         }
 
         for mut gap in uncovered.into_gaps(self.outboxes.unlisted_since()) {
@@ -171,25 +182,48 @@ impl LedgerRecord {
                     xid: 0,
                     state: BackfillState::Pending,
                 });
-                gap.ends_with_backfill = self.holds_position;
+                gap.ends_with_backfill = was_held;
             }
             self.open(gap);
         }
 
-        if !self.outboxes.has_selection(listing.selection) {
-            let since = GapBoundary::from_time(listing.time);
-            self.outboxes
-                .update(listing.outboxes, |_| true, listing.selection, since);
-        }
-        for (_, name) in listing.outboxes {
-            self.on_outbox(name);
-        }
+        let since = GapBoundary::from_time(listing.time);
+        self.outboxes
+            .update(listing.outboxes, |_| true, listing.selection, since);
     }
 
-    /// Records an outbox that the current settings select.
-    pub(in crate::relay::changes) fn on_outbox(&mut self, table: &TableName) {
+    /// Records a fact about a table, and opens a gap for an outbox that the position does not cover.
+    pub(super) fn on_table(&mut self, table: &TableName, fact: TableFact, rows: EarlierRows) {
+        match fact {
+            TableFact::Hidden => return self.outboxes.set_awaited(table),
+            TableFact::Visible { has_earlier_events } if !self.outboxes.contains(table) => {
+                let has_passed_events = has_earlier_events || self.outboxes.was_awaited(table);
+                self.on_unknown_outbox(table, has_passed_events, rows);
+            }
+            TableFact::Covered | TableFact::Visible { .. } => {}
+        }
+
         self.outboxes.insert(table);
         self.holds_position = false;
+    }
+
+    fn on_unknown_outbox(&mut self, table: &TableName, has_passed_events: bool, rows: EarlierRows) {
+        let wants_earlier_rows = rows != EarlierRows::LeftOut;
+        if has_passed_events {
+            self.open(Gap {
+                cause: format!(
+                    "the events of {table} were not read while the connector could not see it"
+                ),
+                tables: vec![table.to_string()],
+                ..Gap::default()
+            });
+        } else if wants_earlier_rows {
+            self.on_suspicion(&Suspicion {
+                cause: format!("{table} may have had rows before the connector could see it"),
+                since: None,
+                table: Some(table.clone()),
+            });
+        }
     }
 
     /// Records the end of a backfill. If its rows were sent, the gap's audit asks only whether others

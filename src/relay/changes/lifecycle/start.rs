@@ -62,7 +62,7 @@ impl<'c> ChangeRelay<'c> {
         Box::pin(self.writer.positions.initialise(&mut *session, &start)).await?;
         self.watch.set_stored(Some(&start));
 
-        self.check_coverage(&mut preflight, &start);
+        self.check_coverage(&preflight, &start);
         self.writer.start_storing_gaps(&mut *session).await?.await?;
         Box::pin(self.record_name(&mut *session)).await?;
         Ok((session, preflight, start))
@@ -107,7 +107,7 @@ impl<'c> ChangeRelay<'c> {
     }
 
     /// Opens the gaps of the outboxes that the position does not cover.
-    fn check_coverage(&self, preflight: &mut ChangePreflight<'_>, start: &SourcePosition) {
+    fn check_coverage(&self, preflight: &ChangePreflight<'_>, start: &SourcePosition) {
         let tables = preflight.tables.iter();
         let outboxes =
             Vec::from_iter(tables.map(|table| (table.relation.id, table.name().clone())));
@@ -122,7 +122,6 @@ impl<'c> ChangeRelay<'c> {
             Some(_) => record.on_start(&listing),
             None => record.on_first_start(&listing),
         });
-        preflight.planner.ledger = Some(self.ledger());
     }
 
     /// Loads the position, brings it up to date, and checks that the log continues from it.

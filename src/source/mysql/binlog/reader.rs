@@ -26,11 +26,12 @@ use tokio::time::{Instant, timeout};
 use super::columns::Outboxes;
 use super::position::{BinlogPosition, TransactionMark};
 use super::resume::Located;
+use super::server::LogEnd;
 use super::source::BinlogSource;
 use super::stream::EventStream;
-use crate::model::{Problem, scale_interval};
+use crate::model::{Problem, TableName, scale_interval};
 use crate::source::DatabaseError;
-use crate::source::changes::{ChangeBatch, ChangeContext, EarlierRows, Result};
+use crate::source::changes::{ChangeBatch, ChangeContext, Result};
 use crate::source::mysql::connection::Connection;
 use crate::source::mysql::error::MySqlError;
 use assembler::{Assembler, Need};
@@ -57,6 +58,8 @@ pub(crate) struct BinlogReader {
     undecided: Option<(TransactionMark, Instant)>,
     /// The problem of that transaction, while its decision is overdue.
     holdup: Option<Problem>,
+    /// See [`Self::report_visible_at`].
+    visible: Option<(LogEnd, Vec<TableName>)>,
     /// Whether the stream can be read without waiting.
     is_ready: bool,
     /// Whether the caller waits for new changes, instead of reading to the end of the log.
@@ -81,9 +84,6 @@ impl BinlogReader {
         if start.suspicion.is_none() {
             assembler.suspect_repeats();
         }
-        if source.start.earlier_rows() != EarlierRows::LeftOut {
-            assembler.suspect_unknown_outboxes();
-        }
 
         Ok(Self {
             stream,
@@ -92,6 +92,7 @@ impl BinlogReader {
             search: None,
             undecided: None,
             holdup: None,
+            visible: None,
             is_ready: false,
             is_awaited: false,
             error: None,
@@ -108,6 +109,12 @@ impl BinlogReader {
     /// Returns the end of the last complete transaction, in the file that is being read.
     pub(crate) const fn position(&self) -> &BinlogPosition {
         self.assembler.position()
+    }
+
+    /// Reports the outboxes that were visible before `end` was read, once reading has come that far.
+    /// It has then passed the creation of any that is new. An earlier report is not postponed.
+    pub(super) fn report_visible_at(&mut self, end: LogEnd, outboxes: Vec<TableName>) {
+        self.visible.get_or_insert((end, outboxes));
     }
 
     pub(crate) fn holdup(&self) -> Option<Problem> {
@@ -161,6 +168,11 @@ impl BinlogReader {
             Err(error) => self.error = Some(error),
         }
         self.watch_undecided();
+        self.visible.take_if(|(end, outboxes)| {
+            let position = self.assembler.position();
+            end.compare(position.file(), position.offset()).is_le()
+                && self.assembler.report_visible(outboxes)
+        });
 
         let mut batch = self.assembler.take_batch();
         let is_held_up = self.error.is_some() || self.assembler.need().is_some();

@@ -38,7 +38,7 @@ pub(super) struct BinlogSession {
     source: BinlogSource,
     connection: Arc<Connection>,
     table: Option<PositionTable>,
-    /// The outboxes that the inspection found, or a later check after those were gone.
+    /// The outboxes that the inspection found, or a later check.
     outboxes: Mutex<Vec<TableName>>,
     /// The refusals of listed outboxes that the account cannot see. A snapshot would omit them.
     invisible: Vec<Finding>,

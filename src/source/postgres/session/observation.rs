@@ -63,6 +63,8 @@ pub(crate) struct ObservedPublication {
     pub(crate) entries: Vec<(u32, u32)>,
     /// The outboxes that were published by the transaction that created them.
     pub(crate) published_at_creation: Vec<u32>,
+    /// The outboxes whose name, owner or schema has been altered since they were created.
+    pub(crate) altered_since_creation: Vec<u32>,
 }
 
 /// The catalog rows that publish the outboxes. A change shows even after it has been reverted.
@@ -146,6 +148,11 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
                 SELECT outbox::bigint FROM entries JOIN pg_catalog.pg_class c ON c.oid = outbox
                 JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_type'::regclass AND d.objid = c.reltype
                 GROUP BY outbox HAVING bool_and(d.xmin::text = xid)),
+            'altered_since_creation', ARRAY(
+                SELECT rel::bigint FROM family JOIN pg_catalog.pg_type t ON t.oid = reltype
+                JOIN pg_catalog.pg_namespace n ON n.oid = relnamespace
+                JOIN pg_catalog.pg_depend d ON d.classid = 'pg_catalog.pg_type'::regclass AND d.objid = reltype
+                WHERE rel = outbox AND (NOT t.xmin = d.xmin OR pg_catalog.age(n.xmin) BETWEEN 0 AND pg_catalog.age(d.xmin)::bigint - 1)),
             'fingerprint', jsonb_build_object(
                 'publication', ARRAY[oid::bigint, xmin::text::bigint], 'owner', pubowner::bigint,
                 'entries', (SELECT pg_catalog.hashtextextended(

@@ -33,6 +33,8 @@ pub(crate) struct ChangeTableSession {
     pub(super) uses_topic: bool,
     /// Whether the last attempt to claim the connector has found a reader that differs.
     is_rival_reading: bool,
+    /// What the first batch says about the outboxes. A change to them ends the session.
+    opening: Vec<Change>,
     /// The range of the log that is being read.
     window: Option<ChangeWindow>,
     /// Present while the session reads for delivery.
@@ -62,6 +64,7 @@ impl ChangeTableSession {
             rows: Vec::new(),
             uses_topic: false,
             is_rival_reading: false,
+            opening: Vec::new(),
             window: None,
             follower: None,
             measured: None,
@@ -121,11 +124,7 @@ impl ChangeTableSession {
             ..self.log.point_at(newest).await?
         };
         let window = ChangeWindow::new(&self.tables, after.lsn, until.clone(), follower.max_bytes);
-        let suspicions = [
-            self.suspect_lost_tables(after),
-            self.suspect_new_tables(after),
-        ];
-        let suspicions = suspicions.into_iter().flatten().map(Box::new);
+        let suspicions = self.suspect_lost_tables(after).into_iter().map(Box::new);
         let preface = ChangeBatch {
             changes: suspicions.map(Change::Suspicion).collect(),
             findings: self.tables_no_longer_read(after),
@@ -245,6 +244,7 @@ impl ChangeSession for ChangeTableSession {
     }
 
     async fn follow(&mut self, after: &SourcePosition, max_bytes: usize) -> Result<()> {
+        self.opening = self.report_outboxes(after.get()?);
         self.window = None;
         self.follower = Some(Follower {
             position: after.get::<ResumePoint>()?.clone(),
@@ -274,6 +274,7 @@ impl ChangeSession for ChangeTableSession {
         if let (None, Some(follower)) = (&self.window, self.follower.clone()) {
             batch = self.poll(follower, context).await?;
         }
+        batch.changes.append(&mut self.opening);
         if let Some(window) = &mut self.window {
             window.read_into(&mut batch, &self.log).await?;
         }

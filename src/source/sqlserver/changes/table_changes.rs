@@ -9,7 +9,7 @@ use super::resume_point::ReadTable;
 use super::{CaptureInstance, ChangeTableSession, ResumePoint, findings};
 use crate::model::finding::Finding;
 use crate::model::{TableKind, TableName};
-use crate::source::changes::Suspicion;
+use crate::source::changes::{Change, Suspicion, TableFact};
 
 /// The number of tables that are remembered after they have stopped being captured.
 const MAX_ABSENT: usize = 100;
@@ -50,29 +50,18 @@ impl ChangeTableSession {
             .collect()
     }
 
-    /// Asks for an audit of each outbox that a pattern has found after `point`, if its earlier rows
-    /// are wanted.
-    pub(super) fn suspect_new_tables(&self, point: &ResumePoint) -> Vec<Suspicion> {
-        if !self.source.starts_at_oldest {
-            return Vec::new();
-        }
-
-        // A table that is listed by its name can be new only because the settings have changed.
-        let named = self.source.options.tables.named_outboxes();
-        let named = named.unwrap_or_default();
-        let is_new = |instance: &&CaptureInstance| {
-            let mut names = named.iter();
-            point.table(instance.source).is_none() && !names.any(|name| instance.is_of(name))
+    /// Reports each outbox, and whether it was read up to `point`.
+    pub(super) fn report_outboxes(&self, point: &ResumePoint) -> Vec<Change> {
+        let report = |instance: &CaptureInstance| {
+            let fact = match point.table(instance.source) {
+                Some(_) => TableFact::Covered,
+                None => TableFact::Visible {
+                    has_earlier_events: instance.start <= point.lsn,
+                },
+            };
+            Some(Change::Table(Box::new(instance.table.clone()?), fact))
         };
-        let suspect = |instance: &CaptureInstance| Suspicion {
-            cause: format!(
-                "{} may have had events before it was captured",
-                instance.describe_table()
-            ),
-            since: None,
-            table: instance.table.clone(),
-        };
-        self.tables.oldest().filter(is_new).map(suspect).collect()
+        self.tables.oldest().filter_map(report).collect()
     }
 
     /// Returns the missing tables that the settings still select.

@@ -100,17 +100,22 @@ impl Tracker {
         tables.any(|(id, table)| removed.contains(&id.0) && !is_excluded(table))
     }
 
-    /// Opens the gaps of the outboxes that changed settings have added, and returns them. The slot may
-    /// have passed their events, if the publication included them.
+    /// Opens the gaps of the outboxes that changed settings or a new name have added, and returns
+    /// them. The slot may have passed their events, if the publication included them.
     pub(super) fn check_coverage(&mut self, now: &Observation) -> Vec<Gap> {
         let Some(known) = &self.outboxes.known else {
             return Vec::new();
         };
 
+        if known.has_selection(self.settings.selection) {
+            let gap = self.find_arrivals(known, now);
+            return Vec::from_iter(gap.map(|gap| self.open(gap, now)));
+        }
+
         // The stream follows a renamed outbox by its OID (rule R12).
         let tables = self.tables.iter().filter(|(id, _)| !known.contains_id(*id));
         let names = tables.map(|(_, name)| name);
-        let mut uncovered = known.find_uncovered(self.settings.selection, names);
+        let mut uncovered = known.find_unknown(names);
 
         // A backfill sends the rows of the tables that outboxd publishes itself.
         let backfilled: HashSet<&TableName> = self.outboxes.publishable().collect();
@@ -133,6 +138,34 @@ impl Tracker {
             self.open(gap, now)
         };
         gaps.into_iter().map(open).collect()
+    }
+
+    /// Returns the audit of the new outboxes that may have had rows under a name that is not listed.
+    fn find_arrivals(&self, known: &KnownTables, now: &Observation) -> Option<Gap> {
+        let altered = &now.publication.as_ref()?.altered_since_creation;
+        let is_accounted_for = |name: &TableName| {
+            let mut excluded = self.outboxes.excluded.iter();
+            excluded.any(|exclusion| exclusion.table == *name)
+                || self
+                    .gaps()
+                    .any(|gap| gap.backfill.is_some() && gap.covers(name))
+        };
+        let arrivals = self.tables.iter().filter(|(id, name)| {
+            let is_new = !known.contains_id(*id) && known.origin(*id, name) == OutboxOrigin::New;
+            is_new && altered.contains(&id.0) && !is_accounted_for(name)
+        });
+        let tables = Vec::from_iter(arrivals.map(|(_, name)| name.to_string()));
+
+        (self.settings.wants_earlier_rows && !tables.is_empty()).then(|| Gap {
+            cause: format!(
+                "{} may have had rows under another name",
+                list_names(&tables)
+            ),
+            tables,
+            is_tentative: true,
+            has_only_new_tables: true,
+            ..Gap::default()
+        })
     }
 
     /// Returns the gaps of the new outboxes that somebody else has published, and the publication

@@ -4,7 +4,7 @@
 //! If they outgrow the budget, the assembler asks for the transaction's outcome, and then streams
 //! the rest (rule R5). The position moves only when a transaction ends.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use super::maps::{Handling, MappedTable, TableMaps};
@@ -12,7 +12,7 @@ use super::output::{CHANGE_BYTES, ChangeQueue, HeldRow, Prepared};
 use super::reports::{Blockage, Warning, Warnings, describe_damage};
 use crate::model::finding::Finding;
 use crate::model::{RelationId, TableName, Timestamp};
-use crate::source::changes::{Change, ChangeBatch, LogOrder, SourcePosition, Suspicion};
+use crate::source::changes::{Change, ChangeBatch, LogOrder, SourcePosition, Suspicion, TableFact};
 use crate::source::mysql::binlog::columns::{ColumnNames, KnownColumn, Outboxes};
 use crate::source::mysql::binlog::event::{BinlogEvent, Body, Rows, RowsKind};
 use crate::source::mysql::binlog::position::{BinlogPosition, TransactionMark};
@@ -78,8 +78,6 @@ pub(super) struct Assembler {
     is_file_closed: bool,
     /// Whether the batch has a suspicion for the writes in statement format.
     has_suspected_statements: bool,
-    /// See [`Self::suspect_unknown_outboxes`].
-    suspects_unknown_outboxes: bool,
     /// See [`Self::suspect_repeats`].
     suspects_repeats: bool,
 }
@@ -132,16 +130,28 @@ impl Assembler {
             warnings: Warnings::default(),
             is_file_closed: false,
             has_suspected_statements: false,
-            suspects_unknown_outboxes: false,
             suspects_repeats: false,
         }
     }
 
-    /// Reports a suspicion for each outbox that is neither known at the position nor created after
-    /// it. The account may not have seen it when the other outboxes' earlier rows were sent.
-    pub(super) fn suspect_unknown_outboxes(&mut self) {
-        // Debezium's position knows no tables.
-        self.suspects_unknown_outboxes = !self.position.tables.is_empty();
+    /// Reports the outboxes that the catalog had before the position. Returns `false` instead if a
+    /// transaction is open, whose rows must all be treated alike.
+    pub(super) fn report_visible(&mut self, outboxes: &[TableName]) -> bool {
+        if self.open.is_some() {
+            return false;
+        }
+
+        let keys = HashSet::from_iter(outboxes.iter().map(|name| self.outboxes.fold(name)));
+        self.maps.forget_ignored(&keys);
+        for name in outboxes {
+            self.report(
+                name,
+                TableFact::Visible {
+                    has_earlier_events: false,
+                },
+            );
+        }
+        true
     }
 
     /// Reports a suspicion at the first transaction that is passed over because of its GTID. Since
@@ -365,6 +375,12 @@ impl Assembler {
         let names = self.position.tables.outbox_names(&self.outboxes);
         self.outboxes.recognise(names);
 
+        if let TableChange::Create(name, _) | TableChange::Copy { to: name, .. } = change
+            && self.outboxes.contains(name)
+            && self.position_table.as_ref() != Some(name)
+        {
+            self.report(name, TableFact::Covered);
+        }
         if let TableChange::Rename { from, to } = change
             && self.outboxes.is_arrival(from, to)
         {
@@ -498,6 +514,8 @@ impl Assembler {
             if matches!(answer, Answer::Vanished) {
                 let cause = format!("{name} was dropped or renamed before its rows were read");
                 self.suspect(cause, self.commit_time(), None);
+            } else {
+                self.report(&name, TableFact::Hidden);
             }
             return self.warn(&Warning::UnknownTable(name));
         };
@@ -507,14 +525,8 @@ impl Assembler {
         }
         table.handling = handling;
         if let Some(definition) = definition {
-            let is_unknown = self.position.tables.columns(&table.key).is_none();
             Arc::make_mut(&mut self.position.tables).define(&table.key, &definition);
             self.outboxes.recognise([table.key.clone()]);
-
-            if is_unknown && self.suspects_unknown_outboxes {
-                let cause = format!("{name} may have rows from before the connector could see it");
-                self.suspect(cause, None, Some(name));
-            }
         }
 
         let handling = self.maps.get(table_id).map(|table| &table.handling);
@@ -640,6 +652,11 @@ impl Assembler {
             table,
         };
         self.output.push(Change::Suspicion(Box::new(suspicion)));
+    }
+
+    fn report(&mut self, table: &TableName, fact: TableFact) {
+        self.output
+            .push(Change::Table(Box::new(table.clone()), fact));
     }
 
     fn warn(&mut self, warning: &Warning) {

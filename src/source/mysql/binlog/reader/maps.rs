@@ -4,6 +4,8 @@
 //! comparison. The server assigns a new ID whenever it reloads a table, also after a migration that
 //! it did not log, so the columns are established again for each ID.
 
+use std::collections::HashSet;
+
 use foldhash::HashMap;
 
 use super::reports::Blockage;
@@ -74,6 +76,13 @@ impl TableMaps {
             TableChange::Rename { from, to } => table.key != *from && table.key != *to,
             TableChange::DropDatabase(name) => table.key.schema != *name,
             TableChange::Unreadable => false,
+        });
+    }
+
+    /// Forgets that these tables were ignored. A new privilege gives a table no new ID.
+    pub(super) fn forget_ignored(&mut self, keys: &HashSet<TableName>) {
+        self.0.retain(|_, table| {
+            !(matches!(table.handling, Handling::Ignore) && keys.contains(&table.key))
         });
     }
 

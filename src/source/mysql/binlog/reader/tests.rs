@@ -231,6 +231,7 @@ impl Run {
                     Some(table) => format!("suspect:{}", table.name),
                     None => "suspect".to_owned(),
                 },
+                Change::Table(table, fact) => format!("{fact:?}:{}", table.name),
                 Change::End(position) => format!("end:{position}").replace("b.1:", ""),
             }));
     }
@@ -471,15 +472,14 @@ fn table_that_becomes_an_outbox_is_suspected_unless_it_is_a_copy() {
 }
 
 #[test]
-fn outbox_whose_creation_was_not_read_is_suspected() {
-    for (creation, is_suspected) in [
-        ("DROP USER u", true),
-        ("CREATE TABLE outbox (id int)", false),
+fn only_a_certain_creation_covers_an_outbox() {
+    for (creation, expected) in [
+        ("CREATE TABLE outbox (id int)", "Covered:outbox end:30"),
+        ("CREATE TABLE outbox LIKE template", "Covered:outbox end:30"),
+        ("CREATE TABLE IF NOT EXISTS outbox (id int)", "end:30"),
+        ("CREATE TABLE orders (id int)", "end:30"),
     ] {
-        let mut run = Run::new(1 << 20, "b.1:50:7 app.outbox (id)", false);
-        run.assembler.suspect_unknown_outboxes();
-        let output = run.read(&format!("G|DROP TABLE outbox|G|{creation}|G|BEGIN|+a|X"));
-        assert_eq!(output.contains("suspect:outbox"), is_suspected, "{output}");
+        assert_eq!(read(&format!("G|{creation}")), expected);
     }
 }
 

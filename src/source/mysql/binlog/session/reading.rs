@@ -20,6 +20,7 @@ use crate::source::mysql::binlog::reader::BinlogReader;
 use crate::source::mysql::binlog::resume::{
     Located, LogServer, ensure_not_reset, interruption, to_findings,
 };
+use crate::source::mysql::binlog::server::LogEnd;
 use crate::source::mysql::binlog::source::BinlogSource;
 use crate::source::mysql::catalog;
 use crate::source::mysql::error::{DumpRefusal, MySqlError};
@@ -27,6 +28,8 @@ use crate::source::table::{FetchSize, Table};
 
 /// The interval at which the server's settings are checked again during delivery.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which the catalog is searched for further outboxes.
+const LISTING_INTERVAL: Duration = Duration::from_secs(60);
 /// The time after which a count of the pending events is abandoned.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -39,6 +42,9 @@ pub(super) struct Reading {
     pub(super) opening: Option<Located>,
     /// `None` for a scan.
     pub(super) next_check: Option<Instant>,
+    next_listing: Instant,
+    /// All tables that the last listing has found.
+    listed: Option<Vec<TableName>>,
     server_id: Option<u32>,
     max_bytes: usize,
 }
@@ -63,8 +69,15 @@ impl BinlogSession {
 
         let connection = Arc::clone(&self.connection);
         let reader = BinlogReader::open(&self.source, connection, &located, stream, max_bytes);
+        let mut reader = reader.await?;
+        if server_id.is_some() {
+            reader.report_visible_at(LogEnd::read(&self.connection).await?, self.outboxes());
+        }
+
         Ok(Reading {
-            reader: reader.await?,
+            reader,
+            next_listing: Instant::now() + scale_interval(LISTING_INTERVAL),
+            listed: None,
             position: SourcePosition::new(located.position.clone()),
             opening: Some(located),
             next_check: server_id.map(|_| Instant::now() + scale_interval(CHECK_INTERVAL)),
@@ -97,7 +110,7 @@ impl BinlogSession {
             ensure_not_reset(self, position, &logging.end, was_stalled)
                 .boxed()
                 .await?;
-            self.refresh_outboxes().boxed().await?;
+            self.refresh_outboxes(reading).boxed().await?;
             let standstill = follow_primary(&self.source.options, &logging)
                 .boxed()
                 .await?;
@@ -126,18 +139,29 @@ impl BinlogSession {
         Ok(batch)
     }
 
-    /// Searches the whole catalog again, but only if the first outbox is gone or there was none.
-    async fn refresh_outboxes(&self) -> Result<()> {
-        if let Some(first) = self.outboxes().first()
-            && catalog::describe(&self.connection, first).await?.is_some()
+    /// Lists the outboxes again if that is due, or the first one is gone, or there was none.
+    async fn refresh_outboxes(&self, reading: &mut Reading) -> Result<()> {
+        let connection = &*self.connection;
+        if Instant::now() < reading.next_listing
+            && let Some(first) = self.outboxes().first()
+            && catalog::describe(connection, first).await?.is_some()
         {
             return Ok(());
         }
+        reading.next_listing = Instant::now() + scale_interval(LISTING_INTERVAL);
 
-        let (_, definitions) = Outboxes::read(&self.connection, &self.source.options).await?;
-        let mut names = Vec::from_iter(definitions.into_iter().map(|table| table.name));
-        names.retain(|name| Some(name) != self.source.position_table.as_ref());
-        *self.outboxes.lock() = names;
+        // The names cost far less than the definitions.
+        let tables = Some(catalog::tables(connection).await?);
+        if tables != reading.listed || !self.has_outbox() {
+            let (_, definitions) = Outboxes::read(connection, &self.source.options).await?;
+            let mut names = Vec::from_iter(definitions.into_iter().map(|table| table.name));
+            names.retain(|name| Some(name) != self.source.position_table.as_ref());
+            *self.outboxes.lock() = names;
+            reading.listed = tables;
+        }
+
+        let end = LogEnd::read(connection).await?;
+        reading.reader.report_visible_at(end, self.outboxes());
         Ok(())
     }
 
