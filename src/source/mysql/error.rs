@@ -34,6 +34,13 @@ pub(crate) enum MySqlError {
         refusal: DumpRefusal,
         message: String,
     },
+    /// An event of the binlog is damaged, in its file or on the way.
+    #[error("the binlog event after {file}:{offset} {defect}{}", DumpRefusal::Unreadable.hint())]
+    Event {
+        file: String,
+        offset: u64,
+        defect: &'static str,
+    },
     /// The server violated the protocol, or its data was damaged on the way.
     #[error("MySQL sent an invalid response: {0}")]
     Protocol(String),
@@ -206,7 +213,7 @@ impl MySqlError {
     /// Returns the error's class, which determines whether it is retried (rule R9).
     pub(crate) fn class(&self) -> ErrorClass {
         let is_transient = match self {
-            Self::Io { .. } | Self::Protocol(_) | Self::NotYet(_) => true,
+            Self::Io { .. } | Self::Event { .. } | Self::Protocol(_) | Self::NotYet(_) => true,
             Self::Server { code, .. } => {
                 UNAVAILABLE_ERRORS.contains(code) || TRANSIENT_ERRORS.contains(code)
             }
@@ -239,10 +246,12 @@ impl MySqlError {
         }
     }
 
-    /// Returns why the server refused or ended a request for its binlog, if it did.
+    /// Returns why a request for the binlog was refused or cannot continue, if that is the error.
     pub(crate) fn refusal(&self) -> Option<DumpRefusal> {
         match self {
             Self::Dump { refusal, .. } => Some(*refusal),
+            // By default, the server leaves it to the reader to verify events.
+            Self::Event { .. } => Some(DumpRefusal::Unreadable),
             _ => None,
         }
     }

@@ -1,4 +1,4 @@
-//! Binlog files that were cut short, deleted by hand, or continued under another name.
+//! Binlog files that were cut short, altered, deleted by hand, or continued under another name.
 
 use std::fs;
 
@@ -66,6 +66,14 @@ async fn pass_damaged_files(server: &Server) {
     outbox.reconnect().await;
     deliver(&outbox, &[12]).await;
     assert_eq!(deliver(&outbox, &[13]).await[10..], [11, 12, 13]);
+
+    // One bit of an unread file's last row changes, which the server does not notice.
+    let altered = fill_file(&outbox, &[14, 15]).await;
+    let mut bytes = fs::read(&altered).unwrap();
+    *bytes.iter_mut().nth_back(90).unwrap() ^= 1;
+    fs::write(altered, bytes).unwrap();
+    skip_and_repair(&outbox);
+    assert_eq!(deliver(&outbox, &[16]).await[13..], [14, 15, 16]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -138,6 +138,31 @@ impl<'s, S: LogServer> ServerLog<'s, S> {
         Ok(None)
     }
 
+    /// Returns whether an error comes from the log itself, and not from one connection. A damaged event
+    /// must fail again at the same place.
+    pub(super) async fn is_lasting(&self, error: &MySqlError) -> bool {
+        let MySqlError::Event { file, offset, .. } = error else {
+            return true;
+        };
+
+        let read_again = async {
+            let start = DumpStart::File {
+                name: file.clone(),
+                offset: *offset,
+            };
+            let mut dump = self.probe(start).await?;
+            // The events of a compressed transaction all start at its offset.
+            while dump
+                .stream
+                .next()
+                .await?
+                .is_some_and(|event| event.start == *offset)
+            {}
+            Ok::<_, MySqlError>(())
+        };
+        read_again.await.is_err_and(|error| error.is_damage())
+    }
+
     async fn oldest_position(&self) -> Result<BinlogPosition, MySqlError> {
         let oldest = self.state.oldest()?;
         match self.start_of(oldest).await {
@@ -249,7 +274,7 @@ impl<'s, S: LogServer> ServerLog<'s, S> {
         file: &BinlogFile,
     ) -> Result<Option<BinlogPosition>, MySqlError> {
         match self.start_of(file).await {
-            Err(error) if error.is_damage() => Ok(None),
+            Err(error) if error.is_damage() && self.is_lasting(&error).await => Ok(None),
             start => start.map(Some),
         }
     }
@@ -321,7 +346,11 @@ impl<'s, S: LogServer> ServerLog<'s, S> {
                 ..position.clone()
             })),
             Err(error) => match error.refusal() {
-                Some(DumpRefusal::PastEnd | DumpRefusal::Unreadable) => Ok(None),
+                Some(DumpRefusal::PastEnd | DumpRefusal::Unreadable)
+                    if self.is_lasting(&error).await =>
+                {
+                    Ok(None)
+                }
                 _ => Err(error),
             },
         }

@@ -128,7 +128,11 @@ impl BinlogSession {
 
         let batch = match reading.reader.read(context).await {
             Err(error) if find_refusal(&error).is_some_and(DumpRefusal::is_damage) => {
-                return self.pass_damage(reading).boxed().await?.ok_or(error);
+                return self
+                    .pass_damage(reading, &error)
+                    .boxed()
+                    .await?
+                    .ok_or(error);
             }
             batch => batch?,
         };
@@ -165,10 +169,20 @@ impl BinlogSession {
         Ok(())
     }
 
-    /// Returns the obstacle for a file that the server cannot read on, and reopens the stream at
-    /// the next file that it can read. Returns `None` if there is none, or a gap is the cause.
-    async fn pass_damage(&self, reading: &mut Reading) -> Result<Option<ChangeBatch>> {
+    /// Returns the obstacle for a damaged file, and reopens the stream at the next readable one.
+    /// Returns `None` if there is none, or the cause is a gap or the connection.
+    async fn pass_damage(
+        &self,
+        reading: &mut Reading,
+        error: &DatabaseError,
+    ) -> Result<Option<ChangeBatch>> {
         let log = self.log().await?;
+        let cause = error.specific().downcast_ref::<MySqlError>();
+        if let Some(cause) = cause
+            && !log.is_lasting(cause).await
+        {
+            return Ok(None);
+        }
         if log.has_gap(reading.position.get()?).await? {
             return Ok(None);
         }

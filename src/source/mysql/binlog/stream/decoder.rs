@@ -398,8 +398,11 @@ impl Place {
 
     #[cold]
     fn blame(&self, defect: Defect) -> MySqlError {
-        let Self { file, offset, .. } = self;
-        MySqlError::Protocol(format!("the binlog event after {file}:{offset} {defect}"))
+        MySqlError::Event {
+            file: self.file.clone(),
+            offset: self.offset,
+            defect,
+        }
     }
 }
 

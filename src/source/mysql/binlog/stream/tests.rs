@@ -286,7 +286,7 @@ async fn damage_in_unwanted_contents_is_an_error() {
         let received =
             receive_with(from_file(4), script.end(), 100_000, Interest::HeaderOnly).await;
         assert_eq!(received.kinds, "RF");
-        assert!(matches!(received.error, Some(MySqlError::Protocol(_))));
+        assert!(matches!(received.error, Some(MySqlError::Event { .. })));
     }
 }
 
@@ -303,7 +303,7 @@ async fn damaged_transaction_never_commits() {
         script.bytes[middle] ^= 1;
         let received = receive(from_file(4), script.commit().end(), 100_000).await;
         assert_eq!(received.kinds, expected);
-        assert!(matches!(received.error, Some(MySqlError::Protocol(_))));
+        assert!(matches!(received.error, Some(MySqlError::Event { .. })));
     }
 }
 
@@ -327,7 +327,10 @@ async fn malformed_events_are_errors() {
         case(&mut script);
         let received = receive(from_file(1000), script.end(), 4096).await;
         assert_eq!(received.kinds, "RF", "{number}");
-        let is_reported = matches!(received.error, Some(MySqlError::Protocol(_)));
+        let is_reported = matches!(
+            received.error,
+            Some(MySqlError::Event { .. } | MySqlError::Protocol(_))
+        );
         assert!(is_reported, "{number}");
     }
 }
