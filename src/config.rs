@@ -66,6 +66,7 @@ pub use options::rows::OPTIONS;
 pub use origin::{Layer, Origin};
 pub(crate) use raw::overrides::is_secret_override;
 pub use report::{ConfigErrors, ConfigFinding};
+pub(crate) use resolve::cleanup::parse_duration;
 pub(crate) use resolve::mysql::MySqlUrl;
 pub use settings::{
     ChangeTables, ContextHeaders, DeliveryOptions, FirstChange, Heartbeat, Http, Log, OffsetStore,

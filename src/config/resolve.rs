@@ -1,7 +1,7 @@
 //! The second configuration stage, which resolves raw keys to typed options for each module.
 
 mod avro;
-mod cleanup;
+pub(super) mod cleanup;
 mod connection_string;
 mod converters;
 mod cosmos;

@@ -18,8 +18,8 @@ pub(in crate::cli) struct EventFilterArgs {
     /// Select the events of this aggregate (record key). Can be repeated.
     #[arg(long = "aggregate", value_name = "KEY")]
     aggregates: Vec<String>,
-    /// Select events written at or after this time, e.g. '2026-03-04 05:06:07' (UTC by default) or
-    /// 1772600767000 (as printed by the Kafka CLI tools). PostgreSQL also accepts 'yesterday'.
+    /// Select events written at or after this time, e.g. 90m, '2 days ago', '2026-03-04 05:06:07' (UTC by
+    /// default) or 1772600767000 (as printed by the Kafka CLI tools). PostgreSQL also accepts 'yesterday'.
     #[arg(long, value_name = "TIME", value_parser = timestamp_parser())]
     since: Option<String>,
     /// Select events written before this time.

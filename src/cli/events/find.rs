@@ -82,9 +82,10 @@ impl FindArgs {
         });
 
         if !is_found && exit == Exit::Clean {
-            let message = "no matching row or record found (rows excluded by the publication's row filter are \
-                           ignored); if the rows have been deleted, use --topic to specify a topic to search, and \
-                           `outboxd peek` for the pending events";
+            let message = "no matching row or record found (rows that a publication's row filter excludes are \
+                           ignored). To search by record key instead of by event id, use --aggregate KEY. If the rows \
+                           have been deleted, use --topic to name a topic to search, and `outboxd peek` for the \
+                           pending events";
             return print_error(&message, Exit::Failed);
         }
         exit

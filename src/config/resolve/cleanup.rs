@@ -47,7 +47,8 @@ pub(super) fn check_message(reader: &mut ConfigReader<'_>, message: &MessageOpti
     }
 }
 
-fn parse_duration(text: &str) -> Result<Duration, &'static str> {
+/// Parses a number and a unit, such as `36h` or `2 days`.
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     let digits = text.chars().take_while(char::is_ascii_digit).count();
     let (number, unit) = text.split_at(digits);
     let number: u64 = number

@@ -133,6 +133,7 @@ impl EventSearch {
         let polled_rows = Box::pin(read_polled_rows(&mut rows, &self.blockers)).await?;
         let assumptions = Assumptions {
             tolerates_unreadable: config.sink.records().is_err(),
+            tolerates_outage: true,
             skipped: self.history.skipped.clone(),
             are_skips_unknown: self.history.is_unreadable,
             ..Assumptions::default()
@@ -142,6 +143,23 @@ impl EventSearch {
         let mut audit = Box::pin(audit).await?;
         audit.decisions.extend(skips);
         audit.decisions.retain(|_, decision| !decision.is_ambiguous);
+
+        // During an outage, the search is worth finishing only if a row is still waiting.
+        if let Some(outage) = audit
+            .read_failure
+            .take()
+            .filter(|_| !assumptions.tolerates_unreadable)
+        {
+            if digests
+                .iter()
+                .all(|digest| audit.verdicts.contains_key(digest))
+            {
+                return Err(Failure::NotYet(outage));
+            }
+            tracing::warn!(
+                "The broker could not be asked, so only the database was searched: {outage}"
+            );
+        }
 
         let Trace {
             records, values, ..
@@ -193,7 +211,7 @@ impl EventSearch {
         })
     }
 
-    /// Judges a row that is no longer pending, and whose broker keeps no records.
+    /// Judges a row that is no longer pending, and whose records cannot be read.
     fn judge_passed_row(&self, polled: Option<&PolledRowState>) -> EventState {
         match polled {
             Some(row) => EventState::Delivered(Some(row.mark.clone())),

@@ -119,7 +119,7 @@ impl Search {
         let bookmark = Bookmark::take(config).await?;
         self.is_pending_unknown |= matches!(bookmark, Bookmark::Unknown);
         match self.connect(config, assumptions).await {
-            Err(error) if assumptions.tolerates_unreadable && !error.class().is_transient() => {
+            Err(error) if assumptions.tolerates(&error) => {
                 self.reader = None;
                 self.read_failure = Some(ErrorChain(&error).to_string());
                 bookmark

@@ -9,6 +9,7 @@ use super::limits::AuditLimits;
 use super::proof::{Digest, is_uuid};
 use super::rows::{AuditedRow, RowOutput};
 use crate::model::{Partitioner, Record};
+use crate::relay::error::Failure;
 use crate::relay::event::ids::IdSet;
 use crate::relay::ledger::Skipped;
 use crate::sink::{FixedPartition, TopicState};
@@ -122,12 +123,25 @@ pub(in crate::relay) struct Assumptions {
     pub(in crate::relay) unsent_checksum: Option<u64>,
     /// Whether to continue without the topics if they cannot be read, other than temporarily.
     pub(in crate::relay) tolerates_unreadable: bool,
+    /// Whether to continue without the topics while the brokers are unavailable.
+    pub(in crate::relay) tolerates_outage: bool,
     /// Whether to wait for a log that receives changes late, instead of judging rows by their time.
     pub(in crate::relay) waits_for_capture: bool,
     /// The limits, if any. The caller has applied them to the selection of rows.
     pub(in crate::relay) limits: Option<AuditLimits>,
     /// Whether to omit a search that could prove rows, but could not show any to be missing.
     pub(in crate::relay) seeks_only_losses: bool,
+}
+
+impl Assumptions {
+    /// Returns whether to continue without the topics after this error.
+    pub(super) fn tolerates(&self, error: &Failure) -> bool {
+        if error.class().is_transient() {
+            self.tolerates_outage
+        } else {
+            self.tolerates_unreadable
+        }
+    }
 }
 
 /// Everything that a verdict depends on.

@@ -61,10 +61,7 @@ async fn find_does_not_read_the_whole_table() {
     let known = database.insert_event("CLM-1", "{}").await.to_string();
     let unknown = uuid::Uuid::nil().to_string();
     let setup = Setup::new(&database);
-    for (id, expected) in [
-        (known, "is not in any topic"),
-        (unknown, "no matching row or record"),
-    ] {
+    for (id, expected) in [(known, "is not in any topic"), (unknown, "--aggregate KEY")] {
         let before = read_counter(&database, "idx_scan").await;
         let output = setup.run_command("find", &[&id]);
         assert!(

@@ -4,11 +4,11 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use crate::support::database::TestDatabase;
-use crate::support::eventually;
 use crate::support::outboxd::Setup;
 use crate::support::polled::PolledOutbox;
 use crate::support::services::Services;
 use crate::support::topic;
+use crate::support::{eventually, free_port};
 
 async fn database() -> TestDatabase {
     PolledOutbox::with_claims(Services::shared()).await.database
@@ -521,4 +521,16 @@ async fn row_with_null_processed_flag_is_pending() {
     })
     .await;
     assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn find_shows_a_pending_row_while_the_broker_is_away() {
+    let outbox = PolledOutbox::with_claims(Services::shared()).await;
+    let id = outbox.write_claim("claim-1", "submitted").await;
+    let mut setup = default_setup(&outbox.database);
+    setup.set_kafka_address(&format!("127.0.0.1:{}", free_port()));
+
+    let output = setup.run_command("find", &[&id, "--since", "1 hour ago", "--json"]);
+    assert!(output.stdout.contains(r#""state":"pending""#), "{output}");
+    assert!(output.stderr.contains("could not be asked"), "{output}");
 }
