@@ -68,6 +68,9 @@ pub(crate) use raw::overrides::is_secret_override;
 pub use report::{ConfigErrors, ConfigFinding};
 pub(crate) use resolve::cleanup::parse_duration;
 pub(crate) use resolve::mysql::MySqlUrl;
+pub(crate) use resolve::sqlserver::connection_string::{
+    ConnectionProperty, ConnectionStringError, SqlServerConnectionString,
+};
 pub use settings::{
     ChangeTables, ContextHeaders, DeliveryOptions, FirstChange, Heartbeat, Http, Log, OffsetStore,
     OnFatal, PoisonPolicy,

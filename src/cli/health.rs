@@ -7,26 +7,28 @@ use super::config_args::ConfigArgs;
 use super::http_client::http_get;
 use super::{Exit, print_error, print_line};
 use crate::config::Environment;
-use crate::model::split_scheme;
+use crate::model::{HostPort, split_scheme};
 
 /// `outboxd health`
 #[derive(Debug, Args)]
 pub(super) struct HealthArgs {
     /// URL of the running process, or only a path. The path defaults to /health/ready, and the address
-    /// to that of a worker in the environment, or else to 127.0.0.1:8080.
+    /// to that of a worker in the environment, or else to OUTBOXD_HTTP_HOST and OUTBOXD_HTTP_PORT, or
+    /// 127.0.0.1:8080.
     #[arg(value_name = "URL")]
     url: Option<String>,
 }
 
 impl HealthArgs {
     pub(super) fn execute(self) -> Exit {
+        let environment = Environment::from_process();
         let mut url = self.url.unwrap_or_else(|| "/".to_owned());
         if url.starts_with('/') {
             let address = ConfigArgs::default().worker_address();
-            url.insert_str(0, address.as_deref().unwrap_or("127.0.0.1:8080"));
+            url.insert_str(0, &address.unwrap_or_else(|| default_address(&environment)));
         }
         let url = with_default_path(&url);
-        match http_get(&url, &Environment::from_process()) {
+        match http_get(&url, &environment) {
             Ok((status, body)) => {
                 print_line(&body);
                 match (200..300).contains(&status) {
@@ -40,6 +42,20 @@ impl HealthArgs {
             ),
         }
     }
+}
+
+fn default_address(environment: &Environment) -> String {
+    let variable = |name| {
+        environment
+            .get(name)
+            .map(str::trim)
+            .filter(|value| !value.is_empty())
+    };
+    let host = variable("OUTBOXD_HTTP_HOST").unwrap_or("127.0.0.1");
+    let port = variable("OUTBOXD_HTTP_PORT").and_then(|port| port.parse().ok());
+    HostPort::new(host, port.unwrap_or(8080))
+        .into_local()
+        .to_string()
 }
 
 fn with_default_path(url: &str) -> String {

@@ -27,7 +27,7 @@ mod selection;
 mod sink_type;
 mod sinks;
 mod source;
-mod sqlserver;
+pub(super) mod sqlserver;
 mod tokens;
 mod topics;
 mod tracing;

@@ -5,18 +5,17 @@ use std::str::FromStr;
 use secrecy::SecretString;
 use tokio_postgres::config::Host;
 
-use crate::config::MySqlUrl;
+use crate::config::{
+    ConnectionProperty, ConnectionStringError, MySqlUrl, SqlServerConnectionString,
+};
 use crate::infer::dialect::SqlFlavour;
 use crate::source::mysql::options::MySqlOptions;
 
-/// The URL parameters of SQL Server, and their options.
-const SQL_SERVER_PARAMETERS: [(&str, &str); 5] = [
-    ("encrypt", "driver.encrypt"),
-    ("trustServerCertificate", "driver.trustServerCertificate"),
-    ("hostNameInCertificate", "driver.hostNameInCertificate"),
-    ("serverCertificate", "driver.serverCertificate"),
-    ("instanceName", "database.instance"),
-];
+/// The parameters that stand for a part of the URL.
+const URL_PARAMETERS: [&str; 5] = ["user", "password", "dbname", "host", "port"];
+
+/// Values, each named as one of [`URL_PARAMETERS`] or as an option.
+type Parameters = Vec<(&'static str, String)>;
 
 const MYSQL_EXAMPLE: &str = "mysql://user@localhost:3306/claims";
 
@@ -44,9 +43,11 @@ pub(super) enum DatabaseUrlError {
     #[error("--database does not specify a {0}; use a URL such as {1}")]
     Missing(&'static str, &'static str),
     #[error(
-        "--database has a parameter that init does not support for SQL Server; use encrypt, trustServerCertificate, hostNameInCertificate, serverCertificate or instanceName"
+        "--database has the parameter {0:?}, which outboxd does not know; correct or remove it"
     )]
-    UnknownParameter,
+    UnknownParameter(String),
+    #[error("--database is invalid: {0}")]
+    Jdbc(#[from] ConnectionStringError),
     #[error("--database is invalid: {0}; use a URL such as {MYSQL_EXAMPLE}?sslMode=REQUIRED")]
     MySql(&'static str),
 }
@@ -111,49 +112,30 @@ impl FromStr for DatabaseUrl {
             ),
         };
         let is_postgres = dialect == SqlFlavour::Postgres;
-        let decode =
-            |query: &str| Vec::from_iter(form_urlencoded::parse(query.as_bytes()).into_owned());
-        let (base, parameters) = match (dialect, text.split_once(';')) {
-            // The JDBC driver's parameters are separated by semicolons, and are not encoded.
-            (SqlFlavour::SqlServer, Some((address, rest)))
-                if !rest.contains('@') || !address.contains('@') && rest.contains('=') =>
+
+        let (base, parameters) = match text.split_once(';') {
+            // A URL's password can have a semicolon too.
+            Some((address, rest))
+                if !is_postgres
+                    && (!rest.contains('@') || !address.contains('@') && rest.contains('=')) =>
             {
-                let pairs = rest.split(';').filter_map(|pair| pair.split_once('='));
-                (
-                    address,
-                    pairs
-                        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                        .collect(),
-                )
+                split_jdbc(address, rest)?
             }
-            _ => {
-                let (base, query) = text.split_once('?').unwrap_or((text, ""));
-                (base, decode(query))
-            }
+            _ => split_url(text, is_postgres)?,
         };
+
         // Both URLs have the same syntax, so tokio-postgres parses all but the further options.
         let scheme = if is_postgres { "" } else { "postgres://" };
         let mut query = form_urlencoded::Serializer::new(String::new());
         let mut options = Vec::new();
         for (name, value) in parameters {
-            match (name.as_str(), dialect) {
-                ("user" | "password" | "dbname" | "host" | "port", _) => {
-                    query.append_pair(&name, &value);
-                }
-                ("database" | "databaseName", SqlFlavour::SqlServer) => {
-                    query.append_pair("dbname", &value);
-                }
-                (_, SqlFlavour::SqlServer) => {
-                    let mut known = SQL_SERVER_PARAMETERS.iter();
-                    let known = known.find(|(parameter, _)| parameter.eq_ignore_ascii_case(&name));
-                    options.push((known.ok_or(DatabaseUrlError::UnknownParameter)?.1, value));
-                }
-                ("sslmode", _) => options.push(("database.sslmode", value)),
-                ("sslrootcert", _) => options.push(("database.sslrootcert", value)),
-                // Ignore other parameters, such as application_name: outboxd sets its own.
-                _ => {}
+            if URL_PARAMETERS.contains(&name) {
+                query.append_pair(name, &value);
+            } else {
+                options.push((name, value));
             }
         }
+
         // tokio-postgres requires spaces to be encoded as %20.
         let query = query.finish().replace('+', "%20");
         let config = tokio_postgres::Config::from_str(&format!("{scheme}{base}?{query}"));
@@ -169,7 +151,7 @@ impl FromStr for DatabaseUrl {
             .ok_or(DatabaseUrlError::Missing("user", example))?;
         let port = config.get_ports().first().copied();
         // tokio-postgres substitutes its own default for a missing port.
-        let stated = port.filter(|port| base.contains(&format!(":{port}")));
+        let stated = port.filter(|port| base.is_empty() || base.contains(&format!(":{port}")));
         let (port, database) = match is_postgres {
             true => (port.or(Some(5432)), config.get_dbname().or(Some(user))),
             false => (stated, config.get_dbname()),
@@ -187,6 +169,74 @@ impl FromStr for DatabaseUrl {
                 .map(|password| String::from_utf8_lossy(password).into_owned().into()),
             options,
         })
+    }
+}
+
+/// Splits a URL into its parameters and the part before them.
+fn split_url(text: &str, is_postgres: bool) -> Result<(&str, Parameters), DatabaseUrlError> {
+    let (base, query) = text.split_once('?').unwrap_or((text, ""));
+
+    let mut parameters = Vec::new();
+    for (name, value) in form_urlencoded::parse(query.as_bytes()).into_owned() {
+        let name = match URL_PARAMETERS.into_iter().find(|known| *known == name) {
+            Some(name) => name,
+            None if !is_postgres => {
+                let property = ConnectionProperty::from_keyword(&name);
+                name_property(property.ok_or(DatabaseUrlError::UnknownParameter(name))?)
+            }
+            None if name == "sslmode" => "database.sslmode",
+            None if name == "sslrootcert" => "database.sslrootcert",
+            // Ignore other parameters, such as application_name: outboxd sets its own.
+            None => continue,
+        };
+        parameters.push((name, value));
+    }
+    Ok((base, parameters))
+}
+
+/// Like [`split_url`], for the properties of SQL Server's JDBC driver. They may also follow a URL.
+fn split_jdbc<'t>(
+    address: &'t str,
+    properties: &str,
+) -> Result<(&'t str, Parameters), DatabaseUrlError> {
+    let is_url = address.contains(['@', '/']);
+    let (base, server) = if is_url { (address, "") } else { ("", address) };
+
+    let mut parsed =
+        SqlServerConnectionString::parse(&format!("jdbc:sqlserver://{server};{properties}"))?;
+    if let Some(keyword) = parsed.unknown_keywords.pop() {
+        return Err(DatabaseUrlError::UnknownParameter(keyword));
+    }
+
+    let settings = parsed.settings.into_iter();
+    Ok((
+        base,
+        settings
+            .map(|(property, value)| (name_property(property), value))
+            .collect(),
+    ))
+}
+
+const fn name_property(property: ConnectionProperty) -> &'static str {
+    match property {
+        ConnectionProperty::Server => "host",
+        ConnectionProperty::Port => "port",
+        ConnectionProperty::Database => "dbname",
+        ConnectionProperty::User => "user",
+        ConnectionProperty::Password => "password",
+        ConnectionProperty::Instance => "database.instance",
+        ConnectionProperty::Encrypt => "driver.encrypt",
+        ConnectionProperty::TrustServerCertificate => "driver.trustServerCertificate",
+        ConnectionProperty::HostNameInCertificate => "driver.hostNameInCertificate",
+        ConnectionProperty::ServerCertificate => "driver.serverCertificate",
+        ConnectionProperty::ApplicationIntent => "driver.applicationIntent",
+        ConnectionProperty::ConnectTimeout => "driver.loginTimeout",
+        ConnectionProperty::CommandTimeout => "driver.queryTimeout",
+        ConnectionProperty::ApplicationName => "driver.applicationName",
+        ConnectionProperty::IntegratedSecurity => "driver.integratedSecurity",
+        ConnectionProperty::Authentication => "driver.authentication",
+        ConnectionProperty::IdentityClientId => "driver.msiClientId",
+        ConnectionProperty::FailoverPartner => "driver.failoverPartner",
     }
 }
 
@@ -234,6 +284,11 @@ mod tests {
                 "app@db:3307/shop",
                 None,
             ),
+            (
+                "jdbc:sqlserver://db;DatabaseName=app;user=u;password={a;b=c}",
+                "u@db:0/app",
+                Some("a;b=c"),
+            ),
             ("mssql://sa@db?database=claims", "sa@db:0/claims", None),
             (
                 "jdbc:sqlserver://db:1433;databaseName=claims;user=sa;password=a+b@;",
@@ -256,6 +311,12 @@ mod tests {
         assert_eq!(tls, expected);
         let (_, _, tls) = parse("sqlserver://a@db/c?TrustServerCertificate=true");
         assert_eq!(tls, [("driver.trustServerCertificate", "true".to_owned())]);
+        let (_, _, options) = parse(r"jdbc:sqlserver://db\east;database=c;user=a;loginTimeout=30");
+        let expected = [
+            ("database.instance", "east".to_owned()),
+            ("driver.loginTimeout", "30".to_owned()),
+        ];
+        assert_eq!(options, expected);
         let (_, _, tls) = parse("mysql://a@db/c?ssl-mode=VERIFY_CA");
         assert_eq!(tls, [("database.ssl.mode", "verify_ca".to_owned())]);
         let (_, _, tls) = parse("jdbc:mariadb://db/c?user=a&sslMode=verify-full");
@@ -275,8 +336,8 @@ mod tests {
                 DatabaseUrlError::Missing("database", "sqlserver://user@localhost:1433/claims"),
             ),
             (
-                "sqlserver://sa@db/claims?pwd=S3cr3t",
-                DatabaseUrlError::UnknownParameter,
+                "sqlserver://sa@db/claims?pasword=S3cr3t",
+                DatabaseUrlError::UnknownParameter("pasword".to_owned()),
             ),
             (
                 "mysql://app:S3cr3t@db/claims?requireSSL=true",

@@ -58,6 +58,9 @@ impl<'a> Destination<'a> {
     pub(super) fn refusal(&self, topic: Option<&str>) -> Option<&'static str> {
         match (self, self.entity().zip(topic)) {
             (Self::Invalid(reason), _) => Some(*reason),
+            _ if topic.is_some_and(|topic| topic.contains("${routedByValue}")) => Some(
+                "--topic names a column in braces, such as 'outbox.event.{aggregatetype}'; use that instead of ${routedByValue}",
+            ),
             (_, Some((entity, topic))) if entity != topic => Some(
                 "--topic differs from the EntityPath in the connection string; remove it, or use the namespace's connection string",
             ),

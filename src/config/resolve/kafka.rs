@@ -120,9 +120,9 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
     let partitioner = partitioner::property(reader, &mut settings);
     let configured = settings.remove(BOOTSTRAP);
     let bootstrap_servers = match (configured, &base) {
-        (Some(setting), _) => brokers(reader, setting.key, setting.text).map(str::to_owned),
+        (Some(setting), _) => brokers(reader, setting.key, setting.text).map(strip_schemes),
         (None, Some(base)) => Some(base.bootstrap_servers.clone()),
-        (None, None) => reader.text(BOOTSTRAP).map(str::to_owned),
+        (None, None) => reader.text(BOOTSTRAP).map(strip_schemes),
     };
     let is_event_hubs = is_event_hubs(reader, base.is_some(), bootstrap_servers.as_deref());
     let is_emulator = base.as_ref().is_some_and(is_plaintext);
@@ -228,4 +228,19 @@ fn brokers<'a>(reader: &mut ConfigReader<'_>, key: &str, servers: &'a str) -> Op
         "use a comma-separated list of host:port pairs",
     );
     None
+}
+
+/// Removes prefixes such as `http://` or a listener's name, which the Java client ignores. librdkafka
+/// accepts only a security protocol there.
+fn strip_schemes(servers: &str) -> String {
+    const PROTOCOLS: [&str; 4] = ["plaintext", "ssl", "sasl_plaintext", "sasl_ssl"];
+    let servers = servers
+        .split(',')
+        .map(|server| match server.split_once("://") {
+            Some((scheme, address)) if !PROTOCOLS.contains(&&*scheme.trim().to_lowercase()) => {
+                address
+            }
+            _ => server,
+        });
+    Vec::from_iter(servers).join(",")
 }

@@ -2,7 +2,7 @@
 //!
 //! Settings come from Debezium's keys, JDBC driver properties, or a connection string.
 
-mod connection_string;
+pub(in crate::config) mod connection_string;
 mod login;
 mod properties;
 mod server;

@@ -19,10 +19,9 @@ pub(crate) fn diagnose_login(error: &SourceError, source: &SourceOptions) -> Fin
             "GRANT CONNECT ON DATABASE {} TO {role};",
             escape_identifier(&source.database)
         )),
-        Some("3D000") => sql(format!(
-            "CREATE DATABASE {};",
-            escape_identifier(&source.database)
-        )),
+        Some("3D000") => {
+            advice("correct the database's name; `psql --list` shows those that exist")
+        }
         Some("28P01") => advice(
             "set database.user and database.password; if the role does not exist yet, `outboxd setup` prints the \
              SQL to create it, and `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT` runs it",

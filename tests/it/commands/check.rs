@@ -219,7 +219,7 @@ async fn unknown_database_and_wrong_password_are_distinguished() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::new(&database);
     setup.set("database.dbname", "no_such_database");
-    check(&setup).assert_exit(3, &[r#"CREATE DATABASE "no_such_database";"#]);
+    check(&setup).assert_exit(3, &["correct the database's name"]);
     setup.set("database.dbname", &database.name);
     setup.set("database.password", "S3cr3t-wrong");
     let output = check(&setup);
@@ -275,4 +275,12 @@ async fn unsuitable_server_settings_are_reported() {
     database
         .execute("SELECT pg_drop_replication_slot('taken')")
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheme_of_a_broker_is_ignored_as_by_the_java_client() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    setup.set_kafka_address(&format!("http://{}", Services::without_postgres().kafka));
+    check(&setup).assert_exit(0, &[]);
 }

@@ -94,9 +94,11 @@ async fn health_command_exit_code_reflects_instance_health() {
     let mut outboxd = setup.start().await;
     outboxd.wait_for_ready_status(200).await;
     let url = format!("http://{}", outboxd.http_address().unwrap());
+    let (_, port) = url.rsplit_once(':').unwrap();
     let run_health = |url: &str| {
         let output = std::process::Command::new(env!("CARGO_BIN_EXE_outboxd"))
             .args(["health", url])
+            .env("OUTBOXD_HTTP_PORT", port)
             .output()
             .expect("the binary starts");
         let text = [output.stdout, output.stderr].concat();
@@ -119,7 +121,7 @@ async fn health_command_exit_code_reflects_instance_health() {
     })
     .await;
     assert!(text.contains("paused; resume with"), "{text}");
-    assert_eq!(run_health(&format!("{url}/health/live")).0, Some(0));
+    assert_eq!(run_health("/health/live").0, Some(0));
     assert_eq!(outboxd.stop().await, 0);
     let (code, text) = run_health(&url);
     assert_eq!(code, Some(1), "{text}");

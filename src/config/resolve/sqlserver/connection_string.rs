@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 /// A connection property, independent of the keyword used for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ConnectionProperty {
+pub(crate) enum ConnectionProperty {
     Server,
     Port,
     Instance,
@@ -111,7 +111,7 @@ const IGNORED_KEYWORDS: &[&str] = &[
 
 impl ConnectionProperty {
     /// Looks up a keyword, ignoring case and whitespace.
-    pub(super) fn from_keyword(keyword: &str) -> Option<Self> {
+    pub(crate) fn from_keyword(keyword: &str) -> Option<Self> {
         let keyword = normalise(keyword);
         let entry = KEYWORDS.iter().find(|(name, _)| *name == keyword);
         entry.map(|(_, setting)| *setting)
@@ -130,16 +130,16 @@ fn normalise(keyword: &str) -> String {
 
 /// A parsed connection string.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
-pub(super) struct SqlServerConnectionString {
+pub(crate) struct SqlServerConnectionString {
     /// The settings. The last duplicate wins, as in Microsoft's drivers.
-    pub(super) settings: BTreeMap<ConnectionProperty, String>,
+    pub(crate) settings: BTreeMap<ConnectionProperty, String>,
     /// Unrecognised keywords.
-    pub(super) unknown_keywords: Vec<String>,
+    pub(crate) unknown_keywords: Vec<String>,
 }
 
 /// A connection string syntax error. Messages never quote the input, which may contain a password.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub(super) enum ConnectionStringError {
+pub(crate) enum ConnectionStringError {
     #[error("part {0} of the connection string has no = between key and value")]
     NoValue(usize),
     #[error("unterminated quote or brace in part {0} of the connection string")]
@@ -149,7 +149,7 @@ pub(super) enum ConnectionStringError {
 }
 
 impl SqlServerConnectionString {
-    pub(super) fn parse(text: &str) -> Result<Self, ConnectionStringError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ConnectionStringError> {
         const JDBC: &str = "jdbc:sqlserver://";
         let text = text.trim();
         let mut parsed = Self::default();
