@@ -19,7 +19,10 @@ pub(super) async fn skip(
     let position = target.position.map(|text| text.parse::<Lsn>()).transpose();
     let mut events = target.events.unwrap_or_default();
     let lsn = match (position, &events[..], &target.table) {
-        (Ok(Some(lsn)), [] | [_], None) => lsn,
+        (Ok(Some(lsn)), [], None) => lsn,
+        // The stream finds a shared id only at its second event. With exactly-once delivery, a committed
+        // position could have passed the first by then.
+        (Ok(Some(lsn)), [_], None) if config.transactions.is_none() => lsn,
         (Ok(lsn), [id], table) => {
             Box::pin(find_transaction(config, id, table.as_ref(), lsn)).await?
         }
@@ -57,6 +60,9 @@ async fn find_transaction(
     let mut matches = Vec::new();
     let mut in_other_tables = Vec::new();
     let mut on_event = |event: PendingEvent| {
+        if lsn.is_some_and(|lsn| event.lsn > lsn) {
+            return ControlFlow::Break(());
+        }
         if event.id == id && lsn.is_none_or(|lsn| lsn == event.lsn) {
             if table.is_none() || event.table.as_ref() == table {
                 matches.push(event.lsn);

@@ -2,11 +2,13 @@
 
 use crate::log::gap_matrix::comment;
 use crate::support::database::TestDatabase;
+use crate::support::exactly_once;
 use crate::support::missing_events::reports_gap;
 use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::services::{Services, skip_before_postgres};
 use crate::support::topic;
+use crate::support::topic::isolation::read_committed;
 use crate::support::{deduplicate, eventually};
 
 /// The ID of an event that cannot be routed to a valid topic.
@@ -167,6 +169,40 @@ async fn skip_spares_another_event_with_the_id_in_its_transaction() {
     setup.run_command("skip", &arguments).assert_exit(0, &[]);
     database.wait_until_confirmed().await;
     assert_eq!(keys(&database), ["valid"]);
+}
+
+/// The rows between the two events fill several Kafka transactions.
+#[tokio::test(flavor = "multi_thread")]
+async fn refused_skip_commits_no_position_past_an_event_with_the_id() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    exactly_once::enable(&mut setup, &database);
+    setup.set("max.queue.size", "4");
+    assert_eq!(setup.start().await.stop().await, 0);
+
+    let transaction = format!(
+        "INSERT INTO outbox VALUES ('{POISON_ID}', 'claim', 'valid', 't', '{{}}');
+         INSERT INTO outbox SELECT gen_random_uuid(), 'claim', 'other', 't', '{{}}' FROM generate_series(1, 20);
+         DELETE FROM outbox;
+         INSERT INTO outbox VALUES ('{POISON_ID}', 'no topic', 'k', 't', '{{}}')"
+    );
+    database.execute(&transaction).await;
+
+    // The first message begins the transaction, and has its commit position.
+    let commit = format!(
+        "SELECT ('0/0'::pg_lsn + ('x' || encode(substr(data, 2, 8), 'hex'))::bit(64)::bigint)::text \
+         FROM pg_logical_slot_peek_binary_changes('{name}', NULL, NULL, 'proto_version', '1', 'publication_names', '{name}') \
+         WHERE xid = (SELECT xmin FROM outbox) LIMIT 1",
+        name = database.name
+    );
+    let lsn = database.query_text(&commit).await.unwrap();
+    let arguments = ["--lsn", &lsn, "--id", POISON_ID, "--reason", "a test"];
+    setup.run_command("skip", &arguments).assert_exit(1, &[]);
+
+    wait_for_poison_lsn(&mut setup.spawn()).await;
+    let topic = format!("{}.claim.events", database.name);
+    let records = read_committed(&database.services.kafka, &topic);
+    assert_eq!(records[0].key_text(), "valid");
 }
 
 /// Adds a column whose values the server can store but not output, like a 540 MB `bytea` value.
