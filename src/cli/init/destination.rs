@@ -128,6 +128,13 @@ mod tests {
     const STRING: &str = "Endpoint=sb://shop.example/;SharedAccessKey=S3cr3t=;EntityPath=orders";
 
     #[test]
+    fn topic_with_debeziums_placeholder_is_refused() {
+        let refusal = |topic| Destination::of("a:9092").refusal(Some(topic));
+        assert!(refusal("outbox.event.${routedByValue}").is_some());
+        assert_eq!(refusal("outbox.event.{aggregatetype}"), None);
+    }
+
+    #[test]
     fn each_form_gets_its_options_and_no_secret() {
         let reference = "${env:SERVICEBUS_CONNECTION}";
         for (brokers, expected) in [

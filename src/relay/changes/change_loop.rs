@@ -191,6 +191,11 @@ impl ChangeLoop<'_, '_> {
     }
 
     fn begin(&mut self, transaction: SourcePosition, committed: Timestamp) -> Result<(), Failure> {
+        // A log can yield the events of a table that the role cannot see.
+        if self.state.has_outbox == Some(false) {
+            self.ledger.change(|record| record.holds_position = false);
+        }
+
         let checkpoint = self.progress.next_checkpoint();
         self.delivery
             .begin(Transaction::new(checkpoint, committed))?;

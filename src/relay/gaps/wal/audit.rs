@@ -312,6 +312,7 @@ fn assume(
         is_rest_unsent: is_complete == Some(true) && !may_be_older,
         unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
         tolerates_unreadable: true,
+        tolerates_outage: false,
         waits_for_capture: false,
         limits: stream.map(|_| AuditLimits::new(config)),
         seeks_only_losses: stream.is_some() && gap.is_tentative,

@@ -375,7 +375,13 @@ impl Assembler {
         let names = self.position.tables.outbox_names(&self.outboxes);
         self.outboxes.recognise(names);
 
-        if let TableChange::Create(name, _) | TableChange::Copy { to: name, .. } = change
+        let covered = match change {
+            TableChange::Create(name, _) | TableChange::Copy { to: name, .. } => Some(name),
+            // Known columns show that the reader has followed the table under its former name.
+            TableChange::Rename { to, .. } => self.position.tables.columns(to).map(|_| to),
+            _ => None,
+        };
+        if let Some(name) = covered
             && self.outboxes.contains(name)
             && self.position_table.as_ref() != Some(name)
         {
