@@ -94,7 +94,9 @@ async fn view_of_a_renamed_outbox_belongs_to_the_application() {
 
     let mut runbook = open("change-outbox", &deployment);
     runbook.set_variable("NEW_NAME", "events");
-    deployment.follow([block(&runbook, "CREATE VIEW")]).await;
+    deployment
+        .follow([block(&runbook, "CREATE VIEW"), Step::CatchUp])
+        .await;
 
     let migration = "DROP VIEW outbox; ALTER TABLE events RENAME TO outbox";
     deployment.source.execute_as_application(migration).await;
