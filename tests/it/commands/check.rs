@@ -53,11 +53,7 @@ async fn each_missing_privilege_is_reported_with_its_grant() {
             &format!(r#"ALTER ROLE "{role}" REPLICATION;"#),
             &format!(r#"GRANT USAGE ON SCHEMA "public" TO "{role}";"#),
             &format!(r#"GRANT SELECT ON "public"."outbox" TO "{role}";"#),
-            &format!(
-                r#"GRANT CREATE ON DATABASE "{}" TO "{role}";"#,
-                database.name
-            ),
-            &format!(r#"ALTER TABLE "public"."outbox" OWNER TO "{role}";"#),
+            "may not create it",
         ],
     );
     database

@@ -337,8 +337,10 @@ fn check_primary_key(outbox: &OutboxFacts, config: &PostgresSettings) -> Option<
                 "Table {} has no primary key, so two events could share an id. Consumers rely on the id to detect duplicates.",
                 outbox.table.name
             ),
-advice(format!(
-"check that the application never repeats a value in column '{}'", router.id_column)),
+            advice(format!(
+                "check that the application never repeats a value in column '{}'",
+                router.id_column
+            )),
         )
     })
 }
