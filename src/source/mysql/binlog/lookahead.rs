@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::event::{BinlogEvent, Body};
 use super::position::{BinlogFile, BinlogPosition, TransactionMark};
+use super::resume::is_lasting;
 use super::server::LogEnd;
 use super::stream::{DumpRequest, DumpStart, EventStream, Interest};
 use super::transaction::BinlogTransaction;
@@ -81,6 +82,13 @@ impl Lookahead {
         let progress = match self.read_events(options, deadline, visit).await {
             // Before the first transaction is recognised, this may be another server's log.
             Err(error) if error.is_damage() && self.place.first.is_none() => {
+                if !is_lasting(&error, |request| {
+                    EventStream::open(options, request).boxed()
+                })
+                .await
+                {
+                    return Err(error);
+                }
                 LookaheadProgress::Damaged
             }
             outcome => outcome?,

@@ -7,8 +7,10 @@
 //! - `start` decides what a start must check.
 //! - `route` decides from the server's files and GTIDs how the position can be found.
 //! - `dump` opens the binlog, and reads the header of a file.
+//! - `damage` tells a damaged file from a faulty connection.
 //! - `gap` describes a position that cannot be found, and selects where to resume.
 
+mod damage;
 mod dump;
 mod gap;
 mod interface;
@@ -19,6 +21,7 @@ mod tests;
 
 use std::sync::Arc;
 
+pub(super) use damage::is_lasting;
 use dump::Dump;
 pub(super) use interface::{LogServer, LogStream};
 use route::{BinlogGap, Route};
@@ -138,35 +141,15 @@ impl<'s, S: LogServer> ServerLog<'s, S> {
         Ok(None)
     }
 
-    /// Returns whether an error comes from the log itself, and not from one connection. A damaged event
-    /// must fail again at the same place.
+    /// See [`is_lasting`].
     pub(super) async fn is_lasting(&self, error: &MySqlError) -> bool {
-        let MySqlError::Event { file, offset, .. } = error else {
-            return true;
-        };
-
-        let read_again = async {
-            let start = DumpStart::File {
-                name: file.clone(),
-                offset: *offset,
-            };
-            let mut dump = self.probe(start).await?;
-            // The events of a compressed transaction all start at its offset.
-            while dump
-                .stream
-                .next()
-                .await?
-                .is_some_and(|event| event.start == *offset)
-            {}
-            Ok::<_, MySqlError>(())
-        };
-        read_again.await.is_err_and(|error| error.is_damage())
+        is_lasting(error, |request| self.server.dump(request)).await
     }
 
     async fn oldest_position(&self) -> Result<BinlogPosition, MySqlError> {
         let oldest = self.state.oldest()?;
         match self.start_of(oldest).await {
-            Err(error) if error.is_damage() => {
+            Err(error) if error.is_damage() && self.is_lasting(&error).await => {
                 let damaged = BinlogPosition::new(oldest.clone(), FIRST_EVENT);
                 self.start_after(&damaged).await?.ok_or(error)
             }

@@ -11,6 +11,7 @@ use super::packets::MAX_CHUNK_BYTES;
 use super::*;
 use crate::model::ErrorClass;
 use crate::source::mysql::binlog::event::Body;
+use crate::source::mysql::binlog::resume::is_lasting;
 use crate::source::mysql::error::DumpRefusal;
 
 const FILE: &str = "binlog.000001";
@@ -463,5 +464,24 @@ async fn busy_stream_lets_other_tasks_run() {
         turns.store(0, Ordering::Relaxed);
         while stream.next().await.unwrap().is_some() {}
         assert!(turns.load(Ordering::Relaxed) >= 7);
+    }
+}
+
+#[tokio::test]
+async fn event_is_damaged_only_if_it_fails_again() {
+    let error = MySqlError::Event {
+        file: FILE.to_owned(),
+        offset: 100,
+        defect: "has a wrong checksum",
+    };
+    for is_altered in [false, true] {
+        let mut script = Script::at(100, true);
+        *script.commit().bytes.last_mut().unwrap() ^= u8::from(is_altered);
+        let (stream, mut server) = connect(from_file(100), false, 4096);
+        server.write_all(&script.commit().end()).await.unwrap();
+
+        let result =
+            is_lasting::<EventStream>(&error, |_| Box::pin(std::future::ready(Ok(stream))));
+        assert_eq!(result.await, is_altered);
     }
 }
