@@ -1,7 +1,7 @@
 //! Decides what becomes of a gap after an automatic audit.
 
 use super::audit::GapAudit;
-use crate::relay::ledger::{AuditResult, Gap};
+use crate::relay::ledger::{AuditResult, Gap, GapBoundary};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum GapOutcome {
@@ -21,6 +21,9 @@ impl GapOutcome {
         let counts = &result.audit.counts;
         let has_loss = counts.missing > counts.unsendable;
         let had_loss = gap.result.as_ref().is_some_and(|it| it.missing > 0);
+        // A table that may have been renamed is new too, but its rows can be of any age.
+        let is_just_created = gap.has_only_new_tables && gap.since != GapBoundary::default();
+
         match result.omission() {
             _ if result.is_complete() => Self::Proven,
             _ if gap.is_precaution() && has_loss && is_rerouted => Self::without_result(
@@ -30,7 +33,7 @@ impl GapOutcome {
             Some(omission) if !has_loss && (gap.is_precaution() || had_loss) => {
                 Self::without_result(gap, omission.to_string())
             }
-            None if gap.is_precaution() && !has_loss && gap.has_only_new_tables => {
+            None if gap.is_precaution() && !has_loss && is_just_created => {
                 Self::PublishedAtCreation(result.summary())
             }
             None if (gap.is_precaution() || result.is_doubt_unfounded) && !has_loss => {

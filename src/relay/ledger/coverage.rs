@@ -136,7 +136,11 @@ impl KnownTables {
         let name = hash(table);
         self.names.insert(name);
         self.dropped.retain(|dropped| *dropped != name);
-        self.awaited.retain(|awaited| *awaited != name);
+
+        // A full list stands for every name, so it stays full.
+        if self.awaited.len() < MAX_DROPPED {
+            self.awaited.retain(|awaited| *awaited != name);
+        }
     }
 
     /// Records that the rows of a listed table are being passed.

@@ -181,7 +181,8 @@ impl Tracker {
             self.tables.iter().map(|(id, name)| (id.0, name)).collect();
         let has_gap = |table: &TableName, xid: u32| {
             self.gaps().any(|gap| {
-                let is_just_listed = gap.has_only_new_tables && gap.until_xid == now.next_xid.0;
+                let is_just_listed =
+                    gap.has_only_new_tables && !gap.is_tentative && gap.until_xid == now.next_xid.0;
                 gap.backfill.is_some_and(|backfill| backfill.xid == xid)
                     || (is_just_listed || gap.ongoing.is_some()) && gap.covers(table)
             })

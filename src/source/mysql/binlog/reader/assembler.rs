@@ -377,7 +377,7 @@ impl Assembler {
 
         let covered = match change {
             TableChange::Create(name, _) | TableChange::Copy { to: name, .. } => Some(name),
-            // Known columns show that the reader has followed the table under its former name.
+            // With known columns, its rows were either read under the former name, or are audited below.
             TableChange::Rename { to, .. } => self.position.tables.columns(to).map(|_| to),
             _ => None,
         };

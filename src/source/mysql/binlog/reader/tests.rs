@@ -428,7 +428,6 @@ fn obstacle_comes_after_earlier_events_and_is_passed() {
             "BEGIN|+b|INSERT INTO outbox VALUES (1)|X",
             "stop:70 begin:70 b end:120",
         ),
-        ("CREATE TABLE outbox SELECT 1", "stop:70 end:90"),
         ("!", "stop:70 end:90"),
         ("BEGIN|?|?|X", "stop:70 end:120"),
         ("BEGIN|*|X", "stop:70 end:110"),
@@ -477,6 +476,10 @@ fn only_a_certain_creation_covers_an_outbox() {
         ("CREATE TABLE outbox (id int)", "Covered:outbox end:30"),
         ("CREATE TABLE outbox LIKE template", "Covered:outbox end:30"),
         ("CREATE TABLE IF NOT EXISTS outbox (id int)", "end:30"),
+        (
+            "CREATE TABLE outbox SELECT 1",
+            "Covered:outbox stop:10 end:30",
+        ),
         ("CREATE TABLE orders (id int)", "end:30"),
     ] {
         assert_eq!(read(&format!("G|{creation}")), expected);

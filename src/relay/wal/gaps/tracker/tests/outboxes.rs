@@ -171,3 +171,15 @@ fn restored_table_opens_gap_only_if_the_restore_takes_too_long() {
     assert_eq!(server.observe(&mut process, CHECK), [false]);
     assert_eq!(server.stored.gaps.open[0].recreated, ["t1.outbox"]);
 }
+
+#[test]
+fn audit_of_an_altered_table_does_not_replace_the_gap_of_its_late_publication() {
+    let mut server = Server::new(true);
+    let mut process = server.run();
+    process.settings.wants_earlier_rows = true;
+
+    server.publish(1);
+    server.publication().altered_since_creation = vec![1];
+    inspect(&mut process, &[1], &[], false);
+    assert_eq!(server.observe(&mut process, CHECK), [true, false]);
+}
