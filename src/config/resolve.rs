@@ -1,7 +1,7 @@
 //! The second configuration stage, which resolves raw keys to typed options for each module.
 
 mod avro;
-mod cleanup;
+pub(super) mod cleanup;
 mod connection_string;
 mod converters;
 mod cosmos;
@@ -27,7 +27,7 @@ mod selection;
 mod sink_type;
 mod sinks;
 mod source;
-mod sqlserver;
+pub(super) mod sqlserver;
 mod tokens;
 mod topics;
 mod tracing;

@@ -58,6 +58,9 @@ impl<'a> Destination<'a> {
     pub(super) fn refusal(&self, topic: Option<&str>) -> Option<&'static str> {
         match (self, self.entity().zip(topic)) {
             (Self::Invalid(reason), _) => Some(*reason),
+            _ if topic.is_some_and(|topic| topic.contains("${routedByValue}")) => Some(
+                "--topic names a column in braces, such as 'outbox.event.{aggregatetype}'; use that instead of ${routedByValue}",
+            ),
             (_, Some((entity, topic))) if entity != topic => Some(
                 "--topic differs from the EntityPath in the connection string; remove it, or use the namespace's connection string",
             ),
@@ -123,6 +126,13 @@ mod tests {
     use super::*;
 
     const STRING: &str = "Endpoint=sb://shop.example/;SharedAccessKey=S3cr3t=;EntityPath=orders";
+
+    #[test]
+    fn topic_with_debeziums_placeholder_is_refused() {
+        let refusal = |topic| Destination::of("a:9092").refusal(Some(topic));
+        assert!(refusal("outbox.event.${routedByValue}").is_some());
+        assert_eq!(refusal("outbox.event.{aggregatetype}"), None);
+    }
 
     #[test]
     fn each_form_gets_its_options_and_no_secret() {

@@ -53,11 +53,7 @@ async fn each_missing_privilege_is_reported_with_its_grant() {
             &format!(r#"ALTER ROLE "{role}" REPLICATION;"#),
             &format!(r#"GRANT USAGE ON SCHEMA "public" TO "{role}";"#),
             &format!(r#"GRANT SELECT ON "public"."outbox" TO "{role}";"#),
-            &format!(
-                r#"GRANT CREATE ON DATABASE "{}" TO "{role}";"#,
-                database.name
-            ),
-            &format!(r#"ALTER TABLE "public"."outbox" OWNER TO "{role}";"#),
+            "may not create it",
         ],
     );
     database
@@ -219,7 +215,7 @@ async fn unknown_database_and_wrong_password_are_distinguished() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::new(&database);
     setup.set("database.dbname", "no_such_database");
-    check(&setup).assert_exit(3, &[r#"CREATE DATABASE "no_such_database";"#]);
+    check(&setup).assert_exit(3, &["correct the database's name"]);
     setup.set("database.dbname", &database.name);
     setup.set("database.password", "S3cr3t-wrong");
     let output = check(&setup);
@@ -275,4 +271,12 @@ async fn unsuitable_server_settings_are_reported() {
     database
         .execute("SELECT pg_drop_replication_slot('taken')")
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn scheme_of_a_broker_is_ignored_as_by_the_java_client() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let mut setup = Setup::new(&database);
+    setup.set_kafka_address(&format!("http://{}", Services::without_postgres().kafka));
+    check(&setup).assert_exit(0, &[]);
 }

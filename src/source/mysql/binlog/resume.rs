@@ -7,8 +7,10 @@
 //! - `start` decides what a start must check.
 //! - `route` decides from the server's files and GTIDs how the position can be found.
 //! - `dump` opens the binlog, and reads the header of a file.
+//! - `damage` tells a damaged file from a faulty connection.
 //! - `gap` describes a position that cannot be found, and selects where to resume.
 
+mod damage;
 mod dump;
 mod gap;
 mod interface;
@@ -19,6 +21,7 @@ mod tests;
 
 use std::sync::Arc;
 
+pub(super) use damage::is_lasting;
 use dump::Dump;
 pub(super) use interface::{LogServer, LogStream};
 use route::{BinlogGap, Route};
@@ -138,10 +141,15 @@ impl<'s, S: LogServer> ServerLog<'s, S> {
         Ok(None)
     }
 
+    /// See [`is_lasting`].
+    pub(super) async fn is_lasting(&self, error: &MySqlError) -> bool {
+        is_lasting(error, |request| self.server.dump(request)).await
+    }
+
     async fn oldest_position(&self) -> Result<BinlogPosition, MySqlError> {
         let oldest = self.state.oldest()?;
         match self.start_of(oldest).await {
-            Err(error) if error.is_damage() => {
+            Err(error) if error.is_damage() && self.is_lasting(&error).await => {
                 let damaged = BinlogPosition::new(oldest.clone(), FIRST_EVENT);
                 self.start_after(&damaged).await?.ok_or(error)
             }
@@ -249,7 +257,7 @@ impl<'s, S: LogServer> ServerLog<'s, S> {
         file: &BinlogFile,
     ) -> Result<Option<BinlogPosition>, MySqlError> {
         match self.start_of(file).await {
-            Err(error) if error.is_damage() => Ok(None),
+            Err(error) if error.is_damage() && self.is_lasting(&error).await => Ok(None),
             start => start.map(Some),
         }
     }
@@ -321,7 +329,11 @@ impl<'s, S: LogServer> ServerLog<'s, S> {
                 ..position.clone()
             })),
             Err(error) => match error.refusal() {
-                Some(DumpRefusal::PastEnd | DumpRefusal::Unreadable) => Ok(None),
+                Some(DumpRefusal::PastEnd | DumpRefusal::Unreadable)
+                    if self.is_lasting(&error).await =>
+                {
+                    Ok(None)
+                }
                 _ => Err(error),
             },
         }
