@@ -2,18 +2,17 @@
 
 use postgres_protocol::escape::escape_identifier;
 
+use super::version::MIN_SUPPORTED_VERSION;
 use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorChain, ErrorClass, SlotName, advice, sql};
 use crate::source::postgres::{ServerFacts, SourceError, SourceOptions};
-
-/// The oldest major version that is tested.
-const MIN_SUPPORTED_VERSION: u32 = 14;
 
 /// Returns the finding for an unreachable database or a failed login.
 pub(crate) fn diagnose_login(error: &SourceError, source: &SourceOptions) -> Finding {
     let message = format!("Cannot use the database: {}", ErrorChain(error));
     let role = escape_identifier(&source.user);
     let fix = match error.sqlstate() {
+        _ if error.is_unsupported_version() => advice("upgrade the server"),
         _ if error.lacks_login() => sql(format!("ALTER ROLE {role} LOGIN;")),
         Some("42501") => sql(format!(
             "GRANT CONNECT ON DATABASE {} TO {role};",

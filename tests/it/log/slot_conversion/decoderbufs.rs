@@ -104,7 +104,7 @@ impl Deployment {
     async fn return_to_debezium(&mut self) {
         let setup = &mut self.migration.setup;
         let adopt = setup.run_command("adopt", &[]);
-        adopt.assert_exit(0, &[WAY_BACK]);
+        adopt.assert_exit(0, &["plugin.name=pgoutput"]);
 
         setup.set("plugin.name", "pgoutput");
         let config = serde_json::to_string(&setup.connector).unwrap();
