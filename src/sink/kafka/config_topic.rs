@@ -15,6 +15,7 @@ use super::access::{KafkaClientSettings, QuietContext};
 use super::blocking::run_blocking;
 use super::inspect::{cancellable_metadata, wait_for_token};
 use super::read::KafkaReader;
+use super::remedies::StoredState;
 use super::retention::{TopicRetention, deletes_old_records};
 use super::{KafkaOptions, compacted_topic, group};
 use crate::model::finding::Finding;
@@ -125,9 +126,15 @@ impl KafkaConfigTopic {
         if deletes_old_records(&self.client, topic).await != Some(true) {
             return Ok(());
         }
+
+        let state = if topic == self.name {
+            StoredState::Connectors
+        } else {
+            StoredState::WorkerOffsets
+        };
         Err(BrokerError::refusal(format_args!(
             "its cleanup.policy lets the brokers delete its records; to fix it: {}",
-            self.client.compaction_fix(topic)
+            self.client.compaction_fix(topic, state)
         )))
     }
 
@@ -196,7 +203,7 @@ impl ConfigTopic for KafkaConfigTopic {
         tail.ok_or_else(|| {
             BrokerError::refusal(
                 "it has several partitions, so its records have no order; set config.storage.topic to \
-                 a topic with one",
+                 a topic with one, and register the connectors again under the same names",
             )
         })
     }
@@ -215,8 +222,7 @@ impl ConfigTopic for KafkaConfigTopic {
 
     async fn check_retention(&self) -> Result<Option<Finding>, BrokerError> {
         let retention = TopicRetention::inspect(&self.client, &self.name).await?;
-        let contents = "connectors, which must then be registered again";
-        Ok(retention.to_finding(&self.client, &self.name, contents))
+        Ok(retention.to_finding(&self.client, &self.name, StoredState::Connectors))
     }
 
     async fn is_connect_active(&self) -> Result<bool, BrokerError> {

@@ -7,6 +7,7 @@ use rdkafka::error::RDKafkaErrorCode;
 use super::access::KafkaClientSettings;
 use super::config_topic::SingleRecordProducer;
 use super::inspect::wait_for_token;
+use super::remedies::StoredState;
 use super::retention::TopicRetention;
 use crate::model::finding::Finding;
 use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
@@ -34,7 +35,7 @@ impl KafkaOffsetTopic {
     }
 
     fn describe(&self, retention: TopicRetention) -> Option<Finding> {
-        retention.to_finding(&self.kafka, &self.topic.name, "the position")
+        retention.to_finding(&self.kafka, &self.topic.name, StoredState::LogPosition)
     }
 
     fn grant_command(&self) -> String {

@@ -6,6 +6,18 @@ use super::settings::client_config;
 use crate::model::shell_word;
 use crate::sink::KafkaOptions;
 
+/// What a topic stores. That decides how it can be replaced without losing an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StoredState {
+    /// The position in a change log. Without it, the next start is a first start.
+    LogPosition,
+    /// The position of exactly-once delivery, which only prevents duplicates.
+    TransactionPosition,
+    /// The offsets of all of a worker's connectors, among which can be positions in change logs.
+    WorkerOffsets,
+    Connectors,
+}
+
 impl KafkaOptions {
     /// Returns the shell command that changes a topic's settings.
     pub(super) fn alter_topic_command(&self, topic: &str, settings: &str) -> String {
@@ -16,15 +28,35 @@ impl KafkaOptions {
         )
     }
 
-    /// Returns the way to a compacted topic.
-    pub(super) fn compaction_fix(&self, topic: &str) -> String {
+    /// Returns the steps after which the topic's retention cannot delete `state`.
+    pub(super) fn compaction_fix(&self, topic: &str, state: StoredState) -> String {
         if !self.is_event_hubs() {
             return self.alter_topic_command(topic, "cleanup.policy=compact");
         }
-        format!(
-            "Event Hubs cannot change a cleanup policy, so create event hub {topic}-2 with one partition and the \
-             policy Compact, and name it in the settings instead"
-        )
+
+        let create =
+            format!("create event hub {topic}-2 with one partition and the policy Compact");
+        let steps = match state {
+            StoredState::LogPosition => {
+                "move the position to a table: set outboxd.position.table=SCHEMA.outboxd_position with the \
+                 outbox's schema, run the SQL that `outboxd setup FILE` prints, and restart outboxd. Keep the \
+                 event hub and its setting, because that start reads the position from it".to_owned()
+            }
+            StoredState::TransactionPosition => format!(
+                "{create}, stop every instance with SIGTERM, set offsets.storage.topic={topic}-2 for this \
+                 connector, and start it again"
+            ),
+            StoredState::WorkerOffsets => format!(
+                "first move the position of each MySQL and SQL Server connector to a table, as its own warning \
+                 says. Then {create}, and restart the worker with offset.storage.topic={topic}-2"
+            ),
+            StoredState::Connectors => format!(
+                "save GET /connectors?expand=info, {create}, restart every replica with \
+                 config.storage.topic={topic}-2, and register the connectors again under the same names, with \
+                 their secrets in place of [hidden]"
+            ),
+        };
+        format!("Event Hubs cannot change a cleanup policy, so {steps}")
     }
 
     pub(super) fn is_event_hubs(&self) -> bool {
@@ -81,9 +113,10 @@ fn azure_grant_command(config: &ClientConfig, operations: &[&str]) -> String {
     let needs = |operation| operations.contains(&operation);
     if has_connection_string(config) {
         let manage = if needs("Create") { " Manage" } else { "" };
+        // An update would replace the rights of a policy that other clients may use.
         return format!(
-            "az eventhubs namespace authorization-rule update -g GROUP --namespace-name NAMESPACE -n POLICY \
-             --rights Send Listen{manage}"
+            "az eventhubs namespace authorization-rule create -g GROUP --namespace-name NAMESPACE -n NEW_POLICY \
+             --rights Send Listen{manage} # then use its connection string"
         );
     }
 
@@ -123,7 +156,9 @@ mod tests {
                     .starts_with(tool)
             );
             assert_eq!(
-                kafka.compaction_fix("a").starts_with("kafka-"),
+                kafka
+                    .compaction_fix("a", StoredState::Connectors)
+                    .starts_with("kafka-"),
                 tool.starts_with("kafka-")
             );
         }

@@ -4,6 +4,7 @@ use super::KafkaOptions;
 use super::access::KafkaClientSettings;
 use super::inspect::fetch_topic_setting;
 use super::read::KafkaReader;
+use super::remedies::StoredState;
 use crate::model::finding::Finding;
 use crate::model::{Cause, advice};
 use crate::sink::BrokerError;
@@ -44,14 +45,26 @@ impl TopicRetention {
         }
     }
 
-    /// Describes the risk to the topic's `contents`, such as "the position".
+    /// Describes the risk to what the topic stores.
     pub(super) fn to_finding(
         self,
         kafka: &KafkaOptions,
         topic: &str,
-        contents: &str,
+        state: StoredState,
     ) -> Option<Finding> {
-        let fix = kafka.compaction_fix(topic);
+        let contents = match state {
+            StoredState::Connectors => "connectors, which must then be registered again",
+            _ => "the position",
+        };
+
+        let mut fix = kafka.compaction_fix(topic, state);
+        // After the fix, nothing shows that the position has expired.
+        if self == Self::Expired && state == StoredState::LogPosition {
+            fix = format!(
+                "first let outboxd start, which opens a gap if the position is gone, and then: {fix}"
+            );
+        }
+
         Some(match self {
             Self::Missing | Self::Compacted => return None,
             Self::Unknown => Finding::unknown(

@@ -11,6 +11,7 @@ use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::kafka::compacted_topic::SEGMENT_BYTES;
 use crate::sink::kafka::inspect;
 use crate::sink::kafka::read::{Compaction, KafkaReader};
+use crate::sink::kafka::remedies::StoredState;
 use crate::sink::kafka::transactions::probe_transactions;
 use crate::sink::{
     KafkaOptions, PositionTopic, StoredValue, TopicReader, TransactionEvidence, TransactionOptions,
@@ -153,7 +154,7 @@ impl Checker<'_> {
                      delete the position, which causes duplicates."
                 ),
                 advice(if self.kafka.is_event_hubs() {
-                    self.kafka.compaction_fix(name)
+                    self.kafka.compaction_fix(name, StoredState::TransactionPosition)
                 } else {
                     self.kafka.alter_topic_command(name, &format!("cleanup.policy=compact,segment.bytes={SEGMENT_BYTES}"))
                 }),
