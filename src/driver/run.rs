@@ -24,6 +24,10 @@ pub(crate) async fn run(
     status: &ops::ConnectorStatus,
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
+    if let Some(warning) = config.sink.capabilities().consumption_warning() {
+        tracing::warn!("{warning}.");
+    }
+
     let context = RunContext {
         config,
         stop,

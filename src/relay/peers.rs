@@ -57,7 +57,8 @@ impl Resource<'_> {
                     "{fact}. They are treated as replicas, so each event is sent or discarded by only one of them."
                 ),
                 advice(format!(
-                    "this is expected after a configuration change; otherwise, {separation}"
+                    "unless one is meant to replace the other, stop the wrong one, and resend the events that it has \
+                     consumed with `outboxd replay`, which needs their rows; to run both, {separation}"
                 )),
             )
         };

@@ -16,7 +16,7 @@ use super::{
     TransactionalSink,
 };
 use crate::model::finding::Finding;
-use crate::model::{Naming, Record, TopicName};
+use crate::model::{Naming, Record, TopicName, advice};
 use crate::token::Tokens;
 
 /// The timeout for each request of [`SinkDriver::check`].
@@ -184,6 +184,20 @@ impl Capabilities {
             has_diagnostic_id: false,
             text_key_use: None,
         }
+    }
+
+    /// Returns the warning for a sink that acknowledges events although no broker has them.
+    pub(crate) fn consumption_warning(&self) -> Option<Finding> {
+        (!self.has_destinations).then(|| {
+            Finding::warning(
+                format!(
+                    "This connector consumes events: those that it sends to {} count as delivered, and will \
+                     never reach a broker.",
+                    self.name
+                ),
+                advice("to see pending events without consuming them, use `outboxd peek FILE` instead"),
+            )
+        })
     }
 }
 

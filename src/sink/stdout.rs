@@ -8,7 +8,7 @@ use crate::model::{Record, Sequence};
 
 pub(crate) const CAPABILITIES: Capabilities = Capabilities::basic("standard output");
 
-/// Human-readable lines on standard output, for experimentation.
+/// Human-readable lines on standard output. A printed event counts as delivered.
 #[derive(Debug)]
 pub(crate) struct Stdout;
 

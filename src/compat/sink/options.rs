@@ -21,7 +21,7 @@ pub enum SinkOptions {
     Kafka(KafkaOptions),
     /// Azure Service Bus queues and topics.
     ServiceBus(ServiceBusOptions),
-    /// Human-readable lines on standard output, for experimentation.
+    /// Human-readable lines on standard output. A printed event counts as delivered.
     Stdout,
     /// A sink that acknowledges and discards records, for benchmarking the rest of the pipeline.
     Null,

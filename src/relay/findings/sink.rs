@@ -41,6 +41,7 @@ pub(crate) async fn check_with_sink(
     let scope = Box::pin(async { scope_rx.await.unwrap_or_default() });
     let (mut findings, sink_findings) = tokio::join!(source, config.sink.check(scope));
     findings.extend(sink_findings);
+    findings.extend(config.sink.capabilities().consumption_warning());
     findings
 }
 

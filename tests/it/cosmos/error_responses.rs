@@ -228,10 +228,11 @@ async fn rejected_event_without_space_for_the_reason_becomes_dead() {
     assert_eq!(event.get("LastError"), None);
 }
 
-/// Asserts that the only warning is the one at startup, when the container had no events yet.
+/// Asserts that the only warning besides the sink's is that the container had no events at startup.
 #[track_caller]
 fn assert_only_warns_of_empty_container(outboxd: &Outboxd) {
-    let warnings = outboxd.warnings_and_errors();
+    let mut warnings = outboxd.warnings_and_errors();
+    warnings.retain(|warning| !warning.contains("consumes events"));
     let is_expected = matches!(&warnings[..], [warning] if warning.contains("has no events"));
     assert!(is_expected, "{warnings:?}");
 }

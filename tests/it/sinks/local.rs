@@ -16,6 +16,7 @@ async fn stdout_sink_prints_topic_key_headers_and_value() {
         .await;
     database.wait_for_confirmed_lsn().await;
     assert_eq!(outboxd.stop().await, 0);
+    assert!(outboxd.log().contains("consumes events"));
     assert_eq!(
         outboxd.stdout(),
         format!(
@@ -30,7 +31,8 @@ async fn null_sink_acknowledges_all_events() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::new(&database);
     setup.set("outboxd.sink.type", "null");
-    let _outboxd = setup.start().await;
+    let outboxd = setup.start().await;
+    assert!(outboxd.log().contains("consumes events"));
     for number in 0..10 {
         database.insert_event(&format!("CLM-{number}"), "{}").await;
     }
