@@ -86,7 +86,7 @@ pub struct Routed<'p, 'r> {
 pub enum RouteError {
     /// The route value is NULL. Debezium fails with a NullPointerException in this case.
     #[error(
-        "cannot route event: column '{column}' of {table} is NULL; declare the column NOT NULL, or make \
+        "cannot route event: column '{column}' of {table} is NULL; have the application fill the column, or make \
          the topic's expression cover every row"
     )]
     NullRoute {

@@ -7,13 +7,14 @@
 IF NOT EXISTS (SELECT * FROM sys.databases WHERE name = DB_NAME() AND is_cdc_enabled = 1)
 EXEC sys.sp_cdc_enable_db;
 
-IF NOT EXISTS (SELECT * FROM sys.tables WHERE object_id = OBJECT_ID(N'dbo.OutboxMessages') AND is_tracked_by_cdc = 1)
-EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N'OutboxMessages', @role_name = NULL, @supports_net_changes = 0;
-
 -- Allows the service to insert payloads larger than 65,536 bytes into a captured table. Azure SQL Database does
--- not have this setting.
+-- not have this setting, so there such an insert fails once the table is captured.
 IF CAST(SERVERPROPERTY('EngineEdition') AS int) <> 5
 EXEC (N'EXEC sp_configure ''max text repl size'', -1 RECONFIGURE');
+
+-- A captured table cannot be truncated, and its columns cannot be renamed.
+IF NOT EXISTS (SELECT * FROM sys.tables WHERE object_id = OBJECT_ID(N'dbo.OutboxMessages') AND is_tracked_by_cdc = 1)
+EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N'OutboxMessages', @role_name = NULL, @supports_net_changes = 0;
 
 -- Stores the position up to which events have been delivered.
 IF OBJECT_ID(N'dbo.outboxd_position') IS NULL

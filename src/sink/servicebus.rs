@@ -112,7 +112,7 @@ impl SinkDriver for ServiceBusOptions {
     fn transactions(&self) -> Result<&dyn TransactionalSink, NoTransactions> {
         Err(NoTransactions {
             reason: "Service Bus has no Kafka transactions",
-            fix: "enable duplicate detection on the queue or topic",
+            fix: "have the consumers ignore duplicates",
         })
     }
 }

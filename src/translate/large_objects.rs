@@ -70,8 +70,8 @@ impl LargeObjectColumn {
                 self.name, self.table
             ),
             advice(format!(
-                "make the application store the content in the column (in JPA, remove @Lob), and convert the \
-                 existing rows with: {conversion}"
+                "make the application store the content in the column (in JPA, remove @Lob). Its old version must \
+                 have stopped before that release's migration converts the existing rows with: {conversion}"
             )),
         )
     }

@@ -91,7 +91,7 @@ async fn watch(host: Arc<dyn WorkerHost>, former: Connector, monitor: Monitor) {
                 connector = former.name,
                 "No connector reads replication slot {slot} any more. It is kept, so that no event is \
                  lost, and retains WAL until the database's disk is full. Register a connector for it, \
-                 or drop it with: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
+                 or give up its pending events and drop it with: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
                  WHERE slot_name IN ('{slot}', '{holding}');"
             );
             monitor.add_abandoned_slot(&former.name, slot.as_str())

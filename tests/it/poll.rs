@@ -7,6 +7,7 @@ mod cleanup;
 pub(crate) mod contract;
 mod conventional;
 mod failover;
+mod harmless_setup;
 mod instances;
 mod isolation;
 mod large_rows;

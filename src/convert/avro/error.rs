@@ -15,7 +15,7 @@ pub(crate) enum AvroError {
     )]
     NullInRequired,
     #[error(
-        "'{0}' is not a valid name for an Avro record; rename the payload column or the route value, or set \
+        "'{0}' is not a valid name for an Avro record; change the payload column or the route value together with the application, or set \
          scrub.invalid.names=true for Confluent's converter"
     )]
     RecordName(String),

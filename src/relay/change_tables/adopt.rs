@@ -95,7 +95,9 @@ impl ChangesAdoption {
         };
         let mut findings = preflight.findings;
         if let OffsetLookup::There(offset) = adoption.offset
-            && (session.uses_topic() || adoption.stored < Some(offset.delivered()))
+            && (session.uses_topic()
+                || adoption.stored < Some(offset.delivered())
+                || adoption.stored == Some(offset.delivered()) && !session.has_position_rows())
         {
             // With the topic, the connector continues from the offset by itself.
             if !session.uses_topic() {

@@ -54,7 +54,7 @@ fn to_finding(has_position: &Result<bool, Failure>) -> Option<Finding> {
              rows were deleted.",
             advice(
                 "unless the log had caught up before the switch, run the connector with outboxd.source.mode=log until it \
-                 has; to end this warning, poll under another name",
+                 has; only then end this warning, by polling under another name",
             ),
         )),
         Err(error) => Some(Finding::unknown(

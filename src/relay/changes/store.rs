@@ -205,7 +205,7 @@ impl<'c> Positions<'c> {
         let offset = value.map(|value| serde_json::from_slice(&value));
         offset.transpose().map_err(|_| {
             TransactionSetupError::Unsupported(format!(
-                "the connector's record in topic {name} is not JSON; give the connector its own name"
+                "the connector's record in topic {name} is not JSON; if another connector has written it, give this one its own name"
             ))
         })
     }
@@ -259,7 +259,7 @@ impl<'c> Positions<'c> {
                 return offset.map_err(|reason| {
                     Failure::from(Finding::wait(
                         format!("Cannot read Debezium's offset: {reason}."),
-                        advice("make the file readable, or remove it to start as a new connector"),
+                        advice("make the file readable, or restore it from a backup"),
                     ))
                 });
             }

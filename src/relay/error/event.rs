@@ -88,7 +88,9 @@ impl EventLocation {
             Self::Transaction(lsn) | Self::Message(lsn) => format!(
                 "fix the cause, or skip the event with `outboxd skip FILE --lsn {lsn} {arguments}`"
             ),
-            Self::Snapshot => "fix the cause or delete the row, then restart".to_owned(),
+            Self::Snapshot => {
+                "fix the cause, or delete the row to give up its event, then restart".to_owned()
+            }
             Self::Replay => "fix the cause, or select different events".to_owned(),
             Self::Table => format!(
                 "fix the cause, or discard the row with `outboxd dead discard FILE {arguments}`"

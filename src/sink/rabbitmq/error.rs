@@ -13,7 +13,7 @@ pub(super) const NOT_FOUND: u16 = 404;
 const PRECONDITION_FAILED: u16 = 406;
 const NOT_ALLOWED: u16 = 530;
 
-const POLICY_ADVICE: &str = ", or set outboxd.rabbitmq.unroutable to dead-letter or drop; a delayed-message \
+const POLICY_ADVICE: &str = ", or set outboxd.rabbitmq.unroutable to dead-letter; a delayed-message \
     exchange returns every message although it delivers it, and needs drop";
 
 /// Returns the code and text with which RabbitMQ closed the channel or the connection.

@@ -139,13 +139,16 @@ fn kind(condition: &str) -> ErrorKind {
 
 fn hint_for_condition(condition: &str) -> &'static str {
     match condition {
-        "amqp:not-found" => "; create the queue or topic (events are blocked until it exists)",
+        "amqp:not-found" => {
+            "; create the queue or topic (events are blocked until it exists); a topic discards events until it has \
+                 a subscription, so stop outboxd while you create both"
+        }
         "amqp:unauthorized-access" => "; grant the Send permission to the policy or identity",
         "com.microsoft:entity-disabled" => {
             "; enable the queue or topic (events are blocked until then)"
         }
         "amqp:resource-limit-exceeded" => {
-            "; drain the queue or topic, or increase its maximum size"
+            "; let the consumers catch up, or increase the maximum size of the queue or topic"
         }
         _ => "",
     }
@@ -227,7 +230,7 @@ mod tests {
         assert_eq!(
             error_with_id("1").message,
             "Service Bus is not accepting events for claims: The queue is full (amqp:resource-limit-exceeded); \
-             drain the queue or topic, or increase its maximum size"
+             let the consumers catch up, or increase the maximum size of the queue or topic"
         );
     }
 }

@@ -77,10 +77,11 @@ impl TableMapping {
     }
 }
 
+/// Rows look delivered until the default changes, and a running connector deletes them from then on.
 fn default_mark_advice() -> Fix {
     advice(
-        "make the rows that were never sent pending, and then drop the default, after which retention applies \
-         again; or correct the mapping",
+        "stop outboxd, change the default to the value of a pending row, make the rows that were never sent \
+         pending, and start outboxd, after which retention applies again; or correct the mapping",
     )
 }
 

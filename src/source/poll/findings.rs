@@ -22,6 +22,10 @@ use crate::model::{ErrorClass, UnmatchedEntry, advice, sql};
 use crate::source::table::{OutboxFacts, Table};
 use crate::source::{DatabaseError, RowFailure};
 
+/// MySQL and SQL Server refuse an INSERT without a column list once the table has another column.
+pub(in crate::source) const NEW_COLUMN_CONDITION: &str =
+    "only if every INSERT of the application names its columns";
+
 /// The advice for a table whose row states cannot be detected by name.
 const DESCRIBE_STATES: &str = "describe the row states with outboxd.poll.pending, outboxd.poll.due and \
      outboxd.poll.on.delivered, which `outboxd init` can draft";
@@ -112,7 +116,11 @@ pub(in crate::source) fn unmappable_table(
                  outboxd.poll.pending. To delete delivered rows instead, set outboxd.poll.keep.days=0."
             )
         }
-        QueueProblem::NoOrder { .. } | QueueProblem::NotUnique { .. } => problem.to_string(),
+        QueueProblem::NotUnique { .. } => format!(
+            "{problem} Create one only if the application never repeats a value, because such an insert would \
+             fail. Otherwise add a primary key on the columns that identify a row."
+        ),
+        QueueProblem::NoOrder { .. } => problem.to_string(),
     };
     let fix = fix_sql(problem).map_or(advice("correct the table or the settings"), sql);
     Finding::error(message, fix)

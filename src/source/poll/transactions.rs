@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use crate::model::finding::Finding;
-use crate::model::{Fix, advice, sql};
+use crate::model::{Fix, advice};
 
 /// The holder of an old snapshot. `status --json` prints it, so fields are never renamed.
 #[derive(Debug, Clone, Serialize)]
@@ -81,19 +81,14 @@ impl OpenTransaction {
         Finding::warning(message, self.fix())
     }
 
+    /// A slow poll is no reason to roll back another role's work, which can include events.
     fn fix(&self) -> Fix {
-        let Some(statement) = &self.end_statement else {
-            return advice(
-                "end the long query on the standby, or turn off hot_standby_feedback there",
-            );
-        };
-        let note = match self.kind {
-            TransactionKind::Prepared => {
-                "in that database; or COMMIT PREPARED, as its coordinator decided"
+        advice(match self.kind {
+            TransactionKind::Prepared => "have its transaction manager finish it",
+            TransactionKind::Standby | TransactionKind::Slot => {
+                "check that the standby is running, and let its long query finish"
             }
-            TransactionKind::Slot => "only if its standby will not return",
-            _ => "rolls back its work",
-        };
-        sql(format!("{statement};  -- {note}"))
+            _ => "have its owner finish it",
+        })
     }
 }

@@ -96,7 +96,7 @@ fn numbered_by_application(table: &TableMapping, fixes: &FixSyntax) -> Finding {
             table.order_column()
         ),
         advice(format!(
-            "let the database generate the numbers ({}), or specify such a column in outboxd.poll.column.order",
+            "specify a column that the database numbers ({}) in outboxd.poll.column.order",
             fixes.identity
         )),
     )
@@ -155,7 +155,7 @@ fn check_time_columns(table: &TableMapping, fixes: &FixSyntax) -> Vec<Finding> {
             ),
             advice(
                 "add a column as above, specify one in outboxd.poll.column.created, or set \
-                 outboxd.poll.keep.days=forever and delete old rows yourself",
+                 outboxd.poll.keep.days=forever and delete the delivered rows yourself",
             ),
         ));
     }

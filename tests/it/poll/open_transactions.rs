@@ -61,10 +61,8 @@ async fn only_the_transaction_that_retains_rows_is_named() {
             let pid = format!("server process {}", transaction["pid"]);
             for command in ["check", "status"] {
                 let output = table.setup.run_command(command, &[]);
-                output.assert_exit(
-                    0,
-                    &[&pid, "application billing", "pg_read_all_stats", statement],
-                );
+                output.assert_exit(0, &[&pid, "application billing", "pg_read_all_stats"]);
+                assert!(!output.stdout.contains(statement), "{output}");
                 assert!(!output.stdout.contains("secret"), "{output}");
             }
             database

@@ -194,20 +194,19 @@ async fn audit_counts_unread_and_uncaptured_events_as_pending() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn check_prints_sql_to_enable_cdc() {
+async fn check_names_what_setup_must_enable() {
     let mut fixture = CdcFixture::new();
     // Without this, the position would be in the offsets topic.
     (fixture.setup).set("outboxd.position.table", "dbo.outboxd_position");
-    let output = fixture.setup.run_command("check", &[]);
-    output.assert_exit(3, &["EXEC sys.sp_cdc_enable_db;"]);
     let grant = "EXEC sys.sp_cdc_enable_db; GRANT SELECT ON SCHEMA::cdc TO claims_relay";
     fixture.mock.run(grant);
     let output = fixture.setup.run_command("check", &[]);
     output.assert_exit(
         3,
         &[
-            "@source_name = N'OutboxMessages'",
-            "CREATE TABLE [dbo].[outboxd_position]",
+            "not enabled for dbo.OutboxMessages",
+            "Position table",
+            "`outboxd setup ",
         ],
     );
     fixture.mock.enable_cdc();

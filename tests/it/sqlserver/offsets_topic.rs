@@ -112,3 +112,16 @@ async fn gap_after_the_offset_of_debezium_can_be_skipped_once_it_is_in_the_table
     fixture.mock.run(statements.lines().next().unwrap());
     fixture.skip_gap("were either removed from the change tables");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_table_from_setup_does_not_hide_the_offset_of_debezium() {
+    let mut fixture = CdcFixture::without_position_table();
+    fixture.setup.set("snapshot.mode", "no_data");
+    fixture.store_offset_of_debezium().await;
+    fixture.submit(0..2);
+
+    fixture
+        .mock
+        .run(&fixture.setup.run_command("setup", &[]).stdout);
+    fixture.deliver().await;
+}

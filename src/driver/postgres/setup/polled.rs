@@ -13,6 +13,7 @@ use crate::model::finding::Finding;
 use crate::model::{MappingOptions, SlotName, TableName};
 use crate::relay::{Failure, PlannedTable, TableGuard, expired_rows_finding, streamed_tables};
 use crate::router::AutoDetect;
+use crate::source::poll::NumberSource;
 use crate::source::postgres::{
     Database, Keep, LeaseTable, NOTIFICATIONS, Password, PlannedQueue, RoleFacts, check_pooler,
     polling_peers, quoted,
@@ -28,6 +29,7 @@ pub(super) struct PollSetupState {
     streamed_tables: Vec<TableName>,
     lease_table: LeaseTable,
     has_shared_backend: bool,
+    allows_prepared_transactions: bool,
     /// Findings about the rows that `run` will delete, and about the connection.
     notices: Vec<Finding>,
     /// The steps for the indexes of each table.
@@ -91,6 +93,7 @@ impl PollSetupState {
             streamed_tables: streamed_tables(database, config).await?,
             lease_table,
             has_shared_backend: database.has_shared_backend(),
+            allows_prepared_transactions: database.allows_prepared_transactions().await?,
             notices,
             indexes,
         }))
@@ -118,7 +121,7 @@ async fn index_steps(database: &Database, table: &PlannedTable) -> Result<Vec<Se
 /// Returns the setup steps in execution order. If `facts` is `None`, an empty database is assumed.
 ///
 /// # Errors
-/// Fails if the table name cannot be determined.
+/// Fails if the table name cannot be determined, or only the table's owner can choose its key.
 pub(super) fn plan_steps(
     facts: Option<&PollSetupState>,
     config: &PostgresSettings,
@@ -148,7 +151,7 @@ pub(super) fn plan_steps(
         steps.extend(table_steps(
             table_plan,
             is_streamed.then_some(&config.source.slot),
-        ));
+        )?);
         steps.extend(indexes.iter().cloned());
         if schemas.insert(name.schema.clone()) {
             steps.push(usage_step(name, config, table_plan.outbox.may_use_schema));
@@ -164,7 +167,7 @@ pub(super) fn plan_steps(
             polling,
             lacks_privileges,
         ));
-        steps.extend(can_listen.then(|| trigger_step(name, table_plan.facts.notifies)));
+        steps.extend(can_listen.then(|| trigger_step(facts, name, table_plan.facts.notifies)));
     }
     let notices = facts.iter().flat_map(|facts| &facts.notices);
     steps.extend(notices.map(|finding| notice(finding.to_string())));
@@ -201,7 +204,7 @@ pub(super) fn plan_steps(
             polling,
             true,
         ));
-        steps.extend(can_listen.then(|| trigger_step(&name, false)));
+        steps.extend(can_listen.then(|| trigger_step(facts, &name, false)));
     }
     Ok(steps)
 }
@@ -230,7 +233,10 @@ CREATE INDEX ON {quoted} (position) WHERE processed_on_utc IS NULL;",
     )
 }
 
-fn table_steps(table_plan: &PlannedTable, slot: Option<&SlotName>) -> Vec<SetupStep> {
+fn table_steps(
+    table_plan: &PlannedTable,
+    slot: Option<&SlotName>,
+) -> Result<Vec<SetupStep>, String> {
     let name = &table_plan.outbox.table.name;
     let PlannedQueue {
         processed,
@@ -238,13 +244,21 @@ fn table_steps(table_plan: &PlannedTable, slot: Option<&SlotName>) -> Vec<SetupS
         index,
         ..
     } = &table_plan.planned;
+
+    if index.is_some() && !matches!(table_plan.facts.numbers, NumberSource::Sequence { .. }) {
+        return Err(format!(
+            "table {name} has no unique key, and a new one could make the application's inserts fail; add a \
+             primary key on the columns that identify a row, and run setup again"
+        ));
+    }
+
     let mut steps = vec![columns_step(name, *processed, columns, slot)];
     steps.extend(
         index
             .clone()
             .map(|sql| step(format!("a unique index on table {name}"), Some(sql))),
     );
-    steps
+    Ok(steps)
 }
 
 fn columns_step(
@@ -273,7 +287,8 @@ If a connector currently streams this table, set its slot.name and publication.n
             add_clauses.push(format!("ADD COLUMN {processed_column} DEFAULT now()"));
             is_delivered = true;
             note = format!(
-                "To switch from the WAL to polling without losing events:
+                "Polling cannot send a deleted row, so first make sure that the application and its jobs delete no pending rows.
+To switch from the WAL to polling without losing events:
 1. Run this while slot {slot} is still active. Existing rows are marked as processed, because the slot's consumer delivers them.
 2. Run SELECT pg_current_wal_insert_lsn(), and wait until the slot's confirmed_flush_lsn in pg_replication_slots is past it.
 3. Stop the slot's consumer and start outboxd with outboxd.source.mode=poll. Events written since step 1 are delivered twice, with the same ids.
@@ -286,16 +301,16 @@ If a connector currently streams this table, set its slot.name and publication.n
         .any(|column| column.contains("IDENTITY"))
     {
         note += if note.is_empty() { "" } else { "\n" };
-        note += "Existing rows are numbered in storage order, which differs from their creation order if they were updated.";
+        note += "Writes are blocked while the table is rewritten. Existing rows are numbered in storage order, which differs from their creation order if they were updated.";
     }
-    let alter_sql = format!("ALTER TABLE {table}\n    {};", add_clauses.join(",\n    "));
-    // Without a transaction, a row inserted between the statements would count as delivered.
-    let sql = match is_delivered {
-        true => format!(
-            "BEGIN;\n{alter_sql}\nALTER TABLE {table} ALTER COLUMN processed_on_utc DROP DEFAULT;\nCOMMIT;"
-        ),
-        false => alter_sql,
-    };
+
+    let mut sql = format!("ALTER TABLE {table}\n    {};", add_clauses.join(",\n    "));
+    // Without the transaction, a row inserted between the statements would count as delivered.
+    if is_delivered {
+        sql = format!("{sql}\nALTER TABLE {table} ALTER COLUMN processed_on_utc DROP DEFAULT;");
+    }
+    let sql = Database::with_lock_timeout(&sql);
+
     let description = format!("the polling columns of table {name}");
     SetupStep {
         note,
@@ -374,7 +389,7 @@ fn substitute_role(sql: &str, config: &PostgresSettings) -> String {
 }
 
 /// Returns the step for the NOTIFY trigger, which sends one notification per transaction.
-fn trigger_step(table: &TableName, has_trigger: bool) -> SetupStep {
+fn trigger_step(facts: Option<&PollSetupState>, table: &TableName, has_trigger: bool) -> SetupStep {
     let function = format!("{}.outboxd_notify", escape_identifier(&table.schema));
     let quoted = quoted(table);
     let sql = format!(
@@ -385,9 +400,19 @@ BEGIN
 END $$;
 CREATE TRIGGER outboxd_notify AFTER INSERT ON {quoted} FOR EACH STATEMENT EXECUTE FUNCTION {function}();"
     );
+    let sql = Database::with_lock_timeout(&sql);
+
+    if !has_trigger && facts.is_some_and(|facts| facts.allows_prepared_transactions) {
+        return notice(format!(
+            "The server allows prepared (XA) transactions, which fail if they notify. Only if none writes to \
+             table {table}, run:\n{sql}\nWithout this trigger, the next poll finds new rows"
+        ));
+    }
+
     let description = format!("the trigger that notifies outboxd of new rows in table {table}");
     SetupStep {
-        note: "NOTIFY serialises commits, so omit the trigger if you commit thousands of event-writing transactions per second."
+        note: "NOTIFY serialises commits, so omit the trigger if you commit thousands of event-writing transactions per second.\n\
+               Also omit it if prepared (XA) transactions write events, because they would fail."
             .to_owned(),
         ..step(description, (!has_trigger).then_some(sql))
     }

@@ -172,8 +172,8 @@ impl PollLoop<'_, '_> {
             address += &format!(", or its dead letter on exchange {:?}", topic.as_str());
         }
         let detail = format!(
-            "no queue receives event {id} from {outbox}{address}; bind a queue, or change \
-             outboxd.rabbitmq.unroutable, which must be drop for a delayed-message exchange"
+            "no queue receives event {id} from {outbox}{address}; bind a queue, or set outboxd.rabbitmq.unroutable to dead-letter; only a delayed-message \
+                 exchange needs drop"
         );
         Ok(to_problem(Cause::Unroutable, detail))
     }

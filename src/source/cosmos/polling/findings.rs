@@ -43,7 +43,7 @@ pub(super) async fn check(
     if let Some(seconds @ 1..) = ttl {
         findings.push(Finding::warning(
             format!("Events in container {name} will be lost if they are not published within {seconds} s, because the container has a default time to live."),
-            advice("set the container's defaultTtl to -1, or write events with \"ttl\": -1, which exempts them from expiry even after they are published"),
+            advice("write events with \"ttl\": -1, which exempts them from expiry even after they are published"),
         ));
     }
     if options.outbox.keep.is_some() && ttl.is_none() {
@@ -52,7 +52,8 @@ pub(super) async fn check(
                 "Published events in container {name} will be kept indefinitely, because time to live is disabled for the container."
             ),
             advice(
-                "enable time to live for the container with no default (defaultTtl -1), or set outboxd.poll.keep.days=forever",
+                "set outboxd.poll.keep.days=forever; or enable time to live with no default (defaultTtl -1), but only \
+                 if no pending event or business document has a ttl property, because those would expire too",
             ),
         ));
     }

@@ -14,7 +14,8 @@ use crate::source::mysql::connection::{Connection, ServerInfo, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::stored_tables::looks_emptied;
 
-const USE_POLLING: &str = "poll the table instead, with outboxd.source.mode=poll";
+const USE_POLLING: &str =
+    "poll the table instead, with outboxd.source.mode=poll, if the application keeps its rows";
 const NEWEST_TESTED_VERSION: u16 = 9;
 
 /// The settings that decide whether an outbox's inserts reach the binlog as rows.

@@ -8,6 +8,7 @@ use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{quote, quote_table};
 use crate::source::mysql::error::MySqlError;
 use crate::source::mysql::queue::{Database, Layout, SessionZone};
+use crate::source::poll::findings::NEW_COLUMN_CONDITION;
 use crate::source::poll::findings::{self, ZoneEvidence};
 use crate::source::poll::{Keep, QueueProblem, TableMapping};
 use crate::source::sql::validation::OPERATION;
@@ -42,6 +43,12 @@ pub(super) async fn report(database: &Database, table: &mut TableMapping) -> Res
     })
 }
 
+/// Makes a statement fail instead of waiting long for its lock, because the application's writes would
+/// queue behind it.
+pub(super) fn with_lock_timeout(statement: &str) -> String {
+    format!("SET SESSION lock_wait_timeout = 2; {statement}")
+}
+
 pub(super) fn add_columns(table: &TableMapping, columns: &[NewColumn]) -> String {
     let mut names = table.table.value_names();
     let is_name_taken = names.any(|name| name.eq_ignore_ascii_case("created_at"));
@@ -54,7 +61,10 @@ pub(super) fn add_columns(table: &TableMapping, columns: &[NewColumn]) -> String
         NewColumn::Created => "ADD created_at TIMESTAMP(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)",
     });
     let columns = Vec::from_iter(columns).join(", ");
-    format!("ALTER TABLE {} {columns};", quote_table(table.name()))
+    with_lock_timeout(&format!(
+        "ALTER TABLE {} {columns};  -- {NEW_COLUMN_CONDITION}",
+        quote_table(table.name())
+    ))
 }
 
 /// Returns the SQL that fixes a problem, or `None` if a setting must be corrected instead.
@@ -63,17 +73,25 @@ pub(super) fn suggest_fix(problem: &QueueProblem) -> Option<String> {
         QueueProblem::Column { .. } => return None,
         QueueProblem::NoOrder { table } => (
             table,
-            "row_id BIGINT NOT NULL AUTO_INCREMENT UNIQUE;  -- rewrites the table, and numbers the existing rows \
-             in physical order; or create a unique index on existing NOT NULL columns"
-                .to_owned(),
+            format!(
+                "row_id BIGINT NOT NULL AUTO_INCREMENT UNIQUE;  -- {NEW_COLUMN_CONDITION}; blocks writes while it \
+                 rewrites the table, and numbers the existing rows in physical order; or create a unique index on \
+                 existing NOT NULL columns"
+            ),
         ),
-        QueueProblem::NotUnique { table, column } => (table, format!("UNIQUE ({});", quote(column))),
+        QueueProblem::NotUnique { table, column } => {
+            (table, format!("UNIQUE ({});", quote(column)))
+        }
         QueueProblem::NoProcessed { table } => (
             table,
-            "processed_on_utc DATETIME(6) NULL;  -- all existing rows will then be sent".to_owned(),
+            format!(
+                "processed_on_utc DATETIME(6) NULL;  -- {NEW_COLUMN_CONDITION}; all existing rows will then be sent"
+            ),
         ),
     };
-    Some(format!("ALTER TABLE {} ADD {change}", quote_table(table)))
+
+    let statement = format!("ALTER TABLE {} ADD {change}", quote_table(table));
+    Some(with_lock_timeout(&statement))
 }
 
 fn check_engine(layout: &Layout) -> Option<Finding> {
@@ -85,10 +103,10 @@ fn check_engine(layout: &Layout) -> Option<Finding> {
                  that were rolled back are sent, and reads block the application's inserts.",
                 layout.name()
             ),
-            sql(format!(
-                "ALTER TABLE {} ENGINE = InnoDB;  -- rewrites the table",
+            sql(with_lock_timeout(&format!(
+                "ALTER TABLE {} ENGINE = InnoDB;  -- blocks writes while it rewrites the table",
                 quote_table(layout.name())
-            )),
+            ))),
         )
     })
 }
@@ -108,8 +126,7 @@ fn check_identity(table: &TableMapping, layout: &Layout, zone: &SessionZone) -> 
                 zone.name
             ),
             advice(
-                "set outboxd.poll.identity to another unique key, change the column to DATETIME, or give the server \
-                 a time_zone without daylight saving time",
+                "set outboxd.poll.identity to another unique key",
             ),
         )
     })

@@ -2,6 +2,7 @@
 //!
 //! MySQL has no partial indexes, so the columns that select the rows must lead the key.
 
+use super::findings::with_lock_timeout;
 use crate::model::finding::Finding;
 use crate::model::{DatabaseKind, MappingOptions, Predicate, sql};
 use crate::source::mysql::catalog::DataType;
@@ -113,5 +114,6 @@ fn create_index(layout: &Layout, base: &str, columns: &[&str]) -> Option<String>
     let name = names.find(|name| !is_taken(name))?;
     let list = Vec::from_iter(columns.iter().map(|it| quote(it))).join(", ");
     let table = quote_table(layout.name());
-    (!list.is_empty()).then(|| format!("CREATE INDEX {name} ON {table} ({list});"))
+    (!list.is_empty())
+        .then(|| with_lock_timeout(&format!("CREATE INDEX {name} ON {table} ({list});")))
 }

@@ -79,7 +79,7 @@ fn add_columns(table: &TableMapping, columns: &[NewColumn]) -> String {
         NewColumn::Created => "ADD COLUMN created_on_utc timestamptz DEFAULT now()",
     });
     let columns = Vec::from_iter(columns).join(", ");
-    format!("ALTER TABLE {} {columns};", table.table.quoted())
+    Database::with_lock_timeout(&format!("ALTER TABLE {} {columns};", table.table.quoted()))
 }
 
 fn find_wakeup(database: &Database, facts: &QueueFacts, has_leases: bool) -> Wakeup {
@@ -219,15 +219,18 @@ async fn check_row_security(
         RowSecurity::Hides(rows) => rows.restrictive,
     };
     let bypass = format!("ALTER ROLE {} BYPASSRLS;", escape_identifier(role));
-    let fix = match is_restrictive {
-        true => bypass,
-        false => format!(
-            "CREATE POLICY {} ON {} TO {} USING (true) WITH CHECK (true);  -- or, if a restrictive policy applies: {bypass}",
+    let fix = if is_restrictive {
+        bypass
+    } else {
+        let policy = Database::with_lock_timeout(&format!(
+            "CREATE POLICY {} ON {} TO {} USING (true) WITH CHECK (true);",
             escape_identifier(&format!("{role} polls every row")),
             outbox.table.quoted(),
             escape_identifier(role)
-        ),
+        ));
+        format!("{policy}  -- or, if a restrictive policy applies: {bypass}")
     };
+
     Ok(Some(Finding::error(
         format!(
             "Row-level security on table {} applies to role {role}, so outboxd may be unable to read some rows \
@@ -248,7 +251,7 @@ fn check_sequence(table: &TableMapping, numbers: &NumberSource) -> Option<Findin
                 "Sequence {name} caches {cached} values per session. Rows are read in sequence order, so events with \
                  the same key may be delivered out of order if different sessions write them."
             ),
-            sql(format!("ALTER SEQUENCE {name} CACHE 1;")),
+            sql(Database::with_lock_timeout(&format!("ALTER SEQUENCE {name} CACHE 1;"))),
         )
     })
 }

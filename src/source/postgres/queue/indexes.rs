@@ -110,16 +110,18 @@ impl TableMapping {
     }
 
     fn create_index(&self, name: &str, predicate: Option<&str>) -> String {
-        let concurrently = match self.table.is_partitioned {
-            true => "",
-            false => "CONCURRENTLY ",
-        };
-        format!(
-            "CREATE INDEX {concurrently}{name}ON {} ({}){};",
+        let definition = format!(
+            "{name}ON {} ({}){}",
             self.table.quoted(),
             self.sql().order_list(),
             predicate.map_or(String::new(), |predicate| format!(" WHERE {predicate}"))
-        )
+        );
+        if !self.table.is_partitioned {
+            return format!("CREATE INDEX CONCURRENTLY {definition};");
+        }
+
+        let sql = Database::with_lock_timeout(&format!("CREATE INDEX {definition};"));
+        format!("{sql}  -- blocks writes until the index is built")
     }
 
     /// Returns whether a query can find its rows without reading the others.

@@ -47,6 +47,17 @@ SELECT kind, horizon::text, pid, name, role::text, nullif(application, ''), data
        extract(epoch FROM clock_timestamp() - since)::bigint, age, ending
 FROM holders WHERE age * 2 > (SELECT max(age) FROM holders) ORDER BY age DESC, pid";
 
+impl Database {
+    /// Returns whether the server allows two-phase commits.
+    pub(crate) async fn allows_prepared_transactions(&self) -> Result<bool, SourceError> {
+        let sql = "SELECT pg_catalog.current_setting('max_prepared_transactions') <> '0'";
+        let row = self
+            .query_one("reading the server's settings", sql, &[])
+            .await?;
+        Ok(row.get(0))
+    }
+}
+
 /// A row of [`HOLDERS_QUERY`].
 struct Holder(tokio_postgres::Row);
 

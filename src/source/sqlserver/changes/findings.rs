@@ -3,7 +3,9 @@
 use super::{CaptureInstance, CaptureProgress};
 use crate::model::finding::Finding;
 use crate::model::{Fix, TableName, advice};
-use crate::source::sqlserver::{bracketed, literal, quoted};
+
+/// The script also lifts the size limit that capturing puts on the application's inserts.
+const RUN_SETUP: &str = "have an administrator run the script that `outboxd setup FILE` prints";
 
 /// The age after which the capture job is considered stalled. The job polls every 5 s (20 s on
 /// Azure SQL), and records an entry every few minutes even if the database is idle.
@@ -13,7 +15,7 @@ const MAX_CAPTURE_AGE_SECS: i64 = 15 * 60;
 pub(super) fn cdc_disabled(name: &str) -> Finding {
     Finding::error(
         format!("Change data capture is disabled in database {name}."),
-        Fix::Sql("EXEC sys.sp_cdc_enable_db;".to_owned()),
+        advice(RUN_SETUP),
     )
 }
 
@@ -21,11 +23,7 @@ pub(super) fn cdc_disabled(name: &str) -> Finding {
 pub(super) fn table_not_captured(table: &TableName) -> Finding {
     Finding::error(
         format!("Change data capture is not enabled for {table}."),
-        Fix::Sql(format!(
-            "EXEC sys.sp_cdc_enable_table @source_schema = {}, @source_name = {}, @role_name = NULL, @supports_net_changes = 0;",
-            literal(&table.schema),
-            literal(&table.name)
-        )),
+        advice(RUN_SETUP),
     )
 }
 
@@ -50,14 +48,10 @@ pub(super) fn check_start_position(instance: &CaptureInstance) -> Option<Finding
 }
 
 /// Reports that the position table is missing.
-pub(super) fn position_table_missing(position_table: &TableName, user: &str) -> Finding {
-    let table = quoted(position_table);
+pub(super) fn position_table_missing(position_table: &TableName) -> Finding {
     Finding::error(
         format!("Position table {position_table}, which stores delivery progress, does not exist."),
-        Fix::Sql(format!(
-            "CREATE TABLE {table} (connector nvarchar(200) NOT NULL, table_id int NOT NULL, commit_lsn binary(10) NOT NULL, stored_at datetime2 NOT NULL DEFAULT SYSUTCDATETIME(), committed_at datetime2 NULL, PRIMARY KEY (connector, table_id));\nGRANT SELECT, INSERT, UPDATE ON {table} TO {};",
-            bracketed(user)
-        )),
+        advice(RUN_SETUP),
     )
 }
 
@@ -108,8 +102,7 @@ pub(super) fn check_size_limit(
         ),
         match is_azure {
             true => advice(
-                "Azure SQL Database does not let you change this limit; keep values below it, or disable change data \
-                 capture and poll the table (outboxd.source.mode=poll)",
+                "Azure SQL Database does not let you change this limit; keep values below it",
             ),
             false => {
                 Fix::Sql("EXEC sp_configure 'max text repl size', -1; RECONFIGURE;".to_owned())

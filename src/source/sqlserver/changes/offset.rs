@@ -64,7 +64,7 @@ impl ChangeTableSession {
             })?;
         if is_in_snapshot {
             return Err(unusable(
-                "belongs to an unfinished snapshot; let Debezium complete it, or give this connector its own name",
+                "belongs to an unfinished snapshot; let Debezium complete it",
             ));
         }
 

@@ -14,6 +14,13 @@ use crate::model::TableName;
 use crate::model::finding::Finding;
 use crate::source::changes::{PositionStore, Result, SideRecord, SourcePosition};
 
+impl ChangeTableSession {
+    /// Returns whether the last load has found the connector in the position table.
+    pub(crate) fn has_position_rows(&self) -> bool {
+        !self.rows.is_empty()
+    }
+}
+
 #[async_trait]
 impl PositionStore for ChangeTableSession {
     async fn load(&mut self, results: &mut Vec<Finding>) -> Result<Option<SourcePosition>> {
@@ -23,13 +30,17 @@ impl PositionStore for ChangeTableSession {
             .stored_rows(table, &self.source.connector, DETAILS)
             .await?
         else {
-            let user = self.log.user_name().await?;
-            results.push(findings::position_table_missing(table, &user));
+            results.push(findings::position_table_missing(table));
             return Ok(None);
         };
         let point = stored.resume_point();
         self.rows = stored.positions;
         Ok(point.map(SourcePosition::new))
+    }
+
+    /// A start at the next change would leave out what Debezium has not delivered.
+    fn continues_debezium(&self) -> bool {
+        !self.source.starts_at_oldest
     }
 
     async fn check_writable(&self) -> Result<Option<Finding>> {

@@ -98,8 +98,7 @@ impl ChangeLog {
             let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
             text.ok_or_else(|| {
                 SqlServerError::Unusable(format!(
-                    "the rows of {table} whose connector starts with {key} have been altered; restore them, or \
-                     delete them to forget what they record"
+                    "the rows of {table} whose connector starts with {key} have been altered; restore them from a backup, because they can record events that are missing"
                 ))
             })
         };

@@ -4,6 +4,7 @@ use std::error::Error;
 
 use crate::model::finding::Finding;
 use crate::model::{ErrorChain, ErrorClass, TableName, advice, sql};
+use crate::source::poll::findings::NEW_COLUMN_CONDITION;
 use crate::source::poll::{Keep, NumberSource, QueueProblem, TableMapping, findings};
 use crate::source::sql::{NewColumn, TableReport, Wakeup};
 use crate::source::sqlserver::queue::{TableDetails, grant_definitions};
@@ -40,10 +41,10 @@ pub(super) fn report_locking(table: &TableName, locking: Locking) -> Finding {
             format!(
                 "An index on table {table} does not allow row locks, so polling and the application will block each other."
             ),
-            sql(format!(
+            sql(with_lock_timeout(&format!(
                 "ALTER INDEX ALL ON {} SET (ALLOW_ROW_LOCKS = ON);",
                 quoted(table)
-            )),
+            ))),
         );
     }
     let snapshot_setting = if locking.reads_versions { "on" } else { "off" };
@@ -58,14 +59,20 @@ pub(super) fn report_locking(table: &TableName, locking: Locking) -> Finding {
     ))
 }
 
+/// Makes a statement fail instead of waiting long for its lock, because the application's writes would
+/// queue behind it.
+fn with_lock_timeout(statement: &str) -> String {
+    format!("SET LOCK_TIMEOUT 2000;\n{statement}")
+}
+
 /// Returns the SQL that fixes a problem, or `None` if a setting must be corrected instead.
 pub(super) fn suggest_fix(problem: &QueueProblem) -> Option<String> {
-    match problem {
+    let statement = match problem {
         QueueProblem::Column { .. } => None,
         QueueProblem::NoOrder { table } => Some(format!(
             // An IDENTITY column would number the existing rows in physical order, and become the
             // delivery order.
-            "ALTER TABLE {} ADD [RowId] uniqueidentifier NOT NULL DEFAULT NEWID() UNIQUE;  -- rewrites the table; or create a unique index on existing NOT NULL columns",
+            "ALTER TABLE {} ADD [RowId] uniqueidentifier NOT NULL DEFAULT NEWID() UNIQUE;  -- {NEW_COLUMN_CONDITION}; blocks writes while it rewrites the table; or create a unique index on existing NOT NULL columns",
             quoted(table)
         )),
         QueueProblem::NotUnique { table, column } => Some(format!(
@@ -75,10 +82,11 @@ pub(super) fn suggest_fix(problem: &QueueProblem) -> Option<String> {
             bracketed(column)
         )),
         QueueProblem::NoProcessed { table } => Some(format!(
-            "ALTER TABLE {} ADD [ProcessedOnUtc] datetime2 NULL;  -- all existing rows will then be sent",
+            "ALTER TABLE {} ADD [ProcessedOnUtc] datetime2 NULL;  -- {NEW_COLUMN_CONDITION}; all existing rows will then be sent",
             quoted(table)
         )),
-    }
+    };
+    statement.as_deref().map(with_lock_timeout)
 }
 
 fn check_indexes(table: &TableMapping, report: &TableDetails) -> Vec<Finding> {
@@ -94,9 +102,11 @@ fn check_indexes(table: &TableMapping, report: &TableDetails) -> Vec<Finding> {
         )];
     }
     let with_options = |statement: &String| {
-        format!(
-            "SET QUOTED_IDENTIFIER, ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL ON;\n{statement}"
-        )
+        with_lock_timeout(&format!(
+            "-- Writes are blocked until the index is built. If it has a filter, they fail afterwards in sessions\n\
+             -- and procedures that have one of these options off, so check the application first.\n\
+             SET QUOTED_IDENTIFIER, ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL ON;\n{statement}"
+        ))
     };
     let pending = report.pending_index.iter().map(with_options);
     let dead = report.dead_index.iter().map(with_options).map(|fix| {
@@ -118,7 +128,10 @@ pub(super) fn add_columns(table: &TableMapping, columns: &[NewColumn]) -> String
         NewColumn::Created => "[CreatedOnUtc] datetime2 NOT NULL DEFAULT SYSUTCDATETIME()",
     });
     let columns = Vec::from_iter(columns).join(", ");
-    format!("ALTER TABLE {} ADD {columns};", quoted(table.name()))
+    with_lock_timeout(&format!(
+        "ALTER TABLE {} ADD {columns};  -- {NEW_COLUMN_CONDITION}",
+        quoted(table.name())
+    ))
 }
 
 /// See [`Inspector::report`](crate::source::sql::Inspector::report).

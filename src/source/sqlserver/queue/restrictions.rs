@@ -189,8 +189,7 @@ impl Restrictions {
                 self.table, self.user
             ),
             advice(format!(
-                "make the policy's predicate function accept every row for this user, and then add {policy} to {}; \
-                 or remove the table from the policy",
+                "make the policy's predicate function accept every row for this user, and then add {policy} to {}",
                 TableSelection::TRUSTED_POLICIES
             )),
         )

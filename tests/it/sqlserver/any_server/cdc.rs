@@ -90,18 +90,17 @@ async fn changes_arrive_once_and_in_order_across_capture_instances() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sql_suggested_by_check_enables_cdc() {
+async fn sql_suggested_by_check_grants_access_to_cdc() {
     let server = TestServer::with_messages().await;
     let setup = cdc_setup(&server, "claims");
-    for expected in [
-        "sp_cdc_enable_db",
-        "GRANT SELECT ON [cdc].[change_tables]",
-        "sp_cdc_enable_table",
-    ] {
-        let output = setup.run_command("check", &[]);
-        output.assert_exit(3, &[expected]);
-        server.run(&output.suggested_sql()).await;
-    }
+    server.run("EXEC sys.sp_cdc_enable_db").await;
+    let output = setup.run_command("check", &[]);
+    output.assert_exit(3, &["GRANT SELECT ON [cdc].[change_tables]"]);
+    server.run(&output.suggested_sql()).await;
+
+    let capture = "EXEC sys.sp_cdc_enable_table @source_schema = N'dbo', @source_name = N'OutboxMessages', \
+                   @role_name = NULL, @supports_net_changes = 0";
+    server.run(capture).await;
     let output = setup.run_command("check", &[]);
     output.assert_exit(3, &["GRANT SELECT ON [cdc].[dbo_OutboxMessages_CT]"]);
     let fixes = output.suggested_sql();

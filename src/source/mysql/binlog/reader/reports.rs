@@ -212,7 +212,7 @@ pub(super) fn describe_undecided(place: &BinlogPosition) -> Problem {
     let detail = format!(
         "the XA transaction at {place} has outbox rows and is prepared, but neither its commit nor \
          its rollback has been read, so later events must wait; have its transaction manager finish \
-         it, or find it with XA RECOVER and run XA COMMIT or XA ROLLBACK"
+         it, or find it with XA RECOVER and end it as that manager has decided"
     );
     Problem::new(Cause::TransactionUndecided, detail)
 }
