@@ -3,10 +3,11 @@
 //! A cell names the way in which its file describes the table. A scenario in which that matters has a
 //! row for each. SQL Server and Cosmos DB are mocks.
 
-mod deployment;
+mod advice;
+pub mod deployment;
 mod migrations;
 mod one_row;
-mod source;
+pub mod source;
 
 use deployment::Columns::{Detected, Mapped};
 use deployment::Deployment;
@@ -142,5 +143,36 @@ cells! {
         mysql: Detected,
         sqlserver: Detected,
         cosmos: "The key is the container's partition key, which cannot change.",
+    }
+
+    columns_and_indexes_are_added: advice::columns_and_indexes_are_added {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: Detected,
+        cosmos: "Documents have no schema.",
+    }
+    fix_yields_to_an_open_transaction: advice::fix_yields_to_an_open_transaction {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: "The mock's migrations take no locks.",
+        cosmos: "Documents have no locks.",
+    }
+    default_mark_is_removed: advice::default_mark_is_removed {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: "The mock cannot replace a default.",
+        cosmos: "Documents have no defaults.",
+    }
+    dead_row_is_retried: advice::dead_row_is_retried {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: Detected,
+        cosmos: Detected,
+    }
+    trial_consumes_nothing: advice::trial_consumes_nothing {
+        postgres: Detected,
+        mysql: Detected,
+        sqlserver: Detected,
+        cosmos: Detected,
     }
 }

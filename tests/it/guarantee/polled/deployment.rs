@@ -44,6 +44,8 @@ pub struct Deployment {
     pub kafka: String,
     /// The column to which the application writes the key.
     pub key_column: &'static str,
+    /// The SQL that the application writes to the mark's column.
+    pub mark: &'static str,
 }
 
 impl Deployment {
@@ -65,6 +67,7 @@ impl Deployment {
             source,
             kafka,
             key_column: "aggregateid",
+            mark: "NULL",
         };
         deployment.create_topic(ORDER).await;
         deployment
@@ -105,6 +108,7 @@ impl Deployment {
             aggregate_type: ORDER,
             meta: &meta,
             state: "NEW",
+            mark: self.mark,
         };
         match flaw {
             Flaw::None => {}

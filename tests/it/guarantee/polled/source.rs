@@ -34,6 +34,7 @@ pub struct Extras<'e> {
     /// JSON with the event's key, unless a scenario breaks it.
     pub meta: &'e str,
     pub state: &'e str,
+    pub mark: &'e str,
 }
 
 /// A database of one test. Its methods act as the administrator or as the application, whereas the
@@ -52,6 +53,32 @@ pub trait Source {
     async fn grant(&self, setup: &mut Setup);
 
     async fn execute(&self, sql: &str);
+
+    /// Like [`Self::execute`], with the application's own role.
+    async fn execute_as_application(&self, sql: &str);
+
+    /// Returns a line for each object that the application owns, and for each of its privileges.
+    async fn application_rights(&self) -> Vec<String>;
+
+    /// Creates or alters a table of the application.
+    async fn migrate(&self, _table: &str, sql: &str) {
+        self.execute_as_application(sql).await;
+    }
+
+    /// Does everything but an insert that an application does to [`OUTBOX`], using a delivered row.
+    async fn update_delete_and_migrate(&self, id: usize) {
+        let sql = format!(
+            "UPDATE {OUTBOX} SET meta = NULL WHERE id = {id}; DELETE FROM {OUTBOX} WHERE id = {id}"
+        );
+        self.execute_as_application(&sql).await;
+        self.migrate(OUTBOX, &format!("ALTER TABLE {OUTBOX} ADD added int NULL"))
+            .await;
+    }
+
+    /// Runs statements that must fail in a session of their own, and returns the error.
+    async fn expect_error(&self, _sql: &str) -> String {
+        unreachable!("a mock fails the test at an error")
+    }
 
     /// Makes every update and deletion of a row of [`OUTBOX`] fail.
     async fn refuse_writes(&self, id: usize);
@@ -79,7 +106,7 @@ pub trait Source {
                  created_at {time} NOT NULL DEFAULT {now}, processed_at {time} NULL, \
                  attempts smallint NOT NULL DEFAULT 0, last_error varchar(500))"
             );
-            self.execute(&sql).await;
+            self.migrate(table, &sql).await;
         }
     }
 
@@ -110,7 +137,7 @@ pub trait Source {
         options
     }
 
-    /// Commits an event. The application names the mark, whatever its default is.
+    /// Commits an event, as the application.
     async fn insert(&self, event: &Event, extras: Extras<'_>) {
         let Event {
             id,
@@ -124,12 +151,13 @@ pub trait Source {
             aggregate_type,
             meta,
             state,
+            mark,
         } = extras;
         let sql = format!(
             "INSERT INTO {table} (id, aggregatetype, {key_column}, payload, meta, kind, processed_at) \
-             VALUES ({id}, '{aggregate_type}', '{key}', '{payload}', '{meta}', '{state}', NULL)"
+             VALUES ({id}, '{aggregate_type}', '{key}', '{payload}', '{meta}', '{state}', {mark})"
         );
-        self.execute(&sql).await;
+        self.execute_as_application(&sql).await;
     }
 
     async fn set_default(&self, column: &str, value: &str) {

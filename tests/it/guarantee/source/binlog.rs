@@ -12,7 +12,7 @@ const PASSWORD: &str = "relay-password";
 /// A database whose name is also that of the connector's account.
 pub struct Binlog {
     application: Session,
-    database: Database,
+    pub database: Database,
     store: PositionStore,
 }
 
@@ -38,7 +38,7 @@ impl Binlog {
         Self::on(&Server::dedicated().start(), store).await
     }
 
-    async fn on(server: &Server, store: PositionStore) -> Self {
+    pub async fn on(server: &Server, store: PositionStore) -> Self {
         let database = Database::create(server).await;
         let name = &database.name;
         let account = format!(

@@ -35,6 +35,17 @@ impl Source for Cosmos {
 
     async fn grant(&self, _: &mut Setup) {}
 
+    async fn execute_as_application(&self, _: &str) {
+        unreachable!("Cosmos DB has no SQL tables")
+    }
+
+    async fn application_rights(&self) -> Vec<String> {
+        vec!["the account key".to_owned()]
+    }
+
+    /// Documents have no schema, and the mock has no roles.
+    async fn update_delete_and_migrate(&self, _: usize) {}
+
     async fn refuse_writes(&self, id: usize) {
         let fault =
             json!({"verb": "PATCH", "part": format!("docs/{id}"), "status": 413, "count": 1000});

@@ -5,28 +5,32 @@ use std::any::Any;
 use async_trait::async_trait;
 
 use super::{OUTBOX, SECOND, Source, Syntax};
-use crate::support::mysql::{Database, Server};
+use crate::guarantee::source::{Binlog, PositionStore, Source as _};
+use crate::support::mysql::Server;
 use crate::support::outboxd::Setup;
 use crate::support::services::Services;
 
 const PASSWORD: &str = "relay-password";
 
-/// A database whose name is also that of the connector's account.
-pub struct MySql(Database);
+/// The database and the accounts of the log's adapter, without the privileges for the binlog.
+pub struct MySql(Binlog);
 
 impl MySql {
     pub async fn new() -> Self {
-        let database = Database::create(&Server::shared()).await;
-        let account = format!("CREATE USER {} IDENTIFIED BY '{PASSWORD}'", database.name);
-        database.execute(&account).await;
-        Self(database)
+        let binlog = Binlog::on(&Server::shared(), PositionStore::Topic).await;
+        let sql = format!(
+            "REVOKE REPLICATION SLAVE, REPLICATION CLIENT ON *.* FROM {}",
+            binlog.name()
+        );
+        binlog.execute(&sql).await;
+        Self(binlog)
     }
 }
 
 #[async_trait(?Send)]
 impl Source for MySql {
     fn name(&self) -> &str {
-        &self.0.name
+        &self.0.database.name
     }
 
     fn syntax(&self) -> Syntax {
@@ -39,7 +43,7 @@ impl Source for MySql {
 
     fn connector(&self) -> Setup {
         let name = self.name();
-        let mut setup = self.0.minimal_setup(Services::without_postgres());
+        let mut setup = self.0.database.minimal_setup(Services::without_postgres());
         setup.use_polling();
         setup.set("database.user", name);
         setup.set("database.password", PASSWORD);
@@ -53,11 +57,24 @@ impl Source for MySql {
     async fn grant(&self, setup: &mut Setup) {
         let script = setup.run_command("setup", &[]);
         script.assert_exit(0, &[]);
-        self.0.execute(&script.stdout).await;
+        self.0.database.execute(&script.stdout).await;
     }
 
     async fn execute(&self, sql: &str) {
-        self.0.execute(sql).await;
+        self.0.database.execute(sql).await;
+    }
+
+    async fn execute_as_application(&self, sql: &str) {
+        self.0.execute_as_application(sql).await;
+    }
+
+    async fn application_rights(&self) -> Vec<String> {
+        self.0.application_rights().await
+    }
+
+    async fn expect_error(&self, sql: &str) -> String {
+        let session = self.0.database.open_session().await;
+        session.try_execute(sql).await.expect_err(sql).to_string()
     }
 
     async fn refuse_writes(&self, id: usize) {
@@ -76,7 +93,7 @@ impl Source for MySql {
     }
 
     async fn lock(&self, id: usize) -> Box<dyn Any> {
-        let session = self.0.open_session().await;
+        let session = self.0.database.open_session().await;
         let sql = format!("BEGIN; UPDATE {OUTBOX} SET attempts = 0 WHERE id = {id}");
         session.execute(&sql).await;
         Box::new(session)
@@ -84,6 +101,12 @@ impl Source for MySql {
 
     async fn count(&self, table: &str, condition: &str) -> usize {
         let sql = format!("SELECT COUNT(*) FROM {table} WHERE {condition}");
-        self.0.query_text(&sql).await.unwrap().parse().unwrap()
+        self.0
+            .database
+            .query_text(&sql)
+            .await
+            .unwrap()
+            .parse()
+            .unwrap()
     }
 }

@@ -13,7 +13,9 @@ pub struct Postgres(TestDatabase);
 
 impl Postgres {
     pub async fn new() -> Self {
-        Self(TestDatabase::empty(Services::shared()).await)
+        let database = TestDatabase::empty(Services::shared()).await;
+        database.create_application_role().await;
+        Self(database)
     }
 }
 
@@ -47,6 +49,19 @@ impl Source for Postgres {
 
     async fn execute(&self, sql: &str) {
         self.0.execute(sql).await;
+    }
+
+    async fn execute_as_application(&self, sql: &str) {
+        execute(&self.0.open_application_session().await, sql).await;
+    }
+
+    async fn application_rights(&self) -> Vec<String> {
+        self.0.application_rights().await
+    }
+
+    async fn expect_error(&self, sql: &str) -> String {
+        let session = self.0.open_session().await;
+        format!("{:?}", session.batch_execute(sql).await.expect_err(sql))
     }
 
     async fn refuse_writes(&self, id: usize) {

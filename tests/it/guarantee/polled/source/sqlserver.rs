@@ -52,6 +52,23 @@ impl Source for SqlServer {
             .run(&sql.replace("payload text", "payload nvarchar(max)"));
     }
 
+    async fn execute_as_application(&self, sql: &str) {
+        self.0.execute_as_application(sql).await;
+    }
+
+    async fn application_rights(&self) -> Vec<String> {
+        self.0.application_rights().await
+    }
+
+    /// The mock has no owners, and lets only the administrator change a table.
+    async fn migrate(&self, table: &str, sql: &str) {
+        self.execute(sql).await;
+        self.execute(&format!(
+            "GRANT SELECT, INSERT, UPDATE, DELETE ON dbo.{table} TO [application]"
+        ))
+        .await;
+    }
+
     async fn refuse_writes(&self, id: usize) {
         self.0.mock.state().tables[0].protected_id = Some(id.try_into().unwrap());
     }
