@@ -71,6 +71,14 @@ impl Step {
         let word = message[start..].split_whitespace().next().expect(message);
         Self::Set(word.trim_end_matches(['.', ',', ';', '`', ')']).to_owned())
     }
+
+    /// Compares the application's rights from before the advice with those after this step.
+    pub fn assert_rights_kept(&self, before: &[String], after: &[String]) {
+        assert!(!before.is_empty(), "the application has no rights to lose");
+
+        let lost = Vec::from_iter(before.iter().filter(|right| !after.contains(right)));
+        assert!(lost.is_empty(), "{self:?} has taken away {lost:?}");
+    }
 }
 
 impl Deployment {
@@ -89,7 +97,6 @@ impl Deployment {
         steps: impl IntoIterator<Item = Step>,
     ) {
         let rights = self.source.application_rights().await;
-        assert!(!rights.is_empty(), "the application has no rights to lose");
         self.write_each(events).await;
 
         for mut step in steps {
@@ -97,8 +104,7 @@ impl Deployment {
             self.perform(&mut step).await;
 
             let remaining = self.source.application_rights().await;
-            let lost = Vec::from_iter(rights.iter().filter(|it| !remaining.contains(it)));
-            assert!(lost.is_empty(), "{step:?} has taken away {lost:?}");
+            step.assert_rights_kept(&rights, &remaining);
             self.write_each(events).await;
         }
     }

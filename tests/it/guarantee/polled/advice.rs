@@ -22,7 +22,7 @@ impl Deployment {
             }
 
             let remaining = self.source.application_rights().await;
-            assert!(rights.iter().all(|right| remaining.contains(right)));
+            step.assert_rights_kept(&rights, &remaining);
             self.write("a").await;
         }
     }
