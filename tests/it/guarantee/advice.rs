@@ -65,11 +65,10 @@ impl Step {
         Self::Command(format!("{name} {arguments}"))
     }
 
-    /// Returns the first `key=value` that a message gives for this key.
+    /// Returns the first value that a message gives for this key, which it spells for a JSON file.
     pub fn setting(message: &str, key: &str) -> Self {
-        let start = message.find(&format!("{key}=")).expect(message);
-        let word = message[start..].split_whitespace().next().expect(message);
-        Self::Set(word.trim_end_matches(['.', ',', ';', '`', ')']).to_owned())
+        let value = find_between(message, &format!("\"{key}\": \""), "\"").expect(message);
+        Self::Set(format!("{key}={value}"))
     }
 
     /// Compares the application's rights from before the advice with those after this step.

@@ -190,6 +190,14 @@ impl Deployment {
         self.relay.setup.set(key, value);
     }
 
+    pub fn require_exactly_once(&mut self) {
+        // The name is part of the transactional ID, which tests must not share.
+        self.relay.setup.set("name", self.source.name());
+        self.set("exactly.once.support", "required");
+        self.set("outboxd.exactly.once.fallback", "none");
+        self.oracle.transactional_broker = Some(self.kafka.clone());
+    }
+
     pub fn list(&mut self, tables: &[&str]) {
         let names = Vec::from_iter(tables.iter().map(|table| self.source.qualify(table)));
         self.set("table.include.list", &names.join(","));

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 pub use self::tally::Tally;
 use super::relay::{Gap, Relay, Verdict};
-use crate::support::topic::{Record, TopicReader};
+use crate::support::topic::{Record, TopicReader, isolation};
 use crate::support::{WAIT_TIMEOUT, deduplicate};
 
 /// A committed event. IDs start at 1, and ascend in commit order.
@@ -64,6 +64,9 @@ pub struct Oracle {
     pub events: Vec<Event>,
     /// Whether events may be sent again. Only their last copies must then be in order.
     pub allows_duplicates: bool,
+    /// The broker, if it gets events in transactions, whose markers take up offsets. Each topic must then
+    /// have one partition.
+    pub transactional_broker: Option<String>,
     /// Each topic, with the number of records that have been read from it.
     topics: Vec<(TopicReader, i64)>,
     /// The topics that have gained partitions. In any other, a key has only one.
@@ -257,6 +260,13 @@ impl Oracle {
     pub fn fetch_records(&mut self) -> Vec<Record> {
         let mut records = Vec::new();
         for (reader, count) in &mut self.topics {
+            if let Some(kafka) = &self.transactional_broker {
+                let mut committed = isolation::read_committed(kafka, &reader.topic);
+                let seen = std::mem::replace(count, committed.len().try_into().unwrap());
+                records.extend(committed.split_off(seen.try_into().unwrap()));
+                continue;
+            }
+
             let end = reader.end_offset_sum();
             while *count < end {
                 records.push(read_record(reader));

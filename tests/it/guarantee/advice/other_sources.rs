@@ -81,10 +81,7 @@ async fn position_leaves_an_uncompacted_event_hub(source: Box<dyn Source>) {
 async fn exactly_once_moves_to_a_compacted_event_hub() {
     let source = Wal::new(Publication::OfOutboxes).await;
     let mut deployment = Deployment::new(Box::new(source)).await;
-    let name = deployment.source.name().to_owned();
-    deployment.set("name", &name);
-    deployment.set("exactly.once.support", "required");
-    deployment.set("outboxd.exactly.once.fallback", "none");
+    deployment.require_exactly_once();
     let mut deployment = with_uncompacted_hub(deployment, "offsets.storage.topic").await;
     let advice = check(&deployment.relay.setup);
 

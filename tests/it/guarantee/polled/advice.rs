@@ -123,7 +123,11 @@ pub async fn dead_row_is_retried(mut deployment: Deployment) {
 
     let name = format!("{}.{ORDER}", deployment.source.name());
     topic::set_config(&deployment.kafka, &name, "max.message.bytes", "1000000").await;
-    deployment.follow([Step::command(&log, "dead retry")]).await;
+
+    // A running instance trusts the old limit for 2 s, which would use up this row's only attempt.
+    deployment
+        .follow([Step::Stop, Step::command(&log, "dead retry"), Step::Start])
+        .await;
     deployment.assert_unharmed().await;
 }
 

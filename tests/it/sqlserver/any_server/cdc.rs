@@ -102,6 +102,10 @@ async fn sql_suggested_by_check_grants_access_to_cdc() {
                    @role_name = NULL, @supports_net_changes = 0";
     server.run(capture).await;
     let output = setup.run_command("check", &[]);
+    output.assert_exit(3, &["GRANT VIEW DEFINITION"]);
+    server.run(&output.suggested_sql()).await;
+
+    let output = setup.run_command("check", &[]);
     output.assert_exit(3, &["GRANT SELECT ON [cdc].[dbo_OutboxMessages_CT]"]);
     let fixes = output.suggested_sql();
     // The other fix changes the whole server.
