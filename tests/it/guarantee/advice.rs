@@ -65,11 +65,18 @@ impl Step {
         Self::Command(format!("{name} {arguments}"))
     }
 
-    /// Returns the first `key=value` that a message gives for this key.
+    /// Returns the first value that a message gives for this key, which it spells for a JSON file.
     pub fn setting(message: &str, key: &str) -> Self {
-        let start = message.find(&format!("{key}=")).expect(message);
-        let word = message[start..].split_whitespace().next().expect(message);
-        Self::Set(word.trim_end_matches(['.', ',', ';', '`', ')']).to_owned())
+        let value = find_between(message, &format!("\"{key}\": \""), "\"").expect(message);
+        Self::Set(format!("{key}={value}"))
+    }
+
+    /// Compares the application's rights from before the advice with those after this step.
+    pub fn assert_rights_kept(&self, before: &[String], after: &[String]) {
+        assert!(!before.is_empty(), "the application has no rights to lose");
+
+        let lost = Vec::from_iter(before.iter().filter(|right| !after.contains(right)));
+        assert!(lost.is_empty(), "{self:?} has taken away {lost:?}");
     }
 }
 
@@ -89,7 +96,6 @@ impl Deployment {
         steps: impl IntoIterator<Item = Step>,
     ) {
         let rights = self.source.application_rights().await;
-        assert!(!rights.is_empty(), "the application has no rights to lose");
         self.write_each(events).await;
 
         for mut step in steps {
@@ -97,8 +103,7 @@ impl Deployment {
             self.perform(&mut step).await;
 
             let remaining = self.source.application_rights().await;
-            let lost = Vec::from_iter(rights.iter().filter(|it| !remaining.contains(it)));
-            assert!(lost.is_empty(), "{step:?} has taken away {lost:?}");
+            step.assert_rights_kept(&rights, &remaining);
             self.write_each(events).await;
         }
     }
