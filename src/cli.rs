@@ -223,16 +223,19 @@ enum Command {
     /// Show delivery status: pending events, lag and the active reader.
     ///
     /// The first line is the verdict: ok, info, warn, page or unknown. Only a running instance can
-    /// tell that events are being delivered, so the command asks it over HTTP.
+    /// tell that events are being delivered, so the command asks it over HTTP. The next lines say
+    /// whether it is delivering, how late, how fast, and when it last did.
     ///
-    /// With --json, a connector that reads a log has the keys `gaps`, `gaps_stored` and `unverified`, and a
+    /// With --json, those are under `progress`. A connector that reads a log has the keys `gaps`,
+    /// `gaps_stored` and `unverified`, and a
     /// binlog connector has `binlog`. Each polled table
     /// has `rejected_rows`, `stranded_rows`, `stranded_rows_by_state` and
     /// `stranded_rows_partial`, and `open_transactions` lists the transactions that slow polling.
     ///
     /// Exit codes: 0 no problem found, or only a warning; 1 the instance has a problem that pages,
-    /// the source is missing or unusable, there are open gaps, polled rows are dead, rejected, late
-    /// or stranded in a waiting state, or (with --for-upgrade) some events have not been delivered.
+    /// events are late, nothing reads events of unknown age, the source is missing or unusable, there
+    /// are open gaps, polled rows are dead, rejected or stranded in a waiting state, or (with
+    /// --for-upgrade) some events have not been delivered.
     Status(status::StatusArgs),
     /// Permanently skip an undeliverable event in a log or a polled table.
     ///

@@ -33,6 +33,7 @@ pub(crate) use dead_rows::DeadRows;
 pub(crate) use interface::{SkipTarget, SourceDriver};
 pub(crate) use run::{run, run_all, run_on_thread};
 pub(crate) use setup::SetupRequest;
+pub(crate) use status::SourceBacklog;
 pub(crate) use takeover::{Predecessor, Takeover};
 
 use crate::config::{Connector, PollConfig, SourceSettings};

@@ -23,6 +23,7 @@ mod java_pattern;
 pub(crate) mod java_properties;
 mod json_path;
 mod key_source;
+mod lateness;
 mod lsn;
 mod name;
 pub(crate) mod name_adjustment;
@@ -90,6 +91,7 @@ pub use java_pattern::{
 pub use json_path::JsonPath;
 pub(crate) use json_path::{JsonError, JsonValue};
 pub use key_source::KeySource;
+pub(crate) use lateness::{BacklogSample, BacklogTrend, OldestEvent, is_late};
 pub use lsn::{Confirmed, ConfirmedLsn, Lsn, ParseLsnError};
 pub(crate) use name::Naming;
 pub use name::{

@@ -11,6 +11,7 @@ mod connector_info;
 mod connector_status;
 mod control;
 mod counters;
+mod delay;
 mod gap_watch;
 mod health;
 mod http;

@@ -699,6 +699,40 @@ tests:
       - expr: ALERTS{alertname="OutboxdCrashLoop",alertstate="firing"}
         eval_time: 14m
         exp_samples: []
+  - name: "OutboxdEventsLate fires"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_delay_seconds{connector="claims"}'
+        values: '300x5'
+      - series: 'outboxd_backlog_trend{connector="claims"}'
+        values: '-1x5'
+    alert_rule_test:
+      - alertname: OutboxdEventsLate
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: page, connector: claims}
+            exp_annotations:
+              runbook_url: docs/runbooks/behind.md
+              summary: Events from connector claims are 5m 0s late. The backlog is shrinking.
+              meaning: >-
+                outboxd is not delivering the events in the database's log, or not fast enough. They stay
+                in the log for as long as the server retains it.
+              action: Run outboxd status FILE for the delay, the rate and any cause.
+  - name: "OutboxdEventsLate does not fire: a brief delay, a standby, a polled table"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_delay_seconds{connector="claims"}'
+        values: '0 0 0 90 0'
+      - series: 'outboxd_delay_seconds{connector="standby"}'
+        values: 'NaN NaN NaN NaN NaN'
+      - series: 'outboxd_delay_seconds{connector="polled"}'
+        values: '300x5'
+      - series: 'outbox_lag_seconds{connector="polled",table="public.outbox"}'
+        values: '300x5'
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdEventsLate",alertstate="firing"}
+        eval_time: 3m
+        exp_samples: []
   - name: "OutboxdRowsWait fires"
     interval: 1m
     input_series:

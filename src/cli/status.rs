@@ -1,5 +1,7 @@
 //! `outboxd status`: shows the delivery status of any source.
 
+mod progress;
+
 use std::path::PathBuf;
 
 use clap::Args;
@@ -11,6 +13,7 @@ use super::{Exit, Terminal, print_data, print_line, run_command};
 use crate::config::Connector;
 use crate::driver::{self, CommandError, Output as _};
 use crate::model::Cause;
+use progress::Progress;
 
 /// `outboxd status`
 #[derive(Debug, Args)]
@@ -61,6 +64,19 @@ impl StatusArgs {
                 "\n\nExactly-once delivery is unavailable, so events are delivered at least once; run outboxd check FILE for the reason.",
             );
         }
+
+        let progress = Progress::new(summary.backlog, verdict.activity.take());
+        let unread_events = progress.describe_unread_events();
+        verdict.is_stopped = progress.is_stopped();
+
+        // Polled tables have their own name for the cause.
+        let is_named = summary.causes.contains(&Cause::RowsLate)
+            || verdict
+                .reported()
+                .any(|problem| problem.cause == Cause::RowsLate.name());
+        if progress.is_late() && !is_named {
+            summary.causes.push(Cause::EventsLate);
+        }
         verdict.add_found(summary.causes);
         if verdict.blockers.is_empty() {
             verdict.blockers = summary.blockers;
@@ -71,19 +87,31 @@ impl StatusArgs {
             if let Some(fields) = summary.json.as_object_mut() {
                 fields.insert("connector".to_owned(), json!(config.name));
                 fields.insert("blockers".to_owned(), json!(verdict.blockers));
+                fields.insert("progress".to_owned(), progress.to_json());
                 fields.insert("verdict".to_owned(), verdict.to_json());
             }
             print_line(&format_args!("{:#}", summary.json));
         } else {
             print_line(&format_args!("verdict         {}", verdict.headline()));
+            print_line(&format_args!("{}\n", progress.to_text()));
             print_line(&summary.text);
+            // Any other problem has its own fix, which must come first.
+            if let Some(text) = unread_events
+                .as_ref()
+                .filter(|_| summary.is_healthy && upgrade.is_none())
+            {
+                print_line(&format_args!("\n{text}"));
+            }
             for paragraph in verdict.paragraphs() {
                 print_data(&format_args!("\n{paragraph}"));
             }
             upgrade.iter().for_each(|upgrade| print_line(&upgrade.text));
         }
-        let is_healthy =
-            summary.is_healthy && verdict.blockers.is_empty() && verdict.exit() == Exit::Clean;
+
+        let is_healthy = summary.is_healthy
+            && unread_events.is_none()
+            && verdict.blockers.is_empty()
+            && verdict.exit() == Exit::Clean;
         match upgrade.map_or(is_healthy, |upgrade| upgrade.is_safe) {
             true => Ok(Exit::Clean),
             false => Ok(Exit::Failed),

@@ -18,7 +18,9 @@ use super::http_client::http_get;
 use super::{Exit, connector_info};
 use crate::clock;
 use crate::config::{Connector, Environment};
-use crate::model::{Blocker, Cause, Problem, ProblemSeverity, format_age, shell_word};
+use crate::model::{
+    BacklogTrend, Blocker, Cause, Problem, ProblemSeverity, SlotName, format_age, shell_word,
+};
 use crate::ops::{BlockerView, ConnectorInfo, ProblemView, Runbook};
 use crate::spelling::spell;
 
@@ -79,6 +81,39 @@ struct ConnectorOverview {
     blockers: Vec<BlockerView>,
     #[serde(default)]
     state: String,
+    #[serde(flatten)]
+    activity: InstanceActivity,
+}
+
+/// What an instance has measured. An earlier release reports only a part of it.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct InstanceActivity {
+    #[serde(rename = "ok")]
+    is_ready: bool,
+    state_label: String,
+    pub(super) snapshot_running: bool,
+    pub(super) delay_seconds: Option<f64>,
+    pub(super) backlog_trend: Option<BacklogTrend>,
+    pub(super) events: u64,
+    pub(super) seconds_since_last_event: Option<f64>,
+    trend: Vec<RatePoint>,
+}
+
+#[derive(Debug, Deserialize)]
+struct RatePoint {
+    events_per_second: f64,
+}
+
+impl InstanceActivity {
+    /// Returns whether the instance is ready, or only its snapshot keeps it from being so.
+    pub(super) fn is_delivering(&self) -> bool {
+        self.is_ready || (self.snapshot_running && self.state_label == "starting")
+    }
+
+    pub(super) fn rate(&self) -> Option<f64> {
+        Some(self.trend.last()?.events_per_second)
+    }
 }
 
 /// What a command knows about a connector's delivery.
@@ -93,6 +128,10 @@ pub(super) struct CommandVerdict {
     pub(super) blockers: Vec<BlockerView>,
     /// Whether the instance holds the source.
     pub(super) is_reading: bool,
+    /// Whether the database shows that no instance does.
+    pub(super) is_stopped: bool,
+    /// `None` unless the active instance has responded.
+    pub(super) activity: Option<InstanceActivity>,
 }
 
 impl CommandVerdict {
@@ -103,6 +142,8 @@ impl CommandVerdict {
             doubt: Some(reason),
             blockers: Vec::new(),
             is_reading: false,
+            is_stopped: false,
+            activity: None,
         }
     }
 
@@ -113,9 +154,14 @@ impl CommandVerdict {
         let Ok(overview) = serde_json::from_str::<Overview>(body) else {
             return unknown("does not return outboxd's status");
         };
-        let connector = overview.connectors.into_iter().find(|it| {
-            it.connector == own.name
-                && (is_given || (&it.source, &it.slot_name) == (&own.source, &own.slot))
+
+        // Until its first start is complete, an instance names its holding slot.
+        let holding_slot = SlotName::new(own.slot.as_str()).map(|slot| slot.holding());
+        let is_own_slot =
+            |name: &str| name == own.slot || holding_slot.iter().any(|slot| slot.as_str() == name);
+        let connector = overview.connectors.into_iter().find(|other| {
+            other.connector == own.name
+                && (is_given || (other.source == own.source && is_own_slot(&other.slot_name)))
         });
         let Some(connector) = connector else {
             return unknown("does not run this connector");
@@ -136,6 +182,8 @@ impl CommandVerdict {
         Self {
             blockers,
             is_reading: !is_standby && matches!(connector.state.as_str(), "streaming" | "degraded"),
+            is_stopped: false,
+            activity: (!is_standby).then_some(connector.activity),
             reported,
             found: Vec::new(),
             doubt: is_standby.then(|| format!("the instance at {address} is on standby")),
@@ -201,6 +249,9 @@ impl CommandVerdict {
             _ => Runbook::append_reference(&problem.cause, &problem.runbook),
         });
         let doubt = self.doubt.as_ref().map(|reason| {
+            if self.is_stopped {
+                return "no instance is reading the outbox".to_owned();
+            }
             format!(
                 "cannot tell whether events are being delivered, because {reason}; give the active \
                  instance's address with --http"

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::CommandError;
-use crate::model::Cause;
 use crate::model::finding::Finding;
+use crate::model::{Cause, OldestEvent};
 use crate::ops::BlockerView;
 use crate::relay::PreflightError;
 
@@ -16,9 +16,20 @@ pub(crate) struct Summary {
     pub(crate) causes: Vec<Cause>,
     /// The blockers that the database itself shows.
     pub(crate) blockers: Vec<BlockerView>,
+    pub(crate) backlog: SourceBacklog,
     pub(crate) is_healthy: bool,
     /// `None` if `--for-upgrade` does not apply to the source.
     pub(crate) upgrade: Option<UpgradeCheck>,
+}
+
+/// The facts about a connector's undelivered events that the database shows.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SourceBacklog {
+    pub(crate) oldest: OldestEvent,
+    /// Whether an instance holds the source; `None` if the database cannot tell.
+    pub(crate) has_reader: Option<bool>,
+    /// Whether that instance is sending its snapshot.
+    pub(crate) is_in_snapshot: bool,
 }
 
 /// The result of `--for-upgrade`.
@@ -32,6 +43,7 @@ impl Summary {
         status: &impl Serialize,
         text: String,
         (is_healthy, causes): (bool, Vec<Cause>),
+        backlog: SourceBacklog,
         upgrade: Option<UpgradeCheck>,
     ) -> Result<Self, CommandError> {
         let json = serde_json::to_value(status).map_err(CommandError::failed)?;
@@ -40,6 +52,7 @@ impl Summary {
             json,
             causes,
             blockers: Vec::new(),
+            backlog,
             is_healthy,
             upgrade,
         })

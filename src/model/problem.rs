@@ -165,6 +165,8 @@ causes! {
     BinlogExpiring: "binlog_expiring", Page, Some("binlog-expiring");
     /// A token expires within two minutes, and has not been renewed.
     TokenExpiring: "token_expiring", Page, Some("credentials");
+    /// An event in a log has been pending for a minute since its commit.
+    EventsLate: "events_late", Page, Some("behind");
     /// A polled row has been pending for a minute.
     RowsLate: "rows_late", Page, Some("polling-behind");
     /// The slot retains more WAL than `max_wal_size`, and the server has no limit.

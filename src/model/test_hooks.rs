@@ -43,6 +43,14 @@ pub(crate) fn scale_limit(limit: usize) -> usize {
     (limit / *DIVISOR).max(1)
 }
 
+/// Returns the delay from which events are late, unless `OUTBOXD_TEST_LATE_AFTER` gives another in
+/// seconds. Like a timeout, it is not shortened along with the intervals.
+pub(super) fn delay_limit(limit: Duration) -> Duration {
+    static SECONDS: LazyLock<Option<u64>> =
+        LazyLock::new(|| env_var("OUTBOXD_TEST_LATE_AFTER")?.parse().ok());
+    SECONDS.map_or(limit, Duration::from_secs)
+}
+
 /// Returns the address of an HTTP client. If `OUTBOXD_TEST_REMOTE_CLIENTS` is set, every client
 /// appears to be remote, so that tests do not need a second network interface.
 pub(crate) fn client_address(actual: IpAddr) -> IpAddr {

@@ -11,6 +11,7 @@ use super::ConnectorInfo;
 use super::connect::EventFinder;
 use super::control::{AssignedLimits, Control, DesiredState};
 use super::counters::ActivityCounters;
+use super::delay::DelayWatch;
 use super::gap_watch::GapWatch;
 use super::health::{ConnectorHealthState, Health};
 use super::interruptions::{InterruptionKind, Interruptions};
@@ -57,6 +58,7 @@ struct StatusInner {
     slot: Mutex<SlotWatch>,
     gaps: Mutex<GapWatch>,
     verdict: Mutex<VerdictState>,
+    delay: Mutex<DelayWatch>,
     trend: Mutex<Trend>,
     /// The backlog of each polled table.
     tables: Mutex<BTreeMap<String, Arc<Mutex<TableBacklog>>>>,
@@ -96,6 +98,7 @@ impl ConnectorStatus {
             slot: Mutex::default(),
             gaps: Mutex::default(),
             verdict: Mutex::default(),
+            delay: Mutex::default(),
             trend: Mutex::default(),
             tables: Mutex::default(),
             registration: OnceLock::new(),
@@ -568,6 +571,10 @@ impl ConnectorStatus {
         self.shared.slot.lock()
     }
 
+    pub(super) fn delay_watch(&self) -> MutexGuard<'_, DelayWatch> {
+        self.shared.delay.lock()
+    }
+
     pub(super) fn trend(&self) -> MutexGuard<'_, Trend> {
         self.shared.trend.lock()
     }
@@ -593,6 +600,8 @@ impl ConnectorStatus {
             interruptions: InterruptionKind::ALL
                 .map(|kind| (kind, self.interruptions().total(kind))),
             oldest_age: health.oldest_age(now),
+            delay: self.oldest_event(now).delay(),
+            trend: self.backlog_trend(),
             causes: self
                 .verdict(now)
                 .problems()

@@ -42,7 +42,9 @@ pub use names::Handles;
 pub(crate) use names::METRIC_SECTIONS;
 
 use super::Runbook;
-use crate::model::{Cause, ClientStatistics, DatabaseKind, ErrorClass, SlotView, UnsentReason};
+use crate::model::{
+    BacklogTrend, Cause, ClientStatistics, DatabaseKind, ErrorClass, SlotView, UnsentReason,
+};
 
 /// Bucket upper bounds in seconds, from the latency of a nearby broker up to alert thresholds.
 const LATENCY_BUCKETS: [f64; 15] = [
@@ -282,6 +284,16 @@ slot: SlotMetrics::register(name),
         handles
             .oldest_unacknowledged
             .set(health.oldest_age.unwrap_or_default().as_secs_f64());
+
+        let delay = health.delay.as_ref().map(Duration::as_secs_f64);
+        handles.delay.set(delay.unwrap_or(f64::NAN));
+        handles.backlog_trend.set(match health.trend {
+            Some(BacklogTrend::Shrinking) => -1.0,
+            Some(BacklogTrend::Unchanged) => 0.0,
+            Some(BacklogTrend::Growing) => 1.0,
+            None => f64::NAN,
+        });
+
         let mut causes = health.causes.clone();
         causes.dedup();
         for (cause, gauge) in &self.problems {
@@ -354,6 +366,8 @@ pub(super) struct HealthSample {
     pub(super) standby: bool,
     pub(super) interruptions: [(InterruptionKind, InterruptionTotals); 3],
     pub(super) oldest_age: Option<Duration>,
+    pub(super) delay: Option<Duration>,
+    pub(super) trend: Option<BacklogTrend>,
     /// The causes of the verdict, most urgent first.
     pub(super) causes: Vec<Cause>,
 }

@@ -15,7 +15,9 @@ use super::trend::Point;
 use super::verdict::{ProblemView, Verdict};
 use super::{BlockerView, ConnectorStatus, Runbook};
 use crate::clock;
-use crate::model::{CaptureView, Cause, ClientStatistics, GapState, GapView, Problem};
+use crate::model::{
+    BacklogTrend, CaptureView, Cause, ClientStatistics, GapState, GapView, Problem,
+};
 
 /// Maximum number of topics listed in an overview.
 const MAX_TOPICS: usize = 20;
@@ -101,6 +103,11 @@ pub(super) struct Overview {
     capture: Option<CaptureView>,
     /// Null for other sources, on a standby, or if the database is not responding.
     binlog: Option<BinlogOverview>,
+    /// The age of the oldest undelivered event; null if unknown.
+    delay_seconds: Option<f64>,
+    /// Null if unknown, or if the delay is short.
+    backlog_trend: Option<BacklogTrend>,
+    snapshot_running: bool,
     events: u64,
     topics: Vec<TopicOverview>,
     further_topics: usize,
@@ -239,6 +246,7 @@ impl ConnectorStatus {
         };
         self.update_interruptions(now);
         let oldest = self.health().oldest_age(now);
+        let delay = self.oldest_event(now).delay();
         let holding_slot = self.slot_watch().holding_slot.clone();
         let watch = self.gap_watch().clone();
         let verdict = self.verdict(now);
@@ -286,6 +294,9 @@ impl ConnectorStatus {
                 retention_seconds: view.retention,
                 headroom_seconds: view.headroom(),
             }),
+            delay_seconds: delay.as_ref().map(Duration::as_secs_f64),
+            backlog_trend: self.backlog_trend(),
+            snapshot_running: self.counters().is_snapshot_running(),
             events: self.counters().events(),
             topics: topics
                 .into_iter()

@@ -97,7 +97,10 @@ impl ConnectorStatus {
             },
             Cause::LogRetention | Cause::LogGrowing => "retaining WAL",
             Cause::CaptureStopped => "capture stopped",
-            Cause::ChangesExpiring | Cause::BinlogExpiring | Cause::RowsLate => "late",
+            Cause::ChangesExpiring
+            | Cause::BinlogExpiring
+            | Cause::EventsLate
+            | Cause::RowsLate => "late",
             Cause::TokenExpiring => "token expiring",
             Cause::RowsDead => "dead rows",
             Cause::RowsRejected => "rows rejected",

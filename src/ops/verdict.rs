@@ -189,11 +189,14 @@ impl ConnectorStatus {
         }
     }
 
-    /// Logs the problems that have lasted, at a low rate. Each was first logged where it arose.
+    /// Logs the problems that have lasted, at a low rate. Each was first logged where it arose,
+    /// except lateness, which is found here.
     pub(super) fn log_lasting_problems(&self, now: Instant) {
-        let verdict = self.verdict(now);
         // Use the error level so that no log filter disables the span.
         let _span = tracing::error_span!("relay", connector = %self.name()).entered();
+        self.track_delay(now);
+
+        let verdict = self.verdict(now);
         self.verdict_state().history.remind(&verdict, now);
     }
 
@@ -227,6 +230,7 @@ impl ConnectorStatus {
         }
         problems.extend(self.capture_view().into_iter().flat_map(risks::of_capture));
         problems.extend(self.binlog_view().and_then(risks::of_binlog));
+        problems.extend(self.lateness(now));
         let tables = self.tables();
         problems.extend(risks::of_tables(&tables));
         problems.extend(risks::cause_of_lateness(

@@ -343,6 +343,16 @@ pub(crate) trait ChangeSession: Send + Sync {
         Ok(None)
     }
 
+    /// Returns the current time on the clock that gives the commit times.
+    async fn current_time(&self) -> Result<Option<Timestamp>> {
+        Ok(None)
+    }
+
+    /// Returns the size of the log after a position, in a unit of the source's choice.
+    async fn backlog_size(&self, _after: &SourcePosition) -> Result<Option<u64>> {
+        Ok(None)
+    }
+
     /// Counts the events after a position, up to a limit of the source's choice.
     async fn count_pending(&self, _after: &SourcePosition) -> Result<Option<u64>> {
         Ok(None)

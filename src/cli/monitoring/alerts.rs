@@ -14,7 +14,7 @@ struct Limit {
     description: &'static str,
 }
 
-const LIMITS: [Limit; 15] = [
+const LIMITS: [Limit; 16] = [
     limit(
         "retained-wal",
         "5GiB",
@@ -29,6 +29,11 @@ const LIMITS: [Limit; 15] = [
         "safe-wal",
         "2GiB",
         "WAL that can still be written before the slot may be invalidated",
+    ),
+    limit(
+        "delay",
+        "60",
+        "age of the oldest undelivered event in a log, in seconds",
     ),
     limit("lag", "1GiB", "unconfirmed WAL"),
     limit(
@@ -88,6 +93,9 @@ const DEFAULT_RUNBOOKS_URL: &str = "docs/runbooks";
 /// A Prometheus template for the runbook of the connector's most urgent cause, up to its default. A
 /// label would restart an alert's `for` period whenever the cause changed.
 const RUNBOOK_OF_CAUSE: &str = r#"{{ with printf "outboxd_problem{instance=%q,connector=%q,severity=\"page\"} == 1" $labels.instance $labels.connector | query }}{{ . | first | label "runbook" }}{{ else }}"#;
+
+/// A Prometheus template for a sentence about the trend of the connector's backlog, if that is known.
+const BACKLOG_TREND: &str = r#"{{ range printf "outboxd_backlog_trend{instance=%q,connector=%q} >= -1" $labels.instance $labels.connector | query }} The backlog is {{ if lt .Value 0.0 }}shrinking{{ else if gt .Value 0.0 }}growing{{ else }}unchanged{{ end }}.{{ end }}"#;
 
 /// Maximum number of process starts in 15 minutes.
 const MAX_RESTARTS: &str = "3";
@@ -163,6 +171,7 @@ impl AlertsArgs {
             .replace("<<job>>", &self.job)
             .replace("<<runbooks>>", self.runbooks.trim_end_matches('/'))
             .replace("<<cause-or>>", RUNBOOK_OF_CAUSE)
+            .replace("<<trend>>", BACKLOG_TREND)
             .replace("<<labels>>", &labels)
             .replace("<<restarts>>", MAX_RESTARTS);
         let mut overrides = Vec::new();

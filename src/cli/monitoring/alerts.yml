@@ -49,8 +49,8 @@ groups:
             The server retains all WAL from the slot's position until its disk is full, or until
             max_slot_wal_keep_size is reached and the slot is invalidated.
           action: >-
-            Run curl http://HOST:8080/health/ready for the reason. If the connector is retired, drop
-            the slot: SELECT pg_drop_replication_slot('SLOT').
+            Run curl http://HOST:8080/health/ready for the reason. If the connector is retired,
+            follow outboxd runbook decommission.
 
       - alert: OutboxdSlotAbandoned
         expr: outboxd_abandoned_slot_retained_wal_bytes
@@ -60,7 +60,9 @@ groups:
           runbook_url: <<runbooks>>/decommission.md
           summary: Deleted connector {{ $labels.connector }} has left slot {{ $labels.slot }} behind.
           meaning: The server retains all WAL from the slot's position, which can fill its disk.
-          action: Register a connector for the slot, or drop the slot.
+          action: >-
+            Register a connector for the slot. To retire it instead, follow the runbook: dropping the
+            slot discards its pending events.
 
       - alert: OutboxdWorkerNotReady
         expr: outboxd_worker_ready == 0
@@ -89,9 +91,8 @@ groups:
             able to decode that transaction from its start.
           action: >-
             Run SELECT pid, xact_start, state, query FROM pg_stat_activity WHERE xact_start IS NOT
-            NULL ORDER BY xact_start LIMIT 5; and SELECT * FROM pg_prepared_xacts; then end the
-            oldest transaction with pg_terminate_backend(pid), or with ROLLBACK PREPARED 'gid' if it
-            is prepared.
+            NULL ORDER BY xact_start LIMIT 5; and SELECT * FROM pg_prepared_xacts; then ask the owner
+            of the oldest transaction to finish it.
 
       - alert: OutboxdSafeWalLow
         # The second condition handles a max_slot_wal_keep_size below the first threshold.
@@ -108,8 +109,8 @@ groups:
             Once max_slot_wal_keep_size is reached, the server removes WAL that the slot still
             needs, including undelivered events.
           action: >-
-            If there is enough disk space, run ALTER SYSTEM SET max_slot_wal_keep_size = '50GB';
-            SELECT pg_reload_conf(); then find out why the slot is not advancing:
+            If there is enough disk space, raise max_slot_wal_keep_size as the runbook shows. Then
+            find out why the slot is not advancing:
             curl http://HOST:8080/health/ready
 
       - alert: OutboxdSlotLost
@@ -127,9 +128,8 @@ groups:
             Events after the slot's last position may not have been delivered. A new slot starts at
             the current WAL position, not at the old one.
           action: >-
-            Run SELECT * FROM pg_replication_slots; then find the last delivered event in the topic
-            and compare it with the outbox table before creating a new slot. Rows still in the table
-            can be sent again.
+            Stop any job that deletes outbox rows, because only rows that are still in the table can
+            be sent again. Then run outboxd check FILE for the fix.
 
       - alert: OutboxdGapOpen
         expr: sum without (state) (outboxd_open_gaps{state=~"missing|unknown"}) > 0
@@ -201,6 +201,20 @@ groups:
             Delivery continues, but something can later stop it, cause duplicates or fill the disk.
             docs/reference/causes.md explains each cause.
           action: Run outboxd status FILE for the details, and outboxd check FILE for the fix.
+
+      - alert: OutboxdEventsLate
+        # OutboxdRowsWait is the same alert for each polled table.
+        expr: outboxd_delay_seconds > <<delay>> unless ignoring (table) outbox_lag_seconds
+        for: 1m
+        labels: {severity: page<<labels>>}
+        annotations:
+          runbook_url: <<runbooks>>/<<cause-or>>behind{{ end }}.md
+          summary: >-
+            Events from connector {{ $labels.connector }} are {{ $value | humanizeDuration }} late.<<trend>>
+          meaning: >-
+            outboxd is not delivering the events in the database's log, or not fast enough. They stay
+            in the log for as long as the server retains it.
+          action: Run outboxd status FILE for the delay, the rate and any cause.
 
       - alert: OutboxdLagHigh
         expr: >-
@@ -403,7 +417,7 @@ groups:
             stops accepting writes.
           action: >-
             Find out why the slot is not advancing (curl http://HOST:8080/health/ready). If the
-            connector is retired, run SELECT pg_drop_replication_slot('SLOT').
+            connector is retired, follow outboxd runbook decommission.
 
       - alert: OutboxdTokenExpiring
         expr: outboxd_token_expiry_timestamp_seconds - time() < <<token>>
@@ -442,7 +456,7 @@ groups:
         annotations:
           runbook_url: <<runbooks>>/behind.md#polling-is-lagging
           summary: >-
-            The oldest row in {{ $labels.table }} has been pending for {{ $value | humanizeDuration }}.
+            The oldest row in {{ $labels.table }} has been pending for {{ $value | humanizeDuration }}.<<trend>>
           meaning: >-
             outboxd is not delivering the rows of the polled table, or not fast enough. No rows have
             been lost.
@@ -530,8 +544,8 @@ groups:
             not been delivered. The lag exceeds half of that period or the changes-lag limit (one
             day by default).
           action: >-
-            Run curl http://HOST:8080/health/ready for the reason. To extend the retention:
-            EXEC sys.sp_cdc_change_job @job_type = N'cleanup', @retention = 20160;
+            Run curl http://HOST:8080/health/ready for the reason. The runbook shows how to extend
+            the retention.
 
       - alert: OutboxdBinlogExpires
         expr: >-
@@ -549,5 +563,5 @@ groups:
             not been delivered. Less than half of that period is left, or the lag exceeds the
             changes-lag limit (one day by default).
           action: >-
-            Run curl http://HOST:8080/health/ready for the reason. To extend the retention to 30
-            days: SET PERSIST binlog_expire_logs_seconds = 2592000;
+            Run curl http://HOST:8080/health/ready for the reason. The runbook shows how to extend
+            the retention.

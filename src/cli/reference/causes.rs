@@ -32,8 +32,9 @@ then the one that comes first in the [list of causes](#causes). It is shown in t
 
 Only the running process knows whether events are being delivered, so the commands ask it, at the HTTP address in the
 configuration or at `--http HOST:PORT`. If nothing responds, or a standby or another connector does, the verdict is
-`unknown` unless `status` finds a problem in the database. That does not change the exit code, so a script that needs
-proof of delivery must test the verdict, or use `outboxd health`. `status` exits with 1 for dead and rejected rows too.
+`unknown` unless `status` finds a problem in the database, such as [late events](../operate/monitor.md#late-events). That alone
+does not change the exit code, so a script that needs proof of delivery must test the verdict, or use `outboxd health`.
+`status` also exits with 1 for dead and rejected rows, and if nothing reads events whose age is unknown.
 
 ## Causes
 "#;

@@ -73,6 +73,11 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
             ..SlotView::default()
         })),
         Cause::TokenExpiring => status.record_token_expiry("kafka", clock::wall_time()),
+        Cause::EventsLate => {
+            let commit = clock::wall_time() - Duration::from_secs(61);
+            status.set_oldest_commit(Some(commit.into()));
+            status.set_in_flight(1, 1, None);
+        }
         Cause::RowsLate => table().set_backlog(1, 0, 61.0, true),
         Cause::RowsDead => table().set_backlog(0, 1, 0.0, true),
         Cause::RowsRejected => table().set_rejected_rows(1),
@@ -134,7 +139,11 @@ async fn every_surface_agrees_on_every_cause() {
             ProblemSeverity::Info => ("", 0, ["idle", "wait"], Exit::Clean),
         };
 
-        let log = log_during(&monitor, &status, Duration::from_secs(90)).await;
+        let mut log = log_during(&monitor, &status, Duration::from_secs(90)).await;
+        if matches!(cause, Cause::EventsLate | Cause::RowsLate) {
+            // No relay logs the start of these.
+            assert_eq!(log.remove(0)["cause"], name);
+        }
         assert_eq!(log.len(), lines, "{cause}: {log:?}");
         assert!(
             log.iter()

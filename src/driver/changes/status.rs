@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{ChangeDatabase, LogDetails};
 use crate::config::Settings;
 use crate::driver::CommandError;
-use crate::driver::status::{Summary, causes_of};
+use crate::driver::status::{SourceBacklog, Summary, causes_of};
 use crate::model::finding::{Finding, Severity};
 use crate::model::quantity;
 use crate::relay::GapList;
@@ -90,10 +90,16 @@ fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, Comm
     }
     lines.extend(status.problems.iter().map(|problem| format!("\n{problem}")));
     let is_healthy = state.problems.iter().all(|it| it.severity < Severity::Wait);
+    let backlog = SourceBacklog {
+        oldest: state.oldest,
+        has_reader: Some(state.is_claimed),
+        is_in_snapshot: state.is_claimed && state.is_snapshot_due,
+    };
     Summary::new(
         &status,
         lines.join("\n"),
         (is_healthy, causes_of(&state.problems)),
+        backlog,
         None,
     )
 }
@@ -101,13 +107,14 @@ fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, Comm
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::advice;
+    use crate::model::{OldestEvent, advice};
 
     #[test]
     fn unknown_count_is_not_zero_and_errors_are_unhealthy() {
         let state = ChangeStatus {
             position: None,
             pending: None,
+            oldest: OldestEvent::Unknown,
             is_snapshot_due: false,
             is_claimed: false,
             problems: vec![Finding::error(

@@ -6,9 +6,9 @@ use serde::Serialize;
 
 use crate::config::{Instances, PollConfig, Polling};
 use crate::driver::CommandError;
-use crate::driver::status::{Summary, UpgradeCheck, causes_of};
+use crate::driver::status::{SourceBacklog, Summary, UpgradeCheck, causes_of};
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Cause, Problem};
+use crate::model::{Cause, OldestEvent, Problem};
 use crate::model::{MappingOptions, quantity};
 use crate::ops::BlockerView;
 use crate::relay::{
@@ -80,7 +80,13 @@ pub(super) async fn summarize(config: PollConfig<'_>) -> Result<Summary, Command
         is_safe: true,
     };
     let verdict = (status.problems.is_empty(), status.causes.clone());
-    let mut summary = Summary::new(&status, status.to_text(), verdict, Some(upgrade))?;
+    let mut summary = Summary::new(
+        &status,
+        status.to_text(),
+        verdict,
+        status.backlog(),
+        Some(upgrade),
+    )?;
 
     summary.blockers = BlockerView::list(&status.dead_rows);
     summary
@@ -158,6 +164,23 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
 }
 
 impl TableStatus {
+    fn oldest_row(&self) -> OldestEvent {
+        match self.oldest_pending_seconds {
+            _ if self.pending_rows == 0 => OldestEvent::None,
+            Some(seconds) => OldestEvent::with_age_seconds(seconds),
+            None => OldestEvent::Unknown,
+        }
+    }
+
+    fn has_publisher(&self) -> Option<bool> {
+        Some(
+            self.instances
+                .as_ref()?
+                .iter()
+                .any(|instance| instance.publishes),
+        )
+    }
+
     async fn fetch(
         session: &dyn PollSession,
         table: &TableMapping,
@@ -221,6 +244,19 @@ impl InstanceStatus {
 }
 
 impl PolledStatus {
+    fn backlog(&self) -> SourceBacklog {
+        let oldest = self.tables.iter().map(TableStatus::oldest_row).max();
+        SourceBacklog {
+            oldest: oldest.unwrap_or(OldestEvent::Unknown),
+            has_reader: self
+                .tables
+                .iter()
+                .filter_map(TableStatus::has_publisher)
+                .max(),
+            is_in_snapshot: false,
+        }
+    }
+
     fn to_text(&self) -> String {
         let mut lines = Vec::new();
         for table in &self.tables {

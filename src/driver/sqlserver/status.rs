@@ -4,10 +4,9 @@ use serde::Serialize;
 
 use crate::config::SqlServerSettings;
 use crate::driver::CommandError;
-use crate::driver::status::{Summary, causes_of};
-use crate::model::Cause;
+use crate::driver::status::{SourceBacklog, Summary, causes_of};
 use crate::model::finding::Finding;
-use crate::model::quantity;
+use crate::model::{Cause, OldestEvent, quantity};
 use crate::relay::Failure;
 use crate::relay::change_tables::ChangeTableStatus;
 use crate::source::sqlserver::ChangeLog;
@@ -37,6 +36,8 @@ struct ChangesStatus {
     /// The causes of the problems that prevent delivery.
     #[serde(skip)]
     causes: Vec<Cause>,
+    #[serde(skip)]
+    oldest: OldestEvent,
 }
 
 #[derive(Debug, Serialize)]
@@ -50,7 +51,12 @@ struct ChangeTable {
 pub(super) async fn summarize(config: &SqlServerSettings) -> Result<Summary, CommandError> {
     let status = fetch_status(config).await.map_err(CommandError::failed)?;
     let verdict = (status.causes.is_empty(), status.causes.clone());
-    Summary::new(&status, status.to_text(), verdict, None)
+    let backlog = SourceBacklog {
+        oldest: status.oldest,
+        has_reader: Some(status.active),
+        is_in_snapshot: false,
+    };
+    Summary::new(&status, status.to_text(), verdict, backlog, None)
 }
 
 async fn fetch_status(config: &SqlServerSettings) -> Result<ChangesStatus, Failure> {
@@ -69,6 +75,7 @@ async fn fetch_status(config: &SqlServerSettings) -> Result<ChangesStatus, Failu
         pending_events: state.pending,
         pending_events_more: state.pending >= ChangeLog::MAX_COUNT,
         lag_seconds: state.lag,
+        oldest: state.oldest,
         retention_seconds: state.retention,
         causes: causes_of(&state.problems),
         problems: state.problems.iter().map(Finding::to_string).collect(),
@@ -103,12 +110,9 @@ impl ChangesStatus {
             true => " or more",
             false => "",
         };
-        let age_suffix = match self.captured_seconds_ago {
+        let age_suffix = match self.oldest.delay() {
             Some(age) if self.pending_events > 0 => {
-                format!(
-                    ", oldest is {} s old",
-                    self.lag_seconds.saturating_add_signed(age)
-                )
+                format!(", oldest is {} s old", age.as_secs())
             }
             _ => String::new(),
         };

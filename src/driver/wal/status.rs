@@ -3,10 +3,10 @@
 use serde::Serialize;
 
 use crate::config::PostgresSettings;
-use crate::driver::status::{Summary, UpgradeCheck, causes_of};
+use crate::driver::status::{SourceBacklog, Summary, UpgradeCheck, causes_of};
 use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
-use crate::model::{Cause, GapView, SlotView, format_size, quantity};
+use crate::model::{Cause, GapView, OldestEvent, SlotView, format_size, quantity};
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::check_standby_lag;
 use crate::relay::wal::findings::{AwaitedTable, check_holding_slot, check_slot};
@@ -23,7 +23,9 @@ pub(super) async fn summarize(
 ) -> Result<Summary, CommandError> {
     let describe_error = |error| CommandError::failed(diagnose_login(&error, &config.source));
     let status = fetch_status(config, output).await.map_err(describe_error)?;
-    let has_position = status.exists || status.causes.contains(&Cause::TableAwaited);
+    let has_position = status.exists
+        || status.backlog.is_in_snapshot
+        || status.causes.contains(&Cause::TableAwaited);
     let is_healthy = status.problems.is_empty() && has_position && status.gaps.is_empty();
     let upgrade = UpgradeCheck {
         text: status.format_upgrade(&config.source),
@@ -33,6 +35,7 @@ pub(super) async fn summarize(
         &status,
         status.to_text(),
         (is_healthy, status.causes.clone()),
+        status.backlog,
         Some(upgrade),
     )
 }
@@ -59,17 +62,22 @@ async fn fetch_status(
     let database = Database::connect(source).await?;
     let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
     let standby_finding = check_standby_lag(&database, &source.slot).await?;
-    let pending = match &standby_finding {
+
+    let unknown = |reason| (Pending::Unknown(reason), OldestEvent::Unknown);
+    let (pending, oldest) = match &standby_finding {
         // Peeking into the slot would also block on the standbys.
-        Some(_) => Ok(Pending::Unknown(
-            "the server is waiting for its standbys".to_owned(),
-        )),
-        None => database.pending(&facts.stream, source).await,
+        Some(_) => unknown("the server is waiting for its standbys".to_owned()),
+        None => match database.slot_backlog(&facts.stream, source).await {
+            Ok(backlog) => (backlog.count, backlog.oldest),
+            Err(error) => unknown(error.to_string()),
+        },
     };
-    let pending = pending.unwrap_or_else(|error| Pending::Unknown(error.to_string()));
-    let mut status = SlotStatus::new(&facts, pending, config);
+    let mut status = SlotStatus::new(&facts, pending, oldest, config);
+
     let first_start = database.first_start_facts(source).await?;
-    status.add_first_start(&facts, &first_start, config);
+    let is_claimed = !status.exists && database.is_slot_claimed(&source.slot).await?;
+    status.add_first_start(&facts, &first_start, is_claimed, config);
+
     let owner = find_slot_owner(&database, config).await?;
     let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
     let problems = refusal.iter().chain(&standby_finding);
@@ -128,6 +136,8 @@ struct SlotStatus {
     gaps_stored: bool,
     #[serde(skip)]
     causes: Vec<Cause>,
+    #[serde(skip)]
+    backlog: SourceBacklog,
 }
 
 #[derive(Debug, Serialize)]
@@ -139,7 +149,12 @@ struct HoldingSlotStatus {
 }
 
 impl SlotStatus {
-    fn new(facts: &Facts, pending: Pending, config: &PostgresSettings) -> Self {
+    fn new(
+        facts: &Facts,
+        pending: Pending,
+        oldest: OldestEvent,
+        config: &PostgresSettings,
+    ) -> Self {
         let empty_slot = SlotFacts::default();
         let slot = facts.stream.slot.as_ref();
         let exists = slot.is_some();
@@ -198,16 +213,26 @@ impl SlotStatus {
             unverified,
             causes,
             gaps_stored: gap_list.is_stored,
+            backlog: SourceBacklog {
+                oldest,
+                has_reader: Some(slot.active),
+                is_in_snapshot: false,
+            },
         }
     }
 
-    /// Adds the holding slot. It is a problem unless it only waits for a table.
+    /// Adds the holding slot. It is a problem unless an instance has claimed the first start, or
+    /// that only waits for a table.
     fn add_first_start(
         &mut self,
         facts: &Facts,
         first_start: &FirstStartFacts,
+        is_claimed: bool,
         config: &PostgresSettings,
     ) {
+        if is_claimed {
+            self.backlog.has_reader = Some(true);
+        }
         let Some(holding_slot) = &first_start.holding_slot else {
             return;
         };
@@ -217,6 +242,10 @@ impl SlotStatus {
         let slot = facts.stream.slot.as_ref();
         if awaited.is_some() {
             self.causes.push(Cause::TableAwaited);
+            // An instance that waits holds no claim.
+            self.backlog.has_reader = None;
+        } else if is_claimed && !holding_slot.is_lost() {
+            self.backlog.is_in_snapshot = true;
         } else if let Some(finding) = check_holding_slot(Some(holding_slot), slot, config) {
             self.causes.extend(finding.cause);
             self.problems.push(finding.to_string());
@@ -259,7 +288,9 @@ impl SlotStatus {
                 format!("wal_status      {}", or_unknown(&self.wal_status)),
             ]);
         }
-        if !self.exists {
+        if !self.exists && self.holding_slot.is_some() {
+            lines.push("state           to be created at the end of the first start".to_owned());
+        } else if !self.exists {
             lines.push("state           missing".to_owned());
         }
         if let Some(holding) = &self.holding_slot {

@@ -136,6 +136,10 @@ metrics! {
             ready = gauge("outboxd_ready", Unit::Count, "1 while the connector is ready, as reported by /health/ready");
             paused = gauge("outboxd_paused", Unit::Count, "1 while the connector is paused through the HTTP API");
             standby = gauge("outboxd_standby", Unit::Count, "1 while another outboxd is reading the source and this instance is on standby");
+            /// See [late events](../operate/monitor.md#late-events).
+            delay = gauge("outboxd_delay_seconds", Unit::Seconds, "Age of the oldest undelivered event, for any source; 0 if there is none, NaN if unknown");
+            /// It is measured from a delay of 30 s.
+            backlog_trend = gauge("outboxd_backlog_trend", Unit::Count, "-1 while the backlog is shrinking, 1 while it is growing, 0 if it is unchanged, NaN if unknown");
             /// Initially 0.
             last_progress = gauge("outboxd_last_progress_timestamp_seconds", Unit::Seconds, "Unix time at which events were last acknowledged or the confirmed position last advanced");
         }

@@ -16,12 +16,12 @@ use super::names::{
 use super::stranded::StrandedMetrics;
 use super::{Metrics, u64_to_f64, unix_seconds};
 use crate::clock;
-use crate::model::{Cause, Problem};
+use crate::model::{Cause, OldestEvent, Problem};
 
 /// The backlog of a polled table.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub(in crate::ops) struct TableBacklog {
-    pending_rows: u64,
+    pub(in crate::ops) pending_rows: u64,
     dead_rows: u64,
     /// Null if unknown.
     stranded_rows: Option<u64>,
@@ -32,6 +32,9 @@ pub(in crate::ops) struct TableBacklog {
     #[serde(skip)]
     has_default_mark: bool,
     oldest_pending_seconds: f64,
+    /// Whether the counts are still being refreshed.
+    #[serde(skip)]
+    is_current: bool,
     /// Whether this instance handles any part of the table.
     pub(in crate::ops) is_ours: bool,
     /// The time at which the rows were last counted.
@@ -40,25 +43,23 @@ pub(in crate::ops) struct TableBacklog {
 }
 
 impl TableBacklog {
-    pub(in crate::ops) fn is_late(&self) -> bool {
-        self.oldest_pending_seconds >= QueueMetrics::LATE_AFTER
+    pub(in crate::ops) fn oldest_row(&self) -> OldestEvent {
+        match self.pending_rows {
+            _ if !self.is_current => OldestEvent::Unknown,
+            0 => OldestEvent::None,
+            // A table without a creation time reports no age.
+            _ if self.oldest_pending_seconds <= 0.0 => OldestEvent::Unknown,
+            _ => OldestEvent::with_age_seconds(self.oldest_pending_seconds),
+        }
     }
 
     /// Returns the reasons why the table's rows need attention.
     pub(in crate::ops) fn problems(&self, table: &str) -> Vec<Problem> {
-        let (dead, rejected, age) = (
-            self.dead_rows,
-            self.rejected_rows,
-            self.oldest_pending_seconds,
-        );
+        let dead = self.dead_rows;
+        let rejected = self.rejected_rows;
+
         let mut problems = Vec::new();
         let mut add = |cause, detail| problems.push(Problem::new(cause, detail));
-        if self.is_late() {
-            add(
-                Cause::RowsLate,
-                format!("The oldest pending row in {table} is {age:.0} s old."),
-            );
-        }
         if dead > 0 {
             let detail = format!(
                 "Dead rows in {table}: {dead}. They are not retried, and may block their keys; run outboxd dead list FILE."
@@ -107,9 +108,6 @@ pub struct QueueMetrics {
 }
 
 impl QueueMetrics {
-    /// The age in seconds from which a pending row is late.
-    pub(crate) const LATE_AFTER: f64 = 60.0;
-
     /// Registers the metrics. The backlog is also shared with the HTTP API.
     pub(in crate::ops) fn register(
         registry: &Arc<Metrics>,
@@ -149,6 +147,7 @@ impl QueueMetrics {
             dead_rows: dead,
             rejected_rows: 0,
             oldest_pending_seconds: oldest,
+            is_current: true,
             is_ours: is_owned,
             seen: Some(clock::now()),
             ..*backlog
@@ -182,6 +181,7 @@ impl QueueMetrics {
 
     /// Marks the backlog as unknown, for example while the connector is paused or has failed.
     pub fn clear_backlog(&self) {
+        self.backlog.lock().is_current = false;
         self.stranded.clear();
         for gauge in [&self.pending_rows, &self.dead_rows, &self.lag] {
             gauge.set(f64::NAN);

@@ -46,6 +46,7 @@ const factList = (facts) => make("dl", "", ...facts.map(([id, label, value]) => 
 const deliveryFacts = (c) => [
   ["events", "events delivered", count(c.events)],
   ["rate", "current rate", rate(c.trend.at(-1)?.events_per_second)],
+  ["delay", "delay", c.delay_seconds === 0 ? "none" : duration(c.delay_seconds)],
   ["latency", "commit to broker", millis(c.trend.at(-1)?.latency_mean_ms)],
   ["last", "last event", c.seconds_since_last_event == null ? "none yet" : `${duration(c.seconds_since_last_event)} ago`],
   ["in-flight", "in flight", `${count(c.in_flight_events)} of ${count(c.in_flight_events_limit)}`],
@@ -205,7 +206,8 @@ const values = (c, now) => make("div", "values",
 export const card = (c, now, isOpen, outage) => {
   // A connector whose file is invalid has no source, and nothing to measure.
   const isConfigured = c.source !== "";
-  const flow = `rate ${rate(c.trend.at(-1)?.events_per_second)} · backlog ${backlog(c)}`;
+  const direction = c.backlog_trend ? `, ${c.backlog_trend}` : "";
+  const flow = `rate ${rate(c.trend.at(-1)?.events_per_second)} · backlog ${backlog(c)}${direction}`;
   const details = make("details", "", make("summary", "",
     make("h2", "", name(c.connector)),
     ...(outage ? [make("span", "state gone", outage)] : status(c, now)),

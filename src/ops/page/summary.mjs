@@ -61,9 +61,9 @@ export const backlog = ({ tables, slot, binlog, capture }) => {
 };
 
 /**
- * Whether the list of blockers covers all of a connector's problems. Late rows are a symptom of a blocker.
+ * Whether the list of blockers covers all of a connector's problems. Late events are a symptom of a blocker.
  * @type {(connector: Connector) => boolean}
  */
 export const isOnlyBlocked = ({ blockers, problems }) => blockers.length > 0 &&
   problems.every(({ cause, has_blocker }) =>
-    has_blocker || cause === "rows_late" || blockers.some((blocker) => blocker.cause === cause));
+    has_blocker || ["rows_late", "events_late"].includes(cause) || blockers.some((blocker) => blocker.cause === cause));

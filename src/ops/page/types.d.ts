@@ -41,6 +41,8 @@ interface Connector {
   tables: PolledTable[];
   capture: { age_seconds: number; lag_seconds: number; retention_seconds: Optional } | null;
   binlog: { lag_seconds: number; retention_seconds: Optional; headroom_seconds: Optional } | null;
+  delay_seconds: Optional;
+  backlog_trend: "shrinking" | "growing" | "unchanged" | null;
   events: number;
   topics: { topic: string; events: number }[];
   further_topics: number;

@@ -33,7 +33,7 @@ pub(super) fn cause_of_lateness(
     let is_late = |table: &str| {
         tables
             .iter()
-            .any(|(name, backlog)| name == table && backlog.is_late())
+            .any(|(name, backlog)| name == table && backlog.oldest_row().is_late())
     };
     let row = rows.iter().find(|row| {
         matches!(row.cause, Cause::RowsRejected | Cause::RowsDead)

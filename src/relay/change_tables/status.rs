@@ -2,6 +2,7 @@
 
 use super::inspect;
 use crate::config::SqlServerSettings;
+use crate::model::OldestEvent;
 use crate::model::finding::Finding;
 use crate::relay::changes::ChangeStatus;
 use crate::relay::error::Failure;
@@ -19,6 +20,7 @@ pub(crate) struct ChangeTableStatus {
     /// The number of captured but undelivered events, capped at
     /// [`ChangeLog::MAX_COUNT`](crate::source::sqlserver::ChangeLog::MAX_COUNT).
     pub(crate) pending: u64,
+    pub(crate) oldest: OldestEvent,
     /// Seconds between the oldest pending commit and the newest captured commit.
     pub(crate) lag: u64,
     /// The cleanup job's retention period in seconds, if it can be read.
@@ -35,7 +37,7 @@ impl ChangeTableStatus {
     /// # Errors
     /// Fails if the database cannot be queried.
     pub(crate) async fn read(config: &SqlServerSettings) -> Result<Self, Failure> {
-        let (session, preflight) = inspect(config).await?;
+        let (mut session, preflight) = inspect(config).await?;
         let log = session.log();
         let captured = match log.is_enabled().await? {
             true => log.capture_progress().await?,
@@ -45,7 +47,9 @@ impl ChangeTableStatus {
             (Some(start), Some(_)) => log.lag(start.get::<ResumePoint>()?.lsn).await?,
             _ => 0,
         };
-        let status = ChangeStatus::of_session(&session, preflight).await?;
+        let retention = log.retention().await?;
+
+        let status = ChangeStatus::of_session(&mut session, preflight).await?;
         let position = status
             .position
             .as_ref()
@@ -56,8 +60,9 @@ impl ChangeTableStatus {
             position: position.map(|point| point.lsn),
             captured,
             pending: status.pending.unwrap_or_default(),
+            oldest: status.oldest,
             lag,
-            retention: log.retention().await?,
+            retention,
             is_read: status.is_claimed,
             problems: status.problems,
         })

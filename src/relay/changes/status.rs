@@ -1,10 +1,18 @@
 //! The status of a connector that reads a change log.
 
+use std::time::Duration;
+
 use super::ChangeConfig;
+use super::planner::ChangePlanner;
 use super::preflight::ChangePreflight;
+use crate::clock;
+use crate::model::OldestEvent;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
-use crate::source::changes::{ChangeSession, SourcePosition};
+use crate::source::changes::{Change, ChangeSession, SourcePosition};
+
+/// The time for which the log is searched for its first pending event.
+const SEARCH_TIME: Duration = Duration::from_secs(10);
 
 /// What `outboxd status` can report about any change log.
 pub(crate) struct ChangeStatus {
@@ -12,6 +20,7 @@ pub(crate) struct ChangeStatus {
     pub(crate) position: Option<SourcePosition>,
     /// The number of undelivered events, if the source can count them.
     pub(crate) pending: Option<u64>,
+    pub(crate) oldest: OldestEvent,
     /// Whether the rows in the tables are still to be sent. `pending` does not count them.
     pub(crate) is_snapshot_due: bool,
     /// Whether an instance is the connector's reader.
@@ -23,28 +32,70 @@ pub(crate) struct ChangeStatus {
 impl ChangeStatus {
     /// Queries the database without changing anything.
     pub(crate) async fn read(config: &dyn ChangeConfig) -> Result<Self, Failure> {
-        let (session, preflight) = ChangePreflight::connect(config).await?;
-        Self::of_session(&*session, preflight).await
+        let (mut session, preflight) = ChangePreflight::connect(config).await?;
+        Self::of_session(&mut *session, preflight).await
     }
 
     /// Completes the result of a session's checks, without changing anything.
     pub(in crate::relay) async fn of_session(
-        session: &dyn ChangeSession,
-        preflight: ChangePreflight<'_>,
+        session: &mut dyn ChangeSession,
+        mut preflight: ChangePreflight<'_>,
     ) -> Result<Self, Failure> {
-        let pending = match preflight.log_start().filter(|_| preflight.gap.is_none()) {
-            Some(start) => session.count_pending(&start).await?,
+        let is_claimed = session.is_claimed().await?;
+        let is_snapshot_due = preflight.is_snapshot_due();
+        let start = preflight.log_start().filter(|_| preflight.gap.is_none());
+        let pending = match &start {
+            Some(start) => session.count_pending(start).await?,
             None => None,
         };
-        let is_snapshot_due = preflight.is_snapshot_due();
+
+        let mut oldest = match &start {
+            Some(start) if pending != Some(0) => {
+                let search = find_oldest(session, &mut preflight.planner, start);
+                search.await.unwrap_or(OldestEvent::Unknown)
+            }
+            None if preflight.stored.is_some() => OldestEvent::Unknown,
+            _ => OldestEvent::None,
+        };
+        if is_snapshot_due && preflight.stored.is_some() {
+            // The rows of an unfinished snapshot are pending too.
+            oldest = oldest.max(OldestEvent::Unknown);
+        }
+
         let mut problems = preflight.findings;
         problems.retain(|finding| finding.severity > Severity::Ok);
         Ok(Self {
             position: preflight.stored,
             pending,
+            oldest,
             is_snapshot_due,
-            is_claimed: session.is_claimed().await?,
+            is_claimed,
             problems,
         })
     }
+}
+
+/// Reads the log up to its first event. Returns `None` if that fails or takes too long.
+async fn find_oldest(
+    session: &mut dyn ChangeSession,
+    planner: &mut ChangePlanner<'_>,
+    after: &SourcePosition,
+) -> Option<OldestEvent> {
+    let now = session.current_time().await.ok()??;
+    session.scan(Some(after)).await.ok()?;
+
+    let started_at = clock::now();
+    while clock::elapsed(started_at) < SEARCH_TIME {
+        let batch = session.read(planner).await.ok()?;
+        for change in &batch.changes {
+            if let Change::Begin { committed, .. } = change {
+                return Some(OldestEvent::committed_at(*committed, now));
+            }
+        }
+
+        if !batch.has_more {
+            return batch.findings.is_empty().then_some(OldestEvent::None);
+        }
+    }
+    None
 }

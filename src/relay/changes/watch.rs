@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::clock;
 use crate::model::{CaptureView, scale_interval};
 use crate::ops::{CaptureMetrics, ConnectorStatus};
 use crate::source::DatabaseError;
@@ -32,7 +33,12 @@ pub(super) struct CaptureMonitor {
 impl CaptureMonitor {
     pub(super) fn start(source: Arc<dyn ChangeSource>, status: &ConnectorStatus) -> Self {
         let (mut task, stored) = (JoinSet::new(), SharedPosition::default());
-        task.spawn(run(source, Arc::clone(&stored), status.capture_metrics()));
+        task.spawn(run(
+            source,
+            Arc::clone(&stored),
+            status.capture_metrics(),
+            status.clone(),
+        ));
         Self {
             _task: task,
             stored,
@@ -45,11 +51,16 @@ impl CaptureMonitor {
     }
 }
 
-async fn run(source: Arc<dyn ChangeSource>, stored: SharedPosition, metrics: CaptureMetrics) {
+async fn run(
+    source: Arc<dyn ChangeSource>,
+    stored: SharedPosition,
+    metrics: CaptureMetrics,
+    status: ConnectorStatus,
+) {
     let (mut session, mut latency) = (None, None);
     for poll in (1..=POLLS_PER_SESSION).cycle() {
         let position = stored.lock().clone();
-        let measurement = measure(&*source, position.as_ref(), &mut session);
+        let measurement = measure(&*source, position.as_ref(), &mut session, &status);
         let result = timeout(POLL_TIMEOUT, measurement).await;
         // The relay reports the same errors.
         let view = result.ok().and_then(Result::ok).flatten();
@@ -71,12 +82,30 @@ async fn measure(
     source: &dyn ChangeSource,
     stored: Option<&SourcePosition>,
     kept: &mut Option<Box<dyn ChangeSession>>,
+    status: &ConnectorStatus,
 ) -> Result<Option<CaptureView>, DatabaseError> {
+    let is_new = kept.is_none();
     let mut session = match kept.take() {
         Some(session) => session,
         None => source.connect().await?,
     };
     let view = session.measure(stored).await?;
+
+    // A delay can also be the effect of a clock that has just been set.
+    let is_behind = status.is_behind();
+    let asked_at = clock::wall_time();
+    if (is_new || is_behind)
+        && let Some(time) = session.current_time().await?
+    {
+        status.record_database_time(time, asked_at);
+    }
+
+    let backlog = match stored.filter(|_| is_behind) {
+        Some(position) => session.backlog_size(position).await?,
+        None => None,
+    };
+    status.set_log_backlog(backlog);
+
     *kept = Some(session);
     Ok(view)
 }

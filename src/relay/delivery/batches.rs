@@ -16,6 +16,8 @@ pub(crate) struct Batches {
     in_flight: VecDeque<InFlightBatch>,
     /// The commit time of the current transaction.
     commit_time: Timestamp,
+    /// Whether that transaction is from a log. Rows from a table have no real commit time.
+    pub(super) is_from_log: bool,
     /// The time at which the events now being enqueued were read.
     read_at: Instant,
     now: Instant,
@@ -30,6 +32,7 @@ struct InFlightBatch {
     events: u64,
     topic: Arc<str>,
     commit_time: Timestamp,
+    is_from_log: bool,
     read_at: Instant,
     enqueued_at: Instant,
 }
@@ -41,6 +44,7 @@ impl Batches {
         Self {
             in_flight: VecDeque::new(),
             commit_time: Timestamp(0),
+            is_from_log: false,
             read_at: now,
             now,
             topics: HashSet::new(),
@@ -52,6 +56,7 @@ impl Batches {
     pub(crate) fn successor(&self, now: Instant) -> Self {
         Self {
             commit_time: self.commit_time,
+            is_from_log: self.is_from_log,
             read_at: self.now,
             ..Self::new(now)
         }
@@ -92,6 +97,7 @@ impl Batches {
             events: 1,
             topic,
             commit_time: self.commit_time,
+            is_from_log: self.is_from_log,
             read_at: self.read_at,
             enqueued_at: self.now,
         });
@@ -116,6 +122,7 @@ impl Batches {
         status: &ConnectorStatus,
     ) -> bool {
         let mut last_timings = None;
+        let mut last_commit = None;
         while let Some(batch) = self.in_flight.front()
             && oldest.is_none_or(|oldest| batch.last < oldest)
         {
@@ -133,7 +140,12 @@ impl Batches {
                 status.record_stages(&batch.stages(latency, self.now));
             }
 
+            last_commit = self.oldest_commit();
             self.in_flight.pop_front();
+        }
+
+        if let Some(commit) = last_commit {
+            status.record_delivered_commit(commit, now);
         }
         last_timings.is_some()
     }
@@ -142,6 +154,12 @@ impl Batches {
     pub(crate) fn oldest(&self) -> Option<(&Arc<str>, Instant)> {
         let batch = self.in_flight.front()?;
         Some((&batch.topic, batch.enqueued_at))
+    }
+
+    /// Returns the commit time of the oldest event in flight, if it is from a log.
+    pub(super) fn oldest_commit(&self) -> Option<Timestamp> {
+        let batch = self.in_flight.front()?;
+        batch.is_from_log.then_some(batch.commit_time)
     }
 
     fn intern(&mut self, topic: &str) -> Arc<str> {

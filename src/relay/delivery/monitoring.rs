@@ -60,6 +60,7 @@ impl Monitoring {
         }
 
         let oldest_since = oldest.map(|(_, since)| since);
+        status.set_oldest_commit(self.batches.oldest_commit());
         status.set_in_flight(window.in_flight(), window.in_flight_bytes(), oldest_since);
     }
 }

@@ -78,6 +78,7 @@ impl Delivery {
     ) -> Result<(), Failure> {
         self.window.begin()?;
         self.monitoring.batches.begin(commit_time);
+        self.monitoring.batches.is_from_log = identity.commit != Checkpoint::None;
         self.resume.begin(identity);
         self.status.record_transaction(identity.xid.0);
         Ok(())

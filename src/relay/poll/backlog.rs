@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use crate::config::{OnRefusal, Polling};
 use crate::model::finding::Finding;
-use crate::model::{Blocker, Cause, Outbox, Problem, advice, quantity};
-use crate::ops::QueueMetrics;
+use crate::model::{Blocker, Cause, OldestEvent, Outbox, Problem, advice, quantity};
 use crate::relay::error::Failure;
 use crate::source::DatabaseError;
 use crate::source::poll::interface::PollSession;
@@ -81,7 +80,7 @@ impl BacklogReport {
     }
 
     fn is_late(&self) -> bool {
-        self.backlog.pending > 0 && self.backlog.oldest >= QueueMetrics::LATE_AFTER
+        self.backlog.pending > 0 && OldestEvent::with_age_seconds(self.backlog.oldest).is_late()
     }
 
     /// Returns the causes under which `run` reports these rows.

@@ -260,6 +260,17 @@ impl TableMapping {
         self.mark_transition().and(self.processed.as_ref())
     }
 
+    /// Returns the time columns that decide when a row is due.
+    pub(in crate::source) fn due_time_columns(&self) -> impl Iterator<Item = &str> {
+        let times = self
+            .relation()
+            .columns
+            .iter()
+            .filter(|column| is_timestamp(column));
+        let names = times.map(|column| column.name.as_str());
+        names.filter(|name| self.due.iter().any(|due| due.uses_column(name)))
+    }
+
     /// Returns each configured predicate with the name of its option.
     pub(in crate::source) fn predicates(&self) -> impl Iterator<Item = (&'static str, &Predicate)> {
         let due = self.due.iter().map(|due| (MappingOptions::DUE, due));

@@ -23,7 +23,7 @@ pub(in crate::source) async fn count<D: SqlDatabase>(
     // Rows that are not yet due are not late.
     let ready = sql.ready_condition();
     let dead = sql.dead_condition().map(|dead| count_query(&sql, &dead));
-    let oldest = sql.age_expression();
+    let oldest = sql.delay_expression();
     let oldest = oldest.map(|age| sql.first_rows(&age, &ready, 1));
     let offset = table
         .created_zone()

@@ -125,6 +125,22 @@ impl<'t> QueueSql<'t> {
         )
     }
 
+    /// Like [`Self::age_expression`], but a row that was scheduled for later counts from its due time.
+    pub(super) fn delay_expression(&self) -> Option<String> {
+        let created = self.dialect.quote(self.mapping.created_column()?);
+        let mut delay = self.age_expression()?;
+
+        for name in self.mapping.due_time_columns() {
+            let due = self.dialect.quote(name);
+            let now = self.dialect.now(self.zone_of(name));
+            let age = self.dialect.age(&due, self.zone_of(name));
+            delay = format!(
+                "CASE WHEN {due} > {created} AND {due} <= {now} THEN {age} ELSE {delay} END"
+            );
+        }
+        Some(delay)
+    }
+
     pub(super) fn zone_of(&self, name: &str) -> Option<&'t Zone> {
         self.mapping.zone_of(name).map(|it| &it.zone)
     }

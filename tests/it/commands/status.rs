@@ -73,6 +73,36 @@ async fn upgrade_is_safe_only_without_pending_events() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_events_make_a_stopped_connector_late() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let sql = format!("CREATE TABLE other (n int); CREATE PUBLICATION {name} FOR ALL TABLES");
+    database.execute(&sql).await;
+    let mut setup = Setup::new(&database);
+    assert_eq!(setup.start().await.stop().await, 0);
+    database.wait_until_slot_is_free().await;
+    setup
+        .environment
+        .push(("OUTBOXD_TEST_LATE_AFTER".to_owned(), "0".to_owned()));
+
+    // These are more changes than one query decodes.
+    database
+        .execute("INSERT INTO other SELECT generate_series(1, 10001)")
+        .await;
+    setup
+        .run_command("status", &[])
+        .assert_exit(0, &["delay           none"]);
+
+    database.insert_event("CLM-1", "{}").await;
+    database.execute("DELETE FROM outbox").await;
+    let confirmed = database.slot_column("confirmed_flush_lsn").await;
+    setup
+        .run_command("status", &[])
+        .assert_exit(1, &["page: events_late", "pending         1 event\n"]);
+    assert_eq!(database.slot_column("confirmed_flush_lsn").await, confirmed);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn decoding_error_is_reported_with_its_cause() {
     let mut database = TestDatabase::empty(Services::shared()).await;
     let (name, server) = (
@@ -93,4 +123,7 @@ async fn decoding_error_is_reported_with_its_cause() {
         .await;
     let reason = status_json(&setup)["pending_events_unknown"].to_string();
     assert!(reason.contains("WIN1252"), "{reason}");
+    setup
+        .run_command("status", &[])
+        .assert_exit(1, &["events of unknown age"]);
 }

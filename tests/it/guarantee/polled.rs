@@ -3,10 +3,10 @@
 //! A cell names the way in which its file describes the table. A scenario in which that matters has a
 //! row for each. SQL Server and Cosmos DB are mocks.
 
-mod deployment;
+pub mod deployment;
 mod migrations;
 mod one_row;
-mod source;
+pub mod source;
 
 use deployment::Columns::{Detected, Mapped};
 use deployment::Deployment;

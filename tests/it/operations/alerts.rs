@@ -210,13 +210,13 @@ async fn stalled_and_throttling_broker_fire_alerts() {
     // the scrape interval.
     setup.set("producer.override.statistics.interval.ms", "2000");
     let outboxd = setup.start().await;
-    let rules = shortened_rules(&["oldest=2", "latency=1", "throttle=0.001"]);
+    let rules = shortened_rules(&["oldest=2", "delay=2", "latency=1", "throttle=0.001"]);
     let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
     database.insert_event("CLM-1", "{}").await;
     database.wait_until_confirmed().await;
     kafka.suspend();
     database.insert_event("CLM-2", "{}").await;
-    wait_for_alerts(&prometheus, &["OutboxdLagHigh"]).await;
+    wait_for_alerts(&prometheus, &["OutboxdLagHigh", "OutboxdEventsLate"]).await;
     kafka.resume();
     database.wait_until_confirmed().await;
     wait_for_alerts(&prometheus, &["OutboxdLatencyHigh"]).await;

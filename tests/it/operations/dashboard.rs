@@ -37,10 +37,14 @@ async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
     setup.set("outboxd.database.login", "file");
     setup.set("outboxd.database.login.file", password.to_str().unwrap());
     let outboxd = setup.start().await;
+    let standby = setup.spawn();
+    standby.wait_for_cause("standby").await;
     let rules =
         std::fs::read_to_string(project_path("docker/prometheus/alerts.yml")).expect("rules");
     let alerts = rules.matches("- alert: ").count();
-    let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
+    let active_address = outboxd.wait_for_http_address().await;
+    let standby_address = standby.wait_for_http_address().await;
+    let prometheus = Prometheus::start_for(&[&active_address, &standby_address], &rules).await;
 
     let dashboard: Value = serde_json::from_str(&command_output("dashboard")).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels").clone();
@@ -53,8 +57,12 @@ async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
             let filled = query.replace("$__rate_interval", "30s");
             filled.replace("$connector", ".*")
         })
-        // The test of the binlog's alert runs these.
-        .filter(|query| !query.starts_with("outboxd_binlog"))
+        // `guarantee::states` runs those of the other sources.
+        .filter(|query| {
+            !["_binlog_", "_changes_", "_capture_", "_rows{"]
+                .iter()
+                .any(|part| query.contains(part))
+        })
         .collect();
     let query_count = missing.len();
     eventually("every query returns data", async || {
@@ -77,6 +85,21 @@ async fn dashboard_queries_return_data_and_alert_rules_evaluate() {
         "{query_count} queries of {} panels return data",
         panels.len()
     );
+
+    for (title, value) in [
+        ("Standbys", 1),
+        ("Verdict", 0),
+        ("Problems", 0),
+        ("Delivering", 1),
+    ] {
+        let panel = panels.iter().find(|panel| panel["title"] == title);
+        let query = panel.expect(title)["targets"][0]["expr"].as_str().unwrap();
+        let query = query.replace("$connector", ".*");
+        prometheus
+            .wait_for_series(&format!("({query}) == {value}"))
+            .await;
+        assert_eq!(prometheus.series_count(&query).await, 1, "{title}");
+    }
 
     // The first slot poll happens before streaming starts, so an alert may briefly be pending.
     eventually("all rules are inactive", async || {

@@ -52,9 +52,9 @@ fn unfinished_start_finding(holding: &SlotFacts, config: &PostgresSettings) -> F
             "Replication slot {name} holds position {position} for an unfinished first start, and retains \
              {retained} of WAL. `run` continues from there."
         ),
-        advice(format!(
-            "only if the connector will never run again, drop the slot: SELECT pg_drop_replication_slot('{name}')"
-        )),
+        advice(
+            "let outboxd finish its start; to retire the connector instead, see `outboxd runbook decommission`",
+        ),
     )
 }
 

@@ -7,7 +7,8 @@ use tokio::time::{sleep, timeout};
 
 use super::store::PublicationCheckpoint;
 use super::{Gaps, Occasion, Stored, Tracker};
-use crate::model::{Cause, ErrorChain};
+use crate::clock;
+use crate::model::{Cause, ErrorChain, Timestamp};
 use crate::relay::ledger::{Gap, GapKind, Skipped};
 use crate::source::postgres::{
     Observation, PublicationFingerprint, STATS_DELAY, SlotRecord, SlotSession, SourceError,
@@ -127,7 +128,12 @@ impl Gaps {
     }
 
     async fn observe(&self, database: &dyn SlotSession) -> Result<Observation, SourceError> {
-        database.observe(self.source(), &self.table_ids()).await
+        let asked_at = clock::wall_time();
+        let observation = database.observe(self.source(), &self.table_ids()).await?;
+
+        let time = Timestamp::from_unix_micros(observation.time.saturating_mul(1000));
+        self.0.status.record_database_time(time, asked_at);
+        Ok(observation)
     }
 
     /// Returns the server's timeline history if it may have been promoted since a relay last read the

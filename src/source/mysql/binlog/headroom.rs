@@ -62,14 +62,8 @@ impl Headroom {
         if let Some(position) = position {
             let mut meter = LagMeter::default();
             lag_seconds = meter.lag(source, &connection, position, 0).await?;
-            let index =
-                (state.files.iter()).position(|(file, size)| *file == position.file && *size > 0);
-            let index = index.filter(|_| is_on(position, &state.server));
-            older_files = index.map(|index| index as u64);
-            lag_bytes = index.map(|index| {
-                let bytes: u64 = state.files.iter().skip(index).map(|it| it.1).sum();
-                bytes.saturating_sub(position.offset)
-            });
+            older_files = find_file(&state, position).map(|index| index as u64);
+            lag_bytes = unread_bytes(&state, position);
         }
         // No time is left for a file that the server does not have.
         let headroom = older_files.and(retention_seconds.zip(lag_seconds));
@@ -146,6 +140,20 @@ impl LagMeter {
         });
         Ok(Some(committed.map_or(0, age)))
     }
+}
+
+/// Returns the size of the binlog after a position, if that is in this server's binlog.
+pub(super) fn unread_bytes(state: &LogState, position: &BinlogPosition) -> Option<u64> {
+    let files = state.files.iter().skip(find_file(state, position)?);
+    let bytes: u64 = files.map(|(_, size)| size).sum();
+    Some(bytes.saturating_sub(position.offset))
+}
+
+/// Returns the index of a position's file.
+fn find_file(state: &LogState, position: &BinlogPosition) -> Option<usize> {
+    let mut files = state.files.iter();
+    let index = files.position(|(file, size)| *file == position.file && *size > 0);
+    index.filter(|_| is_on(position, &state.server))
 }
 
 /// Debezium's position names no server.

@@ -13,15 +13,17 @@ use tokio::time::sleep_until;
 
 use super::claim::{Claim, Holder, find_holder};
 use super::findings::{self, Logging};
-use super::headroom::LagMeter;
+use super::headroom::{LagMeter, unread_bytes};
 use super::position::BinlogPosition;
 use super::position_table::{self, PositionTable};
 use super::resume::{self, ServerLog, Start};
 use super::retention::BinlogRetention;
-use super::server::Variables;
+use super::server::{LogState, Variables};
 use super::source::BinlogSource;
 use crate::model::finding::{Finding, Severity};
-use crate::model::{CaptureView, ErrorClass, MatchError, Problem, RelationId, TableName};
+use crate::model::{
+    CaptureView, ErrorClass, MatchError, Problem, RelationId, TableName, Timestamp,
+};
 use crate::source::DatabaseError;
 use crate::source::changes::{
     ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PositionStore, Result,
@@ -391,6 +393,17 @@ impl ChangeSession for BinlogSession {
             return Ok(None);
         };
         (self.meter.measure(&self.source, &self.connection, stored)).await
+    }
+
+    async fn current_time(&self) -> Result<Option<Timestamp>> {
+        let rows = self.connection.query("SELECT UNIX_TIMESTAMP()").await?;
+        let seconds = rows.first().and_then(|row| row.parse::<u32>(0));
+        Ok(seconds.map(|seconds| Timestamp::from_unix_micros(i64::from(seconds) * 1_000_000)))
+    }
+
+    async fn backlog_size(&self, after: &SourcePosition) -> Result<Option<u64>> {
+        let state = LogState::read(&self.connection).await?;
+        Ok(unread_bytes(&state, after.get()?))
     }
 
     async fn count_pending(&self, after: &SourcePosition) -> Result<Option<u64>> {

@@ -13,7 +13,7 @@ use super::{
     access_findings,
 };
 use crate::model::finding::Finding;
-use crate::model::{CaptureView, Problem, scale_interval};
+use crate::model::{CaptureView, Problem, Timestamp, scale_interval};
 use crate::source::changes::{
     Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PositionStore,
     Result, SideRecord, SourcePosition,
@@ -325,6 +325,24 @@ impl ChangeSession for ChangeTableSession {
             lag,
             retention: self.log.retention().await?,
         }))
+    }
+
+    async fn current_time(&self) -> Result<Option<Timestamp>> {
+        let Some(progress) = self.log.capture_progress().await? else {
+            return Ok(None);
+        };
+
+        let age = progress.age.saturating_mul(1_000_000);
+        let newest = self.log.next_entry(progress.position).await?;
+        Ok(
+            newest
+                .map(|entry| Timestamp::from_unix_micros(entry.unix_micros().saturating_add(age))),
+        )
+    }
+
+    /// The unit is a second between the oldest and the newest captured commit.
+    async fn backlog_size(&self, after: &SourcePosition) -> Result<Option<u64>> {
+        Ok(Some(self.log.lag(lsn_of(after)?).await?))
     }
 
     async fn count_pending(&self, after: &SourcePosition) -> Result<Option<u64>> {

@@ -1,17 +1,45 @@
-//! Counts the events that are pending in a replication slot.
+//! Counts the events that are pending in a replication slot, and finds the age of the oldest.
+
+use std::time::Duration;
 
 use postgres_protocol::escape::escape_identifier;
 
 use super::StreamFacts;
-use crate::model::RelationId;
+use crate::clock;
+use crate::model::{OldestEvent, RelationId};
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, SourceOptions};
 
-/// Maximum slot lag to inspect, because peeking decodes the WAL.
+/// Maximum slot lag to inspect only for a count, because that decodes the WAL.
 const MAX_LAG_BYTES: u64 = 64 * 1024 * 1024;
 /// Maximum number of changes to decode. The server checks it after each transaction.
 const MAX_CHANGES: i32 = 10_000;
+/// The time for which further changes are decoded while none of them is an event.
+const SEARCH_TIME: Duration = Duration::from_secs(10);
 
 const OPERATION: &str = "inspecting the replication slot";
+
+/// Reads a slot's next changes, and returns their number and greatest age in seconds for each head.
+///
+/// A head is a message's type, plus the relation id of an Insert or the prefix of a logical decoding
+/// message, which follows the flags and LSN. A Begin has the commit time after its LSN (PostgreSQL
+/// documentation, "Logical Replication Message Formats"). Backslashes are avoided because their
+/// meaning depends on `standard_conforming_strings`.
+const CHANGES_QUERY: &str = "
+WITH changes AS (
+    SELECT xid::text::bigint AS xid,
+           CASE get_byte(data, 0)
+           WHEN ascii('M') THEN decode('4d', 'hex') || substring(data FROM 11
+               FOR position(decode('00', 'hex') IN substring(data FROM 11)) - 1)
+           ELSE substring(data FROM 1 FOR 5) END AS head,
+           CASE get_byte(data, 0)
+           WHEN ascii('B') THEN ('x' || encode(substring(data FROM 10 FOR 8), 'hex'))::bit(64)::bigint END AS micros
+    FROM pg_catalog.pg_logical_slot_get_binary_changes(
+        $1, NULL, $2, 'proto_version', '1', 'publication_names', $3, 'messages', $4))
+SELECT head, sum(total)::bigint,
+       (extract(epoch FROM now() - timestamptz '2000-01-01 00:00+00') - min(committed) / 1e6)::float8
+FROM (SELECT head, count(*) AS total, min(min(micros)) OVER (PARTITION BY xid) AS committed
+      FROM changes GROUP BY xid, head) AS by_transaction
+GROUP BY head";
 
 /// The number of events that a slot has not delivered yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,6 +50,26 @@ pub enum Pending {
     AtLeast(u64),
     /// The count is unavailable for the given reason.
     Unknown(String),
+}
+
+/// The events that a slot has not delivered yet.
+pub(crate) struct SlotBacklog {
+    pub(crate) count: Pending,
+    pub(crate) oldest: OldestEvent,
+}
+
+impl SlotBacklog {
+    fn unknown(reason: &str) -> Self {
+        Self::without_age(Pending::Unknown(reason.to_owned()))
+    }
+
+    fn without_age(count: Pending) -> Self {
+        let oldest = match count {
+            Pending::Rows(0) => OldestEvent::None,
+            _ => OldestEvent::Unknown,
+        };
+        Self { count, oldest }
+    }
 }
 
 impl Database {
@@ -35,9 +83,30 @@ impl Database {
         stream: &StreamFacts,
         options: &SourceOptions,
     ) -> Result<Pending, SourceError> {
-        if let Some(result) = pending_from_catalog(stream) {
-            return Ok(result);
+        match pending_from_catalog(stream, MAX_LAG_BYTES) {
+            Some(count) => Ok(count),
+            None => Ok(self.read_copy(stream, options, Duration::ZERO).await?.count),
         }
+    }
+
+    /// Like [`Self::pending`], but searches any amount of WAL for the first event, for a limited time.
+    pub(crate) async fn slot_backlog(
+        &self,
+        stream: &StreamFacts,
+        options: &SourceOptions,
+    ) -> Result<SlotBacklog, SourceError> {
+        match pending_from_catalog(stream, u64::MAX) {
+            Some(count) => Ok(SlotBacklog::without_age(count)),
+            None => self.read_copy(stream, options, SEARCH_TIME).await,
+        }
+    }
+
+    async fn read_copy(
+        &self,
+        stream: &StreamFacts,
+        options: &SourceOptions,
+        search_time: Duration,
+    ) -> Result<SlotBacklog, SourceError> {
         // The query can wait for a standby (`synchronized_standby_slots`) and would keep running
         // after the client disconnects.
         self.execute(OPERATION, "SET statement_timeout = '10s'")
@@ -50,11 +119,19 @@ impl Database {
         match copy_result {
             Err(error) if error.sqlstate() == Some("53400") => {
                 let reason = "the server has no free replication slot for a temporary copy (max_replication_slots)";
-                return Ok(Pending::Unknown(reason.to_owned()));
+                return Ok(SlotBacklog::unknown(reason));
             }
             copy_result => copy_result?,
         };
-        let pending = self.count_pending_in_slot(&copy, stream, options).await;
+
+        let deadline = clock::now() + search_time;
+        let pending = loop {
+            match self.consume_copy(&copy, stream, options).await {
+                Ok(part) if part.count == Pending::AtLeast(0) && clock::now() < deadline => {}
+                outcome => break outcome,
+            }
+        };
+
         // After an error, the server has already dropped the session's temporary slots.
         let sql = "SELECT pg_catalog.pg_drop_replication_slot(slot_name)
                    FROM pg_catalog.pg_replication_slots WHERE slot_name = $1";
@@ -62,12 +139,13 @@ impl Database {
         pending.and_then(|pending| cleanup.map(|_| pending))
     }
 
-    async fn count_pending_in_slot(
+    /// Counts the events among the next changes of a temporary copy, and moves it past them.
+    async fn consume_copy(
         &self,
-        slot: &str,
+        copy: &str,
         stream: &StreamFacts,
         options: &SourceOptions,
-    ) -> Result<Pending, SourceError> {
+    ) -> Result<SlotBacklog, SourceError> {
         let names = escape_identifier(options.publication.as_str());
         let messages = match options.messages {
             Some(_) => "true",
@@ -76,71 +154,76 @@ impl Database {
         let rows = self
             .query(
                 OPERATION,
-                // Selects each message's type, plus the relation id of an Insert or the prefix of a
-                // logical decoding message, which follows the flags and LSN (PostgreSQL
-                // documentation, "Logical Replication Message Formats"). Backslashes are avoided
-                // because their meaning depends on `standard_conforming_strings`.
-                "SELECT CASE get_byte(data, 0)
-                        WHEN ascii('M') THEN decode('4d', 'hex') || substring(data FROM 11
-                            FOR position(decode('00', 'hex') IN substring(data FROM 11)) - 1)
-                        ELSE substring(data FROM 1 FOR 5) END, count(*)
-                 FROM pg_catalog.pg_logical_slot_peek_binary_changes(
-                     $1, NULL, $2, 'proto_version', '1', 'publication_names', $3,
-                     'messages', $4)
-                 GROUP BY 1",
-                &[&slot, &MAX_CHANGES, &names, &messages],
+                CHANGES_QUERY,
+                &[&copy, &MAX_CHANGES, &names, &messages],
             )
             .await;
         let rows = match rows {
             Err(error) if error.sqlstate() == Some("57014") => {
                 let reason = "the server did not finish reading the slot within 10 s";
-                return Ok(Pending::Unknown(reason.to_owned()));
+                return Ok(SlotBacklog::unknown(reason));
             }
             rows => rows?,
         };
-        let (mut inserts, mut changes) = (0_u64, 0_u64);
+
+        let mut changes = 0_u64;
+        let mut events = Vec::new();
         let mut outboxes = KnownOutboxes::from_outboxes(&stream.tables);
         let mut other_inserts = Vec::new();
         for row in &rows {
             let message_head: &[u8] = row.get(0);
             let count = u64::try_from(row.get::<_, i64>(1)).unwrap_or_default();
             changes += count;
+
+            // A message outside a transaction has no time.
+            let age = row.get::<_, Option<f64>>(2);
+            let group = (
+                count,
+                age.map_or(OldestEvent::Unknown, OldestEvent::with_age_seconds),
+            );
             match parse_insert_relation(message_head) {
-                Some(table) if outboxes.ids().any(|outbox| outbox == table) => inserts += count,
-                Some(table) => other_inserts.push((table, count)),
-                None if is_event_message(message_head, options)? => inserts += count,
+                Some(table) if outboxes.ids().any(|outbox| outbox == table) => events.push(group),
+                Some(table) => other_inserts.push((table, group)),
+                None if is_event_message(message_head, options)? => events.push(group),
                 None => {}
             }
         }
+
         if !other_inserts.is_empty() {
             let tables = outboxes
                 .ids()
                 .chain(other_inserts.iter().map(|(table, _)| *table));
             let tables: Vec<RelationId> = tables.collect();
             let histories = self.histories(&tables, &options.slot, None).await?;
-            for (table, count) in other_inserts {
+            for (table, group) in other_inserts {
                 match outboxes.resolve_by_id(table, &options.tables, &histories)? {
-                    Lineage::Outbox(_) => inserts += count,
+                    Lineage::Outbox(_) => events.push(group),
                     Lineage::Ambiguous(outbox) => {
                         let reason = format!(
                             "the slot contains rows from a table that may be {outbox} under another name"
                         );
-                        return Ok(Pending::Unknown(reason));
+                        return Ok(SlotBacklog::unknown(&reason));
                     }
                     Lineage::ByName => {}
                 }
             }
         }
-        Ok(if changes < u64::from(MAX_CHANGES.unsigned_abs()) {
-            Pending::Rows(inserts)
+
+        let total = events.iter().map(|(count, _)| count).sum();
+        let count = if changes < u64::from(MAX_CHANGES.unsigned_abs()) {
+            Pending::Rows(total)
         } else {
-            Pending::AtLeast(inserts)
+            Pending::AtLeast(total)
+        };
+        Ok(match events.iter().map(|(_, oldest)| *oldest).max() {
+            Some(oldest) => SlotBacklog { count, oldest },
+            None => SlotBacklog::without_age(count),
         })
     }
 }
 
 /// Derives the result from the slot's catalog row. Returns `None` if the WAL must be decoded.
-fn pending_from_catalog(stream: &StreamFacts) -> Option<Pending> {
+fn pending_from_catalog(stream: &StreamFacts, max_lag: u64) -> Option<Pending> {
     let unknown = |reason: &str| Some(Pending::Unknown(reason.to_owned()));
     let Some(slot) = &stream.slot else {
         return unknown("the slot does not exist");
@@ -155,7 +238,7 @@ fn pending_from_catalog(stream: &StreamFacts) -> Option<Pending> {
         Some(0) => Some(Pending::Rows(0)),
         None => unknown("the slot is not ready"),
         Some(_) if slot.active => unknown("the slot is being read"),
-        Some(lag) if lag > MAX_LAG_BYTES => unknown("the slot lag is too large to inspect"),
+        Some(lag) if lag > max_lag => unknown("the slot lag is too large to inspect"),
         Some(_) if stream.publication.is_none() => unknown("the publication is missing"),
         Some(_) => None,
     }
@@ -203,10 +286,13 @@ mod tests {
             ..SlotFacts::default()
         };
         for slot in [None, Some(SlotFacts::default()), Some(without_position)] {
-            let pending = pending_from_catalog(&StreamFacts {
-                slot,
-                ..without_slot()
-            });
+            let pending = pending_from_catalog(
+                &StreamFacts {
+                    slot,
+                    ..without_slot()
+                },
+                MAX_LAG_BYTES,
+            );
             assert!(matches!(pending, Some(Pending::Unknown(_))), "{pending:?}");
         }
     }
@@ -218,8 +304,8 @@ mod tests {
 
         let database = Database::recording().await;
         let _ = database
-            .count_pending_in_slot("copy", &without_slot(), &options)
+            .consume_copy("copy", &without_slot(), &options)
             .await;
-        assert_sent(&["peek_binary_changes", "'messages', $", r#"-- "true""#]);
+        assert_sent(&["get_binary_changes", "'messages', $", r#"-- "true""#]);
     }
 }
