@@ -66,8 +66,8 @@ pub(super) fn local_address(config: &Connector) -> Option<String> {
 
 /// The part of `/overview` that a command reads.
 #[derive(Deserialize)]
-struct Overview {
-    connectors: Vec<ConnectorOverview>,
+struct Overview<C> {
+    connectors: Vec<C>,
 }
 
 #[derive(Deserialize)]
@@ -81,14 +81,13 @@ struct ConnectorOverview {
     blockers: Vec<BlockerView>,
     #[serde(default)]
     state: String,
-    #[serde(flatten)]
-    activity: InstanceActivity,
 }
 
 /// What an instance has measured. An earlier release reports only a part of it.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct InstanceActivity {
+    connector: String,
     #[serde(rename = "ok")]
     is_ready: bool,
     state_label: String,
@@ -106,6 +105,15 @@ struct RatePoint {
 }
 
 impl InstanceActivity {
+    /// Parses `/overview` separately from the problems, so that a value of a later release cannot hide them.
+    fn find(body: &str, name: &str) -> Option<Self> {
+        let overview: Overview<Self> = serde_json::from_str(body).ok()?;
+        overview
+            .connectors
+            .into_iter()
+            .find(|activity| activity.connector == name)
+    }
+
     /// Returns whether the instance is ready, or only its snapshot keeps it from being so.
     pub(super) fn is_delivering(&self) -> bool {
         self.is_ready || (self.snapshot_running && self.state_label == "starting")
@@ -151,7 +159,7 @@ impl CommandVerdict {
     /// may be a connector of another environment with the same name, so the source must match too.
     fn from_overview(body: &str, address: &str, own: &ConnectorInfo, is_given: bool) -> Self {
         let unknown = |reason| Self::unknown(format!("the process at {address} {reason}"));
-        let Ok(overview) = serde_json::from_str::<Overview>(body) else {
+        let Ok(overview) = serde_json::from_str::<Overview<ConnectorOverview>>(body) else {
             return unknown("does not return outboxd's status");
         };
 
@@ -183,7 +191,7 @@ impl CommandVerdict {
             blockers,
             is_reading: !is_standby && matches!(connector.state.as_str(), "streaming" | "degraded"),
             is_stopped: false,
-            activity: (!is_standby).then_some(connector.activity),
+            activity: InstanceActivity::find(body, &own.name).filter(|_| !is_standby),
             reported,
             found: Vec::new(),
             doubt: is_standby.then(|| format!("the instance at {address} is on standby")),

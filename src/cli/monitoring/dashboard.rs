@@ -74,7 +74,7 @@ const VERDICT: &str = concat!(
     " or 2 * group by (connector) (last_over_time(outboxd_ready{@}[1h]))",
 );
 
-/// All panels, most important first.
+/// All panels, most important first. `>= 0` leaves out the NaN of connectors without a slot.
 #[rustfmt::skip] // Keep one query per line, so that the list reads as a table.
 const PANELS: &[Panel] = &[
     state_panel("Verdict", &[("ok", "green"), ("starting", "blue"), ("unknown", "orange"), ("warn", "yellow"), ("page", "red")], &[(VERDICT, "{{connector}}")]),
@@ -84,7 +84,7 @@ const PANELS: &[Panel] = &[
     state_panel("Delivering", &[("no", "red"), ("yes", "green"), ("snapshot", "blue")], &[("2 * group by (connector) (outboxd_snapshot_running{@} == 1) or max by (connector) (outboxd_ready{@})", "{{connector}}")]),
     panel("Events per second", "cps", "stat", 6, &[("sum by (connector) (rate(outboxd_events_delivered_total{@}[$__rate_interval]))", "{{connector}}")]),
     graph("Delay", "s", &[("max by (connector) (outboxd_delay_seconds{@})", "{{connector}}")]),
-    graph("Backlog in the WAL", "bytes", &[("max by (connector) (outboxd_slot_confirmed_lag_bytes{@})", "{{connector}}")]),
+    graph("Backlog in the WAL", "bytes", &[("max by (connector) (outboxd_slot_confirmed_lag_bytes{@} >= 0)", "{{connector}}")]),
     graph("Backlog in polled tables", "none", &[("max by (connector, table) (outboxd_pending_rows{@})", "{{connector}}, {{table}}")]),
     graph("Backlog in the binlog", "s", &[("max by (connector) (outboxd_binlog_lag_seconds{@})", "{{connector}}")]),
     graph("Backlog in change tables", "s", &[
@@ -97,7 +97,7 @@ const PANELS: &[Panel] = &[
     ]),
     panel("Standbys", "none", "stat", 4, &[(r#"sum by (connector) (outboxd_problem{@, cause="standby"} > bool 0)"#, "{{connector}}")]),
     panel("Paused", "bool_yes_no", "stat", 4, &[("max by (connector) (outboxd_paused{@})", "{{connector}}")]),
-    panel("Slot active", "bool_yes_no", "stat", 4, &[("max by (connector) (outboxd_slot_active{@})", "{{connector}}")]),
+    panel("Slot active", "bool_yes_no", "stat", 4, &[("max by (connector) (outboxd_slot_active{@} >= 0)", "{{connector}}")]),
     panel("wal_status", "none", "stat", 6, &[("max by (connector, status) (outboxd_slot_wal_status{@}) == 1", "{{connector}}: {{status}}")]),
     panel("Version", "none", "stat", 6, &[("count by (version, commit) (outboxd_build_info{#})", "{{version}} {{commit}}")]),
     graph("Events by topic", "cps", &[("sum by (topic) (rate(outboxd_events_delivered_total{@}[$__rate_interval]))", "{{topic}}")]),

@@ -84,7 +84,6 @@ impl Progress {
         match (self.is_delivering(), self.source.is_in_snapshot) {
             (Some(true), true) => "yes, a snapshot of the existing rows",
             (Some(true), false) => "yes",
-            (Some(false), _) if self.is_stopped() => "no: no instance is reading the outbox",
             (Some(false), _) => "no",
             (None, _) => "unknown",
         }

@@ -43,7 +43,8 @@ fn init_arguments(database: &TestDatabase, mode: &str) -> Vec<String> {
 async fn mysql_source(name: &'static str, mode: &str) -> SourceFixture {
     let mut outbox = Outbox::new().await;
     if mode == "poll" {
-        let mark = "ALTER TABLE outbox ADD processed_at DATETIME(6), ADD INDEX (processed_at, id)";
+        let mark = "ALTER TABLE outbox ADD created_at TIMESTAMP(6) NOT NULL DEFAULT NOW(6), \
+                    ADD processed_at DATETIME(6), ADD INDEX (processed_at, id)";
         outbox.execute(mark).await;
         for (key, value) in [
             ("outboxd.source.mode", mode),

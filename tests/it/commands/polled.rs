@@ -513,7 +513,7 @@ async fn row_with_null_processed_flag_is_pending() {
     .await;
     polled
         .run_command("status", &[])
-        .assert_exit(0, &["pending         2 rows"]);
+        .assert_exit(1, &["pending         2 rows"]);
     let mut outboxd = polled.spawn();
     eventually("both rows are marked", async || {
         let marked = database.query_text("SELECT count(*)::text FROM events WHERE published");

@@ -18,7 +18,7 @@ use crate::support::{eventually, free_port};
 
 /// The delay in seconds from which events are late in these tests.
 const LATE_AFTER: &str = "3";
-/// A number of events that the slow producer cannot deliver while a test waits.
+/// The number of events in a backlog. The slow producer needs a second for each.
 const BACKLOG: usize = 100;
 const SLOW_PRODUCER: [(&str, &str); 2] = [
     ("max.queue.size", "1"),
@@ -41,31 +41,32 @@ cells! {
 mod table_is_stopped_late_and_idle {
     use super::*;
 
-    async fn run(source: impl polled_source::Source + 'static) {
+    async fn run(source: impl polled_source::Source + 'static, created: &str) {
         let mut deployment = PolledDeployment::new(Box::new(source), Columns::Detected).await;
         deployment.allow_duplicates();
+        deployment.set("outboxd.poll.column.created", created);
         deployment.source.grant(&mut deployment.relay.setup).await;
         visit_states(&mut deployment, "rows_late", "OutboxdRowsWait").await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn postgres() {
-        run(Postgres::new().await).await;
+        run(Postgres::new().await, "created_at").await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn mysql() {
-        run(MySql::new().await).await;
+        run(MySql::new().await, "created_at").await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn sqlserver() {
-        run(SqlServer::new().await).await;
+        run(SqlServer::new().await, "created_at").await;
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn cosmos() {
-        run(Cosmos::new().await).await;
+        run(Cosmos::new().await, "_ts").await;
     }
 }
 

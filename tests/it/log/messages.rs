@@ -81,7 +81,7 @@ async fn messages_with_included_prefix_are_delivered_without_table() {
     database.execute(&emit_sql(true, "other", "claim", 5)).await;
     setup
         .run_command("status", &[])
-        .assert_exit(0, &["1 event"]);
+        .assert_exit(1, &["1 event", "unknown age"]);
 }
 
 /// Confirmed messages are not redelivered, and unconfirmed messages are. This includes

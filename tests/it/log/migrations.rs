@@ -135,10 +135,10 @@ async fn possible_former_outbox_blocks_until_included_or_ignored() {
     ] {
         let (database, mut setup) =
             assert_blocks(&[RENAME, "WRITE outbox_old", REPLACE], "public.outbox_old").await;
-        // No gap opens, and without the process's address the command cannot see that it is blocked.
+        // No gap opens, but nothing reads the slot, which may have events.
         setup
             .run_command("status", &[])
-            .assert_exit(0, &["may be public.outbox under another name"]);
+            .assert_exit(1, &["may be public.outbox under another name"]);
         setup.set(key, value);
         let _outboxd = setup.start().await;
         database.wait_until_confirmed().await;

@@ -52,7 +52,7 @@ async fn rows_of_unknown_age_are_not_shown_as_new() {
     table
         .setup
         .run_command("status", &[])
-        .assert_exit(0, &["1 row, age unknown"]);
+        .assert_exit(1, &["1 row, age unknown", "No instance is reading"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
