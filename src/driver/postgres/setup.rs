@@ -126,7 +126,7 @@ impl Setup<'_> {
             };
             if let Err(error) = self.run_statement(&database, &step.description, &sql).await {
                 let message = format!(
-                    "could not set up {}: {error}; use --as with a privileged role, or have an administrator run the output of `outboxd setup`",
+                    "could not set up {}: {error}; after a lock timeout, run it again; otherwise use --as with a privileged role, or have an administrator run the output of `outboxd setup`",
                     step.description
                 );
                 return Err(CommandError::Failed(message));

@@ -9,6 +9,7 @@ use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, OldestEvent, SlotView, format_size, quantity};
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::check_standby_lag;
+use crate::relay::wal::findings::conversion::check_unfinished_conversion;
 use crate::relay::wal::findings::{AwaitedTable, check_holding_slot, check_slot};
 use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server};
 use crate::source::postgres::findings::diagnose_login;
@@ -80,7 +81,8 @@ async fn fetch_status(
 
     let owner = find_slot_owner(&database, config).await?;
     let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
-    let problems = refusal.iter().chain(&standby_finding);
+    let conversion = check_unfinished_conversion(&first_start, config);
+    let problems = refusal.iter().chain(&conversion).chain(&standby_finding);
     status.causes.extend(causes_of(problems.clone()));
     status.problems.extend(problems.map(Finding::to_string));
     Ok(status)

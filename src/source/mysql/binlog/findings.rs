@@ -191,16 +191,13 @@ pub(super) async fn check_access(connection: &Connection) -> Result<Option<Findi
 }
 
 fn check_product(server: &ServerInfo) -> Option<Finding> {
-    let problem = match server.is_mariadb {
-        true => "outboxd does not read MariaDB's binlog",
-        false if server.version.0 < 8 => "outboxd reads the binlog only of MySQL 8.0 and later",
-        false => return None,
-    };
     let what = format!(
-        "The server at {} is {server}, and {problem}.",
+        "The server at {} is {server}, and outboxd does not read MariaDB's binlog.",
         server.address
     );
-    Some(Finding::error(what, advice(USE_POLLING)))
+    server
+        .is_mariadb
+        .then(|| Finding::error(what, advice(USE_POLLING)))
 }
 
 /// Returns the findings that only `check` prints.
@@ -380,9 +377,9 @@ mod tests {
     }
 
     #[test]
-    fn only_mysql_8_and_later_is_read() {
+    fn binlog_of_mariadb_is_refused() {
         let is_refused = |is_mariadb, major| check_product(&server(is_mariadb, major)).is_some();
-        assert!(is_refused(true, 11) && is_refused(false, 5));
+        assert!(is_refused(true, 11));
         assert!(!is_refused(false, 8) && !is_refused(false, 26));
     }
 

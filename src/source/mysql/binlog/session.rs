@@ -186,8 +186,8 @@ impl ChangeSession for BinlogSession {
     async fn decode_offset(&mut self, offset: &Value) -> Result<SourcePosition> {
         let Some(position) = resume::decode_offset(offset, self.source.start) else {
             let message = "the stored offset is not a position in MySQL's binlog, or a later \
-                release of outboxd has written it; use that release, or give this connector its \
-                own name";
+                release of outboxd has written it; use that release; only if another connector has \
+                written it, give this one its own name";
             return Err(DatabaseError::new(ErrorClass::Fatal, message));
         };
         Ok(SourcePosition::new(position))
