@@ -87,7 +87,7 @@ impl TableMapping {
         condition: &str,
     ) -> RecommendedIndex {
         // The checksum gives a changed mapping a different name.
-        let definition = self.create_index("", predicate);
+        let definition = self.index_statement("", predicate);
         let checksum = definition.bytes().fold(0_u32, |sum, byte| {
             sum.wrapping_mul(31).wrapping_add(byte.into())
         });
@@ -109,18 +109,27 @@ impl TableMapping {
         }
     }
 
-    fn create_index(&self, name: &str, predicate: Option<&str>) -> String {
-        let definition = format!(
-            "{name}ON {} ({}){}",
+    /// The checksum of this text is in the names of existing indexes, so it must not change.
+    fn index_statement(&self, name: &str, predicate: Option<&str>) -> String {
+        let concurrently = match self.table.is_partitioned {
+            true => "",
+            false => "CONCURRENTLY ",
+        };
+        format!(
+            "CREATE INDEX {concurrently}{name}ON {} ({}){};",
             self.table.quoted(),
             self.sql().order_list(),
             predicate.map_or(String::new(), |predicate| format!(" WHERE {predicate}"))
-        );
+        )
+    }
+
+    fn create_index(&self, name: &str, predicate: Option<&str>) -> String {
+        let statement = self.index_statement(name, predicate);
         if !self.table.is_partitioned {
-            return format!("CREATE INDEX CONCURRENTLY {definition};");
+            return statement;
         }
 
-        let sql = Database::with_lock_timeout(&format!("CREATE INDEX {definition};"));
+        let sql = Database::with_lock_timeout(&statement);
         format!("{sql}  -- blocks writes until the index is built")
     }
 
