@@ -138,14 +138,15 @@ async fn check_reports_permanent_errors_with_fix() {
     cosmos
         .send_control("indexing", json!({"excluded": ["/CreatedAt"]}))
         .await;
-    let index_warning = ["cannot be sorted by CreatedAt", "warnings: 2"];
+    // One of the warnings is about the stdout sink.
+    let index_warning = ["cannot be sorted by CreatedAt", "warnings: 3"];
     setup
         .run_command("check", &[])
         .assert_exit(0, &index_warning);
     cosmos.send_control("indexing", json!({})).await;
     setup
         .run_command("check", &[])
-        .assert_exit(0, &["is late", "errors: 0, waiting: 0, warnings: 1"]);
+        .assert_exit(0, &["is late", "errors: 0, waiting: 0, warnings: 2"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
