@@ -14,6 +14,20 @@ fn count_query(sql: &QueueSql<'_>, condition: &str) -> String {
     format!("SELECT COUNT(*) FROM ({rows}) AS counted")
 }
 
+/// Returns a query for the longest wait among the next rows, if the table has a creation time.
+fn delay_query(sql: &QueueSql<'_>, ready: &str) -> Option<String> {
+    const MAX_ROWS: usize = 1000;
+
+    let delay = sql.delay_expression()?;
+    if sql.mapping.due_time_columns().next().is_none() {
+        return Some(sql.first_rows(&delay, ready, 1));
+    }
+
+    // A scheduled row that has just become due sorts before rows that have waited longer.
+    let rows = sql.first_rows(&format!("{delay} AS waited_ms"), ready, MAX_ROWS);
+    Some(format!("SELECT MAX(waited_ms) FROM ({rows}) AS waiting"))
+}
+
 /// Returns the pending and dead row counts and the age of the oldest pending row.
 pub(in crate::source) async fn count<D: SqlDatabase>(
     database: &D,
@@ -23,8 +37,7 @@ pub(in crate::source) async fn count<D: SqlDatabase>(
     // Rows that are not yet due are not late.
     let ready = sql.ready_condition();
     let dead = sql.dead_condition().map(|dead| count_query(&sql, &dead));
-    let oldest = sql.delay_expression();
-    let oldest = oldest.map(|age| sql.first_rows(&age, &ready, 1));
+    let oldest = delay_query(&sql, &ready);
     let offset = table
         .created_zone()
         .map(|it| sql.dialect.utc_offset(&it.zone));

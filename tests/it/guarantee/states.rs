@@ -263,6 +263,19 @@ async fn scheduled_row_is_late_only_after_its_due_time() {
         assert_eq!(exit, code, "{due}: {status}");
         assert_eq!(status["progress"]["late"], code == 1, "{due}");
     }
+
+    // The first row has just become due, and must not hide the late one after it.
+    deployment.commit(1).await;
+    for sql in [
+        "UPDATE outbox SET available_at = now() WHERE available_at IS NOT NULL",
+        "UPDATE outbox SET created_at = now() - interval '1 h', available_at = now() - interval '1 h'
+         WHERE available_at IS NULL",
+    ] {
+        deployment.source.execute(sql).await;
+    }
+
+    let (_, status) = status_without_http(&deployment.relay);
+    assert_eq!(status["progress"]["late"], true, "{status}");
 }
 
 async fn wait_for_deliveries(relay: &Relay, count: u64) -> u64 {
