@@ -102,6 +102,7 @@ fn help_lists_every_environment_variable() {
         "OUTBOXD_TEST_HURRY",
         "OUTBOXD_TEST_RARE_CHECKS",
         "OUTBOXD_TEST_LIMIT_DIVISOR",
+        "OUTBOXD_TEST_LATE_AFTER",
         "OUTBOXD_TEST_REMOTE_CLIENTS",
         "OUTBOXD_TEST_UPDATE_SNAPSHOTS",
         "OUTBOXD_TEST_SIMULATION_SEEDS",
