@@ -72,7 +72,8 @@ impl Convertibility {
         options: &SourceOptions,
         stream: &StreamFacts,
     ) -> Result<Self, SourceError> {
-        let trial = SlotTrial::open(options, database.server(), TRIAL_TIMEOUT).await?;
+        let mut trial = SlotTrial::open(options, database.server(), TRIAL_TIMEOUT).await?;
+        trial.count_former_tables();
 
         let decoding = if is_publication_older(database, options, stream).await? {
             trial.decode(&options.slot, &[]).await?

@@ -232,6 +232,43 @@ async fn publication_that_lacked_a_partitioned_outbox_is_no_proof() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn event_under_a_former_table_name_delays_the_conversion() {
+    let migration = Migration::new().await;
+    migration.execute("CREATE PUBLICATION $PUBLICATION").await;
+    let sql = "ALTER TABLE outbox RENAME TO former;
+        INSERT INTO former (id, aggregate_type, aggregate_id, type, payload)
+        VALUES (gen_random_uuid(), 'claim', 'CLM-1', 'ClaimSubmitted', '{}');
+        ALTER TABLE former RENAME TO outbox; ALTER PUBLICATION $PUBLICATION ADD TABLE outbox";
+    migration.execute(sql).await;
+    migration.assert_not_ready(BEHIND).await;
+
+    migration.catch_up().await;
+    migration.execute("INSERT INTO others VALUES (1)").await;
+    migration.check().assert_exit(3, &[CAN_STOP]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copy_that_is_in_use_is_not_sent_back_to_its_original() {
+    let mut migration = Migration::new().await;
+    let copy = format!("{}_pgoutput", migration.slot);
+    migration.execute("CREATE PUBLICATION $PUBLICATION").await;
+    migration.use_slot(&copy);
+    migration.create_slot("pgoutput").await;
+    write_event(&migration.application).await;
+    migration
+        .execute("ALTER PUBLICATION $PUBLICATION ADD TABLE outbox")
+        .await;
+
+    let check = migration.check();
+    assert!(
+        !check.stdout.contains("from which it was copied"),
+        "{check}"
+    );
+    let mut outboxd = migration.setup.start().await;
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn transaction_from_before_the_publication_delays_the_conversion() {
     let migration = Migration::new().await;
     let early = migration.database.open_application_session().await;

@@ -59,7 +59,8 @@ END"
 }
 
 /// Returns the slot of another plug-in from which this one was copied by hand, under the name that
-/// releases up to 0.1.4 advised or at the same position.
+/// releases up to 0.1.4 advised or at the same position. A copy that has passed it is in use, and
+/// must not be sent back to it.
 pub(super) async fn find_original_slot(
     database: &Database,
     slot: &SlotName,
@@ -67,6 +68,7 @@ pub(super) async fn find_original_slot(
     let sql = "SELECT o.slot_name::text
                FROM pg_catalog.pg_replication_slots s JOIN pg_catalog.pg_replication_slots o USING (database)
                WHERE s.slot_name = $1 AND s.plugin = 'pgoutput' AND o.plugin <> 'pgoutput' AND NOT o.temporary
+                 AND s.confirmed_flush_lsn <= o.confirmed_flush_lsn AND o.wal_status <> 'lost'
                  AND (s.slot_name = left(o.slot_name, 54) || '_pgoutput' OR s.confirmed_flush_lsn = o.confirmed_flush_lsn)";
     let rows = database
         .query(

@@ -37,7 +37,10 @@ FROM pg_catalog.pg_logical_slot_get_binary_changes($1::text::name, $2, 50000,
 
 const OUTBOX_INSERTS_QUERY: &str = "
 SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE split_part(data, ': INSERT:', 1) IN (
-    SELECT format('table %I.%I', schema, name) FROM unnest($3::text[], $4::text[]) AS outbox (schema, name))), '{}')
+    SELECT format('table %I.%I', schema, name) FROM unnest($3::text[], $4::text[]) AS outbox (schema, name))
+  OR ($5::boolean AND data LIKE 'table %: INSERT:%' AND split_part(data, ': INSERT:', 1) NOT IN (
+    SELECT format('table %I.%I', schemaname, tablename) FROM pg_catalog.pg_tables
+    UNION ALL SELECT format('table %I.%I', schemaname, matviewname) FROM pg_catalog.pg_matviews))), '{}')
 FROM pg_catalog.pg_logical_slot_get_changes($1::text::name, $2, 50000)";
 
 /// What pgoutput makes of the WAL after a slot's position.
@@ -55,6 +58,7 @@ pub(crate) struct SlotTrial<'o> {
     session: Database,
     options: &'o SourceOptions,
     copy: String,
+    counts_former_tables: bool,
 }
 
 impl<'o> SlotTrial<'o> {
@@ -73,7 +77,14 @@ impl<'o> SlotTrial<'o> {
             session,
             options,
             copy: format!("outboxd_trial_{}", uuid::Uuid::new_v4().simple()),
+            counts_former_tables: false,
         })
+    }
+
+    /// Also takes an insert for an event if its table's name no longer exists. `test_decoding` prints
+    /// only the name at that time, which may be that of a renamed outbox or a dropped partition.
+    pub(crate) const fn count_former_tables(&mut self) {
+        self.counts_former_tables = true;
     }
 
     /// Waits until the transactions that are open now can be decoded, because they may have written
@@ -134,7 +145,16 @@ impl<'o> SlotTrial<'o> {
         let (schemas, names) = list_tables(outboxes);
         self.create_copy(slot, "test_decoding").await?;
         let events = self
-            .consume_copy(OUTBOX_INSERTS_QUERY, &[&self.copy, &end, &schemas, &names])
+            .consume_copy(
+                OUTBOX_INSERTS_QUERY,
+                &[
+                    &self.copy,
+                    &end,
+                    &schemas,
+                    &names,
+                    &self.counts_former_tables,
+                ],
+            )
             .await?;
 
         published.sort_unstable();
