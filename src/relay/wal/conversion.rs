@@ -100,7 +100,7 @@ impl Convertibility {
     ) -> Finding {
         let publication = &source.publication;
         let (obstacle, step) = match self {
-            Self::Ready => return ready_finding(problem, stream),
+            Self::Ready => return ready_finding(problem, stream, source),
             Self::Unpublished => (
                 format!("publication {publication} must first exist and include every outbox"),
                 "run `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT`",
@@ -144,7 +144,18 @@ impl Convertibility {
     }
 }
 
-fn ready_finding(problem: &str, stream: &StreamFacts) -> Finding {
+fn ready_finding(problem: &str, stream: &StreamFacts, source: &SourceOptions) -> Finding {
+    if source.drop_on_stop {
+        return Finding::error(
+            format!(
+                "{problem} With slot.drop.on.stop=true, Debezium drops it with its events when it stops."
+            ),
+            advice(
+                "pause the application's writes until Debezium has caught up and stopped, and outboxd is ready",
+            ),
+        );
+    }
+
     // Without the marker, which only an owner can store, the young publication would open a gap.
     let can_mark = stream
         .publication

@@ -201,6 +201,11 @@ async fn slot_is_converted_only_once_it_is_past_the_publication() {
     migration.assert_not_ready(BEHIND).await;
 
     migration.catch_up().await;
+    let dropping = migration
+        .setup
+        .run_command("check", &["--set", "slot.drop.on.stop=true"]);
+    assert_refusal(&dropping, "Debezium drops it");
+
     migration.finish().await;
     migration.convert().assert_exit(0, &["already exists"]);
     assert_eq!(migration.slots("plugin").await, "pgoutput");
@@ -367,6 +372,21 @@ async fn interrupted_conversion_is_finished_from_every_state() {
         );
         let (code, log) = migration.setup.run_until_exit();
         assert!(code == 3 && log.contains(UNFINISHED), "{log}");
+
+        if statements.iter().any(|sql| sql.contains("pg_create")) {
+            let arguments = [
+                "--apply",
+                "--convert-slot",
+                "--set",
+                "exactly.once.support=required",
+                "--set",
+                "offsets.storage.topic=offsets",
+            ];
+            assert_refusal(
+                &migration.setup.run_command("setup", &arguments),
+                "would skip them",
+            );
+        }
 
         migration.convert().assert_exit(0, &[]);
         assert_eq!(migration.slots("plugin").await, "pgoutput");

@@ -122,6 +122,14 @@ impl SlotConversion<'_> {
     /// or have created a new slot after them, so they are sent.
     async fn rewind(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
         let name = &self.config.source.slot;
+        if self.config.transactions.is_some() {
+            return Err(CommandError::Preflight(format!(
+                "replication slot {name} was read or recreated during its conversion, so Debezium's offset may be past \
+                 events that it never saw, and exactly-once delivery would skip them; switch that off in the settings \
+                 until outboxd has caught up, and run this command again"
+            )));
+        }
+
         match self.try_slot(&name.conversion_copy(), stream).await {
             // The copy was tried when it was made, and may have taken the last free slot.
             Convertibility::Ready | Convertibility::NoFreeSlot => {}
@@ -137,12 +145,6 @@ impl SlotConversion<'_> {
             "warning: replication slot {name} was read or recreated during its conversion. It returns to its \
              earlier position, so some events may be sent twice."
         ));
-        if self.config.transactions.is_some() {
-            self.output.notice(
-                &"warning: exactly-once delivery skips the events before Debezium's offset, even if a recreated slot \
-                  hid them from Debezium. Run outboxd without it until it has caught up.",
-            );
-        }
         self.replace_slot().await
     }
 
