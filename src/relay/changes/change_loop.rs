@@ -191,11 +191,6 @@ impl ChangeLoop<'_, '_> {
     }
 
     fn begin(&mut self, transaction: SourcePosition, committed: Timestamp) -> Result<(), Failure> {
-        // A log can yield the events of a table that the role cannot see.
-        if self.state.has_outbox == Some(false) {
-            self.ledger.change(|record| record.holds_position = false);
-        }
-
         let checkpoint = self.progress.next_checkpoint();
         self.delivery
             .begin(Transaction::new(checkpoint, committed))?;
@@ -215,6 +210,11 @@ impl ChangeLoop<'_, '_> {
         let transaction = self.state.transaction.as_ref();
         let transaction = transaction.ok_or(ProtocolViolation::EventOutsideTransaction)?;
         let event = event_from_row(relation, row)?;
+
+        // A log can yield the events of a table that the role cannot see.
+        if self.state.has_outbox == Some(false) {
+            self.ledger.change(|record| record.holds_position = false);
+        }
 
         if self.delivery.is_handled() {
             // The connection was lost in the middle of this transaction.
