@@ -125,7 +125,7 @@ azure.cosmos.source.database.name=app\nazure.cosmos.source.containers.includedLi
     ];
     /// The variables whose values these connectors' configurations do not have.
     const UNKNOWN: &str = "AGGREGATE CONNECT DEAD_LETTERS GAP GRANTS ID KAFKA_USER LSN NEW_NAME NEW_PASSWORD OFFSETS \
-        OTHER_PID OUTBOXD_HTTP_TOKEN PID POSITION REASON REGISTRY SECRET SINCE SUBJECT TIME_COLUMN TOPIC \
+        OTHER_PID OUTBOXD_HTTP_TOKEN OWNER PID POSITION REASON REGISTRY SECRET SINCE SUBJECT TIME_COLUMN TOPIC \
         TRANSACTION_PID WORKER";
 
     fn load(text: &str) -> Connector {

@@ -153,7 +153,7 @@ fn impossible_request_warns_or_is_refused() {
         (SourceKind::SqlServerCdc, &[], "only PostgreSQL"),
         (SourceKind::SqlServerPoll, &[], "only PostgreSQL"),
         (SourceKind::Cosmos, &[], "only PostgreSQL"),
-        (PostgresLog, &service_bus, "duplicate detection"),
+        (PostgresLog, &service_bus, "ignore duplicates"),
         (PostgresLog, &[("outboxd.sink.type", "stdout")], ": \"kafka"),
         (
             PostgresPoll,
