@@ -209,9 +209,11 @@ fn write_counters_grant(account: &str, output: &dyn Output) {
 pub(super) async fn write_table_changes(config: PollConfig<'_>, output: &dyn Output) {
     let (findings, _) = Box::pin(check_polled_tables(config, |_| {})).await;
     let is_addition = |sql: &str| {
-        ["ALTER TABLE", "CREATE "]
-            .iter()
-            .any(|it| sql.starts_with(it))
+        // A statement that sets the lock timeout can come first.
+        let first = sql
+            .split("; ")
+            .find(|part| !part.starts_with("SET SESSION "));
+        first.is_some_and(|first| first.starts_with("ALTER TABLE") || first.starts_with("CREATE "))
     };
     for finding in findings {
         if let Some(Fix::Sql(sql)) = finding.mend
