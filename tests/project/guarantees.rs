@@ -158,7 +158,9 @@ fn read_cases() -> Vec<Case> {
         let (_, table) = suite.split_once("\ncells! {").unwrap();
         let mut scenario = "";
 
-        for line in table.lines().map(str::trim) {
+        // The tests of advice come last, and are not situations in the manual.
+        let lines = table.lines().map(str::trim);
+        for line in lines.take_while(|line| !line.contains(" advice::")) {
             if let Some(heading) = line.strip_suffix(" {") {
                 scenario = parse_scenario_name(heading);
             } else if let Some((source, cell)) = line.split_once(": ") {

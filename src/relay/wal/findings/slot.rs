@@ -204,7 +204,9 @@ fn check_wal_status(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
                 "Replication slot {name} is about to be lost (wal_status=unreserved): it retains {} bytes of WAL, more than max_slot_wal_keep_size.",
                 slot.retained_bytes().unwrap_or_default()
             ),
-advice("if disk space allows, raise that limit until outboxd has caught up, as `outboxd runbook disk-filling` shows"),
+            advice(
+                "if disk space allows, raise that limit until outboxd has caught up, as `outboxd runbook disk-filling` shows",
+            ),
         )
     })
 }

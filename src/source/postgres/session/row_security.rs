@@ -21,11 +21,13 @@ impl HiddenRows {
         if self.restrictive {
             return bypass_sql;
         }
-        format!(
-            "CREATE POLICY {} ON {} FOR SELECT TO {role} USING (true);  -- or, for every table: {bypass_sql}",
+
+        let policy_sql = format!(
+            "CREATE POLICY {} ON {} FOR SELECT TO {role} USING (true);",
             escape_identifier(&format!("{} reads every row", self.role)),
             quoted(table)
-        )
+        );
+        format!("{policy_sql}  -- or, for every table: {bypass_sql}")
     }
 }
 

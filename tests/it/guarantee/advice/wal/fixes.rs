@@ -64,54 +64,75 @@ const ASSERT_DELETE_FAILS: &str = "DO $$BEGIN
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fixes_for_publications_are_harmless() {
-    follow_each(&[Case {
-breaking_sql: &["ALTER PUBLICATION $N SET TABLE other (id, a)"],
-finding: "does not include table public.outbox",
-fix: "ADD TABLE",
-min_version: 15,
-..DEFAULTS },
-Case {
-breaking_sql: &["ALTER PUBLICATION $N SET TABLE other", PUBLISH_ALL, DROP_KEY],
-finding: "does not include table public.outbox",
-fix: "ADD TABLE",
-..DEFAULTS },
-Case {
-breaking_sql: &["ALTER PUBLICATION $N SET (publish = 'delete, truncate')"],
-finding: "does not publish inserts",
-fix: "SET (publish = 'insert, delete, truncate')",
-..DEFAULTS },
-Case {
-breaking_sql: &["DROP PUBLICATION $N", "SET ROLE $N_app; CREATE TABLE archive () INHERITS (outbox)"],
-finding: "publication.autocreate.mode=disabled",
-fix: "outboxd setup",
-..DEFAULTS },
-Case {
-breaking_sql: &["DROP PUBLICATION $N", DROP_KEY, DEFERRABLE_KEY],
-finding: "requires a superuser",
-fix: "outboxd setup",
-autocreate: "all_tables",
-..DEFAULTS },
-Case {
-breaking_sql: &["ALTER PUBLICATION $N SET TABLE other WHERE (id > 1), outbox (id, aggregatetype, aggregateid) WHERE (id > 0)"],
-finding: "is not in the column list",
-fix: r#""payload") WHERE ((id > 0));"#,
-min_version: 15,
-..DEFAULTS },
-Case {
-breaking_sql: &[GENERATED_COLUMN],
-finding: "is a generated column",
-fix: "publish_generated_columns = stored",
-min_version: 18,
-header: Some("kind"),
-..DEFAULTS },
-Case {
-breaking_sql: &[GENERATED_COLUMN, "ALTER TABLE other ADD g int GENERATED ALWAYS AS (id + 1) STORED", SHARE],
-finding: "is a generated column",
-fix: r#""kind");"#,
-min_version: 18,
-header: Some("kind"),
-..DEFAULTS },
-]).await;
+    follow_each(&[
+        Case {
+            breaking_sql: &["ALTER PUBLICATION $N SET TABLE other (id, a)"],
+            finding: "does not include table public.outbox",
+            fix: "ADD TABLE",
+            min_version: 15,
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[
+                "ALTER PUBLICATION $N SET TABLE other",
+                PUBLISH_ALL,
+                DROP_KEY,
+            ],
+            finding: "does not include table public.outbox",
+            fix: "ADD TABLE",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &["ALTER PUBLICATION $N SET (publish = 'delete, truncate')"],
+            finding: "does not publish inserts",
+            fix: "SET (publish = 'insert, delete, truncate')",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[
+                "DROP PUBLICATION $N",
+                "SET ROLE $N_app; CREATE TABLE archive () INHERITS (outbox)",
+            ],
+            finding: "publication.autocreate.mode=disabled",
+            fix: "outboxd setup",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &["DROP PUBLICATION $N", DROP_KEY, DEFERRABLE_KEY],
+            finding: "requires a superuser",
+            fix: "outboxd setup",
+            autocreate: "all_tables",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &["ALTER PUBLICATION $N SET TABLE other WHERE (id > 1), outbox (id, aggregatetype, aggregateid) WHERE (id > 0)"],
+            finding: "is not in the column list",
+            fix: r#""payload") WHERE ((id > 0));"#,
+            min_version: 15,
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[GENERATED_COLUMN],
+            finding: "is a generated column",
+            fix: "publish_generated_columns = stored",
+            min_version: 18,
+            header: Some("kind"),
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[
+                GENERATED_COLUMN,
+                "ALTER TABLE other ADD g int GENERATED ALWAYS AS (id + 1) STORED",
+                SHARE,
+            ],
+            finding: "is a generated column",
+            fix: r#""kind");"#,
+            min_version: 18,
+            header: Some("kind"),
+            ..DEFAULTS
+        },
+    ])
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -241,33 +262,51 @@ async fn fixes_for_tables_are_harmless() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fixes_for_privileges_are_harmless() {
-    follow_each(&[Case {
-breaking_sql: &[ROW_SECURITY],
-finding: "no policy grants access to any row",
-fix: "CREATE POLICY",
-..DEFAULTS },
-Case {
-breaking_sql: &[ROW_SECURITY, "CREATE POLICY of_tenants ON outbox USING (aggregateid = current_user)"],
-finding: "policy of_tenants hides rows",
-fix: "CREATE POLICY",
-..DEFAULTS },
-Case {
-breaking_sql: &[ROW_SECURITY, "CREATE POLICY everything ON outbox USING (true)", "CREATE POLICY of_tenants ON outbox AS RESTRICTIVE USING (aggregateid = current_user)"],
-finding: "policy of_tenants hides rows",
-fix: "BYPASSRLS",
-..DEFAULTS },
-Case {
-breaking_sql: &[ROW_SECURITY, "ALTER TABLE outbox FORCE ROW LEVEL SECURITY", "GRANT $N_app TO $N; ALTER ROLE $N_app BYPASSRLS"],
-finding: "no policy grants access to any row",
-fix: "CREATE POLICY",
-..DEFAULTS },
-Case {
-breaking_sql: &["ALTER PUBLICATION $N SET TABLE other"],
-finding: "may not add them",
-fix: "ADD TABLE",
-autocreate: "filtered",
-..DEFAULTS },
-]).await;
+    follow_each(&[
+        Case {
+            breaking_sql: &[ROW_SECURITY],
+            finding: "no policy grants access to any row",
+            fix: "CREATE POLICY",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[
+                ROW_SECURITY,
+                "CREATE POLICY of_tenants ON outbox USING (aggregateid = current_user)",
+            ],
+            finding: "policy of_tenants hides rows",
+            fix: "CREATE POLICY",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[
+                ROW_SECURITY,
+                "CREATE POLICY everything ON outbox USING (true)",
+                "CREATE POLICY of_tenants ON outbox AS RESTRICTIVE USING (aggregateid = current_user)",
+            ],
+            finding: "policy of_tenants hides rows",
+            fix: "BYPASSRLS",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[
+                ROW_SECURITY,
+                "ALTER TABLE outbox FORCE ROW LEVEL SECURITY",
+                "GRANT $N_app TO $N; ALTER ROLE $N_app BYPASSRLS",
+            ],
+            finding: "no policy grants access to any row",
+            fix: "CREATE POLICY",
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &["ALTER PUBLICATION $N SET TABLE other"],
+            finding: "may not add them",
+            fix: "ADD TABLE",
+            autocreate: "filtered",
+            ..DEFAULTS
+        },
+    ])
+    .await;
 }
 
 async fn follow_each(cases: &[Case]) {
