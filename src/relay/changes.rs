@@ -6,7 +6,7 @@
 //! - `lifecycle` manages the connector's lifecycle.
 //! - `change_loop` reads, sends and stores during one attempt.
 //! - `progress` maps the ack window's checkpoints to the source's positions.
-//! - `store` loads and stores the position, and `gaps` the gaps, in a table or through `topic`.
+//! - `store` loads and stores the position, in a table or a topic.
 //! - `predecessor` finds them again after the connector or its topic was renamed.
 //! - `abandoned` finds the position that a switch to polling has left behind.
 //! - `writer` stores both in the right order, and `recorder` decides when.
@@ -22,7 +22,7 @@ mod abandoned;
 mod adopt;
 mod change_loop;
 mod config;
-mod gaps;
+mod ledger_access;
 mod lifecycle;
 mod obstacle;
 mod peek;
@@ -38,7 +38,6 @@ mod status;
 mod store;
 #[cfg(test)]
 mod tests;
-mod topic;
 mod undelivered;
 mod watch;
 mod writer;
@@ -46,7 +45,7 @@ mod writer;
 pub(crate) use abandoned::{check_abandoned_position, warn_about_abandoned_position};
 pub(crate) use adopt::ChangeAdoption;
 pub(crate) use config::ChangeConfig;
-pub(super) use gaps::{ChangeLedger, LedgerAccess};
+pub(super) use ledger_access::LedgerAccess;
 pub(super) use lifecycle::ChangeRelay;
 pub(crate) use peek::peek_pending_changes;
 pub(super) use preflight::ChangePreflight;

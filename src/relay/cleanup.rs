@@ -39,7 +39,7 @@ use crate::config::{PoisonPolicy, PostgresSettings};
 use crate::model::{ErrorChain, RepeatLimiter, scale_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::event::translation;
-use crate::relay::wal::gaps::Gaps;
+use crate::relay::gaps::wal::Gaps;
 use crate::sink::{RecordRange, TopicReader, TopicState};
 
 /// The maximum interval between cleanup runs.

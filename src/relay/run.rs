@@ -5,12 +5,12 @@ use std::sync::Arc;
 use super::changes::{ChangeConfig, ChangeRelay};
 use super::cleanup::{self, CleanupProgress};
 use super::error::RunFailure;
-use super::gaps::{self, ChangeLogGaps, WalGaps};
+use super::gaps::resolve::{self, ChangeLogGaps, WalGaps};
+use super::gaps::wal::Gaps;
 use super::poll::PollRelay;
 use super::skip_records::store_skips_during;
 use super::supervisor::{ProcessMode, RunContext, supervise};
 use super::wal::WalRelay;
-use super::wal::gaps::Gaps;
 use crate::config::{PollConfig, PostgresSettings};
 use crate::source::postgres::NetworkServer;
 
@@ -25,7 +25,7 @@ pub(crate) async fn run_wal(
         config: config.clone(),
         gaps: gaps.clone(),
     };
-    let _resolver = gaps::start(audited, context.status);
+    let _resolver = resolve::start(audited, context.status);
 
     stream_wal(config, context, gaps, process_mode).await
 }
@@ -64,7 +64,7 @@ pub(crate) async fn run_changes(
     process_mode: ProcessMode,
 ) -> Result<(), RunFailure> {
     let relay = ChangeRelay::new(config.change_source(), context);
-    let _resolver = gaps::start(ChangeLogGaps::new(config, relay.ledger()), context.status);
+    let _resolver = resolve::start(ChangeLogGaps::new(config, relay.ledger()), context.status);
 
     read_changes(relay, context, process_mode).await
 }

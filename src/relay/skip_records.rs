@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::error::Failure;
-use super::ledger::Skipped;
+use super::gaps::ledger::Skipped;
 use crate::model::Blocker;
 use crate::ops::ConnectorStatus;
 

@@ -23,7 +23,6 @@
 //! During and after a stream:
 //!
 //! - `monitor` repeats the checks, and `standby_lag` finds the standbys that block the stream.
-//! - `gaps` detects the periods in which events may have bypassed the stream.
 //! - `backfill` publishes new outboxes and sends their rows, and `row_order` orders stored rows.
 //! - `publication_start` locates the start of a publication that is newer than the slot's position.
 //! - `shutdown_summary` composes the final log message.
@@ -48,7 +47,6 @@ pub(crate) mod findings;
 mod first_start;
 mod former_publication;
 mod former_slots;
-pub(super) mod gaps;
 mod holding_slot;
 mod lifecycle;
 mod live_stream;

@@ -10,7 +10,7 @@ use crate::model::TableName;
 use crate::relay::error::Failure;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::relay::event::scan::RowScan;
-use crate::relay::ledger::Skipped;
+use crate::relay::gaps::ledger::Skipped;
 use crate::relay::replay::{Replay, SelectedRows};
 use crate::source::poll::TableMapping;
 use crate::source::table::{RowCondition, RowSelection, StoredRow, TableReader};

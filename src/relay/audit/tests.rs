@@ -5,7 +5,7 @@ use super::verdict::RowVerdict::{Delivered, Discarded, Missing, Unknown};
 use super::*;
 use crate::model::{Partitioner, RowChecksum};
 use crate::relay::event::event_from_row;
-use crate::relay::ledger::Skipped;
+use crate::relay::gaps::ledger::Skipped;
 use crate::relay::poll::tests::TestConnector;
 use crate::sink::{PartitionState, TopicState};
 use crate::source::poll::TableMapping;

@@ -11,7 +11,7 @@ use super::rows::{AuditedRow, RowOutput};
 use crate::model::{Partitioner, Record};
 use crate::relay::error::Failure;
 use crate::relay::event::ids::IdSet;
-use crate::relay::ledger::Skipped;
+use crate::relay::gaps::ledger::Skipped;
 use crate::sink::{FixedPartition, TopicState};
 use crate::translate::avro::readable_text;
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::gaps::ChangeLedger;
 use super::obstacle::to_finding;
 use super::planner::{ChangePlanner, to_failure};
 use super::preflight::ensure_readable;
@@ -22,6 +21,7 @@ use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{BrokerWait, CheckedWait, Delivery, DeliveryHealth, Transaction};
 use crate::relay::error::{EventLocation, Failure, ProtocolViolation};
 use crate::relay::event::{EventSender, event_from_row};
+use crate::relay::gaps::changes::ChangeLedger;
 use crate::relay::stop::Stop;
 use crate::source::changes::{Change, ChangeBatch, ChangeSession, Obstacle, SourcePosition};
 use crate::source::table::StoredRow;

@@ -8,7 +8,6 @@ mod start;
 use std::sync::Arc;
 
 use super::change_loop::{AttemptState, ChangeLoop};
-use super::gaps::ChangeLedger;
 use super::preflight::ChangePreflight;
 use super::progress::Progress;
 use super::recorder::Recorder;
@@ -18,6 +17,7 @@ use super::writer::StateWriter;
 use crate::model::Problem;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
 use crate::relay::error::Failure;
+use crate::relay::gaps::changes::ChangeLedger;
 use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};

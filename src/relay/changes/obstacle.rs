@@ -4,7 +4,7 @@ use crate::config::Settings;
 use crate::model::finding::Finding;
 use crate::model::{UnsentReason, advice, shell_word};
 use crate::ops::ConnectorStatus;
-use crate::relay::ledger::Gap;
+use crate::relay::gaps::ledger::Gap;
 use crate::relay::recovery_command::command;
 use crate::source::changes::Obstacle;
 

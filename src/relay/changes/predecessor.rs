@@ -9,13 +9,13 @@ use openssl::sha::sha256;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
-use super::gaps::{LedgerStore, Loaded};
 use super::planner::ChangePlanner;
 use super::store::Positions;
 use crate::config::{OffsetStore, Settings};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, advice};
 use crate::relay::error::Failure;
+use crate::relay::gaps::changes::{LedgerStore, Loaded};
 use crate::relay::offsets;
 use crate::sink::BrokerErrorKind;
 use crate::source::changes::{ChangeSession, ChangeSource, SideRecord, SourcePosition};

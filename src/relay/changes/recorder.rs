@@ -5,14 +5,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep};
 
-use super::gaps::Loaded;
 use super::progress::{Delivered, Progress};
 use super::store::idle_interval;
-use super::topic::TopicRequest;
 use super::watch::CaptureMonitor;
 use super::writer::StateWriter;
 use crate::model::scale_interval;
 use crate::relay::error::Failure;
+use crate::relay::gaps::changes::Loaded;
+use crate::relay::state::topic::TopicRequest;
 use crate::relay::stop::Stop;
 use crate::sink::TransactionSetupError;
 use crate::source::changes::ChangeSession;

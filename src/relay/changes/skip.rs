@@ -2,7 +2,6 @@
 
 use std::ops::ControlFlow;
 
-use super::gaps::ChangeLedger;
 use super::lifecycle::ChangeRelay;
 use super::obstacle::{describe_recovery, record_skip};
 use super::preflight::{ChangePreflight, ensure_readable};
@@ -12,7 +11,8 @@ use crate::model::Timestamp;
 use crate::ops::ConnectorStatus;
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{Failure, RunFailure};
-use crate::relay::ledger::{Gap, Skipped};
+use crate::relay::gaps::changes::ChangeLedger;
+use crate::relay::gaps::ledger::{Gap, Skipped};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, Relay, RunContext, supervise};
 use crate::source::changes::{Obstacle, SourcePosition};

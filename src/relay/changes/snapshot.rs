@@ -10,7 +10,7 @@ use crate::relay::delivery::{BrokerWait, Delivery, DeliveryHealth};
 use crate::relay::error::{EventLocation, Failure};
 use crate::relay::event::EventSender;
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
-use crate::relay::ledger::Gap;
+use crate::relay::gaps::ledger::Gap;
 use crate::relay::supervisor::RunContext;
 use crate::source::changes::{ChangeContext, ChangeSource, SnapshotRows, SourcePosition};
 use crate::source::table::{RowSelection, Table};

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::topic::{TopicRequest, missing_topic, open_topic, read_former, source_partition};
 use crate::config::{OffsetStore, Settings};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, advice};
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::offsets;
+use crate::relay::state::topic::{
+    TopicRequest, missing_topic, open_topic, read_former, source_partition,
+};
 use crate::sink::{OffsetTopic, TransactionSetupError};
 use crate::source::changes::{ChangeSession, ChangeSource, IDLE_STORE_INTERVAL, SourcePosition};
 

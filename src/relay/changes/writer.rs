@@ -2,12 +2,12 @@
 
 use std::future::ready;
 
-use super::gaps::{ChangeLedger, LedgerStore};
 use super::store::Positions;
-use super::topic::TopicRequest;
 use crate::config::Settings;
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
+use crate::relay::gaps::changes::{ChangeLedger, LedgerStore};
+use crate::relay::state::topic::TopicRequest;
 use crate::source::changes::{ChangeSession, ChangeSource, SideRecord, SourcePosition};
 
 /// Everything that a running connector stores. It outlives the sessions.

@@ -5,7 +5,7 @@ use crate::config::{PostgresSettings, Settings};
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
-use crate::relay::wal::gaps::Stored;
+use crate::relay::gaps::wal::Stored;
 use crate::sink::{TransactionEvidence, TransactionOptions};
 use crate::source::postgres::Database;
 

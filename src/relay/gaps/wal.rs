@@ -1,147 +1,208 @@
-//! The gaps of PostgreSQL's WAL, whose ledger is in the publication's comment.
+//! Detects and stores gaps: periods in which events may have bypassed the stream (rule R8).
 //!
-//! - `audit` selects a gap's rows by their transactions.
-//! - `retention` decides whether they can all still be there.
-//! - `sample` selects those that fit the limits of an automatic audit.
+//! The stream does not reveal that the slot was moved or that the publication excluded an outbox
+//! for a while, so both are inferred from the catalog. `gaps::resolve` then audits each gap.
+//!
+//! - `inspection` reports the outboxes, and `check` observes the server.
+//! - `tracker` compares successive observations, by the rules in `cause`.
+//! - `open_gaps` holds the gaps, and `resolution` lets audits close them.
+//! - `store` keeps the ledger and the last `mark` in the publication's comment.
+//! - `first_start` covers the time before the slot exists.
+//! - `streamed` remembers the latest events.
 
-mod audit;
-mod retention;
-mod sample;
+mod cause;
+mod check;
+mod first_start;
+mod inspection;
+mod mark;
+mod open_gaps;
+mod resolution;
+mod store;
+mod streamed;
+mod tracker;
 
-use super::audit::{AuditAttempt, GapAudit};
-use super::list::GapList;
-use super::resolver::AuditedLog;
-use crate::config::{PostgresSettings, Settings};
-use crate::model::finding::Finding;
-use crate::model::sql;
-use crate::relay::audit::MissingEvent;
-use crate::relay::error::Failure;
-use crate::relay::ledger::{AuditResult, Dismissal, Gap, routing_hash};
-use crate::relay::wal::gaps::{Gaps, Stored};
-use crate::source::postgres::{Database, StreamFacts, publication_ownership_sql};
-use audit::wait_for_writers;
+use std::hash::BuildHasher;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-impl GapList {
-    pub(crate) fn from_facts(config: &PostgresSettings, stream: &StreamFacts) -> Self {
-        let publication = stream.publication.as_ref();
-        let comment = publication.and_then(|publication| publication.comment.as_deref());
-        let may_alter = publication.map(|publication| publication.may_alter);
-        parse(config, comment, may_alter)
-    }
-}
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::{Notify, watch};
 
-/// `may_alter` is `None` if the publication does not exist.
-fn parse(config: &PostgresSettings, comment: Option<&str>, may_alter: Option<bool>) -> GapList {
-    let source = &config.source;
-    let warning = (may_alter == Some(false)).then(|| {
-        let message = format!(
-            "Gaps are not stored, because role {} does not own publication {}. A restart forgets an open gap, \
-             other replicas do not see it, and a slot that is moved or an outbox that is listed while outboxd is \
-             stopped may go unnoticed.",
-            source.user, source.publication
-        );
-        Finding::warning(message, sql(publication_ownership_sql(source)))
-    });
+pub(in crate::relay) use check::record_skip;
+pub(in crate::relay) use first_start::FirstStartNote;
+pub(in crate::relay) use store::KnownCluster;
+pub(in crate::relay) use store::Stored;
+pub(in crate::relay) use tracker::{Exclusion, Occasion};
 
-    let stored = Stored::parse(comment, &source.slot);
-    GapList::new(&stored.gaps, routing_hash(config, &source.tables), warning)
-}
+use crate::config::PostgresSettings;
+use crate::model::{Begin, Cause, Lsn, Xid, short_digest};
+use crate::ops::ConnectorStatus;
+use crate::relay::event::ids::IdHash;
+use crate::relay::gaps::ledger::{Skipped, routing_hash, selection_hash};
+use crate::source::postgres::{SlotServer, SlotSession, SnapshotMode, SourceError, SourceOptions};
+use tracker::{Tracker, TrackerSettings};
 
-pub(super) async fn list(config: &PostgresSettings) -> Result<GapList, Failure> {
-    let database = Database::connect(&config.source).await?;
-    let publication = database.observe(&config.source, &[]).await?.publication;
-    let may_alter = publication
-        .as_ref()
-        .map(|publication| publication.may_alter);
-    let comment = publication.and_then(|publication| publication.comment);
-    Ok(parse(config, comment.as_deref(), may_alter))
-}
-
-pub(super) async fn audit(
-    config: &PostgresSettings,
-    gap: &Gap,
-    on_missing: &mut dyn FnMut(MissingEvent),
-) -> Result<AuditAttempt, Failure> {
-    if let Some(reason) = wait_for_writers(config, gap, false).await? {
-        return Ok(AuditAttempt::Waiting(reason));
-    }
-    let result = Box::pin(GapAudit::of_wal(config, gap, None, on_missing)).await?;
-    Ok(AuditAttempt::Done(Box::new(result)))
-}
-
-/// Returns `false` if the gap has been extended since it was read.
-pub(super) async fn close(config: &PostgresSettings, gap: &Gap) -> Result<bool, Failure> {
-    let database = Database::connect(&config.source).await?;
-    let is_unchanged = |open: &Gap| open.id == gap.id && open.until_xid == gap.until_xid;
-    let close = |stored: &mut Stored| {
-        if stored.gaps.all().any(is_unchanged) {
-            stored.gaps.close(gap.id);
-        }
-    };
-
-    let stored = Stored::update(&database, &config.source, close).await?;
-    Ok(stored.gaps.all().all(|open| open.id != gap.id))
-}
-
-/// Returns whether the gap was open.
-pub(super) async fn dismiss(
-    config: &PostgresSettings,
-    dismissal: Dismissal,
-) -> Result<bool, Failure> {
-    let database = Database::connect(&config.source).await?;
-    let mut was_open = false;
-    let dismiss = |stored: &mut Stored| was_open |= stored.gaps.dismiss(dismissal.clone());
-    Stored::update(&database, &config.source, dismiss).await?;
-    Ok(was_open)
-}
-
-/// The gaps of a connector that is running.
+/// A shared handle to a connector's gap detection.
 #[derive(Clone)]
-pub(in crate::relay) struct WalGaps {
-    pub(in crate::relay) config: PostgresSettings,
-    pub(in crate::relay) gaps: Gaps,
+pub(in crate::relay) struct Gaps(Arc<Shared>);
+
+struct Shared {
+    config: PostgresSettings,
+    servers: Arc<dyn SlotServer>,
+    status: ConnectorStatus,
+    tracker: Mutex<Tracker>,
+    /// Incremented by every change that makes an observation in progress obsolete.
+    generation: AtomicU64,
+    /// Whether the server retains WAL for the slot, or `None` before the first inspection.
+    retains_wal: Mutex<Option<bool>>,
+    has_work: Notify,
+    /// Whether an inspection has found an outbox to publish, or rows that must be sent first.
+    needs_backfill: AtomicBool,
+    /// The part of the current stream's WAL that an earlier stream has delivered exactly once.
+    proven: watch::Sender<Option<RangeInclusive<Lsn>>>,
 }
 
-impl AuditedLog for WalGaps {
-    fn settings(&self) -> &Settings {
-        &self.config
+impl Gaps {
+    pub(in crate::relay) fn new(
+        config: &PostgresSettings,
+        servers: Arc<dyn SlotServer>,
+        status: &ConnectorStatus,
+    ) -> Self {
+        let destination = format!("{} {}", config.sink, config.router.topic_pattern());
+        let mut tracker = Tracker::default();
+        tracker.settings = TrackerSettings {
+            slot: config.source.slot.to_string(),
+            publication: config.source.publication.to_string(),
+            writer: fastrand::u32(..),
+            role: u32::from_be_bytes(short_digest(&config.source.user)),
+            destination: foldhash::quality::FixedState::default().hash_one(destination) as u32,
+            routing: routing_hash(config, &config.source.tables),
+            selection: selection_hash(config, &config.source.tables),
+            wants_earlier_rows: config.source.snapshot != SnapshotMode::NoData,
+            drops_slot: config.source.drop_on_stop,
+        };
+        Self(Arc::new(Shared {
+            config: config.clone(),
+            servers,
+            status: status.clone(),
+            tracker: Mutex::new(tracker),
+            generation: AtomicU64::new(0),
+            retains_wal: Mutex::default(),
+            has_work: Notify::new(),
+            needs_backfill: AtomicBool::new(false),
+            proven: watch::Sender::new(None),
+        }))
     }
 
-    fn routing(&self) -> u32 {
-        routing_hash(&self.config, &self.config.source.tables)
+    fn source(&self) -> &SourceOptions {
+        &self.0.config.source
     }
 
-    fn can_store(&self) -> bool {
-        self.gaps.can_store()
+    /// Returns the servers that are observed, which the stream and the monitor must use too.
+    pub(in crate::relay) fn servers(&self) -> &dyn SlotServer {
+        &*self.0.servers
     }
 
-    async fn open_gaps(&self) -> Vec<Gap> {
-        self.gaps.open_gaps().await
+    async fn connect(&self) -> Result<Box<dyn SlotSession>, SourceError> {
+        self.servers().connect(self.source(), None).await
     }
 
-    async fn wait_until_explained(&self, gap: &Gap) {
-        self.gaps.wait_until_explained(gap).await;
+    fn tracker(&self) -> MutexGuard<'_, Tracker> {
+        self.0.tracker.lock()
     }
 
-    async fn wait_until_auditable(&self, gap: &Gap) -> Result<Option<String>, Failure> {
-        wait_for_writers(&self.config, gap, true).await
+    /// Locks the tracker for a change that invalidates the observations in progress.
+    fn tracker_for_change(&self) -> MutexGuard<'_, Tracker> {
+        let tracker = self.tracker();
+        self.0.generation.fetch_add(1, Ordering::Relaxed);
+        tracker
     }
 
-    async fn audit(&self, gap: &Gap) -> Result<GapAudit, Failure> {
-        Box::pin(GapAudit::of_wal(
-            &self.config,
-            gap,
-            Some(&self.gaps),
-            &mut drop,
-        ))
-        .await
+    /// Shows the open gaps on the status page and in the metrics.
+    fn publish(&self) {
+        let tracker = self.tracker();
+        let ledger = &tracker.ledger;
+        let routing = tracker.settings.routing;
+        let gaps = tracker.gaps().filter(|gap| !gap.is_tentative);
+        let can_store = ledger.can_store() && ledger.write_failure.is_none();
+        let views = gaps.map(|gap| gap.view(&self.0.config, routing, can_store));
+        let periods = [
+            (
+                ledger.stored().and_then(|it| it.gaps.unverified.as_ref()),
+                true,
+            ),
+            (ledger.unverified.as_ref(), false),
+        ];
+        let views = views.chain(periods.into_iter().filter_map(|(period, is_stored)| {
+            let period = period.filter(|it| !it.has_expired())?;
+            Some(period.view(&self.0.config, routing, is_stored))
+        }));
+        // A publication that does not exist yet will belong to the role that creates it.
+        let is_stored = ledger.write_failure.is_none();
+        let failure = ledger.write_failure.iter().map(|reason| {
+            format!(
+                "The connector's state cannot be stored in the comment of publication {}: {reason}. Delivery \
+                 continues, but a restart forgets new gaps, and does not notice a new slot.name, a new table list \
+                 or a lost holding slot.",
+                self.source().publication
+            )
+        });
+        let failure = failure.collect();
+        self.0
+            .status
+            .set_standing_problems(Cause::StateNotStored, failure);
+        self.0.status.set_gaps(views.collect(), is_stored);
+        if tracker.is_streaming() && tracker.gaps().next().is_some() {
+            self.0.has_work.notify_one();
+        }
     }
 
-    async fn replace(&self, old: &Gap, new: Option<&Gap>) -> Result<bool, Failure> {
-        Ok(self.gaps.replace(old, new).await?)
+    pub(in crate::relay) async fn store_skip(&self, skipped: &Skipped) -> Result<(), SourceError> {
+        let database = self.servers().connect(self.source(), None).await?;
+        record_skip(&*database, self.source(), skipped).await
     }
 
-    async fn add_unverified(&self, gap: &Gap, result: &AuditResult) -> Result<Gap, Failure> {
-        Ok(self.gaps.add_unverified(gap, result).await?)
+    /// Returns the slots from whose position the configured one has continued.
+    pub(in crate::relay) fn former_slots(&self) -> Vec<String> {
+        let tracker = self.tracker();
+        let stored = tracker.ledger.stored();
+        stored.map_or_else(Vec::new, |stored| stored.gaps.continues.clone())
+    }
+
+    pub(in crate::relay) fn on_connected(&self, backend_pid: i32, timeline: u32) {
+        self.tracker().timeline = Some(timeline);
+        self.tracker_for_change().on_connected(backend_pid);
+        self.publish();
+    }
+
+    /// Records the end of an attempt. Everything before `confirmed` was acknowledged.
+    pub(in crate::relay) fn on_disconnected(&self, confirmed: Lsn) {
+        self.tracker_for_change().on_disconnected(confirmed);
+        self.0.proven.send_replace(None);
+    }
+
+    /// Records a streamed event of this transaction.
+    pub(in crate::relay) fn on_event(&self, transaction: Begin, event: IdHash) {
+        let mut tracker = self.tracker();
+        tracker.streamed.push(transaction.final_lsn, event);
+        if transaction.xid != Xid::NONE {
+            tracker.first_xid.get_or_insert(transaction.xid);
+        }
+    }
+
+    /// Records that an earlier stream has delivered every transaction between these positions.
+    pub(in crate::relay) fn on_proven(&self, range: RangeInclusive<Lsn>) {
+        self.0.proven.send_replace(Some(range));
+    }
+
+    /// Records that the events from this position onwards were not acknowledged.
+    pub(in crate::relay) fn on_abandoned(&self, confirmed: Lsn) {
+        self.tracker().streamed.truncate(confirmed);
+    }
+
+    /// Records the id of the event that stopped the stream.
+    pub(in crate::relay) fn on_poison_event(&self, id: &str) {
+        self.tracker().poison_event = Some(id.to_owned());
     }
 }

@@ -1,7 +1,7 @@
 //! Publishes new outboxes, and sends the rows that they already contain.
 //!
 //! The transaction that publishes the tables also stores a gap. Until that gap says that the rows were
-//! acknowledged, every stream starts by sending them. `relay::gaps` then checks whether any row had
+//! acknowledged, every stream starts by sending them. `gaps::resolve` then checks whether any row had
 //! been deleted.
 
 mod rows;
@@ -9,7 +9,6 @@ mod rows;
 use std::collections::HashSet;
 
 use super::findings::NewOutboxes;
-use super::gaps::{Gaps, Stored};
 use super::live_stream::LiveStream;
 use crate::clock;
 use crate::config::PostgresSettings;
@@ -17,7 +16,8 @@ use crate::model::{ErrorChain, RelationId, TableName, list_names};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{Delivery, DeliveryHealth};
 use crate::relay::error::Failure;
-use crate::relay::ledger::{Backfill, BackfillState, Gap};
+use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap};
+use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::stop::Stop;
 use crate::source::postgres::{
     OutboxFacts, Server, SlotReader, SlotSession, SourceError, StreamFacts,

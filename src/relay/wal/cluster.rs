@@ -3,9 +3,9 @@
 //! An identity has a digest of the configured addresses. The publication's comment also says which
 //! cluster that digest has led to.
 
-use super::gaps::{Gaps, KnownCluster, Stored};
 use crate::config::PostgresSettings;
 use crate::model::{ErrorChain, short_digest};
+use crate::relay::gaps::wal::{Gaps, KnownCluster, Stored};
 use crate::source::postgres::{PublicationFacts, Server};
 
 /// Returns a digest of the cluster and the routing, if the brokers identify themselves.

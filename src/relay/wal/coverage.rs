@@ -1,8 +1,8 @@
 //! Finds the tables whose rows a slot's reader is shown to deliver (rule R16).
 
-use super::gaps::Stored;
 use crate::config::PostgresSettings;
 use crate::model::TableName;
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{Database, OutboxFacts, SourceError};
 
 /// Returns the outbox tables whose inserts all reach the configured slot, if that slot is active.

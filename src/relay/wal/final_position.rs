@@ -2,8 +2,8 @@
 //!
 //! A restart of the server can take a slot back to the position that it last saved to disk.
 
-use super::gaps::Stored;
 use crate::model::Lsn;
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
     SlotServer, SlotSession, SourceError, SourceOptions, StreamFacts, TimelineSwitch,
 };

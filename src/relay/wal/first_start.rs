@@ -8,13 +8,13 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::findings::AwaitedTable;
-use super::gaps::Gaps;
 use super::holding_slot::HoldingSlot;
 use super::table_wait::TableWait;
 use crate::config::PostgresSettings;
 use crate::model::{Cause, Lsn, MAX_LISTED_NAMES, Problem, UnsentReason, quantity};
 use crate::ops;
 use crate::relay::error::Failure;
+use crate::relay::gaps::wal::Gaps;
 use crate::relay::stop::Stop;
 use crate::source::postgres::{
     FirstStartFacts, OutboxFacts, PublicationAutocreate, SlotReader, SlotSession, SnapshotMode,

@@ -3,10 +3,10 @@
 //! The server applies a publication as it was when each row was written. A new one therefore lacks
 //! the events that were already waiting, and the old one must be used until they have been sent.
 
-use super::gaps::Stored;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Xid, advice, sql};
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
     Database, Observation, Pending, RecordedSlot, SlotSession, SourceError, SourceOptions,
     StreamFacts, ignore_deferrable_error, publication_creation,

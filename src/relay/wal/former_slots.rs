@@ -3,12 +3,12 @@
 //! A new slot would begin after the events that wait in the old one. It is therefore copied from that
 //! one, together with its gaps and its known outboxes. The old slot is reported, and never dropped.
 
-use super::gaps::Stored;
 use super::slot_guard::recognise_destination;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, SlotName, advice, format_size, sql};
-use crate::relay::ledger::KnownTables;
+use crate::relay::gaps::ledger::KnownTables;
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::findings::idle_slot;
 use crate::source::postgres::{
     RecordedSlot, SlotFacts, SlotSession, SourceError, SourceOptions, StreamFacts,

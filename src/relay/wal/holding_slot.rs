@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::gaps::{FirstStartNote, Gaps, Stored};
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, SlotName};
+use crate::relay::gaps::wal::{FirstStartNote, Gaps, Stored};
 use crate::source::postgres::{
     SlotFacts, SlotSession, SourceError, StreamFacts, ignore_deferrable_error,
 };

@@ -14,7 +14,6 @@ use tokio::task::JoinSet;
 
 use super::findings::{SchemaGuard, WarningLog};
 use super::first_start::FirstStart;
-use super::gaps::Gaps;
 use super::monitor::ServerMonitor;
 use super::prepare::WAL_SENDER_TIMEOUT;
 use super::publication_start::PublicationStartCache;
@@ -28,6 +27,7 @@ use crate::relay::backoff::StreamProgress;
 use crate::relay::delivery::Producer;
 use crate::relay::delivery::exactly_once::Guarantee;
 use crate::relay::error::Failure;
+use crate::relay::gaps::wal::Gaps;
 use crate::relay::run_id::new_run_id;
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{Relay, RunContext};

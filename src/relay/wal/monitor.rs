@@ -31,13 +31,13 @@ use standby_poll::StandbyPoll;
 
 use super::disconnect::{DisconnectReason, DisconnectSender, DisconnectSignal, StreamObservation};
 use super::findings::SchemaGuard;
-use super::gaps::Gaps;
 use crate::clock;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{ErrorChain, Problem, scale_check_interval};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
+use crate::relay::gaps::wal::Gaps;
 use crate::source::postgres::{Server, SlotSession, SourceError};
 
 /// The interval between full checks.

@@ -13,7 +13,6 @@ use super::findings::{AwaitedTable, SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::former_publication::FormerPublication;
 use super::former_slots::FormerSlots;
-use super::gaps::{Gaps, Occasion};
 use super::slot_guard::{SlotGuard, find_slot_owner, record_owner};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
@@ -21,6 +20,7 @@ use crate::model::{Cause, Lsn, Problem, SlotName};
 use crate::ops;
 use crate::relay::delivery::standby_check;
 use crate::relay::error::{Failure, PreflightError};
+use crate::relay::gaps::wal::{Gaps, Occasion};
 use crate::source::postgres::{
     Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotHistory,
     SlotHolder, SlotOwner, SlotSession, SourceError,

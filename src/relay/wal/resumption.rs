@@ -9,7 +9,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::disconnect::DisconnectSignal;
-use super::gaps::{Gaps, Stored};
 use super::prepare::PreparedStream;
 use super::upstream::Upstream;
 use crate::clock;
@@ -19,6 +18,7 @@ use crate::ops::ConnectorStatus;
 use crate::relay::delivery::exactly_once::{Divergence, WalJournal, WalOrigin};
 use crate::relay::delivery::{Delivery, Producer};
 use crate::relay::error::Failure;
+use crate::relay::gaps::wal::{Gaps, Stored};
 use crate::relay::stop::Stop;
 use crate::source::postgres::{Server, SlotServer, SourceOptions};
 

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-use super::gaps::{Gaps, record_skip};
 use super::lifecycle::WalRelay;
 use super::skip_state::{SkipRequest, SkipState};
 use crate::config::PostgresSettings;
@@ -11,6 +10,7 @@ use crate::model::{ErrorClass, Lsn};
 use crate::ops;
 use crate::relay::backoff::Backoff;
 use crate::relay::error::{Failure, RunFailure, SkipError};
+use crate::relay::gaps::wal::{Gaps, record_skip};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::sink::RetryDelay;

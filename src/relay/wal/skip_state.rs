@@ -4,7 +4,7 @@ use crate::model::{Lsn, RowChecksum, UnsentReason, Xid, quantity};
 use crate::ops::ConnectorStatus;
 use crate::relay::delivery::{BrokerWait, Delivery, WaitStrategy};
 use crate::relay::error::{EventLocation, Failure, SkipError};
-use crate::relay::ledger::Skipped;
+use crate::relay::gaps::ledger::Skipped;
 use crate::translate::{Event, EventTranslator, Position};
 
 /// A request to permanently skip an event or transaction, using the values from its error message.

@@ -1,11 +1,11 @@
 //! Keeps a connector away from another connector's slot (rule R17).
 
 use super::cluster::resolve_destination;
-use super::gaps::Stored;
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{ConnectorIdentity, advice};
 use crate::relay::error::{Failure, PreflightError};
+use crate::relay::gaps::wal::Stored;
 use crate::relay::peers::{Resource, to_wait};
 use crate::relay::recovery_command::command;
 use crate::source::postgres::{SlotOwner, SlotSession, SourceError};

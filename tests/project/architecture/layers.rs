@@ -80,13 +80,15 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 20] = [
 ];
 
 /// The layers of `relay`, highest first. A submodule may import only from lower layers.
-const RELAY_LAYERS: [&[&str]; 9] = [
+const RELAY_LAYERS: [&[&str]; 11] = [
     &["run", "findings", "planned", "change_tables"],
-    &["cleanup", "gaps", "takeover", "skip_records"],
+    &["cleanup", "gaps::resolve", "takeover", "skip_records"],
     &["audit"],
     &["replay"],
     &["wal", "poll", "changes"],
-    &["event", "supervisor", "ledger"],
+    &["gaps"],
+    &["event", "supervisor"],
+    &["state"],
     &["delivery"],
     &[
         "error",
@@ -152,6 +154,14 @@ fn layer_index(layers: &[&[&str]], submodule: &str) -> Option<usize> {
     layers.iter().position(|layer| layer.contains(&submodule))
 }
 
+/// Returns the entry of [`RELAY_LAYERS`] for a path below `relay`.
+fn relay_part<'p>(path: &[&'p str]) -> &'p str {
+    match path {
+        ["relay", "gaps", "resolve", ..] => "gaps::resolve",
+        _ => path[1],
+    }
+}
+
 fn is_database(submodule: &str) -> bool {
     layer_index(&SOURCE_LAYERS, submodule).is_none() && !SOURCE_REEXPORTS.contains(&submodule)
 }
@@ -160,7 +170,8 @@ fn is_allowed(importer: &[&str], path: &[&str]) -> bool {
     match (importer, path) {
         // A module root re-exports its submodules.
         (["relay"], ["relay", ..]) | (["source"], ["source", ..]) => true,
-        (["relay", from, ..], ["relay", to, ..]) => {
+        (["relay", _, ..], ["relay", _, ..]) => {
+            let (from, to) = (relay_part(importer), relay_part(path));
             let layers = layer_index(&RELAY_LAYERS, from).zip(layer_index(&RELAY_LAYERS, to));
             from == to || layers.is_some_and(|(from, to)| from < to)
         }
@@ -305,6 +316,10 @@ fn forbidden_imports_are_reported() {
         ),
         ("relay/changes/peek.rs", "crate::relay::Peeked"),
         ("relay/wal/lifecycle.rs", "crate::relay::cleanup"),
+        (
+            "relay/wal/lifecycle.rs",
+            "crate::relay::gaps::resolve::GapList",
+        ),
         ("relay/supervisor.rs", "super::wal::WalRelay"),
         ("relay/error.rs", "super::delivery::ack"),
         ("relay/poll/check.rs", "crate::source::postgres::Database"),

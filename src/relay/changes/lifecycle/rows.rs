@@ -10,7 +10,7 @@ use crate::relay::changes::preflight::ChangePreflight;
 use crate::relay::changes::progress::Progress;
 use crate::relay::changes::snapshot;
 use crate::relay::error::Failure;
-use crate::relay::ledger::{BackfillState, Gap};
+use crate::relay::gaps::ledger::{BackfillState, Gap};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::RunContext;
 use crate::source::changes::{ChangeSession, SourcePosition};

@@ -9,13 +9,13 @@ use tokio::time::sleep;
 use super::ChangeRelay;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, Problem};
-use crate::relay::changes::gaps::ListedOutboxes;
 use crate::relay::changes::obstacle::record_skip;
 use crate::relay::changes::predecessor;
 use crate::relay::changes::preflight::{ChangePreflight, ensure_readable};
 use crate::relay::delivery::standby_check;
 use crate::relay::error::Failure;
-use crate::relay::ledger::selection_hash;
+use crate::relay::gaps::changes::ListedOutboxes;
+use crate::relay::gaps::ledger::selection_hash;
 use crate::relay::supervisor::RunContext;
 use crate::source::changes::{ChangeSession, SourcePosition};
 

@@ -2,7 +2,7 @@
 
 use super::{POISON, TestConnector, TestRun, event, table, wait_for};
 use crate::model::{TableFilter, TableSelection};
-use crate::relay::ledger::{BackfillState, GapKind};
+use crate::relay::gaps::ledger::{BackfillState, GapKind};
 
 const FIRST: usize = 0;
 const SECOND: usize = 1;

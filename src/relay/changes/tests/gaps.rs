@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use super::{TestConnector, TestRun, event, wait_for};
 use crate::relay::changes::LedgerAccess;
-use crate::relay::ledger::{Dismissal, GapKind, GapLedger, MAX_GAPS};
+use crate::relay::gaps::ledger::{Dismissal, GapKind, GapLedger, MAX_GAPS};
 use crate::source::changes::SideRecord;
 
 impl TestConnector {

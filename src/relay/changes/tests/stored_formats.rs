@@ -2,8 +2,8 @@
 
 use super::TestConnector;
 use crate::model::stored_formats::{assert_preserved, read_sample};
-use crate::relay::changes::gaps::LedgerStore;
 use crate::relay::changes::predecessor::record_name;
+use crate::relay::gaps::changes::LedgerStore;
 use crate::source::changes::{ChangeSource, SideRecord};
 
 fn create_connector() -> TestConnector {

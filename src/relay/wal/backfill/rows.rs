@@ -6,10 +6,10 @@ use crate::relay::delivery::{BrokerWait, DeliveryHealth, Producer};
 use crate::relay::error::{EventError, EventLocation, Failure};
 use crate::relay::event::scan::{RowScan, ScanProgress, ScanSender};
 use crate::relay::event::{EventSender, translation};
-use crate::relay::ledger::Gap;
+use crate::relay::gaps::ledger::Gap;
+use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command;
 use crate::relay::wal::first_start::COUNT_LIMIT;
-use crate::relay::wal::gaps::Stored;
 use crate::relay::wal::row_order::RowOrder;
 use crate::source::postgres::{
     RowCondition, RowSelection, SlotReader, SnapshotMode, StreamFacts, written_before,

@@ -4,8 +4,8 @@ use postgres_protocol::escape::escape_literal;
 
 use crate::model::finding::Finding;
 use crate::model::sql;
-use crate::relay::ledger::OutboxOrigin;
-use crate::relay::wal::gaps::Stored;
+use crate::relay::gaps::ledger::OutboxOrigin;
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{SourceOptions, StreamFacts, wrap_in_do_block};
 
 /// Reports a missing slot whose stored state describes other tables of the same names. Unlike a

@@ -8,7 +8,7 @@ use super::{other_tables, publication, published, table};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, Problem};
-use crate::relay::wal::gaps::Exclusion;
+use crate::relay::gaps::wal::Exclusion;
 use crate::source::postgres::{OutboxFacts, StreamFacts};
 
 /// What an error affects.

@@ -6,8 +6,8 @@ use super::{published, table};
 use crate::config::PostgresSettings;
 use crate::model::RelationId;
 use crate::model::finding::Severity;
-use crate::relay::ledger::OutboxOrigin;
-use crate::relay::wal::gaps::Stored;
+use crate::relay::gaps::ledger::OutboxOrigin;
+use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
     OutboxFacts, PublicationAutocreate, PublicationFacts, RowSecurity, StreamFacts,
 };

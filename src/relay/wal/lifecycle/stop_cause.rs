@@ -3,7 +3,7 @@
 use super::WalRelay;
 use crate::model::{Lsn, UnsentReason};
 use crate::relay::error::{EventLocation, Failure};
-use crate::relay::ledger::Skipped;
+use crate::relay::gaps::ledger::Skipped;
 
 impl WalRelay<'_> {
     /// Records the event that stopped the connector.

@@ -10,10 +10,10 @@ use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorClass, Problem, advice};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::PreflightError;
+use crate::relay::gaps::wal::{Gaps, Occasion};
 use crate::relay::wal::disconnect::StreamObservation;
 use crate::relay::wal::findings::{self, SchemaGuard, SlotUse, WarningLog};
 use crate::relay::wal::former_slots::FormerSlots;
-use crate::relay::wal::gaps::{Gaps, Occasion};
 use crate::source::postgres::{SlotFacts, SlotSession, SourceError, StreamFacts};
 
 /// The monitor's full check, which remembers what it has reported so as not to repeat it.

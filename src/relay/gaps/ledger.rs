@@ -1,0 +1,166 @@
+//! The ledger of a connector's gaps: the periods in which events may have bypassed its log (rule R8).
+//!
+//! It is the same for every log. A loop detects gaps, and stores the ledger before its position passes
+//! them. `gaps::resolve` audits them, and they stay open until an audit or an operator closes them.
+//!
+//! - `gap` defines a gap, and words it for operators.
+//! - `coverage` knows the outboxes that a position covers.
+//! - `signatures` recognises changed settings.
+
+mod coverage;
+mod gap;
+mod signatures;
+
+use serde::{Deserialize, Serialize};
+
+pub(crate) use coverage::{KnownTables, OutboxOrigin};
+pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapBoundary, GapKind, GapScope};
+pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
+
+use crate::config::Settings;
+use crate::model::{GapView, RowChecksum, TableName};
+
+/// The number of open gaps of one kind beyond which the last one is extended, to keep the ledger small.
+pub(crate) const MAX_GAPS: usize = 8;
+/// The number of gaps closed by an operator whose reasons are kept.
+const MAX_DISMISSALS: usize = 5;
+/// The number of skips that are kept. Only the recent ones can be in a new gap.
+const MAX_SKIPS: usize = 16;
+const MAX_REASON_CHARS: usize = 100;
+
+/// A connector's gaps, in the form in which they are stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct GapLedger {
+    pub(crate) open: Vec<Gap>,
+    /// The tentative gaps that were left to a manual audit, as one period.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unverified: Option<Gap>,
+    pub(crate) dismissed: Vec<Dismissal>,
+    /// What `outboxd skip` has passed most recently. Audits leave it out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) skipped: Vec<Skipped>,
+}
+
+/// A gap that an operator closed without proof.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Dismissal {
+    pub(crate) id: u64,
+    /// Unix seconds.
+    pub(crate) time: u64,
+    pub(crate) reason: String,
+}
+
+/// An event or a whole transaction that an operator has skipped.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Skipped {
+    pub(crate) event: Option<String>,
+    pub(crate) transaction: Option<u32>,
+    /// Releases before 0.1.4 store none of the following.
+    pub(crate) table: Option<String>,
+    pub(crate) reason: String,
+    /// Absent for a logical message, which has no row.
+    pub(crate) checksum: Option<RowChecksum>,
+}
+
+impl Skipped {
+    pub(crate) fn event(
+        id: &str,
+        table: &str,
+        reason: &str,
+        checksum: Option<RowChecksum>,
+    ) -> Self {
+        Self {
+            event: Some(id.to_owned()),
+            transaction: None,
+            table: Some(table.to_owned()),
+            reason: reason.chars().take(MAX_REASON_CHARS).collect(),
+            checksum,
+        }
+    }
+
+    /// Returns the event's ID, unless it is from another table.
+    pub(crate) fn event_in(&self, table: &TableName) -> Option<&str> {
+        let is_same_table = self.table.iter().all(|own| *own == table.to_string());
+        self.event.as_deref().filter(|_| is_same_table)
+    }
+}
+
+impl GapLedger {
+    /// Returns the replacement for a ledger that cannot be parsed, and so may have had gaps.
+    pub(crate) fn damaged(cause: &str) -> Self {
+        let gap = Gap {
+            id: 1,
+            cause: cause.to_owned(),
+            ..Gap::default()
+        };
+        Self {
+            open: vec![gap],
+            ..Self::default()
+        }
+    }
+
+    /// Returns the open gaps, and the unverified period.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Gap> {
+        self.open.iter().chain(&self.unverified)
+    }
+
+    /// Returns the gaps that operators see. A tentative one is no incident while it is audited.
+    pub(crate) fn reported(&self) -> impl Iterator<Item = &Gap> {
+        let open = self.open.iter().filter(|gap| !gap.is_tentative);
+        open.chain(self.unverified.iter().filter(|gap| !gap.has_expired()))
+    }
+
+    /// Describes the [reported](Self::reported) gaps of a stored ledger.
+    pub(crate) fn views(&self, config: &Settings, routing: u32) -> Vec<GapView> {
+        let view = |gap: &Gap| gap.view(config, routing, true);
+        self.reported().map(view).collect()
+    }
+
+    /// Adds a gap, or replaces the one with the same id.
+    pub(crate) fn put(&mut self, gap: &Gap) {
+        self.open.retain(|open| open.id != gap.id);
+        self.open.push(gap.clone());
+    }
+
+    /// Removes a gap or the unverified period, and returns whether it was there.
+    pub(crate) fn close(&mut self, id: u64) -> bool {
+        let was_open = self.all().any(|gap| gap.id == id);
+        self.open.retain(|gap| gap.id != id);
+        self.unverified.take_if(|period| period.id == id);
+        was_open
+    }
+
+    /// Closes a gap without proof, and returns whether it was open.
+    pub(crate) fn dismiss(&mut self, dismissal: Dismissal) -> bool {
+        let was_open = self.close(dismissal.id);
+        self.dismissed.extend(was_open.then_some(dismissal));
+        keep_last(&mut self.dismissed, MAX_DISMISSALS);
+        was_open
+    }
+
+    pub(crate) fn add_skip(&mut self, skipped: &Skipped) {
+        self.skipped.retain(|earlier| {
+            earlier.event != skipped.event
+                || earlier.table != skipped.table
+                || earlier.transaction != skipped.transaction
+        });
+        self.skipped.push(skipped.clone());
+        keep_last(&mut self.skipped, MAX_SKIPS);
+    }
+}
+
+/// Replaces a gap with its audited version, or removes it. Returns `false` if the gap has changed or
+/// been closed since the audit read it.
+pub(crate) fn replace_gap(gaps: &mut Vec<Gap>, old: &Gap, new: Option<&Gap>) -> bool {
+    let Some(index) = gaps.iter().position(|gap| gap == old) else {
+        return false;
+    };
+    gaps.splice(index..=index, new.cloned());
+    true
+}
+
+fn keep_last<T>(items: &mut Vec<T>, count: usize) {
+    items.drain(..items.len().saturating_sub(count));
+}

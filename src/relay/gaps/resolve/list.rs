@@ -1,0 +1,99 @@
+//! A connector's stored gaps, as commands show them.
+
+use crate::config::Settings;
+use crate::model::finding::Finding;
+use crate::model::{Cause, GapView, advice};
+use crate::relay::audit::LogHistory;
+use crate::relay::gaps::ledger::{Dismissal, Gap, GapLedger, Skipped};
+
+/// The gaps that are stored for a connector.
+pub(crate) struct GapList {
+    pub(crate) open: Vec<Gap>,
+    /// The period without an observed bypass that was left to a manual audit.
+    unverified: Option<Gap>,
+    /// The latest gaps that an operator closed.
+    pub(crate) dismissed: Vec<Dismissal>,
+    skipped: Vec<Skipped>,
+    /// Whether the role can store gaps. If not, a running process may know of others.
+    pub(crate) is_stored: bool,
+    /// The warning for a role that cannot.
+    storage_warning: Option<Finding>,
+    /// The [`routing_hash`](crate::relay::gaps::ledger::routing_hash) of the command's settings.
+    routing: u32,
+}
+
+impl GapList {
+    pub(super) fn new(ledger: &GapLedger, routing: u32, storage_warning: Option<Finding>) -> Self {
+        let (mut unverified, open): (Vec<Gap>, _) =
+            ledger.reported().cloned().partition(|gap| gap.is_tentative);
+        Self {
+            open,
+            unverified: unverified.pop(),
+            dismissed: ledger.dismissed.clone(),
+            skipped: ledger.skipped.clone(),
+            is_stored: storage_warning.is_none(),
+            storage_warning,
+            routing,
+        }
+    }
+
+    /// Returns the open gaps, and the unverified period.
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Gap> {
+        self.open.iter().chain(&self.unverified)
+    }
+
+    pub(crate) fn into_log_history(self) -> LogHistory {
+        LogHistory {
+            is_unbroken: self.is_stored && self.all().next().is_none() && self.dismissed.is_empty(),
+            has_gap: !self.open.is_empty(),
+            is_unreadable: false,
+            skipped: self.skipped,
+        }
+    }
+
+    pub(crate) fn view(&self, config: &Settings, gap: &Gap) -> GapView {
+        gap.view(config, self.routing, true)
+    }
+
+    pub(crate) fn views(&self, config: &Settings) -> Vec<GapView> {
+        self.open.iter().map(|gap| self.view(config, gap)).collect()
+    }
+
+    pub(crate) fn unverified_view(&self, config: &Settings) -> Option<GapView> {
+        Some(self.view(config, self.unverified.as_ref()?))
+    }
+
+    /// Returns the findings for `outboxd check`.
+    pub(crate) fn findings(&self, config: &Settings) -> Vec<Finding> {
+        let open = self.views(config).into_iter().map(|gap| {
+            let next_step =
+                "delivery continues, and the gap stays open until it is proven or closed";
+            Finding::warning(gap.description, advice(next_step)).with_cause(Cause::GapOpen)
+        });
+        let unverified = self.unverified_view(config).map(|period| {
+            let next_step = "delivery continues, and this warning expires after a day";
+            Finding::warning(period.description, advice(next_step)).with_cause(Cause::GapUnverified)
+        });
+        let findings = open.chain(unverified);
+        findings.chain(self.storage_warning.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_is_unbroken_only_if_a_gap_would_have_been_stored() {
+        let is_unbroken = |ledger: GapLedger, warning| {
+            GapList::new(&ledger, 0, warning)
+                .into_log_history()
+                .is_unbroken
+        };
+        let not_stored = Finding::warning("Gaps are not stored.", advice(""));
+
+        assert!(is_unbroken(GapLedger::default(), None));
+        assert!(!is_unbroken(GapLedger::default(), Some(not_stored)));
+        assert!(!is_unbroken(GapLedger::damaged("unreadable"), None));
+    }
+}

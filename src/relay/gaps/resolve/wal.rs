@@ -1,0 +1,147 @@
+//! The gaps of PostgreSQL's WAL, whose ledger is in the publication's comment.
+//!
+//! - `audit` selects a gap's rows by their transactions.
+//! - `retention` decides whether they can all still be there.
+//! - `sample` selects those that fit the limits of an automatic audit.
+
+mod audit;
+mod retention;
+mod sample;
+
+use super::audit::{AuditAttempt, GapAudit};
+use super::list::GapList;
+use super::resolver::AuditedLog;
+use crate::config::{PostgresSettings, Settings};
+use crate::model::finding::Finding;
+use crate::model::sql;
+use crate::relay::audit::MissingEvent;
+use crate::relay::error::Failure;
+use crate::relay::gaps::ledger::{AuditResult, Dismissal, Gap, routing_hash};
+use crate::relay::gaps::wal::{Gaps, Stored};
+use crate::source::postgres::{Database, StreamFacts, publication_ownership_sql};
+use audit::wait_for_writers;
+
+impl GapList {
+    pub(crate) fn from_facts(config: &PostgresSettings, stream: &StreamFacts) -> Self {
+        let publication = stream.publication.as_ref();
+        let comment = publication.and_then(|publication| publication.comment.as_deref());
+        let may_alter = publication.map(|publication| publication.may_alter);
+        parse(config, comment, may_alter)
+    }
+}
+
+/// `may_alter` is `None` if the publication does not exist.
+fn parse(config: &PostgresSettings, comment: Option<&str>, may_alter: Option<bool>) -> GapList {
+    let source = &config.source;
+    let warning = (may_alter == Some(false)).then(|| {
+        let message = format!(
+            "Gaps are not stored, because role {} does not own publication {}. A restart forgets an open gap, \
+             other replicas do not see it, and a slot that is moved or an outbox that is listed while outboxd is \
+             stopped may go unnoticed.",
+            source.user, source.publication
+        );
+        Finding::warning(message, sql(publication_ownership_sql(source)))
+    });
+
+    let stored = Stored::parse(comment, &source.slot);
+    GapList::new(&stored.gaps, routing_hash(config, &source.tables), warning)
+}
+
+pub(super) async fn list(config: &PostgresSettings) -> Result<GapList, Failure> {
+    let database = Database::connect(&config.source).await?;
+    let publication = database.observe(&config.source, &[]).await?.publication;
+    let may_alter = publication
+        .as_ref()
+        .map(|publication| publication.may_alter);
+    let comment = publication.and_then(|publication| publication.comment);
+    Ok(parse(config, comment.as_deref(), may_alter))
+}
+
+pub(super) async fn audit(
+    config: &PostgresSettings,
+    gap: &Gap,
+    on_missing: &mut dyn FnMut(MissingEvent),
+) -> Result<AuditAttempt, Failure> {
+    if let Some(reason) = wait_for_writers(config, gap, false).await? {
+        return Ok(AuditAttempt::Waiting(reason));
+    }
+    let result = Box::pin(GapAudit::of_wal(config, gap, None, on_missing)).await?;
+    Ok(AuditAttempt::Done(Box::new(result)))
+}
+
+/// Returns `false` if the gap has been extended since it was read.
+pub(super) async fn close(config: &PostgresSettings, gap: &Gap) -> Result<bool, Failure> {
+    let database = Database::connect(&config.source).await?;
+    let is_unchanged = |open: &Gap| open.id == gap.id && open.until_xid == gap.until_xid;
+    let close = |stored: &mut Stored| {
+        if stored.gaps.all().any(is_unchanged) {
+            stored.gaps.close(gap.id);
+        }
+    };
+
+    let stored = Stored::update(&database, &config.source, close).await?;
+    Ok(stored.gaps.all().all(|open| open.id != gap.id))
+}
+
+/// Returns whether the gap was open.
+pub(super) async fn dismiss(
+    config: &PostgresSettings,
+    dismissal: Dismissal,
+) -> Result<bool, Failure> {
+    let database = Database::connect(&config.source).await?;
+    let mut was_open = false;
+    let dismiss = |stored: &mut Stored| was_open |= stored.gaps.dismiss(dismissal.clone());
+    Stored::update(&database, &config.source, dismiss).await?;
+    Ok(was_open)
+}
+
+/// The gaps of a connector that is running.
+#[derive(Clone)]
+pub(in crate::relay) struct WalGaps {
+    pub(in crate::relay) config: PostgresSettings,
+    pub(in crate::relay) gaps: Gaps,
+}
+
+impl AuditedLog for WalGaps {
+    fn settings(&self) -> &Settings {
+        &self.config
+    }
+
+    fn routing(&self) -> u32 {
+        routing_hash(&self.config, &self.config.source.tables)
+    }
+
+    fn can_store(&self) -> bool {
+        self.gaps.can_store()
+    }
+
+    async fn open_gaps(&self) -> Vec<Gap> {
+        self.gaps.open_gaps().await
+    }
+
+    async fn wait_until_explained(&self, gap: &Gap) {
+        self.gaps.wait_until_explained(gap).await;
+    }
+
+    async fn wait_until_auditable(&self, gap: &Gap) -> Result<Option<String>, Failure> {
+        wait_for_writers(&self.config, gap, true).await
+    }
+
+    async fn audit(&self, gap: &Gap) -> Result<GapAudit, Failure> {
+        Box::pin(GapAudit::of_wal(
+            &self.config,
+            gap,
+            Some(&self.gaps),
+            &mut drop,
+        ))
+        .await
+    }
+
+    async fn replace(&self, old: &Gap, new: Option<&Gap>) -> Result<bool, Failure> {
+        Ok(self.gaps.replace(old, new).await?)
+    }
+
+    async fn add_unverified(&self, gap: &Gap, result: &AuditResult) -> Result<Gap, Failure> {
+        Ok(self.gaps.add_unverified(gap, result).await?)
+    }
+}

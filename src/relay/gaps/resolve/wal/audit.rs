@@ -1,0 +1,359 @@
+//! Audits the rows of one gap in the WAL.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+use super::retention::{Changes, find_doubt};
+use super::sample::restrict_to_limits;
+use crate::config::PostgresSettings;
+use crate::model::{Lsn, RelationId, Xid, scale_interval};
+use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
+use crate::relay::delivery::exactly_once::is_own_position;
+use crate::relay::error::Failure;
+use crate::relay::event::ids::IdHash;
+use crate::relay::gaps::ledger::{BackfillState, Gap, GapScope, Skipped};
+use crate::relay::gaps::resolve::audit::GapAudit;
+use crate::relay::gaps::wal::{Gaps, Stored};
+use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
+use crate::relay::replay::{Replay, Selection, StoredEvents};
+use crate::source::postgres::{
+    Database, OrderFacts, OutboxFacts, RowCondition, StoredRow, not_written_by, written_before,
+};
+
+/// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
+const STATISTICS_DELAY: Duration = Duration::from_secs(11);
+
+impl GapAudit {
+    /// Audits a gap after [`wait_for_writers`]. `stream` is given if this process reads the
+    /// slot, and the audit then stays within its [`AuditLimits`].
+    pub(super) async fn of_wal(
+        config: &PostgresSettings,
+        gap: &Gap,
+        stream: Option<&Gaps>,
+        on_missing: &mut dyn FnMut(MissingEvent),
+    ) -> Result<Self, Failure> {
+        let limits = stream.map(|_| AuditLimits::new(config));
+        let source = &config.source;
+        let database = Database::connect(source).await?;
+        let mut outboxes = database.stream_facts(source).await?.tables;
+        if gap.has_only_new_tables {
+            outboxes.retain(|outbox| gap.covers(&outbox.table.name));
+        }
+        let now = database.observe(source, &ids(&outboxes)).await?;
+        let has_all_rows = gap.has_only_new_tables && gap.since.xid.is_none();
+        // Transaction ids mean nothing in another cluster.
+        let mut gap = gap.clone();
+        if gap.system != now.reads.system {
+            (gap.since.xid, gap.scope) = (None, None);
+        }
+        let events = StoredEvents::Wal(config);
+        let comment = now
+            .publication
+            .as_ref()
+            .and_then(|it| it.comment.as_deref());
+        let mut skipped = Stored::parse(comment, &source.slot).gaps.ledger.skipped;
+        skipped.push(Skipped {
+            event: gap.skipped.clone(),
+            ..Skipped::default()
+        });
+        let mut rows = open_rows(config, &skipped, stream.is_none()).await?;
+        let (mut may_be_older, doubt, range) = match &gap.scope {
+            Some(scope) => {
+                let range = (scope.first_xid, Some(scope.last_xid.wrapping_add(1)));
+                (scope.may_be_older, scope.doubt.clone(), Some(range))
+            }
+            None => {
+                let before = gap.since.activity.as_ref();
+                let changes = match gap.has_only_new_tables {
+                    true => Changes::since_creation(before, &now.activity),
+                    false => Changes::between(before, &now.activity),
+                };
+                let tables = (&database, outboxes.as_slice(), &rows);
+                let doubt =
+                    find_doubt(config, &gap, tables, &changes, now.next_xid, limits).await?;
+                // An update moves a row of the gap beyond the gap's last transaction.
+                let end = (!changes.may_have_rewritten).then_some(gap.until_xid);
+                let range = gap.since.xid.map(|first| (first, end));
+                let may_be_older = match range {
+                    Some(_) => changes.may_have_rewritten,
+                    None => !has_all_rows,
+                };
+                (may_be_older, doubt, range)
+            }
+        };
+        restrict(&mut rows, range, &gap);
+        if gap.has_backfill(BackfillState::Sent) {
+            // The broker has acknowledged every row that still existed.
+            rows.tables.clear();
+        }
+        may_be_older |= !omit_restored(&database, &mut rows, &gap).await?;
+        let unread_skip = exclude_skipped(&mut rows, &skipped, limits).await?;
+        let omitted_rows = match stream.zip(limits) {
+            Some((stream, limits)) => {
+                let end = stream.estimate_end(&gap);
+                restrict_to_limits(database, &mut rows, &gap, end, may_be_older, limits).await?
+            }
+            None => {
+                drop(database);
+                None
+            }
+        };
+        let omitted_rows = omitted_rows.or(unread_skip);
+
+        let assumptions = assume(config, &gap, &skipped, may_be_older, stream);
+        let mut result = Self {
+            doubt,
+            scope: gap.scope.clone(),
+            omitted_rows,
+            ..Self::compare(&events, rows, &assumptions, on_missing).await?
+        };
+        match (&gap.scope, range) {
+            // A scope would hide the other rows from later audits.
+            _ if omitted_rows.is_some() => {}
+            (Some(scope), _) if result.audit.row_count < scope.rows => {
+                let reason =
+                    "some of its rows have been deleted or updated since it was first audited";
+                result.doubt.get_or_insert_with(|| reason.to_owned());
+            }
+            (None, Some(range)) if stream.is_some() && !result.missing.is_empty() => {
+                result.scope = result
+                    .narrow(config, (&gap, &skipped), range, may_be_older)
+                    .await?;
+            }
+            _ => {}
+        }
+        if result.missing.is_empty()
+            && !result.is_complete()
+            && was_read_by_debezium(config, &gap, limits).await
+        {
+            (result.doubt, result.omitted_rows) = (None, None);
+            result.audit.assume_delivered();
+        }
+        Ok(result)
+    }
+
+    /// Returns the smallest range of transactions that contains the unresolved rows.
+    async fn narrow(
+        &self,
+        config: &PostgresSettings,
+        (gap, skipped): (&Gap, &[Skipped]),
+        range: (u32, Option<u32>),
+        may_be_older: bool,
+    ) -> Result<Option<GapScope>, Failure> {
+        let mut rows = open_rows(config, skipped, false).await?;
+        restrict(&mut rows, Some(range), gap);
+        if !gap.recreated.is_empty() {
+            omit_restored(&Database::connect(&config.source).await?, &mut rows, gap).await?;
+        }
+        exclude_skipped(&mut rows, skipped, Some(AuditLimits::new(config))).await?;
+
+        let (unresolved, start) = (self.audit.unresolved_ids(), range.0);
+        // Transaction ids wrap around, so they are compared by their distance from the start.
+        let mut bounds: Option<(u32, u32)> = None;
+        let mut on_row = |row: &StoredRow| {
+            let id = IdHash::new(row.get(0)?.unwrap_or_default().as_bytes());
+            let xid = row.get(1)?.and_then(|xid| xid.parse::<u32>().ok());
+            if let Some(xid) = xid.filter(|_| unresolved.contains(id)) {
+                let distance = xid.wrapping_sub(start);
+                let (first, last) = bounds.unwrap_or((distance, distance));
+                bounds = Some((first.min(distance), last.max(distance)));
+            }
+            Ok(())
+        };
+        for table in &rows.tables {
+            let columns = [id_column(&mut rows.translator, table)?, "xmin"];
+            let visit = rows
+                .reader
+                .visit(&table.table, &columns, &table.selection, &mut on_row);
+            visit.await?;
+        }
+        let Some((first, last)) = bounds else {
+            return Ok(None);
+        };
+        let (first_xid, last_xid) = (start.wrapping_add(first), start.wrapping_add(last));
+        restrict(
+            &mut rows,
+            Some((first_xid, Some(last_xid.wrapping_add(1)))),
+            gap,
+        );
+        let mut count = 0;
+        for table in &rows.tables {
+            count += rows.reader.count(&table.table, &table.selection).await?;
+        }
+        let counts = &self.audit.counts;
+        Ok(Some(GapScope {
+            first_xid,
+            last_xid,
+            // A row that has disappeared since the audit must still count.
+            rows: count.max(counts.missing + counts.unknown_rows()),
+            missing: (counts.unknown_rows() == 0).then(|| self.audit.unresolved_checksum()),
+            may_be_older,
+            doubt: self.doubt.clone(),
+        }))
+    }
+}
+
+fn ids<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<RelationId> {
+    outboxes.into_iter().map(|outbox| outbox.table.id).collect()
+}
+
+/// Waits until the statistics include every transaction that wrote in the gap. With `needs_stream`,
+/// also waits until the slot has passed them. Returns a reason at once if one is still open.
+pub(super) async fn wait_for_writers(
+    config: &PostgresSettings,
+    gap: &Gap,
+    needs_stream: bool,
+) -> Result<Option<String>, Failure> {
+    // An earlier audit has waited already.
+    if gap.scope.is_some() {
+        return Ok(None);
+    }
+
+    let source = &config.source;
+    let database = Database::connect(source).await?;
+    let outboxes = database.stream_facts(source).await?.tables;
+    let tables = ids(outboxes.iter().filter(|it| gap.covers(&it.table.name)));
+    if let Some(writer) = database.open_writer(&tables, Xid(gap.until_xid)).await? {
+        let reason = format!("transaction {writer} wrote to the outbox and has not ended");
+        return Ok(Some(reason));
+    }
+    let slot = database.slot_facts(&source.slot).await?;
+    let end = slot.and_then(|slot| slot.server_lsn);
+    // An open session would block a smart shutdown.
+    drop(database);
+    sleep(scale_interval(STATISTICS_DELAY)).await;
+    while needs_stream && !has_slot_passed(config, end).await? {
+        sleep(scale_interval(STATISTICS_DELAY)).await;
+    }
+    Ok(None)
+}
+
+async fn has_slot_passed(
+    config: &PostgresSettings,
+    position: Option<Lsn>,
+) -> Result<bool, Failure> {
+    let database = Database::connect(&config.source).await?;
+    let slot = database.slot_facts(&config.source.slot).await?;
+    Ok(slot.is_some_and(|slot| slot.confirmed_flush_lsn >= position))
+}
+
+async fn open_rows(
+    config: &PostgresSettings,
+    skipped: &[Skipped],
+    is_ordered: bool,
+) -> Result<Replay, Failure> {
+    let mut config = config.clone();
+    if !is_ordered {
+        // Without a configured order, choosing one can scan every table.
+        config.source.snapshot_order = vec![OrderFacts::TRANSACTION.to_owned()];
+    }
+    let mut rows = Replay::open(&StoredEvents::Wal(&config), &Selection::default()).await?;
+    for table in &mut rows.tables {
+        let transactions = skipped.iter().filter_map(|it| it.transaction);
+        table
+            .selection
+            .conditions
+            .extend(transactions.map(not_written_by));
+        if !is_ordered {
+            table.selection.order_by.clear();
+        }
+    }
+    Ok(rows)
+}
+
+/// Leaves out the restored rows of the gap's recreated tables. Returns `false` if such a table has
+/// none, because its earlier rows may then have been copied in another way.
+async fn omit_restored(database: &Database, rows: &mut Replay, gap: &Gap) -> Result<bool, Failure> {
+    let mut is_separated = true;
+    for table in &mut rows.tables {
+        if gap.recreated.contains(&table.table.name().to_string()) {
+            let restored = database.restored_rows(&table.table).await?;
+            is_separated &= restored.is_some();
+            table
+                .selection
+                .conditions
+                .extend(restored.map(|it| it.others));
+        }
+    }
+    Ok(is_separated)
+}
+
+/// Restricts the rows to the gap's tables and to a half-open range of transactions.
+fn restrict(rows: &mut Replay, range: Option<(u32, Option<u32>)>, gap: &Gap) {
+    rows.tables.retain(|table| gap.covers(table.table.name()));
+    let Some((first, end)) = range else {
+        return;
+    };
+    for table in &mut rows.tables {
+        let conditions = &mut table.selection.conditions;
+        conditions.push(RowCondition::SinceTransaction(Xid(first)));
+        conditions.extend(end.map(Xid).map(written_before));
+    }
+}
+
+/// Returns what the gap and the stream imply about the gap's rows.
+fn assume(
+    config: &PostgresSettings,
+    gap: &Gap,
+    skipped: &[Skipped],
+    may_be_older: bool,
+    stream: Option<&Gaps>,
+) -> Assumptions {
+    let (streamed, is_complete) = stream.map(|gaps| gaps.streamed_during(gap)).unzip();
+    let has_delivery_timestamps = config.router.timestamp_column.is_none();
+    Assumptions {
+        skipped: skipped.to_vec(),
+        are_skips_unknown: false,
+        sent_after: gap.since.time.filter(|_| has_delivery_timestamps),
+        new_since: may_be_older.then(|| gap.since.time.unwrap_or(i64::MAX)),
+        streamed: streamed.unwrap_or_default(),
+        // An updated row may no longer match the event that was streamed.
+        is_rest_unsent: is_complete == Some(true) && !may_be_older,
+        unsent_checksum: gap.scope.as_ref().and_then(|scope| scope.missing),
+        tolerates_unreadable: true,
+        tolerates_outage: false,
+        waits_for_capture: false,
+        limits: stream.map(|_| AuditLimits::new(config)),
+        seeks_only_losses: stream.is_some() && gap.is_tentative,
+    }
+}
+
+/// Returns whether Debezium's stored offset accounts for the slot's move.
+async fn was_read_by_debezium(
+    config: &PostgresSettings,
+    gap: &Gap,
+    limits: Option<AuditLimits>,
+) -> bool {
+    let Some(position) = gap.moved_to.filter(|_| gap.was_read && !gap.is_tentative) else {
+        return false;
+    };
+    let limits = limits.map(|it| it.topics);
+    // outboxd's own position also passes the events that nobody delivered.
+    let offset = offsets::find_except(
+        config,
+        limits,
+        is_own_position,
+        |_| true,
+        DebeziumOffset::parse,
+    )
+    .await;
+    matches!(offset, OffsetLookup::There(offset) if !offset.is_behind(Lsn::new(position)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::relay::wal::findings::samples;
+
+    #[test]
+    fn nothing_is_assumed_about_a_gap_with_an_unknown_start_and_stream() {
+        let config = samples::config();
+        let gap = Gap::default();
+        assert!(!assume(&config, &gap, &[], false, None).is_rest_unsent);
+
+        let assumptions = assume(&config, &gap, &[], true, None);
+        assert_eq!(assumptions.new_since, Some(i64::MAX));
+        assert_eq!(assumptions.sent_after, None);
+    }
+}

@@ -1,0 +1,270 @@
+//! Observes the server for the tracker, and stores its checkpoints.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tokio::time::{sleep, timeout};
+
+use super::store::PublicationCheckpoint;
+use super::{Gaps, Occasion, Stored, Tracker};
+use crate::clock;
+use crate::model::{Cause, ErrorChain, Timestamp};
+use crate::relay::gaps::ledger::{Gap, GapKind, Skipped};
+use crate::source::postgres::{
+    Observation, PublicationFingerprint, STATS_DELAY, SlotRecord, SlotSession, SourceError,
+    SourceOptions, TimelineSwitch, ignore_deferrable_error,
+};
+
+/// The timeout for storing the final position at shutdown.
+const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Gaps {
+    /// Observes the server, opens the gaps that this reveals, and stores what is due.
+    pub(in crate::relay) async fn check(
+        &self,
+        database: &dyn SlotSession,
+        occasion: Occasion,
+    ) -> Result<(), SourceError> {
+        if self.retains_wal().is_none() {
+            // The outbox tables are not known yet.
+            return Ok(());
+        }
+        let (mut opened, has_publication) = loop {
+            let generation = self.0.generation.load(Ordering::Relaxed);
+            let mut now = self.observe(database).await?;
+            if occasion != Occasion::Check && self.may_have_stale_reads(&now) {
+                sleep(STATS_DELAY).await;
+                now = self.observe(database).await?;
+            }
+            if occasion != Occasion::Check {
+                now.timelines = self.read_timelines(database, &now).await?;
+            }
+            if let Some(publication) = &mut now.publication {
+                let xids = self.tracker().changes_to_examine(publication);
+                if !xids.is_empty() {
+                    publication.writes = database.catalog_writes(&xids).await?;
+                }
+            }
+            let has_fingerprint = self.tracker().fingerprint.is_some();
+            let predates_slot =
+                !has_fingerprint && !database.horizon(self.source()).await?.changed_since_slot;
+            let mut tracker = self.tracker();
+            if self.0.generation.load(Ordering::Relaxed) == generation {
+                self.0.generation.fetch_add(1, Ordering::Relaxed);
+                self.load(&mut tracker, &now);
+                let opened = tracker.observe(&now, occasion, predates_slot);
+                break (opened, now.publication.is_some());
+            }
+        };
+
+        let mut outcome = Ok(());
+        if has_publication {
+            outcome = self.store_due(database, occasion).await;
+        }
+        opened.retain(|gap| {
+            self.tracker()
+                .gaps()
+                .any(|open| open.id == gap.id && !open.is_tentative)
+        });
+        self.log_opened(&opened);
+        self.publish();
+        outcome
+    }
+
+    fn log_opened(&self, gaps: &[Gap]) {
+        for gap in gaps {
+            if let GapKind::Ongoing(problem) = gap.kind() {
+                tracing::warn!(
+                    "Gap {} opened: {}. The other outboxes are still delivered. {problem}",
+                    gap.id,
+                    gap.cause
+                );
+                continue;
+            }
+            tracing::warn!(
+                "Gap {} opened: {}. Delivery continues, and the outbox will be audited for that period.{}",
+                gap.id,
+                gap.cause,
+                match self.can_store() {
+                    true => String::new(),
+                    false => format!(
+                        " This role cannot store the gap. If outboxd exits before it logs the result, run: {}",
+                        gap.command(&self.0.config, false)
+                    ),
+                }
+            );
+        }
+    }
+
+    /// Stores what is due. Only the loss of the session is an error, because delivery comes first.
+    async fn store_due(
+        &self,
+        database: &dyn SlotSession,
+        occasion: Occasion,
+    ) -> Result<(), SourceError> {
+        let write = async {
+            let interrupted = self.tracker().due_interruption();
+            if let Some(fingerprint) = interrupted {
+                self.save_interruption(database, fingerprint).await?;
+            }
+            let due = self.tracker().due_checkpoint(occasion);
+            match due {
+                Some(checkpoint) => self.save(database, checkpoint).await,
+                None => Ok(()),
+            }
+        };
+
+        let result = write.await;
+        if let Err(error) = &result
+            && !error.class().is_transient()
+        {
+            let mut tracker = self.tracker();
+            if tracker.ledger.write_failure.is_none() {
+                tracing::warn!(cause = %Cause::StateNotStored, "Delivery continues, but gaps are not stored: {error}.");
+            }
+            tracker.ledger.on_refused(error.to_string());
+        }
+        ignore_deferrable_error(result)
+    }
+
+    async fn observe(&self, database: &dyn SlotSession) -> Result<Observation, SourceError> {
+        let asked_at = clock::wall_time();
+        let observation = database.observe(self.source(), &self.table_ids()).await?;
+
+        let time = Timestamp::from_unix_micros(observation.time.saturating_mul(1000));
+        self.0.status.record_database_time(time, asked_at);
+        Ok(observation)
+    }
+
+    /// Returns the server's timeline history if it may have been promoted since a relay last read the
+    /// slot. A promoted server has its own statistics.
+    async fn read_timelines(
+        &self,
+        database: &dyn SlotSession,
+        now: &Observation,
+    ) -> Result<Vec<TimelineSwitch>, SourceError> {
+        let records = [self.stored_record(now), self.tracker().anchor().cloned()];
+        if records
+            .iter()
+            .flatten()
+            .all(|it| it.reads.since == now.reads.since)
+        {
+            return Ok(Vec::new());
+        }
+        match self
+            .servers()
+            .timeline_history(self.source(), database.server())
+            .await
+        {
+            // The end of recovery then stands in for the fork.
+            Err(error) if !error.class().is_transient() => Ok(Vec::new()),
+            history => history,
+        }
+    }
+
+    fn stored_record(&self, now: &Observation) -> Option<SlotRecord> {
+        let comment = now.publication.as_ref()?.comment.as_deref();
+        Stored::parse(comment, &self.source().slot).record
+    }
+
+    /// Returns whether the slot looks unread although it has moved, which may only mean that the
+    /// statistics lag.
+    fn may_have_stale_reads(&self, now: &Observation) -> bool {
+        let known = self
+            .stored_record(now)
+            .or_else(|| self.tracker().anchor().cloned());
+        let positions = known.zip(now.slot.as_ref());
+        now.reads.transactions == 0
+            && positions.is_some_and(|(known, slot)| slot.confirmed > known.confirmed)
+    }
+
+    fn load(&self, tracker: &mut Tracker, now: &Observation) {
+        if let Some(publication) = &now.publication {
+            let stored = Stored::parse(publication.comment.as_deref(), &self.source().slot);
+            tracker.load(stored, publication.may_alter);
+        }
+    }
+
+    /// Stores a checkpoint, and the gaps that are not stored yet.
+    async fn save(
+        &self,
+        database: &dyn SlotSession,
+        (checkpoint, record): (PublicationCheckpoint, SlotRecord),
+    ) -> Result<(), SourceError> {
+        let gaps = self.tracker().ledger.unstored.clone();
+        let change = |stored: &mut Stored| {
+            let writer = stored.gaps.checkpoint.as_ref().map(|old| old.writer);
+            // A final position is wrong once another process has started.
+            if !record.is_last || writer.is_none_or(|writer| writer == checkpoint.writer) {
+                stored.gaps.checkpoint = Some(checkpoint.clone());
+                stored.record = Some(record.clone());
+            }
+            gaps.iter().for_each(|gap| stored.gaps.put(gap));
+        };
+        let stored = Stored::update(database, self.source(), change).await?;
+        self.tracker_for_change().ledger.on_saved(stored, &gaps);
+        self.publish();
+        Ok(())
+    }
+
+    /// Stores that the publication was found unusable after it had this fingerprint.
+    async fn save_interruption(
+        &self,
+        database: &dyn SlotSession,
+        fingerprint: PublicationFingerprint,
+    ) -> Result<(), SourceError> {
+        let change = |stored: &mut Stored| {
+            let checkpoint = stored.gaps.checkpoint.as_mut();
+            if let Some(known) = checkpoint.and_then(|it| it.fingerprint.as_mut()) {
+                known.is_interrupted |= *known == fingerprint;
+            }
+        };
+        Stored::update(database, self.source(), change).await?;
+        self.tracker_for_change().ledger.on_written(change);
+        Ok(())
+    }
+
+    /// Stores the position at which this process leaves the slot.
+    pub(in crate::relay) async fn save_final_position(&self) {
+        let write = async {
+            let database = self.connect().await?;
+            let now = self.observe(&*database).await?;
+            let checkpoint = {
+                let mut tracker = self.tracker_for_change();
+                self.load(&mut tracker, &now);
+                tracker.final_checkpoint(&now)
+            };
+            match checkpoint {
+                Some(checkpoint) => self.save(&*database, checkpoint).await,
+                None => Ok(()),
+            }
+        };
+        let reason = match timeout(FINAL_WRITE_TIMEOUT, write).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) => ErrorChain(&error).to_string(),
+            Err(_) => "the server has not responded in time".to_owned(),
+        };
+        tracing::info!(
+            "The slot's final position was not stored, so the next start may audit as after a crash: {reason}."
+        );
+    }
+}
+
+/// Records what `outboxd skip` has passed, so that no audit reports it as missing. If the command
+/// has advanced the slot past a transaction, also records that position, so that no gap opens.
+pub(in crate::relay) async fn record_skip(
+    database: &dyn SlotSession,
+    source: &SourceOptions,
+    skipped: &Skipped,
+) -> Result<(), SourceError> {
+    let slot = database.slot_facts(&source.slot).await?;
+    let position = slot.and_then(|slot| slot.confirmed_flush_lsn);
+    let position = position.filter(|_| skipped.event.is_none());
+    let change = |stored: &mut Stored| {
+        stored.gaps.add_skip(skipped);
+        if let (Some(record), Some(position)) = (&mut stored.record, position) {
+            record.confirmed = position;
+        }
+    };
+    ignore_deferrable_error(Stored::update(database, source, change).await.map(drop))
+}

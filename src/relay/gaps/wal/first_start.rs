@@ -1,0 +1,219 @@
+//! What gap detection keeps about a first start while only its holding slot exists.
+//!
+//! The holding slot alone prevents the loss of events. The note in the publication's comment lets a
+//! later process notice if that slot or the publication was lost or changed in the meantime.
+
+use serde::{Deserialize, Serialize};
+
+use super::mark::mark_at;
+use super::{Gaps, Stored};
+use crate::model::{Xid, list_names};
+use crate::relay::gaps::ledger::{Backfill, BackfillState, Gap, GapBoundary, KnownTables};
+use crate::source::postgres::{PublicationFingerprint, SlotSession, SourceError};
+
+/// The state of the database just before the holding slot was created.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(in crate::relay) struct FirstStartNote {
+    since: GapBoundary,
+    fingerprint: Option<PublicationFingerprint>,
+    /// Whether the connector has had an outbox, so that the slot may have events.
+    pub(in crate::relay) has_outbox: bool,
+    /// The gap for a lost position, until a new position ends it.
+    pub(in crate::relay) gap: Option<u64>,
+    /// The [selection](crate::relay::gaps::ledger::selection_hash) that matched no outbox while the slot
+    /// followed the WAL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    advanced_with: Option<u32>,
+    /// The outboxes that the first start has covered, once the configured slot is about to be created.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) tables: Option<KnownTables>,
+}
+
+impl FirstStartNote {
+    /// Returns whether a later note says more than that time has passed.
+    pub(in crate::relay) fn is_outdated_by(&self, later: &Self) -> bool {
+        self.fingerprint != later.fingerprint || self.advanced_with != later.advanced_with
+    }
+}
+
+impl Gaps {
+    /// Returns the note for a holding slot that is about to be created.
+    pub(in crate::relay) async fn observe_first_start(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<FirstStartNote, SourceError> {
+        let now = database.observe(self.source(), &self.table_ids()).await?;
+        Ok(FirstStartNote {
+            since: mark_at(&now, None),
+            fingerprint: now.publication.map(|publication| publication.fingerprint),
+            ..FirstStartNote::default()
+        })
+    }
+
+    /// Returns the note for a holding slot that is about to follow the WAL.
+    pub(in crate::relay) async fn observe_wait(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<FirstStartNote, SourceError> {
+        let note = self.observe_first_start(database).await?;
+        Ok(FirstStartNote {
+            advanced_with: Some(self.tracker().settings.selection),
+            ..note
+        })
+    }
+
+    /// Opens a gap if the slot has followed the WAL while the settings missed the outboxes, as with a
+    /// misspelt name. The snapshot sends their rows, so the audit asks only whether any were deleted.
+    pub(in crate::relay) async fn check_corrected_names(
+        &self,
+        database: &dyn SlotSession,
+        note: &mut FirstStartNote,
+    ) -> Result<(), SourceError> {
+        let now = database.observe(self.source(), &[]).await?;
+        let mut tracker = self.tracker_for_change();
+        let earlier = note.advanced_with.take();
+        let is_corrected = earlier.is_some_and(|earlier| earlier != tracker.settings.selection);
+        if !is_corrected || !tracker.settings.wants_earlier_rows {
+            return Ok(());
+        }
+
+        let tables = Vec::from_iter(tracker.tables.iter().map(|(_, name)| name.to_string()));
+        let gap = Gap {
+            id: tracker.ledger.allocate_id(now.time),
+            cause: format!(
+                "{} may have had events before it was listed",
+                list_names(&tables)
+            ),
+            tables,
+            system: now.reads.system,
+            until_xid: now.next_xid.0,
+            is_tentative: true,
+            has_only_new_tables: true,
+            backfill: Some(Backfill {
+                xid: now.next_xid.0,
+                state: BackfillState::Sent,
+            }),
+            ..Gap::default()
+        };
+        tracker.ledger.put(gap);
+        Ok(())
+    }
+
+    /// Returns the note for a holding slot that exists without one, and needs this transaction.
+    pub(in crate::relay) async fn reconstruct_first_start(
+        &self,
+        database: &dyn SlotSession,
+        oldest_needed: Option<Xid>,
+        is_comment_lost: bool,
+    ) -> Result<FirstStartNote, SourceError> {
+        let now = database.observe(self.source(), &self.table_ids()).await?;
+        let fingerprint = now.publication.map(|publication| {
+            let changed_by = Xid(publication.changed_by);
+            let may_be_newer = oldest_needed.is_some_and(|xid| changed_by.follows(xid));
+            if is_comment_lost && may_be_newer {
+                // It was probably replaced. No publication has this fingerprint, so a gap opens.
+                PublicationFingerprint::default()
+            } else {
+                publication.fingerprint
+            }
+        });
+
+        let since = GapBoundary {
+            xid: oldest_needed.map(|xid| xid.0),
+            ..GapBoundary::default()
+        };
+        Ok(FirstStartNote {
+            since,
+            fingerprint,
+            ..FirstStartNote::default()
+        })
+    }
+
+    /// Makes detection begin at the held position, which can be older than this process.
+    pub(in crate::relay) fn recall_first_start(&self, note: &FirstStartNote) {
+        let mut tracker = self.tracker_for_change();
+        tracker.begin_at(
+            note.since.clone(),
+            note.fingerprint.clone(),
+            note.tables.clone(),
+        );
+    }
+
+    pub(in crate::relay) fn known_tables(&self) -> Option<KnownTables> {
+        self.tracker().known_tables().cloned()
+    }
+
+    /// Records that the wait for a table has ended. The first start covers the outboxes that exist now.
+    pub(in crate::relay) fn on_first_outbox(&self) {
+        self.tracker_for_change().forget_tables();
+    }
+
+    /// Replaces or removes the note, and stores the gaps that are not stored yet.
+    pub(in crate::relay) async fn store_first_start(
+        &self,
+        database: &dyn SlotSession,
+        note: Option<&FirstStartNote>,
+    ) -> Result<(), SourceError> {
+        let gaps = self.tracker().ledger.unstored.clone();
+        let change = |stored: &mut Stored| {
+            stored.gaps.first_start = note.cloned();
+            gaps.iter().for_each(|gap| stored.gaps.put(gap));
+        };
+
+        let written = Stored::update(database, self.source(), change).await?;
+        self.tracker_for_change().ledger.on_saved(written, &gaps);
+        self.publish();
+        Ok(())
+    }
+
+    /// Opens a gap for a position that was lost after the time of this note, and returns its id.
+    pub(in crate::relay) async fn open_first_start_gap(
+        &self,
+        database: &dyn SlotSession,
+        cause: String,
+        note: &FirstStartNote,
+    ) -> Result<u64, SourceError> {
+        let now = database.observe(self.source(), &[]).await?;
+        let id = self.allocate_id(now.time);
+        tracing::warn!(
+            "Gap {id} opened: {cause}. The first start begins again, and the outbox will be audited for that period."
+        );
+
+        let mut tracker = self.tracker_for_change();
+        let gap = Gap {
+            id,
+            cause,
+            system: now.reads.system,
+            since: note.since.clone(),
+            until_xid: now.next_xid.0,
+            // The logical decoding messages were lost with the position, which the audit must know.
+            moved_to: Some(now.log_end.offset()),
+            routing: Some(tracker.settings.routing),
+            ..Gap::default()
+        };
+        tracker.ledger.put(gap);
+        drop(tracker);
+
+        self.publish();
+        Ok(id)
+    }
+
+    /// Extends such a gap to the present, once a new position exists.
+    pub(in crate::relay) async fn end_first_start_gap(
+        &self,
+        database: &dyn SlotSession,
+        id: u64,
+    ) -> Result<(), SourceError> {
+        let now = database.observe(self.source(), &[]).await?;
+        self.on_backfill(now.log_end);
+
+        let mut tracker = self.tracker_for_change();
+        let gap = tracker.gaps().find(|gap| gap.id == id).cloned();
+        if let Some(mut gap) = gap {
+            gap.until_xid = now.next_xid.0;
+            tracker.ledger.put(gap);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,96 @@
+//! What inspections and backfills tell gap detection about the outboxes.
+
+use std::sync::atomic::Ordering;
+
+use super::{Exclusion, Gaps, Stored};
+use crate::model::{Lsn, RelationId, TableName};
+use crate::relay::gaps::ledger::{BackfillState, Gap};
+use crate::source::postgres::{OutboxFacts, StreamFacts};
+
+impl Gaps {
+    /// Records the result of an inspection: which tables are outboxes, and which bypass the stream.
+    pub(in crate::relay) fn set_facts(&self, stream: &StreamFacts, excluded: Vec<Exclusion>) {
+        let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
+        *self.0.retains_wal.lock() = Some(has_slot);
+        let stored = Stored::from_facts(stream, &self.source().slot)
+            .gaps
+            .ledger
+            .open;
+        let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
+        if stored.iter().any(is_pending) || excluded.iter().any(|it| it.is_publishable) {
+            self.0.needs_backfill.store(true, Ordering::Relaxed);
+        }
+        let mut tracker = self.tracker();
+        let tables = stream.tables.iter().map(|outbox| &outbox.table);
+        tracker.tables = tables.map(|table| (table.id, table.name.clone())).collect();
+        let has_source = match stream.tables.len() {
+            0 => self.source().has_messages_only(),
+            count => excluded.iter().filter(|it| !it.is_publishable).count() < count,
+        };
+        let publication = stream.publication.as_ref();
+        tracker.is_unpublished = !publication.is_some_and(|it| has_source && it.inserts);
+        // A restore adds the key and the privileges last.
+        let is_ready = |it: &OutboxFacts| it.primary_key && it.may_use_schema && it.may_select;
+        let lacking = publication.iter().flat_map(|it| it.lacks(&stream.tables));
+        let unready = lacking.filter(|it| !is_ready(it)).map(|it| &it.table.name);
+        let publishable = excluded.iter().filter(|it| it.is_publishable);
+        let unfinished = unready.chain(publishable.map(|it| &it.table));
+        tracker.outboxes.unfinished = unfinished.cloned().collect();
+        tracker.outboxes.set_excluded(excluded);
+    }
+
+    /// Returns whether an inspection since the last call has found work for a backfill.
+    pub(in crate::relay) fn take_backfill_request(&self) -> bool {
+        let request = &self.0.needs_backfill;
+        request.load(Ordering::Relaxed) && request.swap(false, Ordering::Relaxed)
+    }
+
+    /// Returns whether, at the last check, rows had to be sent before the stream is read.
+    pub(in crate::relay) fn has_pending_backfill(&self) -> bool {
+        let is_pending = |gap: &Gap| gap.has_backfill(BackfillState::Pending);
+        self.tracker().gaps().any(is_pending)
+    }
+
+    /// Returns the outboxes that the last inspection found ready to be published.
+    pub(in crate::relay) fn publishable(&self) -> Vec<TableName> {
+        self.tracker().outboxes.publishable().cloned().collect()
+    }
+
+    /// Records a failed attempt to publish a new outbox, and returns whether it was the first.
+    pub(in crate::relay) fn on_publish_failure(&self, table: &TableName) -> bool {
+        self.tracker().outboxes.on_failure(table)
+    }
+
+    /// Returns an unused id for a gap that is detected at this time, in Unix milliseconds.
+    pub(in crate::relay) fn allocate_id(&self, time: i64) -> u64 {
+        self.tracker().ledger.allocate_id(time)
+    }
+
+    /// Records that events written before this position were delivered without the stream.
+    pub(in crate::relay) fn on_backfill(&self, position: Lsn) {
+        self.tracker().streamed.exclude_before(position);
+    }
+
+    /// Records that this process has created or completed the publication, and created the slot.
+    pub(in crate::relay) fn on_slot_created(&self) {
+        *self.0.retains_wal.lock() = Some(true);
+        let mut tracker = self.tracker_for_change();
+        tracker.is_unpublished = false;
+        tracker.outboxes.set_excluded(Vec::new());
+    }
+
+    /// Returns whether the server retains WAL for the slot, or `None` before the first inspection.
+    pub(in crate::relay) fn retains_wal(&self) -> Option<bool> {
+        *self.0.retains_wal.lock()
+    }
+
+    /// Returns the last known position of the slot.
+    pub(in crate::relay) fn slot_position(&self) -> Option<Lsn> {
+        Some(self.tracker().anchor()?.confirmed)
+    }
+
+    /// Returns the outboxes that the last inspection found.
+    pub(in crate::relay) fn table_ids(&self) -> Vec<RelationId> {
+        self.tracker().tables.iter().map(|(id, _)| *id).collect()
+    }
+}

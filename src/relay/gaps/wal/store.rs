@@ -1,0 +1,345 @@
+//! Stores a connector's gaps and checkpoint in the publication's comment (rule R7).
+//!
+//! The comment is a list of parts separated by semicolons. Each slot has up to three:
+//!
+//! - `outboxd slot=NAME`, the marker (format 1);
+//! - `outboxd slot=NAME at=...`, the [`SlotRecord`] (format 2);
+//! - `outboxd gaps of NAME: JSON`, the [`CommentGaps`] (format 3).
+//!
+//! Every release preserves the parts that it does not know, so releases can run side by side. One
+//! that rewrites [`CommentGaps`] drops the fields that it does not know.
+//!
+//! The comment is written at startup, pause and shutdown, shortly after each connection, when a gap
+//! changes, and every ten minutes while events flow.
+
+use std::ops::{Deref, DerefMut};
+
+use serde::{Deserialize, Serialize};
+
+use super::first_start::FirstStartNote;
+use crate::model::SlotName;
+use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
+use crate::source::postgres::{
+    PublicationFacts, PublicationFingerprint, SlotRecord, SlotSession, SourceError, SourceOptions,
+    StreamFacts, slot_mark,
+};
+
+/// The number of attempts to change the comment. Connectors that share a publication and start
+/// together each lose one attempt to every other.
+const MAX_ATTEMPTS: usize = 200;
+
+/// Everything that the comment says about one slot, apart from the marker.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Stored {
+    pub(super) record: Option<SlotRecord>,
+    pub(crate) gaps: CommentGaps,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CommentGaps {
+    pub(super) checkpoint: Option<PublicationCheckpoint>,
+    #[serde(flatten)]
+    pub(crate) ledger: GapLedger,
+    /// Whether the slot's events have been delivered exactly once, with a position in Kafka.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) exactly_once: bool,
+    /// Set from the creation of a holding slot until the first checkpoint.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) first_start: Option<FirstStartNote>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) cluster: Option<KnownCluster>,
+    /// The slots whose position this one has taken over, after `slot.name` was changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(in crate::relay) continues: Vec<String>,
+}
+
+/// Where a clean stop has left the slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::relay) struct FinalPosition {
+    pub(in crate::relay) lsn: u64,
+    /// The position from which relays have read the slot up to there.
+    pub(in crate::relay) read_from: u64,
+    pub(in crate::relay) timeline: u32,
+    /// See [`Observation::server_start`](crate::source::postgres::Observation::server_start).
+    pub(in crate::relay) server_start: i64,
+}
+
+/// Two digests of the same destination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::relay) struct KnownCluster {
+    /// With the brokers' addresses, as in the connector's identity.
+    pub(in crate::relay) configured: u32,
+    /// With the cluster's ID.
+    pub(in crate::relay) resolved: u32,
+}
+
+/// The state up to which the publication has been checked.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct PublicationCheckpoint {
+    /// A random number that identifies the process that wrote it.
+    pub(super) writer: u32,
+    /// A hash of the brokers and topics that this process sent to.
+    pub(super) destination: u32,
+    /// See [`routing_hash`](crate::relay::gaps::ledger::routing_hash). Earlier releases store only `destination`.
+    #[serde(default)]
+    pub(super) routing: Option<u32>,
+    pub(super) fingerprint: Option<PublicationFingerprint>,
+    pub(super) mark: GapBoundary,
+    #[serde(default)]
+    pub(super) tables: Option<KnownTables>,
+    /// The timeline that the slot's recorded position belongs to. Earlier releases store none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) timeline: Option<u32>,
+    /// A hash of the role that wrote it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) role: Option<u32>,
+    /// Present in a final checkpoint.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) final_position: Option<FinalPosition>,
+}
+
+impl CommentGaps {
+    /// Returns the outboxes that have been streamed, if a checkpoint lists them.
+    pub(crate) fn known_tables(&self) -> Option<&KnownTables> {
+        self.checkpoint.as_ref()?.tables.as_ref()
+    }
+}
+
+impl Deref for CommentGaps {
+    type Target = GapLedger;
+
+    fn deref(&self) -> &GapLedger {
+        &self.ledger
+    }
+}
+
+impl DerefMut for CommentGaps {
+    fn deref_mut(&mut self) -> &mut GapLedger {
+        &mut self.ledger
+    }
+}
+
+fn gaps_prefix(slot: &SlotName) -> String {
+    format!("outboxd gaps of {slot}: ")
+}
+
+impl Stored {
+    /// Parses a comment. A damaged list of gaps becomes a gap itself.
+    pub(crate) fn parse(comment: Option<&str>, slot: &SlotName) -> Self {
+        let publication = PublicationFacts {
+            comment: comment.map(str::to_owned),
+            ..PublicationFacts::default()
+        };
+        let prefix = gaps_prefix(slot);
+        let mut parts = comment.unwrap_or_default().split([';', '\n']);
+        let json = parts.find_map(|part| part.trim().strip_prefix(&prefix));
+        let damaged = |_| CommentGaps {
+            ledger: GapLedger::damaged("the gaps in the publication's comment were damaged"),
+            ..CommentGaps::default()
+        };
+        Self {
+            record: publication.slot_record(slot),
+            gaps: json
+                .map(|json| serde_json::from_str(json).unwrap_or_else(damaged))
+                .unwrap_or_default(),
+        }
+    }
+
+    /// Parses the publication's comment, if there is one.
+    pub(crate) fn from_facts(stream: &StreamFacts, slot: &SlotName) -> Self {
+        let publication = stream.publication.as_ref();
+        Self::parse(publication.and_then(|it| it.comment.as_deref()), slot)
+    }
+
+    pub(in crate::relay) const fn has_checkpoint(&self) -> bool {
+        self.gaps.checkpoint.is_some()
+    }
+
+    /// Returns whether this has a later position of the same slot.
+    pub(in crate::relay) fn is_ahead_of(&self, other: &Self) -> bool {
+        let records = self.record.as_ref().zip(other.record.as_ref());
+        records.is_some_and(|(own, other)| {
+            own.reads.system == other.reads.system && own.confirmed > other.confirmed
+        })
+    }
+
+    /// Returns the position that the slot had at the last clean stop, and the system that it was in.
+    pub(in crate::relay) fn final_position(&self) -> Option<(FinalPosition, &str)> {
+        let position = self.gaps.checkpoint.as_ref()?.final_position?;
+        Some((position, &self.record.as_ref()?.reads.system))
+    }
+
+    /// Takes over the state of the connector's former slot or publication. Open gaps of both remain.
+    pub(in crate::relay) fn inherit(&mut self, former: &Self) {
+        let own = std::mem::replace(self, former.clone());
+        own.gaps.open.iter().for_each(|gap| self.gaps.put(gap));
+    }
+
+    /// Forgets the slot's position, because its reader is still moving it.
+    pub(in crate::relay) fn forget_position(&mut self) {
+        self.record = None;
+    }
+
+    /// Replaces the publication against which changes are detected.
+    pub(in crate::relay) fn set_fingerprint(
+        &mut self,
+        fingerprint: Option<PublicationFingerprint>,
+    ) {
+        if let Some(checkpoint) = &mut self.gaps.checkpoint {
+            checkpoint.fingerprint = fingerprint;
+        }
+    }
+
+    /// Returns the comment with this slot's parts replaced.
+    fn write_into(&self, comment: &str, slot: &SlotName) -> String {
+        let prefixes = [gaps_prefix(slot), format!("{} ", slot_mark(slot))];
+        let mut text = String::new();
+        // Each part is kept or dropped together with the separator that precedes it.
+        let mut separator = "";
+        for piece in comment.split_inclusive([';', '\n']) {
+            let part = piece.trim_end_matches([';', '\n']);
+            if !prefixes
+                .iter()
+                .any(|prefix| part.trim().starts_with(prefix))
+            {
+                text.extend([separator, part]);
+            }
+            separator = piece.get(part.len()..).unwrap_or_default();
+        }
+        let [gaps_prefix, record_prefix] = prefixes;
+        let json = serde_json::to_string(&self.gaps).unwrap_or_default();
+        let gaps = gaps_prefix + &json.replace(';', r"\u003b");
+        let record = self.record.as_ref();
+        let record = record.map(|record| record_prefix + &record.to_text());
+        let text = text.trim_start_matches([';', ' ']).to_owned();
+        let parts = [text, gaps, record.unwrap_or_default()];
+        let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        parts.join("; ")
+    }
+
+    /// Applies a change to the stored state, and returns the result. `change` is called again if
+    /// another process changes the comment in the meantime, so it must be idempotent.
+    pub(crate) async fn update(
+        database: &dyn SlotSession,
+        source: &SourceOptions,
+        mut change: impl FnMut(&mut Self),
+    ) -> Result<Self, SourceError> {
+        for _ in 0..MAX_ATTEMPTS {
+            let old = database.read_comment(source).await?;
+            let before = Self::parse(old.as_deref(), &source.slot);
+            let mut after = before.clone();
+            change(&mut after);
+            let new = after.write_into(old.as_deref().unwrap_or_default(), &source.slot);
+            if after == before
+                || database
+                    .replace_comment(source, old.as_deref(), &new)
+                    .await?
+            {
+                return Ok(after);
+            }
+        }
+        Err(SourceError::NotYet(format!(
+            "the comment of publication {} keeps changing",
+            source.publication
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::stored_formats::{assert_preserved, read_sample};
+    use crate::model::{RelationId, TableName};
+    use crate::relay::gaps::ledger::Gap;
+
+    const RECORD: &str = "outboxd slot=claims left=0/1A2B3C8 xid=731 read=12 system=7123456789012345678 since=1766042345";
+
+    fn slot() -> SlotName {
+        SlotName::new("claims").unwrap()
+    }
+
+    fn gap() -> Gap {
+        Gap {
+            id: 7,
+            cause: "it's; odd\n$$".to_owned(),
+            ..Gap::default()
+        }
+    }
+
+    #[test]
+    fn writing_preserves_other_text_and_earlier_formats() {
+        for (comment, kept) in [
+            (String::new(), ""),
+            ("outboxd slot=claims".to_owned(), "outboxd slot=claims; "),
+            (
+                format!(
+                    "Ours;\nkeep it; outboxd slot=claims; {RECORD}; outboxd slot=claims_2 at=1"
+                ),
+                "Ours;\nkeep it; outboxd slot=claims; outboxd slot=claims_2 at=1; ",
+            ),
+        ] {
+            let mut stored = Stored::parse(Some(&comment), &slot());
+            assert_eq!(stored.record.is_some(), comment.contains(RECORD));
+            stored.gaps.open.push(gap());
+            let written = stored.write_into(&comment, &slot());
+            assert!(
+                written.starts_with(&format!("{kept}outboxd gaps of claims: ")),
+                "{written}"
+            );
+            assert_eq!(
+                written.ends_with(&format!("; {RECORD}")),
+                comment.contains(RECORD)
+            );
+            assert_eq!(Stored::parse(Some(&written), &slot()), stored);
+            assert_eq!(stored.write_into(&written, &slot()), written);
+        }
+    }
+
+    #[test]
+    fn damaged_list_is_an_open_gap() {
+        let stored = Stored::parse(Some(r#"outboxd gaps of claims: {"open":[{"#), &slot());
+        assert_eq!(stored.gaps.open.len(), 1);
+    }
+
+    #[test]
+    fn comment_of_format_5_opens_whole() {
+        let find_part = |comment: &str, prefix: &str| {
+            let part = comment
+                .split("; ")
+                .find_map(|part| part.strip_prefix(prefix));
+            part.expect(comment).to_owned()
+        };
+        let comment = read_sample("120707b8-comment.txt");
+
+        let stored = Stored::parse(Some(&comment), &slot());
+        let rewritten = stored.write_into("", &slot());
+
+        let gaps = "outboxd gaps of claims: ";
+        assert_preserved(&find_part(&comment, gaps), &find_part(&rewritten, gaps));
+        let record = "outboxd slot=claims ";
+        assert_eq!(find_part(&rewritten, record), find_part(&comment, record));
+    }
+
+    #[test]
+    fn outboxes_and_skips_of_format_5_are_recognised() {
+        let table = |name: &str| TableName {
+            schema: "public".to_owned(),
+            name: name.to_owned(),
+        };
+        let comment = read_sample("120707b8-comment.txt");
+
+        let gaps = Stored::parse(Some(&comment), &slot()).gaps;
+
+        let known = gaps.known_tables().unwrap();
+        assert!(known.contains(&table("outbox")));
+        assert!(known.contains_id(RelationId(16385)));
+        assert!(
+            known
+                .origin(RelationId(1), &table("dropped"))
+                .is_recreated()
+        );
+        assert!(known.was_awaited(&table("awaited")));
+        assert_eq!(gaps.skipped[0].event_in(&table("outbox")), Some("17"));
+    }
+}

@@ -1,0 +1,127 @@
+//! Decides when the tracker's state is stored.
+
+use super::{Occasion, Tracker};
+use crate::model::{Lsn, Xid};
+use crate::relay::gaps::ledger::GapBoundary;
+use crate::relay::gaps::wal::mark::mark_at;
+use crate::relay::gaps::wal::store::{FinalPosition, PublicationCheckpoint};
+use crate::source::postgres::{Observation, PublicationFingerprint, SlotRecord};
+
+/// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after
+/// a crash has to cover the time since the last one.
+const CHECKPOINT_INTERVAL_MS: i64 = 10 * 60 * 1000;
+
+impl Tracker {
+    /// Returns the checkpoint to store while this process reads the slot, if one is due.
+    pub(in crate::relay::gaps::wal) fn due_checkpoint(
+        &self,
+        occasion: Occasion,
+    ) -> Option<(PublicationCheckpoint, SlotRecord)> {
+        let is_reader =
+            occasion != Occasion::Check || self.is_streaming() && self.anchor.own().is_some();
+        let mark = self.passed.clone().filter(|_| is_reader)?;
+        let comment = self.ledger.stored()?;
+        let (Some(stored), Some(record)) = (&comment.gaps.checkpoint, &comment.record) else {
+            return self.checkpoint(mark);
+        };
+        let is_old = mark.time.zip(stored.mark.time);
+        let is_old = is_old.is_some_and(|(new, old)| new - old >= CHECKPOINT_INTERVAL_MS);
+        let has_reached_target = self
+            .checkpoint_target
+            .is_some_and(|target| stored.mark.lsn <= target && target < mark.lsn);
+        let has_other_tables = self.outboxes.known.as_ref().is_some_and(|known| {
+            !stored
+                .tables
+                .as_ref()
+                .is_some_and(|stored| stored.has_same_tables(known))
+        });
+        let is_due = stored.writer != self.settings.writer
+            || record.is_last
+            || self
+                .anchor()
+                .is_some_and(|now| now.reads.since != record.reads.since)
+            || stored.fingerprint != self.fingerprint
+            || stored.routing != Some(self.routing_since(&mark))
+            || has_other_tables
+            || !self.ledger.unstored.is_empty()
+            || has_reached_target
+            || is_old && self.streamed.has_events_from(Lsn::new(stored.mark.lsn));
+        self.checkpoint(mark).filter(|_| is_due)
+    }
+
+    /// Returns the fingerprint whose interruption has yet to be stored. The process that has seen it
+    /// may never read the slot again.
+    pub(in crate::relay::gaps::wal) fn due_interruption(&self) -> Option<PublicationFingerprint> {
+        let stored = self.ledger.stored()?.gaps.checkpoint.as_ref()?;
+        let stored = stored.fingerprint.clone().filter(|it| !it.is_interrupted)?;
+        let interrupted = PublicationFingerprint {
+            is_interrupted: true,
+            ..stored.clone()
+        };
+        (self.fingerprint == Some(interrupted)).then_some(stored)
+    }
+
+    /// Returns the checkpoint to store at a shutdown or pause, unless another process has taken over.
+    pub(in crate::relay::gaps::wal) fn final_checkpoint(
+        &self,
+        now: &Observation,
+    ) -> Option<(PublicationCheckpoint, SlotRecord)> {
+        let (slot, publication) = (now.slot.as_ref()?, now.publication.as_ref()?);
+        let anchor = self.anchor.own()?;
+        // The server may not have noticed yet that the stream is closed.
+        let is_free = slot.holder.is_none() || slot.holder == self.phase.pid();
+        let mut stored = self.ledger.stored()?.record.iter();
+        let is_stored = stored.any(|it| it.is_last && it.confirmed == anchor.confirmed);
+        if !is_free || is_stored || slot.confirmed > anchor.confirmed {
+            return None;
+        }
+
+        // With the new server's statistics, the next process would not notice the failover, and would
+        // trust a position and transaction ids that are being used again.
+        let has_lost_position = anchor.reads.since != now.reads.since
+            && now.recovery_end.is_some_and(|end| end < anchor.confirmed);
+        if has_lost_position {
+            return None;
+        }
+
+        let is_vouched =
+            !self.is_unpublished && self.fingerprint.as_ref() == Some(&publication.fingerprint);
+        let mut mark = self.mark_before(anchor.confirmed);
+        if is_vouched && now.log_end <= anchor.confirmed {
+            mark = mark_at(now, Some(&mark));
+        }
+        let position = Lsn::new(mark.xid_lsn);
+        if self.streamed.is_complete_from(position) && !self.streamed.has_events_from(position) {
+            mark.xid_lsn = anchor.confirmed.offset();
+        }
+        let (mut checkpoint, mut record) = self.checkpoint(mark)?;
+        let reading = self.read_from.zip(self.timeline);
+        checkpoint.final_position = reading.map(|(read_from, timeline)| FinalPosition {
+            lsn: slot.confirmed.offset(),
+            read_from,
+            timeline,
+            server_start: now.server_start,
+        });
+        record.reads = now.reads.clone();
+        Some((checkpoint, record))
+    }
+
+    fn checkpoint(&self, mark: GapBoundary) -> Option<(PublicationCheckpoint, SlotRecord)> {
+        let record = SlotRecord {
+            oldest_running: mark.xid.map_or(Xid::NONE, Xid),
+            ..self.anchor()?.clone()
+        };
+        let checkpoint = PublicationCheckpoint {
+            writer: self.settings.writer,
+            destination: self.settings.destination,
+            routing: Some(self.routing_since(&mark)),
+            fingerprint: self.fingerprint.clone(),
+            mark,
+            tables: self.outboxes.known.clone(),
+            timeline: self.timeline,
+            role: Some(self.settings.role),
+            final_position: None,
+        };
+        Some((checkpoint, record))
+    }
+}

@@ -1,0 +1,3 @@
+//! Where a connector keeps its state (rule R7).
+
+pub(super) mod topic;
