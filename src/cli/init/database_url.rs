@@ -42,9 +42,7 @@ pub(super) enum DatabaseUrlError {
     Invalid,
     #[error("--database does not specify a {0}; use a URL such as {1}")]
     Missing(&'static str, &'static str),
-    #[error(
-        "--database has the parameter {0:?}, which outboxd does not know; correct or remove it"
-    )]
+    #[error("in --database, {0} is not a parameter that outboxd knows; correct or remove it")]
     UnknownParameter(String),
     #[error("--database is invalid: {0}")]
     Jdbc(#[from] ConnectionStringError),
@@ -182,7 +180,8 @@ fn split_url(text: &str, is_postgres: bool) -> Result<(&str, Parameters), Databa
             Some(name) => name,
             None if !is_postgres => {
                 let property = ConnectionProperty::from_keyword(&name);
-                name_property(property.ok_or(DatabaseUrlError::UnknownParameter(name))?)
+                let unknown = || DatabaseUrlError::UnknownParameter(format!("{name:?}"));
+                name_property(property.ok_or_else(unknown)?)
             }
             None if name == "sslmode" => "database.sslmode",
             None if name == "sslrootcert" => "database.sslrootcert",
@@ -337,7 +336,7 @@ mod tests {
             ),
             (
                 "sqlserver://sa@db/claims?pasword=S3cr3t",
-                DatabaseUrlError::UnknownParameter("pasword".to_owned()),
+                DatabaseUrlError::UnknownParameter(r#""pasword""#.to_owned()),
             ),
             (
                 "mysql://app:S3cr3t@db/claims?requireSSL=true",

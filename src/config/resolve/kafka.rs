@@ -25,7 +25,7 @@ use super::tokens::{self, TokenTarget};
 use super::{ConfigReader, eventhubs, topics};
 use crate::config::options;
 use crate::config::reload::ReloadableConfig;
-use crate::model::{HostPort, Renewal};
+use crate::model::{HostPort, Renewal, split_scheme};
 use crate::sink::{KafkaOptions, SinkDriver};
 use crate::token::{AwsService, Provider, Tokens};
 use settings::client_settings;
@@ -234,13 +234,9 @@ fn brokers<'a>(reader: &mut ConfigReader<'_>, key: &str, servers: &'a str) -> Op
 /// accepts only a security protocol there.
 fn strip_schemes(servers: &str) -> String {
     const PROTOCOLS: [&str; 4] = ["plaintext", "ssl", "sasl_plaintext", "sasl_ssl"];
-    let servers = servers
-        .split(',')
-        .map(|server| match server.split_once("://") {
-            Some((scheme, address)) if !PROTOCOLS.contains(&&*scheme.trim().to_lowercase()) => {
-                address
-            }
-            _ => server,
-        });
+    let servers = servers.split(',').map(|server| match split_scheme(server) {
+        (Some(scheme), address) if !PROTOCOLS.contains(&&*scheme.trim().to_lowercase()) => address,
+        _ => server,
+    });
     Vec::from_iter(servers).join(",")
 }

@@ -133,8 +133,10 @@ fn normalise(keyword: &str) -> String {
 pub(crate) struct SqlServerConnectionString {
     /// The settings. The last duplicate wins, as in Microsoft's drivers.
     pub(crate) settings: BTreeMap<ConnectionProperty, String>,
-    /// Unrecognised keywords.
+    /// Unrecognised keywords, as messages may show them.
     pub(crate) unknown_keywords: Vec<String>,
+    /// Whether the last known keyword had an unquoted password, which may not have ended at its semicolon.
+    may_be_in_password: bool,
 }
 
 /// A connection string syntax error. Messages never quote the input, which may contain a password.
@@ -204,6 +206,10 @@ impl SqlServerConnectionString {
                 (value.trim_end().to_owned(), rest)
             }
         };
+
+        if let Some(property) = ConnectionProperty::from_keyword(key) {
+            self.may_be_in_password = property == ConnectionProperty::Password && quote.is_none();
+        }
         self.set(key.trim(), value);
         Ok(rest)
     }
@@ -215,7 +221,11 @@ impl SqlServerConnectionString {
                 self.settings.insert(setting, value);
             }
             None if has_no_effect(key) => {}
-            None => self.unknown_keywords.push(key.to_owned()),
+            None if self.may_be_in_password => {
+                self.unknown_keywords
+                    .push("the word after the unquoted password".to_owned());
+            }
+            None => self.unknown_keywords.push(format!("{key:?}")),
         }
     }
 
@@ -348,7 +358,14 @@ mod tests {
     #[test]
     fn reports_unknown_keywords_and_errors_without_values() {
         let parsed = SqlServerConnectionString::parse("Server=db;Pasword=hunter2").unwrap();
-        assert_eq!(parsed.unknown_keywords, ["Pasword"]);
+        assert_eq!(parsed.unknown_keywords, [r#""Pasword""#]);
+
+        let parsed = SqlServerConnectionString::parse("Password=a;hunter=2;Uid=u;Prot=1").unwrap();
+        assert_eq!(
+            parsed.unknown_keywords,
+            ["the word after the unquoted password", r#""Prot""#]
+        );
+
         for (text, error) in [
             ("Server=db;hunter2", ConnectionStringError::NoValue(2)),
             (

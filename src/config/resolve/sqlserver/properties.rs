@@ -83,9 +83,8 @@ impl ConnectionProperties {
             match SqlServerConnectionString::parse(text) {
                 Ok(parsed) => {
                     for word in &parsed.unknown_keywords {
-                        let message = format!(
-                            "{word:?} is not a connection string keyword and has no effect"
-                        );
+                        let message =
+                            format!("{word} is not a connection string keyword and has no effect");
                         reader.warning(CONNECTION, message, "correct or remove the keyword");
                     }
                     properties.merge(CONNECTION, parsed);
