@@ -155,12 +155,16 @@ pub(crate) enum Change {
 
 /// The facts from which the shared layer decides whether the position covers an outbox. A source
 /// reports each outbox once it can see it, even if it has no new events.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum TableFact {
-    /// None of the outbox's events was passed, for example because the log has its creation.
+    /// None of this table's events was passed, for example because the log has its creation.
     Covered,
     /// Rows were passed, because the role cannot see whether their table is an outbox.
     Hidden,
+    /// The table, whose columns are unknown, had this name before.
+    RenamedFrom(Box<TableName>),
+    /// The outbox's rows are read from here on. The log may describe a table that the role cannot see.
+    Decoded,
     /// The outbox is visible. Had it been created in the log, that would have been reported by now.
     Visible {
         /// Whether the log may have events of it before the position, apart from [hidden](Self::Hidden) ones.

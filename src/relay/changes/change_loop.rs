@@ -168,7 +168,7 @@ impl ChangeLoop<'_, '_> {
                 Change::Suspicion(suspicion) => {
                     self.ledger.change(|record| record.on_suspicion(&suspicion));
                 }
-                Change::Table(table, fact) => self.ledger.on_table(&table, fact),
+                Change::Table(table, fact) => self.ledger.on_table(&table, &fact),
                 Change::End(position) => {
                     self.end(position)?;
 
@@ -212,7 +212,7 @@ impl ChangeLoop<'_, '_> {
         let event = event_from_row(relation, row)?;
 
         // A log can yield the events of a table that the role cannot see.
-        if self.state.has_outbox == Some(false) {
+        if self.state.has_outbox == Some(false) && self.ledger.holds_position() {
             self.ledger.change(|record| record.holds_position = false);
         }
 

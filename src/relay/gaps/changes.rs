@@ -120,7 +120,7 @@ impl ChangeLedger {
     }
 
     /// See [`LedgerRecord::on_table`].
-    pub(in crate::relay) fn on_table(&self, table: &TableName, fact: TableFact) {
+    pub(in crate::relay) fn on_table(&self, table: &TableName, fact: &TableFact) {
         self.change(|record| record.on_table(table, fact, self.0.earlier_rows));
     }
 

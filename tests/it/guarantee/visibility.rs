@@ -3,6 +3,7 @@
 use super::deployment::{Deployment, OUTBOX, Rows};
 use super::source::PositionStore::{Table, Topic};
 use super::source::{Binlog, ChangeTables, Publication, Source, Wal};
+use crate::support::mysql::Server;
 
 const SECOND: &str = "outbox_2";
 
@@ -94,9 +95,27 @@ async fn quiet_mysql_outbox_opens_a_gap_after_a_grant() {
     assert_gap_covers_earlier_events(deployment).await;
 }
 
-/// Without a list, only its columns make a table an outbox.
+/// The binlog then names the columns, so new events arrive without a grant.
 #[tokio::test(flavor = "multi_thread")]
-async fn passed_mysql_events_open_a_gap_without_a_list_or_a_snapshot() {
+async fn invisible_mysql_outbox_with_full_metadata_is_audited() {
+    let server = Server::dedicated()
+        .option("--binlog-row-metadata=FULL")
+        .start();
+    let mut deployment = with_pattern(Box::new(Binlog::on(&server, Table).await)).await;
+    deployment.source.create_table(SECOND).await;
+    deployment.write(SECOND, 2, Rows::Kept).await;
+    deployment.begin_delivery().await;
+
+    deployment.write(SECOND, 1, Rows::Kept).await;
+    deployment.wait_for_last_event().await;
+    deployment.stop().await;
+
+    let gaps = deployment.relay.list_gaps();
+    assert!(gaps.stdout.contains(SECOND), "{}", gaps.stdout);
+}
+
+/// Passes events of a table that the role cannot see. Without a list, only its columns make it an outbox.
+async fn with_passed_mysql_events(table: &str) -> Deployment {
     let mut deployment = Deployment::new(Box::new(Binlog::shared(Topic).await)).await;
     deployment
         .relay
@@ -104,14 +123,39 @@ async fn passed_mysql_events_open_a_gap_without_a_list_or_a_snapshot() {
         .connector
         .remove("table.include.list");
     deployment.set("snapshot.mode", "no_data");
-    deployment.source.create_table(SECOND).await;
+    deployment.source.create_table(table).await;
     deployment.begin_delivery().await;
 
+    deployment.write(table, 1, Rows::Deleted).await;
+    pass_events(&mut deployment).await;
+    deployment
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn passed_mysql_events_open_a_gap_without_a_list_or_a_snapshot() {
+    let mut deployment = with_passed_mysql_events(SECOND).await;
     deployment.write(SECOND, 1, Rows::Kept).await;
-    deployment.write(SECOND, 1, Rows::Deleted).await;
     pass_events(&mut deployment).await;
 
     deployment.enable(SECOND).await;
+    assert_gap_covers_earlier_events(deployment).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn passed_mysql_events_open_a_gap_after_a_rename() {
+    let deployment = with_passed_mysql_events("former").await;
+
+    deployment.source.rename_table("former", SECOND).await;
+    deployment.enable(SECOND).await;
+    assert_gap_covers_earlier_events(deployment).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn passed_mysql_events_open_a_gap_after_a_recreation() {
+    let mut deployment = with_passed_mysql_events(SECOND).await;
+
+    deployment.drop_table(SECOND).await;
+    deployment.create_outbox(SECOND).await;
     assert_gap_covers_earlier_events(deployment).await;
 }
 

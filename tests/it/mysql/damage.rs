@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::gaps::{find_gap, send_missing, skip_as_printed};
+use super::gaps::{find_gap, list_gaps, send_missing, skip_as_printed};
 use super::resume::{deliver, insert};
 use crate::support::mysql::{Outbox, Server};
 
@@ -86,4 +86,22 @@ async fn each_incident_takes_one_skip_without_gtids() {
 async fn each_incident_takes_one_skip_with_gtids() {
     let server = Server::dedicated().option("--default-time-zone=-11:00");
     pass_damaged_files(&server.gtids().start()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn first_start_in_a_file_with_a_damaged_header_opens_a_gap() {
+    let server = Server::dedicated().start();
+    let mut outbox = Outbox::with_table(&server, DDL).await;
+    outbox.setup.set("snapshot.mode", "never");
+    outbox.purge_binlogs().await;
+
+    let oldest = fill_file(&outbox, &[1]).await;
+    let mut bytes = fs::read(&oldest).unwrap();
+    bytes[60] ^= 1;
+    fs::write(oldest, bytes).unwrap();
+    assert_eq!(deliver(&outbox, &[2]).await, [2]);
+
+    let gaps = list_gaps(&outbox);
+    send_missing(&outbox, &find_gap(&gaps.stdout));
+    assert_eq!(deliver(&outbox, &[3]).await, [2, 1, 3]);
 }

@@ -59,6 +59,13 @@ impl<'c> ChangeRelay<'c> {
         }
 
         Box::pin(self.check_expiry(&mut *session, preflight.stored.is_some())).await?;
+        if let (None, Some(gap)) = (&preflight.stored, &preflight.gap) {
+            // The first position is already past a part of the log that was asked for.
+            self.writer
+                .ledger
+                .change(|record| record.on_obstacle(&gap.obstacle));
+            self.writer.start_storing_gaps(&mut *session).await?.await?;
+        }
         Box::pin(self.writer.positions.initialise(&mut *session, &start)).await?;
         self.watch.set_stored(Some(&start));
 

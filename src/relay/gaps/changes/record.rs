@@ -189,37 +189,49 @@ impl LedgerRecord {
     }
 
     /// Records a fact about a table, and opens a gap for an outbox that the position does not cover.
-    pub(super) fn on_table(&mut self, table: &TableName, fact: TableFact, rows: EarlierRows) {
+    pub(super) fn on_table(&mut self, table: &TableName, fact: &TableFact, rows: EarlierRows) {
+        let is_known = self.outboxes.contains(table);
+        let was_hidden = self.outboxes.was_awaited(table);
+        let wants_earlier_rows = rows != EarlierRows::LeftOut;
+
         match fact {
-            TableFact::Hidden => return self.outboxes.set_awaited(table),
-            TableFact::Visible { has_earlier_events } if !self.outboxes.contains(table) => {
-                let has_passed_events = has_earlier_events || self.outboxes.was_awaited(table);
-                self.on_unknown_outbox(table, has_passed_events, rows);
+            TableFact::Hidden => self.outboxes.set_awaited(table),
+            TableFact::RenamedFrom(former) if self.outboxes.was_awaited(former) => {
+                self.outboxes.set_awaited(table);
             }
-            TableFact::Covered | TableFact::Visible { .. } => {}
+            TableFact::RenamedFrom(_) => {}
+            _ if is_known => {}
+            // This includes a hidden table that was dropped and created again.
+            _ if was_hidden => self.on_passed_events(table),
+            TableFact::Visible {
+                has_earlier_events: true,
+            } => self.on_passed_events(table),
+            TableFact::Visible { .. } | TableFact::Decoded if wants_earlier_rows => {
+                self.on_suspicion(&Suspicion {
+                    cause: format!("{table} may have had rows before the connector could see it"),
+                    since: None,
+                    table: Some(table.clone()),
+                });
+            }
+            TableFact::Covered | TableFact::Visible { .. } | TableFact::Decoded => {}
         }
 
-        self.outboxes.insert(table);
-        self.holds_position = false;
+        // An outbox that is only decoded stays unknown, so that it is audited once the role can read it.
+        if matches!(fact, TableFact::Covered | TableFact::Visible { .. }) {
+            self.outboxes.insert(table);
+            self.holds_position = false;
+        }
     }
 
-    fn on_unknown_outbox(&mut self, table: &TableName, has_passed_events: bool, rows: EarlierRows) {
-        let wants_earlier_rows = rows != EarlierRows::LeftOut;
-        if has_passed_events {
-            self.open(Gap {
-                cause: format!(
-                    "the events of {table} were not read while the connector could not see it"
-                ),
-                tables: vec![table.to_string()],
-                ..Gap::default()
-            });
-        } else if wants_earlier_rows {
-            self.on_suspicion(&Suspicion {
-                cause: format!("{table} may have had rows before the connector could see it"),
-                since: None,
-                table: Some(table.clone()),
-            });
-        }
+    fn on_passed_events(&mut self, table: &TableName) {
+        self.open(Gap {
+            cause: format!(
+                "the events of {table} were not read while the connector could not see it"
+            ),
+            tables: vec![table.to_string()],
+            ..Gap::default()
+        });
+        self.outboxes.insert(table);
     }
 
     /// Records the end of a backfill. If its rows were sent, the gap's audit asks only whether others

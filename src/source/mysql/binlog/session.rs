@@ -14,12 +14,12 @@ use tokio::time::sleep_until;
 use super::claim::{Claim, Holder, find_holder};
 use super::findings::{self, Logging};
 use super::headroom::{LagMeter, unread_bytes};
-use super::position::BinlogPosition;
+use super::position::{BinlogPosition, to_timestamp};
 use super::position_table::{self, PositionTable};
 use super::resume::{self, ServerLog, Start};
 use super::retention::BinlogRetention;
 use super::server::{LogState, Variables};
-use super::source::BinlogSource;
+use super::source::{BinlogSource, BinlogStart};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{
     CaptureView, ErrorClass, MatchError, Problem, RelationId, TableName, Timestamp,
@@ -224,6 +224,10 @@ impl ChangeSession for BinlogSession {
                     self.warnings.lock().extend(finding);
                     Continuity::default()
                 }
+                Start::First if mode == BinlogStart::Oldest => Continuity {
+                    findings: Vec::new(),
+                    gap: self.log().await?.describe_damaged_start().await?,
+                },
                 Start::First => Continuity::default(),
                 Start::Stored(stored) => self.log().await?.check(stored, mode, context).await?,
             },
@@ -398,7 +402,7 @@ impl ChangeSession for BinlogSession {
     async fn current_time(&self) -> Result<Option<Timestamp>> {
         let rows = self.connection.query("SELECT UNIX_TIMESTAMP()").await?;
         let seconds = rows.first().and_then(|row| row.parse::<u32>(0));
-        Ok(seconds.map(|seconds| Timestamp::from_unix_micros(i64::from(seconds) * 1_000_000)))
+        Ok(seconds.map(to_timestamp))
     }
 
     async fn backlog_size(&self, after: &SourcePosition) -> Result<Option<u64>> {

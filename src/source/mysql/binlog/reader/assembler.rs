@@ -387,11 +387,18 @@ impl Assembler {
         {
             self.report(name, TableFact::Covered);
         }
-        if let TableChange::Rename { from, to } = change
-            && self.outboxes.is_arrival(from, to)
-        {
+
+        let TableChange::Rename { from, to } = change else {
+            return;
+        };
+        if self.outboxes.is_arrival(from, to) {
             let cause = format!("{from}, whose rows were not read, was renamed to {to}");
             self.suspect(cause, None, Some(to.clone()));
+        } else if covered.is_none()
+            && self.outboxes.is_candidate(from)
+            && !self.outboxes.contains(from)
+        {
+            self.report(to, TableFact::RenamedFrom(Box::new(from.clone())));
         }
     }
 
@@ -531,8 +538,13 @@ impl Assembler {
         }
         table.handling = handling;
         if let Some(definition) = definition {
+            let is_new = self.position.tables.columns(&table.key).is_none();
             Arc::make_mut(&mut self.position.tables).define(&table.key, &definition);
             self.outboxes.recognise([table.key.clone()]);
+
+            if is_new {
+                self.report(&name, TableFact::Decoded);
+            }
         }
 
         let handling = self.maps.get(table_id).map(|table| &table.handling);

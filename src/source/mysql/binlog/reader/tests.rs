@@ -6,7 +6,7 @@ use super::assembler::{Assembler, Need};
 use super::migrations::Migrations;
 use super::naming::DefinitionRegistry;
 use super::search::OutcomeFinder;
-use crate::source::changes::{Change, ChangeContext, Result};
+use crate::source::changes::{Change, ChangeContext, Result, TableFact};
 use crate::source::mysql::binlog::columns::tests::{define, encode_map, table};
 use crate::source::mysql::binlog::columns::{ColumnNames, KnownDefinitions, Outboxes};
 use crate::source::mysql::binlog::event::{BinlogEvent, Body, Rows, RowsKind};
@@ -217,7 +217,10 @@ impl Run {
     }
 
     fn take_batch(&mut self) {
-        let batch = self.assembler.take_batch();
+        let mut batch = self.assembler.take_batch();
+        batch
+            .changes
+            .retain(|change| !matches!(change, Change::Table(_, TableFact::Decoded)));
         self.largest_batch = self.largest_batch.max(batch.changes.len());
         (self.output).extend(batch.findings.iter().map(|_| "warning".to_owned()));
         self.output

@@ -60,6 +60,31 @@ impl<S: LogServer> ServerLog<'_, S> {
         })
     }
 
+    /// Returns the gap of a first start at the oldest file, if that file's header is damaged.
+    pub(in crate::source::mysql::binlog) async fn describe_damaged_start(
+        &self,
+    ) -> Result<Option<LogGap>, MySqlError> {
+        let oldest = self.state.oldest()?;
+        let first = self.first_position(BinlogStart::Oldest).await?;
+
+        Ok((first.file != *oldest).then(|| LogGap {
+            obstacle: Obstacle {
+                place: oldest.to_string(),
+                kind: "the oldest binlog file was unreadable",
+                problem: format!(
+                    "The oldest binlog file at {}, {oldest}, is damaged. Events may be missing, and \
+                     delivery begins at {first}.",
+                    self.server.address()
+                ),
+                remedy: None,
+                since: None,
+                cause: Cause::BinlogGap,
+            },
+            resume: SourcePosition::new(first),
+            is_accepted: true,
+        }))
+    }
+
     /// Returns what happened, and how to avoid it.
     fn explain(&self, stored: &BinlogPosition, gap: &BinlogGap) -> (String, &'static str) {
         const POINT_BACK: &str = "if the former server still exists, point database.hostname at it";

@@ -328,10 +328,12 @@ async fn malformed_events_are_errors() {
         case(&mut script);
         let received = receive(from_file(1000), script.end(), 4096).await;
         assert_eq!(received.kinds, "RF", "{number}");
-        let is_reported = matches!(
-            received.error,
-            Some(MySqlError::Event { .. } | MySqlError::Protocol(_))
-        );
+
+        // A packet out of order is the connection's fault, so no skip must be offered for it.
+        let is_reported = match number {
+            4 => matches!(received.error, Some(MySqlError::Protocol(_))),
+            _ => matches!(received.error, Some(MySqlError::Event { .. })),
+        };
         assert!(is_reported, "{number}");
     }
 }
