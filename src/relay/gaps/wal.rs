@@ -4,16 +4,16 @@
 //! for a while, so both are inferred from the catalog. `gaps::resolve` then audits each gap.
 //!
 //! - `inspection` reports the outboxes, and `check` observes the server.
-//! - `tracker` compares successive observations, by the rules in `cause`.
+//! - `judgement` decides what an observation means, and `tracker` applies that.
 //! - `open_gaps` holds the gaps, and `resolution` lets audits close them.
 //! - `store` keeps the ledger and the last `mark` in the publication's comment.
 //! - `first_start` covers the time before the slot exists.
 //! - `streamed` remembers the latest events.
 
-mod cause;
 mod check;
 mod first_start;
 mod inspection;
+mod judgement;
 mod mark;
 mod open_gaps;
 mod resolution;

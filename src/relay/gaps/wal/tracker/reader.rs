@@ -1,7 +1,17 @@
 //! Who reads the slot: the state of this process's stream, and the last position of any relay.
 
 use crate::model::Lsn;
-use crate::source::postgres::SlotRecord;
+use crate::source::postgres::{ObservedSlot, SlotRecord};
+
+/// The relay that is reading the slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reader {
+    ThisProcess,
+    /// Another replica, or Debezium.
+    OtherRelay,
+    /// The slot is free, or its client is not known to deliver what it reads.
+    NoRelay,
+}
 
 /// The state of this process's stream, with the server process of the current or last one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +32,17 @@ impl Phase {
         match self {
             Self::Idle { last_pid } | Self::Connecting { last_pid } => last_pid,
             Self::Streaming { pid } => Some(pid),
+        }
+    }
+
+    pub(super) fn reader_of(self, slot: &ObservedSlot) -> Reader {
+        let is_own = slot.holder.is_some() && slot.holder == self.pid();
+        match self {
+            Self::Streaming { .. } if is_own => Reader::ThisProcess,
+            // The holder may be the new connection, whose server process is not known yet.
+            Self::Connecting { .. } => Reader::NoRelay,
+            _ if slot.is_held_by_relay && !is_own => Reader::OtherRelay,
+            _ => Reader::NoRelay,
         }
     }
 

@@ -3,7 +3,6 @@
 mod outboxes;
 
 use super::*;
-use crate::relay::gaps::wal::store::PublicationCheckpoint;
 use crate::source::postgres::{CatalogWrites, SlotReads, TableActivity, TimelineSwitch};
 
 const OUTBOX: u32 = 100;

@@ -1,0 +1,149 @@
+//! Applies the judgement of the slot when this process begins to read it.
+
+use super::{Phase, Tracker};
+use crate::model::Lsn;
+use crate::relay::gaps::ledger::Gap;
+use crate::relay::gaps::wal::judgement::{
+    KnownSlot, SlotJudgement, SlotReason, SuspicionLevel, judge_slot,
+};
+use crate::relay::gaps::wal::store::Stored;
+use crate::relay::gaps::wal::streamed::Streamed;
+use crate::source::postgres::{Observation, ObservedSlot};
+
+impl Tracker {
+    /// Makes this process the slot's reader, and returns the gap since the last one, if there is any.
+    pub(super) fn take_slot(
+        &mut self,
+        slot: &ObservedSlot,
+        now: &Observation,
+        is_takeover: bool,
+    ) -> Option<Gap> {
+        let judgement = self
+            .known_slot(now)
+            .map(|known| judge_slot(&known, slot, now));
+        let gap = judgement
+            .as_ref()
+            .and_then(|judgement| self.slot_gap(judgement, slot, is_takeover));
+
+        self.begin_reading(slot, now);
+        match judgement {
+            Some(judgement) => self.apply(judgement, now),
+            None => self.streamed.resume(slot.confirmed),
+        }
+        if gap.is_some() {
+            self.first_xid = None;
+        }
+        gap
+    }
+
+    /// Returns what the slot is judged against, unless a new one is expected.
+    fn known_slot(&self, now: &Observation) -> Option<KnownSlot<'_>> {
+        let record = self.anchor().filter(|_| !self.settings.drops_slot)?;
+        Some(KnownSlot {
+            record,
+            fork: self.fork(now),
+            mark: self.mark_before(record.confirmed),
+            stored_mark: self.stored_checkpoint().map(|checkpoint| &checkpoint.mark),
+            may_have_unrecorded_reader: self.may_have_unrecorded_reader(now),
+        })
+    }
+
+    /// Returns the position at which the known timeline has ended, if it has.
+    fn fork(&self, now: &Observation) -> Option<Lsn> {
+        let mut switches = now.timelines.iter();
+        let switch = switches.find(|switch| Some(switch.timeline) == self.timeline)?;
+        Some(switch.end)
+    }
+
+    /// Returns whether a relay may have read the slot with a role that could not store its position.
+    fn may_have_unrecorded_reader(&self, now: &Observation) -> bool {
+        let Some(checkpoint) = self.stored_checkpoint() else {
+            return false;
+        };
+
+        let publications = checkpoint
+            .fingerprint
+            .as_ref()
+            .zip(now.publication.as_ref());
+        let has_new_owner =
+            publications.is_some_and(|(old, new)| old.owner != new.fingerprint.owner);
+        let has_new_role = checkpoint
+            .role
+            .is_some_and(|role| role != self.settings.role);
+        has_new_owner || has_new_role
+    }
+
+    /// Returns the gap that a judgement calls for.
+    fn slot_gap(
+        &self,
+        judgement: &SlotJudgement,
+        slot: &ObservedSlot,
+        is_takeover: bool,
+    ) -> Option<Gap> {
+        // Without a store, `outboxd skip` cannot record that it moved the slot.
+        let skipped = self
+            .poison_event
+            .clone()
+            .filter(|_| !self.ledger.can_store());
+        let is_tentative = match judgement.reason.suspicion()? {
+            // This process has watched the other relay read the slot up to here.
+            SuspicionLevel::Tentative if is_takeover => return None,
+            SuspicionLevel::Tentative => true,
+            SuspicionLevel::Definite => skipped.is_some(),
+        };
+
+        Some(Gap {
+            cause: format!(
+                "replication slot {} was moved or recreated between {} and {}",
+                self.settings.slot, judgement.expected, slot.confirmed
+            ),
+            since: judgement.since.clone(),
+            moved_from: judgement.is_same_wal.then_some(judgement.expected.offset()),
+            moved_to: Some(slot.confirmed.offset()),
+            was_read: judgement.was_read,
+            is_tentative,
+            skipped,
+            routing: self.stored_routing(),
+            ..Gap::default()
+        })
+    }
+
+    /// Records what every start changes, whatever the judgement.
+    fn begin_reading(&mut self, slot: &ObservedSlot, now: &Observation) {
+        let position = slot.confirmed.offset();
+        let last_stop = self.ledger.stored().and_then(Stored::final_position);
+        let read_from = match last_stop {
+            Some((stop, _)) if stop.lsn == position => stop.read_from,
+            _ => position,
+        };
+        self.read_from.get_or_insert(read_from);
+
+        let routing = self.settings.routing;
+        if self.stored_routing().is_some_and(|old| old != routing) {
+            self.rerouted_until = now.log_end.offset();
+        }
+        if self.fork(now).is_some() {
+            self.timeline = None;
+        }
+
+        self.poison_event = None;
+        let last_pid = self.phase.pid();
+        self.phase = Phase::Connecting { last_pid };
+    }
+
+    /// Discards the knowledge that a judgement has shown to be outdated.
+    fn apply(&mut self, judgement: SlotJudgement, now: &Observation) {
+        if judgement.reason == SlotReason::Upgraded {
+            // The upgrade has created the publication again.
+            let publication = now.publication.as_ref();
+            self.fingerprint = publication.map(|publication| publication.fingerprint.clone());
+        }
+
+        if judgement.has_lost_marks {
+            self.passed = Some(judgement.since);
+            self.ahead = None;
+            self.streamed = Streamed::default();
+        }
+        self.streamed.resume(judgement.unread_from);
+    }
+}
