@@ -176,28 +176,50 @@ fn check_idle_timeout(server: &ServerFacts) -> Option<Finding> {
     })
 }
 
-/// Checks that standbys synchronise the slot (PostgreSQL 17 and later). A physical slot indicates
-/// that standbys exist. Azure creates one for ordinary operations.
+/// Returns whether there is a sign of standbys. Azure also creates a physical slot for ordinary
+/// operations.
+fn has_standbys(server: &ServerFacts) -> bool {
+    server.physical_slots > 0 || is_set(server, "synchronous_standby_names")
+}
+
+fn is_set(server: &ServerFacts, name: &str) -> bool {
+    server.setting(name).is_some_and(|value| !value.is_empty())
+}
+
+/// Warns that a failover may lose the slot.
+///
+/// The primary does not show whether its standbys copy a slot, or how. The advice therefore changes
+/// nothing: Patroni stops copying a permanent slot that is made a failover slot.
 fn check_failover(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Finding> {
-    let is_synchronised = slot?.failover;
-    if is_azure(server) && is_synchronised != Some(true) {
-        return Some(Finding::warning(
-            "On Azure, scaling the server, maintenance and a failover can each lose the slot, also without high \
-             availability.",
-            advice(
-                "from PostgreSQL 17, make it a failover slot, and turn on sync_replication_slots and \
-                 hot_standby_feedback; before that, use the extension pg_failover_slots; see `outboxd runbook failover`",
-            ),
-        ));
+    let is_failover_slot = slot.is_some_and(|slot| slot.failover == Some(true));
+    if is_azure(server) {
+        return (slot.is_some() && !is_failover_slot).then(|| {
+            Finding::warning(
+                "On Azure, scaling the server, maintenance and a failover can each lose the slot, also without high \
+                 availability.",
+                advice(
+                    "from PostgreSQL 17, make it a failover slot, and turn on sync_replication_slots and \
+                     hot_standby_feedback; before that, use the extension pg_failover_slots; see \
+                     `outboxd runbook high-availability`",
+                ),
+            )
+        });
     }
 
-    (server.physical_slots > 0 && is_synchronised == Some(false)).then(|| {
+    let condition = if is_failover_slot {
+        "It is a failover slot, which only standbys with sync_replication_slots copy, and Patroni does not"
+    } else {
+        "It does only if the standbys keep a copy, as they do of Patroni's permanent slots"
+    };
+    has_standbys(server).then(|| {
         Finding::warning(
-            "The server appears to have standbys, but outboxd's slot is not synchronised to them (failover is \
-             off), so the slot will be missing after a failover.",
+            format!(
+                "The server appears to have standbys, and outboxd cannot tell whether its slot survives a \
+                 failover. {condition}."
+            ),
             advice(
-                "stop outboxd and run ALTER_REPLICATION_SLOT slot (FAILOVER true) over a replication connection \
-                 (psql \"dbname=… replication=database\"); on the standby, set sync_replication_slots = on",
+                "if each standby has a copy that advances, no action is needed; otherwise, and before the first \
+                 start, see `outboxd runbook high-availability`",
             ),
         )
     })
@@ -206,17 +228,15 @@ fn check_failover(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Find
 /// Warns if the stream does not wait for the standbys. Synchronous replication delays only the
 /// application's commit, and not the decoding of its transaction.
 fn check_uncommitted_events(server: &ServerFacts, slot: Option<&SlotFacts>) -> Option<Finding> {
-    let is_set = |name| server.setting(name).is_some_and(|value| !value.is_empty());
-    let has_standbys = server.physical_slots > 0 || is_set("synchronous_standby_names");
-    let waits = slot?.failover == Some(true) && is_set("synchronized_standby_slots");
+    let waits = slot?.failover == Some(true) && is_set(server, "synchronized_standby_slots");
 
-    (has_standbys && !waits).then(|| {
+    (has_standbys(server) && !waits).then(|| {
         Finding::warning(
             "An event can reach the broker before a standby has its transaction, even with synchronous replication. \
              If a failover then loses the transaction, consumers have an event for a write that never happened.",
             advice(
-                "from PostgreSQL 17, use a failover slot, and list the standby's physical slot in \
-                 synchronized_standby_slots; see `outboxd runbook failover`",
+                "no action is needed if consumers tolerate that; preventing it stops delivery while a standby is \
+                 down; see `outboxd runbook high-availability`",
             ),
         )
     })
@@ -450,16 +470,24 @@ mod tests {
     }
 
     #[test]
-    fn slot_without_failover_warns_if_standbys_exist() {
+    fn survival_of_any_slot_is_unknown_if_standbys_exist() {
         let mut facts = samples::facts();
+        assert_eq!(check_failover(&facts.server, None), None);
+
         facts.server.physical_slots = 1;
-        let slot = facts.stream.slot.as_mut().unwrap();
-        assert!(check_failover(&facts.server, Some(slot)).is_none());
-        slot.failover = Some(false);
-        let finding = check_failover(&facts.server, Some(slot));
-        assert_has_finding(finding.as_slice(), Severity::Warning, "FAILOVER true");
-        slot.failover = Some(true);
-        assert!(check_failover(&facts.server, Some(slot)).is_none());
+        let first_start = findings(&facts.server, None);
+        assert_has_finding(&first_start, Severity::Warning, "cannot tell");
+
+        // Slots have no such property before PostgreSQL 17.
+        for failover in [None, Some(false), Some(true)] {
+            let slot = facts.stream.slot.as_mut().unwrap();
+            slot.failover = failover;
+            let findings = findings(&facts.server, Some(slot));
+
+            assert_has_finding(&findings, Severity::Warning, "cannot tell");
+            assert_has_finding(&findings, Severity::Warning, "runbook high-availability");
+            assert!(!format!("{findings:?}").contains("FAILOVER true"));
+        }
     }
 
     #[test]

@@ -167,11 +167,13 @@ async fn failover_runbook_verifies_delivery_after_promotion() {
     let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let setup = setup(&database);
     let mut outboxd = setup.start().await;
+    let mut preparation =
+        RunbookRunner::open("high-availability#failover-slots", &database, &setup);
     if postgres_version() >= 17 {
-        let section = "database-unavailable#preparing-for-failover";
-        let mut preparation = RunbookRunner::open(section, &database, &setup);
         assert_eq!(outboxd.stop().await, 0);
         preparation.run_next_until("ALTER_REPLICATION_SLOT", &["t\n"]);
+        let dropped = preparation.run_and_keep_next("pg_drop_replication_slot");
+        assert!(dropped.contains("(0 rows)"), "on a primary: {dropped}");
         outboxd = setup.start().await;
     }
     let mut runbook = RunbookRunner::open("failover", &database, &setup);
@@ -185,10 +187,19 @@ async fn failover_runbook_verifies_delivery_after_promotion() {
     database.insert_event("CLM-2", "{}").await;
     wait_for_delivery(&outboxd, &database).await;
     runbook.run_next_until("pg_is_in_recovery", &["f|2", "restart_lsn", READY]);
-    runbook.skip_next("ALTER_REPLICATION_SLOT");
     runbook.run_next("outboxd health");
     runbook.assert_finished();
     assert_eq!(deduplicate(keys(&database)), ["CLM-1", "CLM-2"]);
+
+    // On a former primary, the slot is stale.
+    if postgres_version() >= 17 {
+        assert_eq!(outboxd.stop().await, 0);
+        postgres.become_standby();
+        preparation.run_next_until("pg_drop_replication_slot", &["(1 row)"]);
+        preparation.run_next_until("confirmed_flush_lsn", &["(0 rows)"]);
+        database.reconnect().await;
+        database.execute("SELECT pg_promote()").await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
