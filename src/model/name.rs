@@ -60,6 +60,11 @@ impl SlotName {
         self.derive("converting")
     }
 
+    /// Returns a new name for a temporary copy of a slot.
+    pub(crate) fn for_trial() -> Self {
+        Self(format!("outboxd_trial_{}", uuid::Uuid::new_v4().simple()))
+    }
+
     /// The hash separates long names that begin alike, and avoids the names of other slots.
     fn derive(&self, purpose: &str) -> Self {
         let hash = u32::from_be_bytes(short_digest(&self.0));

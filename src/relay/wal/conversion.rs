@@ -19,7 +19,6 @@ use crate::source::postgres::{
 
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(120);
 const OPEN_TRANSACTION_WAIT: Duration = Duration::from_secs(5);
-const NO_FREE_SLOT: &str = "53400";
 
 /// Whether a pgoutput copy of a slot has all of its events, or else what prevents that.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,7 +30,7 @@ pub(crate) enum Convertibility {
     Blocked(Box<Finding>),
     /// This transaction may have written before the publication was created.
     OpenTransaction(String),
-    /// The slot has changes from before the publication.
+    /// The slot may have changes from before the publication.
     Behind,
     NoFreeSlot,
     /// The trial has failed for this reason.
@@ -62,7 +61,7 @@ impl Convertibility {
 
         match limit_trial(Box::pin(Self::try_slot(database, options, stream))).await {
             Ok(convertibility) => convertibility,
-            Err(error) if error.sqlstate() == Some(NO_FREE_SLOT) => Self::NoFreeSlot,
+            Err(error) if error.is_out_of_slots() => Self::NoFreeSlot,
             Err(error) => Self::Unknown(error.to_string()),
         }
     }
@@ -120,7 +119,7 @@ impl Convertibility {
             ),
             Self::Behind => (
                 format!(
-                    "it still has changes from before publication {publication} included the outbox, which pgoutput cannot read"
+                    "it may still have changes from before publication {publication} included the outbox, which pgoutput cannot read"
                 ),
                 "let it deliver a new event, and wait until it commits its offset (every 60 s by default); on a quiet \
                  outbox, have the application write one",

@@ -4,6 +4,7 @@
 //!
 //! - `slot` creates, moves and drops them, and `holding_slot` has the facts for a first start.
 //! - `slot_owner` and `identity` tell whose a slot is, and `slot_record` where it was left.
+//! - `temporary_copy` lets SQL decode one without moving it.
 //! - `slot_trial` tries a slot with pgoutput, and `slot_conversion` gives it that plug-in.
 //! - `takeover` waits for a free slot, `standbys` inspects the standby servers, and `switchover`
 //!   finds a new primary.
@@ -69,6 +70,7 @@ mod survey;
 mod switchover;
 mod tables;
 pub(super) mod takeover;
+mod temporary_copy;
 #[cfg(test)]
 mod tests;
 pub(super) mod time_zone;

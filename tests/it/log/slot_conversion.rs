@@ -247,6 +247,9 @@ async fn event_under_a_former_table_name_delays_the_conversion() {
     migration.execute(sql).await;
     migration.assert_not_ready(BEHIND).await;
 
+    migration.execute("CREATE TABLE former (id int)").await;
+    migration.assert_not_ready(BEHIND).await;
+
     migration.catch_up().await;
     migration.execute("INSERT INTO others VALUES (1)").await;
     migration.check().assert_exit(3, &[CAN_STOP]);

@@ -1,5 +1,6 @@
 //! Lookup of the WAL position at which a publication was created.
 
+use super::temporary_copy::TemporaryCopy;
 use crate::model::Lsn;
 use crate::source::postgres::{Database, SourceError, SourceOptions};
 
@@ -36,17 +37,10 @@ impl Database {
             return Ok(None);
         };
         let commit = format!("COMMIT {}", creating_xid.get::<_, &str>(0));
-        let copy = format!("outboxd_look_{}", uuid::Uuid::new_v4().simple());
-        self.query(
-            OPERATION,
-            "SELECT pg_catalog.pg_copy_logical_replication_slot($1::text::name, $2::text::name, true, 'test_decoding')",
-            &[&options.slot.as_str(), &copy],
-        )
-        .await?;
-        let commit_end = self.find_commit_end(OPERATION, &copy, &commit).await;
-        let drop_sql = "SELECT pg_catalog.pg_drop_replication_slot($1::text::name)";
-        self.query(OPERATION, drop_sql, &[&copy]).await?;
-        commit_end
+
+        let copy = TemporaryCopy::create(self, &options.slot, "test_decoding").await?;
+        let commit_end = self.find_commit_end(OPERATION, copy.name.as_str(), &commit).await;
+        copy.finish(commit_end).await
     }
 
     /// Consumes the slot up to the given commit and returns the commit's end LSN.

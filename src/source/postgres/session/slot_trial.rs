@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use tokio_postgres::Row;
 use tokio_postgres::types::{PgLsn, ToSql};
 
+use super::temporary_copy::TemporaryCopy;
 use crate::model::SlotName;
 use crate::source::postgres::{Database, OutboxFacts, Server, SourceError, SourceOptions};
 
@@ -38,10 +39,20 @@ FROM pg_catalog.pg_logical_slot_get_binary_changes($1::text::name, $2, 50000,
 const OUTBOX_INSERTS_QUERY: &str = "
 SELECT count(*), coalesce(array_agg(lsn) FILTER (WHERE split_part(data, ': INSERT:', 1) IN (
     SELECT format('table %I.%I', schema, name) FROM unnest($3::text[], $4::text[]) AS outbox (schema, name))
-  OR ($5::boolean AND data LIKE 'table %: INSERT:%' AND split_part(data, ': INSERT:', 1) NOT IN (
-    SELECT format('table %I.%I', schemaname, tablename) FROM pg_catalog.pg_tables
-    UNION ALL SELECT format('table %I.%I', schemaname, matviewname) FROM pg_catalog.pg_matviews))), '{}')
+  OR ($5::boolean AND data LIKE 'table %: INSERT:%'
+      AND split_part(data, ': INSERT:', 1) NOT IN (SELECT unnest($6::text[])))), '{}')
 FROM pg_catalog.pg_logical_slot_get_changes($1::text::name, $2, 50000)";
+
+/// The tables that are unaltered since before a slot's oldest change, as `test_decoding` names them.
+/// The age of a frozen row can be negative.
+const UNALTERED_TABLES_QUERY: &str = "
+SELECT coalesce(array_agg(format('table %I.%I', n.nspname, c.relname)), '{}')
+FROM pg_catalog.pg_class c
+JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
+JOIN pg_catalog.pg_replication_slots s ON s.slot_name = $1
+WHERE c.relkind IN ('r', 'm')
+  AND pg_catalog.age(c.xmin) NOT BETWEEN 0 AND pg_catalog.age(s.catalog_xmin)
+  AND pg_catalog.age(n.xmin) NOT BETWEEN 0 AND pg_catalog.age(s.catalog_xmin)";
 
 /// What pgoutput makes of the WAL after a slot's position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +68,6 @@ pub(crate) enum Decoding {
 pub(crate) struct SlotTrial<'o> {
     session: Database,
     options: &'o SourceOptions,
-    copy: String,
     counts_former_tables: bool,
 }
 
@@ -76,13 +86,13 @@ impl<'o> SlotTrial<'o> {
         Ok(Self {
             session,
             options,
-            copy: format!("outboxd_trial_{}", uuid::Uuid::new_v4().simple()),
             counts_former_tables: false,
         })
     }
 
-    /// Also takes an insert for an event if its table's name no longer exists. `test_decoding` prints
-    /// only the name at that time, which may be that of a renamed outbox or a dropped partition.
+    /// Also takes an insert for an event unless its table is known to have been no outbox.
+    /// `test_decoding` prints only the name at that time. That may be the name of an outbox or partition
+    /// that has since been renamed, detached or dropped, even if another table has it now.
     pub(crate) const fn count_former_tables(&mut self) {
         self.counts_former_tables = true;
     }
@@ -126,11 +136,11 @@ impl<'o> SlotTrial<'o> {
         let publication = escape_identifier(self.options.publication.as_str());
 
         // This copy comes first, so that it has everything that the second has if the slot is moving.
-        self.create_copy(slot, "pgoutput").await?;
+        let copy = TemporaryCopy::create(&self.session, slot, "pgoutput").await?;
         let published = self
-            .consume_copy(PUBLISHED_INSERTS_QUERY, &[&self.copy, &end, &publication])
+            .consume_copy(PUBLISHED_INSERTS_QUERY, &[&copy.name.as_str(), &end, &publication])
             .await;
-        let mut published = match published {
+        let mut published = match copy.finish(published).await {
             Err(error) if error.sqlstate() == Some(UNDEFINED_OBJECT) => return Ok(Decoding::Fails),
             result => result?,
         };
@@ -142,20 +152,9 @@ impl<'o> SlotTrial<'o> {
             return Ok(Decoding::Complete);
         }
 
-        let (schemas, names) = list_tables(outboxes);
-        self.create_copy(slot, "test_decoding").await?;
-        let events = self
-            .consume_copy(
-                OUTBOX_INSERTS_QUERY,
-                &[
-                    &self.copy,
-                    &end,
-                    &schemas,
-                    &names,
-                    &self.counts_former_tables,
-                ],
-            )
-            .await?;
+        let copy = TemporaryCopy::create(&self.session, slot, "test_decoding").await?;
+        let events = self.find_events(copy.name.as_str(), end, outboxes).await;
+        let events = copy.finish(events).await?;
 
         published.sort_unstable();
         if events
@@ -168,14 +167,16 @@ impl<'o> SlotTrial<'o> {
         }
     }
 
-    async fn create_copy(&self, slot: &SlotName, plugin: &str) -> Result<(), SourceError> {
-        let sql = "SELECT pg_catalog.pg_copy_logical_replication_slot($1::text::name, $2::text::name, true, $3::text::name)";
-        self.query(sql, &[&slot.as_str(), &self.copy, &plugin])
-            .await?;
-        Ok(())
+    /// Returns the positions of the events in a `test_decoding` copy.
+    async fn find_events(&self, copy: &str, end: PgLsn, outboxes: &[OutboxFacts]) -> Result<Vec<PgLsn>, SourceError> {
+        let (schemas, names) = list_tables(outboxes);
+        // Consuming the copy moves its `catalog_xmin`, so this comes first.
+        let unaltered: Vec<String> = self.session.query_one(OPERATION, UNALTERED_TABLES_QUERY, &[&copy]).await?.get(0);
+
+        self.consume_copy(OUTBOX_INSERTS_QUERY, &[&copy, &end, &schemas, &names, &self.counts_former_tables, &unaltered]).await
     }
 
-    /// Returns the positions that `sql` selects from the whole copy, and drops the copy.
+    /// Returns the positions that `sql` selects from the whole copy.
     async fn consume_copy(
         &self,
         sql: &str,
@@ -185,14 +186,10 @@ impl<'o> SlotTrial<'o> {
         loop {
             let batch = self.session.query_one(OPERATION, sql, parameters).await?;
             if batch.get::<_, i64>(0) == 0 {
-                break;
+                return Ok(positions);
             }
             positions.extend(batch.get::<_, Vec<PgLsn>>(1));
         }
-
-        let sql = "SELECT pg_catalog.pg_drop_replication_slot($1::text::name)";
-        self.query(sql, &[&self.copy]).await?;
-        Ok(positions)
     }
 
     async fn flushed_position(&self) -> Result<PgLsn, SourceError> {

@@ -7,6 +7,7 @@ use postgres_protocol::escape::escape_identifier;
 use super::StreamFacts;
 use crate::clock;
 use crate::model::{OldestEvent, RelationId};
+use crate::source::postgres::session::temporary_copy::TemporaryCopy;
 use crate::source::postgres::{Database, KnownOutboxes, Lineage, SourceError, SourceOptions};
 
 /// Maximum slot lag to inspect only for a count, because that decodes the WAL.
@@ -111,32 +112,23 @@ impl Database {
         // after the client disconnects.
         self.execute(OPERATION, "SET statement_timeout = '10s'")
             .await?;
-        let copy = format!("outboxd_status_{}", uuid::Uuid::new_v4().simple());
-        let sql = "SELECT pg_catalog.pg_copy_logical_replication_slot($1::text::name, $2::text::name, true)";
-        let copy_result = self
-            .query(OPERATION, sql, &[&options.slot.as_str(), &copy])
-            .await;
-        match copy_result {
-            Err(error) if error.sqlstate() == Some("53400") => {
+        let copy = match TemporaryCopy::create(self, &options.slot, "pgoutput").await {
+            Err(error) if error.is_out_of_slots() => {
                 let reason = "the server has no free replication slot for a temporary copy (max_replication_slots)";
                 return Ok(SlotBacklog::unknown(reason));
             }
-            copy_result => copy_result?,
+            result => result?,
         };
 
         let deadline = clock::now() + search_time;
         let pending = loop {
-            match self.consume_copy(&copy, stream, options).await {
+            match self.consume_copy(copy.name.as_str(), stream, options).await {
                 Ok(part) if part.count == Pending::AtLeast(0) && clock::now() < deadline => {}
                 outcome => break outcome,
             }
         };
 
-        // After an error, the server has already dropped the session's temporary slots.
-        let sql = "SELECT pg_catalog.pg_drop_replication_slot(slot_name)
-                   FROM pg_catalog.pg_replication_slots WHERE slot_name = $1";
-        let cleanup = self.query(OPERATION, sql, &[&copy]).await;
-        pending.and_then(|pending| cleanup.map(|_| pending))
+        copy.finish(pending).await
     }
 
     /// Counts the events among the next changes of a temporary copy, and moves it past them.
