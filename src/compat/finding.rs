@@ -71,6 +71,7 @@ impl From<Finding> for finding::Finding {
             cause: finding.runbook.and_then(Cause::for_runbook),
             may_be_consequence: false,
             is_hazard: false,
+            subject: None,
         }
     }
 }

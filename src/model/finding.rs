@@ -23,6 +23,17 @@ pub(crate) struct Finding {
     pub(crate) may_be_consequence: bool,
     /// Whether it is a [hazard](Finding::hazard).
     pub(crate) is_hazard: bool,
+    /// What the finding is about, if a command acts on that.
+    pub(crate) subject: Option<FindingSubject>,
+}
+
+/// The findings that a command picks out from the others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum FindingSubject {
+    /// The slot has to be converted to pgoutput. `check` adds the next step.
+    UnconvertedSlot,
+    /// A polled table's columns, indexes or engine. MySQL's setup script includes the fix.
+    TableDefinition,
 }
 
 /// The severity of a finding, in ascending order.
@@ -60,6 +71,7 @@ impl Finding {
             cause: None,
             may_be_consequence: false,
             is_hazard: false,
+            subject: None,
         }
     }
 
@@ -113,6 +125,7 @@ impl Finding {
             cause: None,
             may_be_consequence: false,
             is_hazard: false,
+            subject: None,
         }
     }
 
@@ -122,6 +135,17 @@ impl Finding {
             cause: self.cause.or(Some(cause)),
             ..self
         }
+    }
+
+    pub(crate) fn about(self, subject: FindingSubject) -> Self {
+        Self {
+            subject: Some(subject),
+            ..self
+        }
+    }
+
+    pub(crate) fn is_about(&self, subject: FindingSubject) -> bool {
+        self.subject == Some(subject)
     }
 
     /// Returns whether `run` would refuse to start, or would wait.

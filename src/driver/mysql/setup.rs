@@ -3,6 +3,7 @@
 use crate::config::{MySqlSettings, PollConfig};
 use crate::driver::setup::{ColumnTypes, check_new_table, event_columns, sql_comment};
 use crate::driver::{CommandError, Output};
+use crate::model::finding::FindingSubject;
 use crate::model::{Fix, TableKind, TableName};
 use crate::relay::check_polled_tables;
 use crate::source::mysql::binlog::position_table;
@@ -208,16 +209,9 @@ fn write_counters_grant(account: &str, output: &dyn Output) {
 /// Writes the columns and indexes that the existing polled tables lack, each with its reason.
 pub(super) async fn write_table_changes(config: PollConfig<'_>, output: &dyn Output) {
     let (findings, _) = Box::pin(check_polled_tables(config, |_| {})).await;
-    let is_addition = |sql: &str| {
-        // A statement that sets the lock timeout can come first.
-        let first = sql
-            .split("; ")
-            .find(|part| !part.starts_with("SET SESSION "));
-        first.is_some_and(|first| first.starts_with("ALTER TABLE") || first.starts_with("CREATE "))
-    };
     for finding in findings {
-        if let Some(Fix::Sql(sql)) = finding.mend
-            && is_addition(&sql)
+        if finding.is_about(FindingSubject::TableDefinition)
+            && let Some(Fix::Sql(sql)) = finding.mend
         {
             let (reason, sql) = (sql_comment(&finding.what), sql.trim_end_matches(';'));
             output.line(&format_args!("\n{reason}\n{sql};"));

@@ -5,12 +5,10 @@ use std::fmt::Display;
 use crate::config::PostgresSettings;
 use crate::driver::Output;
 use crate::model::advice;
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::SlotUse;
-use crate::relay::wal::findings::conversion::{
-    check_unfinished_conversion, unconverted_finding, unconverted_slot,
-};
+use crate::relay::wal::findings::conversion::check_unfinished_conversion;
 use crate::relay::wal::findings::existing_rows_warning;
 use crate::relay::wal::{
     Convertibility, FormerPublication, FormerSlots, check_external_slot, check_standby_lag,
@@ -112,14 +110,11 @@ async fn add_conversion_step(
     config: &PostgresSettings,
 ) {
     let source = &config.source;
-    let Some(slot) = unconverted_slot(&facts.stream) else {
-        return;
-    };
-
-    let problem = unconverted_finding(slot, &source.slot).what;
-    let convertibility = Convertibility::find(database, source, &facts.stream, config).await;
-    if let Some(finding) = findings.iter_mut().find(|finding| finding.what == problem) {
-        *finding = convertibility.explain(&problem, &facts.stream, source);
+    for finding in findings {
+        if finding.is_about(FindingSubject::UnconvertedSlot) {
+            let convertibility = Convertibility::find(database, source, &facts.stream, config).await;
+            *finding = convertibility.explain(&finding.what, &facts.stream, source);
+        }
     }
 }
 

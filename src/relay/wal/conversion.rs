@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::findings::conversion::{unconverted_finding, unconverted_slot};
 use super::findings::{SlotUse, check_stream};
 use super::former_publication::{observe, predates_slot};
 use crate::config::PostgresSettings;
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, SlotName, advice, scale_interval};
 use crate::source::postgres::{
     Decoding, FirstStartFacts, SlotSession, SlotTrial, SourceError, SourceOptions, StreamFacts,
@@ -50,11 +49,9 @@ impl Convertibility {
             return Self::Unpublished;
         }
 
-        let known =
-            unconverted_slot(stream).map(|slot| unconverted_finding(slot, &config.source.slot));
         let other_error = check_stream(stream, config, SlotUse::Unknown)
             .into_iter()
-            .find(|finding| finding.severity == Severity::Error && Some(finding) != known.as_ref());
+            .find(|finding| finding.severity == Severity::Error && !finding.is_about(FindingSubject::UnconvertedSlot));
         if let Some(error) = other_error {
             return Self::Blocked(Box::new(error));
         }

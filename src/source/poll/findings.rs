@@ -17,7 +17,7 @@ use super::{
     Batch, Cursor, MappingProblem, QueueProblem, ReadRequest, RowSet, Share, TableMapping,
     state_columns,
 };
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{ErrorClass, UnmatchedEntry, advice, sql};
 use crate::source::table::{OutboxFacts, Table};
 use crate::source::{DatabaseError, RowFailure};
@@ -123,7 +123,7 @@ pub(in crate::source) fn unmappable_table(
         QueueProblem::NoOrder { .. } => problem.to_string(),
     };
     let fix = fix_sql(problem).map_or(advice("correct the table or the settings"), sql);
-    Finding::error(message, fix)
+    Finding::error(message, fix).about(FindingSubject::TableDefinition)
 }
 
 pub(in crate::source) fn no_pending_index(table: &TableMapping, fix: String) -> Finding {
@@ -133,7 +133,7 @@ pub(in crate::source) fn no_pending_index(table: &TableMapping, fix: String) -> 
             table.name()
         ),
         sql(fix),
-    )
+    ).about(FindingSubject::TableDefinition)
 }
 
 /// Reports the first of the next rows that stops delivery, or else their size, for comparison with

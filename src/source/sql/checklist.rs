@@ -1,6 +1,6 @@
 //! Judges a polled SQL table by the facts that its database has reported. It performs no I/O.
 
-use crate::model::finding::{Finding, Severity};
+use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{advice, quantity, sql};
 use crate::source::poll::findings::mapping_findings;
 use crate::source::poll::{Keep, OnRefusal, Polling, QueueProblem, TableMapping};
@@ -121,7 +121,7 @@ fn check_rejection_columns(
         let message = format!(
             "Table {name} has no column for the rejection reason, so the reason is only logged."
         );
-        return Some(Finding::with_fix(Severity::Ok, message, fix));
+        return Some(Finding::with_fix(Severity::Ok, message, fix).about(FindingSubject::TableDefinition));
     }
     let blocked_note = match polling.on_refusal {
         OnRefusal::Hold => ", and later rows with the same key will be blocked",
@@ -131,7 +131,7 @@ fn check_rejection_columns(
         "Table {name} has no column for counting delivery attempts, so a row that the broker always rejects \
          will be retried indefinitely{blocked_note}."
     );
-    Some(Finding::warning(message, fix))
+    Some(Finding::warning(message, fix).about(FindingSubject::TableDefinition))
 }
 
 /// Reports the features that are unavailable without a timestamp column.
@@ -145,7 +145,7 @@ fn check_time_columns(table: &TableMapping, fixes: &FixSyntax) -> Vec<Finding> {
                  (outbox_lag_seconds is 0)."
             ),
             sql((fixes.add_columns)(table, &[NewColumn::Created])),
-        ));
+        ).about(FindingSubject::TableDefinition));
     }
     if matches!(table.keep(), Keep::Days(_)) && !table.has_retention_time() {
         findings.push(Finding::warning(

@@ -1,7 +1,7 @@
 //! Findings about a slot that has to be converted to pgoutput, as far as the catalog shows.
 
 use crate::config::PostgresSettings;
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{Cause, SlotName, advice, sql};
 use crate::relay::recovery_command::missing_events_command;
 use crate::source::postgres::{FirstStartFacts, SlotFacts, StreamFacts};
@@ -26,7 +26,7 @@ pub(crate) fn unconverted_finding(slot: &SlotFacts, name: &SlotName) -> Finding 
         advice(
             "keep the slot, which has the undelivered events; `outboxd check FILE` prints the next step to convert it",
         ),
-    )
+    ).about(FindingSubject::UnconvertedSlot)
 }
 
 /// Reports a conversion that has begun. Its copy may be the only slot that has some events.

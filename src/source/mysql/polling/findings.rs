@@ -2,7 +2,7 @@
 
 use super::server::read_account;
 use super::{indexes, validation};
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{TableName, Zone, advice, sql};
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{quote, quote_table};
@@ -107,7 +107,7 @@ fn check_engine(layout: &Layout) -> Option<Finding> {
                 "ALTER TABLE {} ENGINE = InnoDB;  -- blocks writes while it rewrites the table",
                 quote_table(layout.name())
             ))),
-        )
+        ).about(FindingSubject::TableDefinition)
     })
 }
 

@@ -3,7 +3,7 @@
 //! MySQL has no partial indexes, so the columns that select the rows must lead the key.
 
 use super::findings::with_lock_timeout;
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{DatabaseKind, MappingOptions, Predicate, sql};
 use crate::source::mysql::catalog::DataType;
 use crate::source::mysql::connection::{quote, quote_table};
@@ -44,7 +44,7 @@ fn check_pending(table: &TableMapping, layout: &Layout) -> Option<Finding> {
             table.name()
         ),
         sql(create_index(layout, "outbox_pending", &columns)?),
-    ))
+    ).about(FindingSubject::TableDefinition))
 }
 
 fn check_dead(table: &TableMapping, layout: &Layout) -> Option<Finding> {
@@ -65,7 +65,7 @@ fn check_dead(table: &TableMapping, layout: &Layout) -> Option<Finding> {
             "outbox_dead",
             &Vec::from_iter(columns),
         )?),
-    ))
+    ).about(FindingSubject::TableDefinition))
 }
 
 /// Returns whether an index can have a column in full, and leave room for others.
