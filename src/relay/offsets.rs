@@ -47,11 +47,14 @@ impl DebeziumOffset {
     pub(super) fn parse(offset: &Value) -> Option<Self> {
         let lsn = |key: &str| offset.get(key).and_then(Value::as_u64).map(Lsn::new);
         let flag = |key: &str| offset.get(key).and_then(Value::as_bool);
+        // Before version 3, Debezium stored only the second flag.
+        let is_complete = flag("snapshot_completed").or_else(|| flag("last_snapshot_record"));
+
         Some(Self {
             processed: lsn("lsn_proc").or_else(|| lsn("lsn"))?,
             commit: lsn("lsn_commit"),
             in_snapshot: offset.get("snapshot").is_some_and(|value| !value.is_null())
-                && flag("snapshot_completed") == Some(false),
+                && is_complete == Some(false),
         })
     }
 }

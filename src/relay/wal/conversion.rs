@@ -12,8 +12,9 @@ use super::former_publication::{observe, predates_slot};
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, SlotName, advice, scale_interval};
+use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::source::postgres::{
-    Decoding, FirstStartFacts, SlotSession, SlotTrial, SourceError, SourceOptions, StreamFacts,
+    Database, SnapshotMode, Decoding, FirstStartFacts, SlotSession, SlotTrial, SourceError, SourceOptions, StreamFacts,
 };
 
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -32,6 +33,10 @@ pub(crate) enum Convertibility {
     /// The slot may have changes from before the publication.
     Behind,
     NoFreeSlot,
+    /// Debezium's initial snapshot has yet to send rows from before the slot.
+    InSnapshot,
+    /// The copy has the slot's events, but for this reason no offset shows that the snapshot is complete.
+    UnknownSnapshot(String),
     /// The trial has failed for this reason.
     Unknown(String),
 }
@@ -39,7 +44,7 @@ pub(crate) enum Convertibility {
 impl Convertibility {
     /// Tries the slot that `options` names, with their login, and changes nothing.
     pub(crate) async fn find(
-        database: &dyn SlotSession,
+        database: &Database,
         options: &SourceOptions,
         stream: &StreamFacts,
         config: &PostgresSettings,
@@ -57,6 +62,7 @@ impl Convertibility {
         }
 
         match limit_trial(Box::pin(Self::try_slot(database, options, stream))).await {
+            Ok(Self::Ready) => Box::pin(Self::check_snapshot(database, stream, config)).await,
             Ok(convertibility) => convertibility,
             Err(error) if error.is_out_of_slots() => Self::NoFreeSlot,
             Err(error) => Self::Unknown(error.to_string()),
@@ -87,6 +93,27 @@ impl Convertibility {
         })
     }
 
+    /// Judges the rows from before the slot. outboxd takes no snapshot once the slot exists.
+    async fn check_snapshot(database: &Database, stream: &StreamFacts, config: &PostgresSettings) -> Self {
+        if config.source.snapshot == SnapshotMode::NoData {
+            return Self::Ready;
+        }
+
+        let reason = match offsets::find(config, |_| true, DebeziumOffset::parse).await {
+            OffsetLookup::There(offset) if offset.in_snapshot => return Self::InSnapshot,
+            OffsetLookup::There(_) => return Self::Ready,
+            OffsetLookup::None => "it has stored no offset under this name and topic.prefix".to_owned(),
+            OffsetLookup::Unknown(reason) => reason,
+        };
+
+        for outbox in &stream.tables {
+            if !matches!(database.has_rows(&outbox.table).await, Ok(false)) {
+                return Self::UnknownSnapshot(reason);
+            }
+        }
+        Self::Ready
+    }
+
     /// Extends the sentence that says why the slot is unusable with this result and the next step.
     pub(crate) fn explain(
         &self,
@@ -96,7 +123,13 @@ impl Convertibility {
     ) -> Finding {
         let publication = &source.publication;
         let (obstacle, step) = match self {
-            Self::Ready => return ready_finding(problem, stream, source),
+            Self::Ready | Self::UnknownSnapshot(_) if source.drop_on_stop => return dropped_slot_finding(problem),
+            Self::Ready => return ready_finding(problem, stream),
+            Self::UnknownSnapshot(reason) => return unknown_snapshot_finding(problem, reason, stream),
+            Self::InSnapshot => (
+                "Debezium has not finished its initial snapshot, which outboxd cannot continue".to_owned(),
+                "wait until it has finished and committed its offset",
+            ),
             Self::Unpublished => (
                 format!("publication {publication} must first exist and include every outbox"),
                 "run `outboxd setup FILE --apply --as postgres://ADMIN@HOST:PORT`",
@@ -140,36 +173,42 @@ impl Convertibility {
     }
 }
 
-fn ready_finding(problem: &str, stream: &StreamFacts, source: &SourceOptions) -> Finding {
-    if source.drop_on_stop {
-        return Finding::error(
-            format!(
-                "{problem} With slot.drop.on.stop=true, Debezium drops it with its events when it stops."
-            ),
-            advice(
-                "pause the application's writes until Debezium has caught up and stopped, and outboxd is ready",
-            ),
-        );
-    }
+fn dropped_slot_finding(problem: &str) -> Finding {
+    Finding::error(
+        format!("{problem} With slot.drop.on.stop=true, Debezium drops it with its events when it stops."),
+        advice("pause the application's writes until Debezium has caught up and stopped, and outboxd is ready"),
+    )
+}
 
-    // Without the marker, which only an owner can store, the young publication would open a gap.
-    let can_mark = stream
-        .publication
-        .as_ref()
-        .is_some_and(|publication| publication.may_alter);
-    let login = if can_mark {
-        ""
-    } else {
-        " --as postgres://ADMIN@HOST:PORT"
-    };
-
+fn ready_finding(problem: &str, stream: &StreamFacts) -> Finding {
     Finding::error(
         format!("{problem} A converted copy has all of its events, so Debezium can stop now."),
+        advice(format!("stop Debezium, and run `{}`", convert_command(stream))),
+    )
+}
+
+fn unknown_snapshot_finding(problem: &str, reason: &str, stream: &StreamFacts) -> Finding {
+    Finding::error(
+        format!(
+            "{problem} A converted copy has all of its events, but it is unknown whether Debezium has finished its \
+             initial snapshot, which outboxd cannot continue ({reason})."
+        ),
         advice(format!(
-            "unless Debezium is still taking its initial snapshot, stop it, and run \
-             `outboxd setup FILE --apply --convert-slot{login}`"
+            "keep Debezium running until its offset can be read; or, if you know that the snapshot is complete, \
+             stop Debezium, and run `{} --set snapshot.mode=no_data`",
+            convert_command(stream)
         )),
     )
+}
+
+fn convert_command(stream: &StreamFacts) -> &'static str {
+    // Without the marker, which only an owner can store, the young publication would open a gap.
+    let publication = stream.publication.as_ref();
+    if publication.is_some_and(|publication| publication.may_alter) {
+        "outboxd setup FILE --apply --convert-slot"
+    } else {
+        "outboxd setup FILE --apply --convert-slot --as postgres://ADMIN@HOST:PORT"
+    }
 }
 
 /// Tries an idle pgoutput slot that outboxd has not created, such as a copy that was made by hand.

@@ -2,9 +2,11 @@
 
 mod decoderbufs;
 
+use rdkafka::producer::BaseRecord;
 use tokio_postgres::Client;
 
 use crate::support::database::{TestDatabase, execute};
+use crate::support::missing_events::run_as_printed;
 use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic::{self, Record};
@@ -243,7 +245,7 @@ async fn event_under_a_former_table_name_delays_the_conversion() {
     let sql = "ALTER TABLE outbox RENAME TO former;
         INSERT INTO former (id, aggregate_type, aggregate_id, type, payload)
         VALUES (gen_random_uuid(), 'claim', 'CLM-1', 'ClaimSubmitted', '{}');
-        ALTER TABLE former RENAME TO outbox; ALTER PUBLICATION $PUBLICATION ADD TABLE outbox";
+        DELETE FROM former; ALTER TABLE former RENAME TO outbox; ALTER PUBLICATION $PUBLICATION ADD TABLE outbox";
     migration.execute(sql).await;
     migration.assert_not_ready(BEHIND).await;
 
@@ -253,6 +255,50 @@ async fn event_under_a_former_table_name_delays_the_conversion() {
     migration.catch_up().await;
     migration.execute("INSERT INTO others VALUES (1)").await;
     migration.check().assert_exit(3, &[CAN_STOP]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unfinished_or_unknown_snapshot_delays_the_conversion() {
+    const UNKNOWN: &str = "unknown whether Debezium has finished";
+    let mut migration = Migration::without_slot(Services::shared()).await;
+    let older_row = "INSERT INTO outbox (id, aggregate_type, aggregate_id, type, payload)
+        VALUES (gen_random_uuid(), 'claim', 'CLM-1', 'ClaimSubmitted', '{}')";
+    migration.execute(older_row).await;
+    migration.publish_as_application().await;
+    migration.create_slot("test_decoding").await;
+
+    let kafka = &migration.database.services.kafka;
+    let offsets = format!("{}.offsets", migration.database.name);
+    migration.setup.set("offsets.storage.topic", &offsets);
+    migration.setup.set("name", "claims");
+    migration.setup.set("topic.prefix", "db");
+    migration.assert_not_ready(UNKNOWN).await;
+    topic::create(kafka, &offsets, 1).await;
+    migration.assert_not_ready(UNKNOWN).await;
+
+    let store = |offset: &str| {
+        let record = BaseRecord::to(&offsets).key(r#"["claims",{"server":"db"}]"#);
+        topic::write_record(kafka, record.payload(offset));
+    };
+    for offset in [
+        r#"{"lsn":5,"snapshot":"INITIAL","snapshot_completed":false}"#,
+        r#"{"lsn":5,"snapshot":true,"last_snapshot_record":false}"#,
+    ] {
+        store(offset);
+        migration.assert_not_ready("has not finished its initial snapshot").await;
+    }
+    store(r#"{"lsn":5,"snapshot":true,"last_snapshot_record":true}"#);
+    migration.check().assert_exit(3, &[CAN_STOP]);
+
+    store("{}");
+    let waiting = write_event(&migration.application).await;
+    let check = migration.check();
+    assert_refusal(&check, UNKNOWN);
+    let command = check.stdout.split('`').find(|part| part.contains("--convert-slot"));
+    let admin = format!("postgres:postgres@localhost:{}", migration.database.services.pg_port);
+    let command = command.unwrap().replace("ADMIN@HOST:PORT", &admin);
+    run_as_printed(command.trim_start_matches("outboxd ")).assert_exit(0, &[WAY_BACK]);
+    migration.assert_delivers(&[waiting]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

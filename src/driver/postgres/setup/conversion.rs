@@ -132,7 +132,7 @@ impl SlotConversion<'_> {
 
         match self.try_slot(&name.conversion_copy(), stream).await {
             // The copy was tried when it was made, and may have taken the last free slot.
-            Convertibility::Ready | Convertibility::NoFreeSlot => {}
+            Convertibility::Ready | Convertibility::NoFreeSlot | Convertibility::InSnapshot | Convertibility::UnknownSnapshot(_) => {}
             Convertibility::Behind | Convertibility::Unpublished => {
                 let finding =
                     unusable_copy_finding("the publication has been changed since", self.config);
