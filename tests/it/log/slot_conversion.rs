@@ -8,7 +8,7 @@ use tokio_postgres::Client;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::missing_events::run_as_printed;
 use crate::support::outboxd::{CommandOutput, Setup};
-use crate::support::services::{DedicatedPostgres, Services, postgres_version};
+use crate::support::services::{DedicatedPostgres, Services, postgres_version, skip_before_postgres};
 use crate::support::topic::{self, Record};
 use crate::support::{deduplicate, eventually};
 
@@ -123,6 +123,15 @@ impl Migration {
     fn convert(&self) -> CommandOutput {
         self.setup
             .run_command("setup", &["--apply", "--convert-slot"])
+    }
+
+    /// Runs a conversion that fails when only its copy exists.
+    async fn interrupt_after_the_drop(&self) {
+        let copy_back = "EXECUTE ON FUNCTION pg_copy_logical_replication_slot(name, name, boolean)";
+        self.execute(&format!("REVOKE {copy_back} FROM PUBLIC")).await;
+        self.convert().assert_exit(1, &["Drop no slot"]);
+        assert_eq!(self.slots("slot_name ~ '_converting_'").await, "true");
+        self.execute(&format!("GRANT {copy_back} TO PUBLIC")).await;
     }
 
     /// Returns an expression's value for each lasting slot of the database.
@@ -455,6 +464,26 @@ async fn interrupted_conversion_is_finished_from_every_state() {
         .execute("SELECT pg_create_physical_replication_slot('standby')")
         .await;
     migration.assert_not_ready("no free slot").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn failover_flag_outlasts_an_interruption() {
+    if skip_before_postgres(17) {
+        return;
+    }
+    let migration = Migration::without_slot(Services::shared()).await;
+    migration.publish_as_application().await;
+    migration
+        .execute("SELECT pg_create_logical_replication_slot($SLOT, 'test_decoding', false, false, true)")
+        .await;
+    let waiting = write_event(&migration.application).await;
+
+    migration.interrupt_after_the_drop().await;
+    assert_eq!(migration.slots("failover").await, "true");
+
+    migration.convert().assert_exit(0, &[WAY_BACK]);
+    assert_eq!(migration.slots("failover").await, "true");
+    migration.assert_delivers(&[waiting]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -71,17 +71,19 @@ impl SlotConversion<'_> {
             .map_err(CommandError::Preflight)?;
         }
 
+        let mut slots = slot.into_iter().chain(copy);
+        let needs_failover = source.failover || slots.any(|slot| slot.failover == Some(true));
         match (slot, copy) {
             (Some(slot), Some(copy)) if !copy.is_covered_by(slot) => {
-                self.rewind(slot, &stream).await?
+                self.admit_rewind(slot, &stream).await?
             }
-            (Some(slot), _) if slot.needs_conversion() => self.begin(slot, &stream).await?,
-            (Some(_), _) => {}
-            (None, _) => self.replace_slot().await?,
+            (Some(slot), _) if slot.needs_conversion() => self.create_copy(slot, &stream).await?,
+            (Some(_), _) => return self.finish(needs_failover).await,
+            (None, _) => {}
         }
 
-        let had_failover = slot.is_some_and(|slot| slot.failover == Some(true));
-        self.finish(source.failover || had_failover).await
+        self.replace_slot(needs_failover).await.map_err(interrupted)?;
+        self.finish(needs_failover).await
     }
 
     fn report_nothing_to_convert(&self, stream: &StreamFacts) -> Result<(), CommandError> {
@@ -102,8 +104,8 @@ impl SlotConversion<'_> {
         Ok(())
     }
 
-    /// Converts a slot that has everything that an earlier copy has.
-    async fn begin(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
+    /// Copies a slot that has everything that an earlier copy has.
+    async fn create_copy(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
         let name = &self.config.source.slot;
         self.drop_covered_copy().await?;
 
@@ -114,13 +116,12 @@ impl SlotConversion<'_> {
 
         create_conversion_copy(self.database, name)
             .await
-            .map_err(interrupted)?;
-        self.replace_slot().await
+            .map_err(interrupted)
     }
 
-    /// Replaces a slot that is ahead of the copy. Debezium may have delivered the events in between,
-    /// or have created a new slot after them, so they are sent.
-    async fn rewind(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
+    /// Checks that a slot that is ahead of the copy can return to it. Debezium may have delivered the
+    /// events in between, or have created a new slot after them, so they are sent.
+    async fn admit_rewind(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
         let name = &self.config.source.slot;
         if self.config.transactions.is_some() {
             return Err(CommandError::Preflight(format!(
@@ -145,7 +146,7 @@ impl SlotConversion<'_> {
             "warning: replication slot {name} was read or recreated during its conversion. It returns to its \
              earlier position, so some events may be sent twice."
         ));
-        self.replace_slot().await
+        Ok(())
     }
 
     async fn try_slot(&self, name: &SlotName, stream: &StreamFacts) -> Convertibility {
@@ -169,9 +170,19 @@ impl SlotConversion<'_> {
         CommandError::Preflight(obstacle.explain(&problem, stream, source).to_string())
     }
 
-    async fn replace_slot(&self) -> Result<(), CommandError> {
-        let replacement = replace_with_conversion_copy(self.database, &self.config.source.slot);
-        replacement.await.map_err(interrupted)
+    async fn replace_slot(&self, needs_failover: bool) -> Result<(), SourceError> {
+        let source = &self.config.source;
+
+        // Should the copy be lost too, the marker keeps `run` from taking that for a first start.
+        remember_slot(self.database, source).await?;
+        // A copy does not inherit the flag, and is about to be the only record of it.
+        if needs_failover {
+            let mut copy = source.options.clone();
+            copy.slot = source.slot.conversion_copy();
+            self.database.enable_failover(&copy).await?;
+        }
+
+        replace_with_conversion_copy(self.database, &source.slot).await
     }
 
     async fn finish(&self, needs_failover: bool) -> Result<(), CommandError> {
