@@ -112,7 +112,8 @@ async fn add_conversion_step(
     let source = &config.source;
     for finding in findings {
         if finding.is_about(FindingSubject::UnconvertedSlot) {
-            let convertibility = Convertibility::find(database, source, &facts.stream, config).await;
+            let convertibility =
+                Convertibility::find(database, source, &facts.stream, config).await;
             *finding = convertibility.explain(&finding.what, &facts.stream, source);
         }
     }

@@ -14,7 +14,8 @@ use crate::model::finding::{Finding, FindingSubject, Severity};
 use crate::model::{Cause, SlotName, advice, scale_interval};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::source::postgres::{
-    Database, SnapshotMode, Decoding, FirstStartFacts, SlotSession, SlotTrial, SourceError, SourceOptions, StreamFacts,
+    Database, Decoding, FirstStartFacts, SlotSession, SlotTrial, SnapshotMode, SourceError,
+    SourceOptions, StreamFacts,
 };
 
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(120);
@@ -56,7 +57,10 @@ impl Convertibility {
 
         let other_error = check_stream(stream, config, SlotUse::Unknown)
             .into_iter()
-            .find(|finding| finding.severity == Severity::Error && !finding.is_about(FindingSubject::UnconvertedSlot));
+            .find(|finding| {
+                finding.severity == Severity::Error
+                    && !finding.is_about(FindingSubject::UnconvertedSlot)
+            });
         if let Some(error) = other_error {
             return Self::Blocked(Box::new(error));
         }
@@ -94,7 +98,11 @@ impl Convertibility {
     }
 
     /// Judges the rows from before the slot. outboxd takes no snapshot once the slot exists.
-    async fn check_snapshot(database: &Database, stream: &StreamFacts, config: &PostgresSettings) -> Self {
+    async fn check_snapshot(
+        database: &Database,
+        stream: &StreamFacts,
+        config: &PostgresSettings,
+    ) -> Self {
         if config.source.snapshot == SnapshotMode::NoData {
             return Self::Ready;
         }
@@ -102,7 +110,9 @@ impl Convertibility {
         let reason = match offsets::find(config, |_| true, DebeziumOffset::parse).await {
             OffsetLookup::There(offset) if offset.in_snapshot => return Self::InSnapshot,
             OffsetLookup::There(_) => return Self::Ready,
-            OffsetLookup::None => "it has stored no offset under this name and topic.prefix".to_owned(),
+            OffsetLookup::None => {
+                "it has stored no offset under this name and topic.prefix".to_owned()
+            }
             OffsetLookup::Unknown(reason) => reason,
         };
 
@@ -123,11 +133,16 @@ impl Convertibility {
     ) -> Finding {
         let publication = &source.publication;
         let (obstacle, step) = match self {
-            Self::Ready | Self::UnknownSnapshot(_) if source.drop_on_stop => return dropped_slot_finding(problem),
+            Self::Ready | Self::UnknownSnapshot(_) if source.drop_on_stop => {
+                return dropped_slot_finding(problem);
+            }
             Self::Ready => return ready_finding(problem, stream),
-            Self::UnknownSnapshot(reason) => return unknown_snapshot_finding(problem, reason, stream),
+            Self::UnknownSnapshot(reason) => {
+                return unknown_snapshot_finding(problem, reason, stream);
+            }
             Self::InSnapshot => (
-                "Debezium has not finished its initial snapshot, which outboxd cannot continue".to_owned(),
+                "Debezium has not finished its initial snapshot, which outboxd cannot continue"
+                    .to_owned(),
                 "wait until it has finished and committed its offset",
             ),
             Self::Unpublished => (
@@ -175,15 +190,22 @@ impl Convertibility {
 
 fn dropped_slot_finding(problem: &str) -> Finding {
     Finding::error(
-        format!("{problem} With slot.drop.on.stop=true, Debezium drops it with its events when it stops."),
-        advice("pause the application's writes until Debezium has caught up and stopped, and outboxd is ready"),
+        format!(
+            "{problem} With slot.drop.on.stop=true, Debezium drops it with its events when it stops."
+        ),
+        advice(
+            "pause the application's writes until Debezium has caught up and stopped, and outboxd is ready",
+        ),
     )
 }
 
 fn ready_finding(problem: &str, stream: &StreamFacts) -> Finding {
     Finding::error(
         format!("{problem} A converted copy has all of its events, so Debezium can stop now."),
-        advice(format!("stop Debezium, and run `{}`", convert_command(stream))),
+        advice(format!(
+            "stop Debezium, and run `{}`",
+            convert_command(stream)
+        )),
     )
 }
 

@@ -29,6 +29,7 @@ pub(crate) use holding_slot::check_holding_slot;
 pub(super) use isolation::{Isolated, exclusions};
 pub(super) use new_outboxes::NewOutboxes;
 pub(super) use other_tables::describe_ignored_tables;
+pub(crate) use publication::check_generated_identity;
 pub(super) use schema_guard::SchemaGuard;
 pub(crate) use server::{check_standbys, check_synchronous_standby_names};
 pub(crate) use slot::existing_rows_warning;

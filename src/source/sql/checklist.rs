@@ -121,7 +121,9 @@ fn check_rejection_columns(
         let message = format!(
             "Table {name} has no column for the rejection reason, so the reason is only logged."
         );
-        return Some(Finding::with_fix(Severity::Ok, message, fix).about(FindingSubject::TableDefinition));
+        return Some(
+            Finding::with_fix(Severity::Ok, message, fix).about(FindingSubject::TableDefinition),
+        );
     }
     let blocked_note = match polling.on_refusal {
         OnRefusal::Hold => ", and later rows with the same key will be blocked",

@@ -8,7 +8,9 @@ use tokio_postgres::Client;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::missing_events::run_as_printed;
 use crate::support::outboxd::{CommandOutput, Setup};
-use crate::support::services::{DedicatedPostgres, Services, postgres_version, skip_before_postgres};
+use crate::support::services::{
+    DedicatedPostgres, Services, postgres_version, skip_before_postgres,
+};
 use crate::support::topic::{self, Record};
 use crate::support::{deduplicate, eventually};
 
@@ -128,7 +130,8 @@ impl Migration {
     /// Runs a conversion that fails when only its copy exists.
     async fn interrupt_after_the_drop(&self) {
         let copy_back = "EXECUTE ON FUNCTION pg_copy_logical_replication_slot(name, name, boolean)";
-        self.execute(&format!("REVOKE {copy_back} FROM PUBLIC")).await;
+        self.execute(&format!("REVOKE {copy_back} FROM PUBLIC"))
+            .await;
         self.convert().assert_exit(1, &["Drop no slot"]);
         assert_eq!(self.slots("slot_name ~ '_converting_'").await, "true");
         self.execute(&format!("GRANT {copy_back} TO PUBLIC")).await;
@@ -294,7 +297,9 @@ async fn unfinished_or_unknown_snapshot_delays_the_conversion() {
         r#"{"lsn":5,"snapshot":true,"last_snapshot_record":false}"#,
     ] {
         store(offset);
-        migration.assert_not_ready("has not finished its initial snapshot").await;
+        migration
+            .assert_not_ready("has not finished its initial snapshot")
+            .await;
     }
     store(r#"{"lsn":5,"snapshot":true,"last_snapshot_record":true}"#);
     migration.check().assert_exit(3, &[CAN_STOP]);
@@ -303,8 +308,14 @@ async fn unfinished_or_unknown_snapshot_delays_the_conversion() {
     let waiting = write_event(&migration.application).await;
     let check = migration.check();
     assert_refusal(&check, UNKNOWN);
-    let command = check.stdout.split('`').find(|part| part.contains("--convert-slot"));
-    let admin = format!("postgres:postgres@localhost:{}", migration.database.services.pg_port);
+    let command = check
+        .stdout
+        .split('`')
+        .find(|part| part.contains("--convert-slot"));
+    let admin = format!(
+        "postgres:postgres@localhost:{}",
+        migration.database.services.pg_port
+    );
     let command = command.unwrap().replace("ADMIN@HOST:PORT", &admin);
     run_as_printed(command.trim_start_matches("outboxd ")).assert_exit(0, &[WAY_BACK]);
     migration.assert_delivers(&[waiting]).await;
@@ -474,7 +485,9 @@ async fn failover_flag_outlasts_an_interruption() {
     let migration = Migration::without_slot(Services::shared()).await;
     migration.publish_as_application().await;
     migration
-        .execute("SELECT pg_create_logical_replication_slot($SLOT, 'test_decoding', false, false, true)")
+        .execute(
+            "SELECT pg_create_logical_replication_slot($SLOT, 'test_decoding', false, false, true)",
+        )
         .await;
     let waiting = write_event(&migration.application).await;
 

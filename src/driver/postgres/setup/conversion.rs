@@ -82,7 +82,9 @@ impl SlotConversion<'_> {
             (None, _) => {}
         }
 
-        self.replace_slot(needs_failover).await.map_err(interrupted)?;
+        self.replace_slot(needs_failover)
+            .await
+            .map_err(interrupted)?;
         self.finish(needs_failover).await
     }
 
@@ -105,7 +107,11 @@ impl SlotConversion<'_> {
     }
 
     /// Copies a slot that has everything that an earlier copy has.
-    async fn create_copy(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
+    async fn create_copy(
+        &self,
+        slot: &SlotFacts,
+        stream: &StreamFacts,
+    ) -> Result<(), CommandError> {
         let name = &self.config.source.slot;
         self.drop_covered_copy().await?;
 
@@ -121,7 +127,11 @@ impl SlotConversion<'_> {
 
     /// Checks that a slot that is ahead of the copy can return to it. Debezium may have delivered the
     /// events in between, or have created a new slot after them, so they are sent.
-    async fn admit_rewind(&self, slot: &SlotFacts, stream: &StreamFacts) -> Result<(), CommandError> {
+    async fn admit_rewind(
+        &self,
+        slot: &SlotFacts,
+        stream: &StreamFacts,
+    ) -> Result<(), CommandError> {
         let name = &self.config.source.slot;
         if self.config.transactions.is_some() {
             return Err(CommandError::Preflight(format!(
@@ -133,7 +143,10 @@ impl SlotConversion<'_> {
 
         match self.try_slot(&name.conversion_copy(), stream).await {
             // The copy was tried when it was made, and may have taken the last free slot.
-            Convertibility::Ready | Convertibility::NoFreeSlot | Convertibility::InSnapshot | Convertibility::UnknownSnapshot(_) => {}
+            Convertibility::Ready
+            | Convertibility::NoFreeSlot
+            | Convertibility::InSnapshot
+            | Convertibility::UnknownSnapshot(_) => {}
             Convertibility::Behind | Convertibility::Unpublished => {
                 let finding =
                     unusable_copy_finding("the publication has been changed since", self.config);

@@ -12,7 +12,7 @@ use crate::model::TableName;
 use crate::model::finding::Severity;
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::unconverted_slot;
-use crate::relay::wal::findings::{check_slot, replica_identity_sql};
+use crate::relay::wal::findings::{check_generated_identity, check_slot, replica_identity_sql};
 use crate::router;
 use crate::source::postgres::{Facts, OutboxFacts, Password, publication_ownership_sql, quoted};
 
@@ -66,7 +66,7 @@ pub(super) fn plan_steps(
         .collect();
     steps.extend(plan_role_steps(facts, config));
     steps.extend(plan_grant_steps(facts, &tables, rows, config));
-    steps.extend(plan_identity_steps(facts));
+    steps.extend(plan_identity_steps(facts, config)?);
     steps.push(plan_publication_step(facts, &tables, config));
     steps.push(plan_ownership_step(facts, config));
     let names: Vec<&TableName> = tables.iter().map(|(name, _)| name).collect();
@@ -210,17 +210,24 @@ fn plan_grant_steps(
 }
 
 /// Prepares the outboxes that are about to join a publication of updates or deletes.
-fn plan_identity_steps(facts: Option<&Facts>) -> Vec<SetupStep> {
+fn plan_identity_steps(
+    facts: Option<&Facts>,
+    config: &PostgresSettings,
+) -> Result<Vec<SetupStep>, String> {
     let Some(Facts { stream, .. }) = facts else {
-        return Vec::new();
+        return Ok(Vec::new());
     };
-    let Some(publication) = stream
-        .publication
-        .as_ref()
-        .filter(|publication| !publication.all_tables)
-    else {
-        return Vec::new();
+    let publication = stream.publication.as_ref();
+    let Some(publication) = publication.filter(|publication| !publication.all_tables) else {
+        return Ok(Vec::new());
     };
+
+    let joining = publication.lacks(&stream.tables);
+    for outbox in &joining {
+        if let Some(refusal) = check_generated_identity(outbox, stream, &config.source) {
+            return Err(refusal.to_string());
+        }
+    }
 
     let to_step = |outbox: &OutboxFacts| {
         let sql = replica_identity_sql(outbox, publication)?;
@@ -233,11 +240,7 @@ fn plan_identity_steps(facts: Option<&Facts>) -> Vec<SetupStep> {
             )
         })
     };
-    publication
-        .lacks(&stream.tables)
-        .into_iter()
-        .filter_map(to_step)
-        .collect()
+    Ok(joining.into_iter().filter_map(to_step).collect())
 }
 
 /// Names a table in a publication. Tables that inherit from it are left out, because they may have no

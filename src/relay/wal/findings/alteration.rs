@@ -8,11 +8,11 @@ use std::collections::HashSet;
 use postgres_protocol::escape::escape_identifier;
 
 use crate::config::PostgresSettings;
-use crate::model::{Fix, TableName, advice};
+use crate::model::{Fix, TableName, advice, sql};
 use crate::relay::recovery_command;
 use crate::source::postgres::{
-    OutboxFacts, PublicationAutocreate, PublicationFacts, PublishedTable, SourceOptions, Storage,
-    StreamFacts, publication_addition, quoted,
+    Database, OutboxFacts, PublicationAutocreate, PublicationFacts, PublishedTable, SourceOptions,
+    Storage, StreamFacts, quoted,
 };
 
 /// Returns whether the publication contains only this connector's outboxes, so that a
@@ -53,28 +53,27 @@ pub(super) fn create_with_setup(config: &PostgresSettings) -> Fix {
     ))
 }
 
-/// Returns the SQL that adds outboxes to the publication, without making any statement on them fail.
-pub(super) fn add_tables(
-    source: &SourceOptions,
+/// Returns the fix for an outbox that no change of its replica identity makes safe to publish.
+pub(super) fn publish_only_inserts(
     publication: &PublicationFacts,
-    outboxes: &[&OutboxFacts],
-) -> String {
-    let identities = outboxes
-        .iter()
-        .filter_map(|outbox| replica_identity_sql(outbox, publication));
-
-    let mut statements = Vec::from_iter(identities);
-    statements.push(publication_addition(source, outboxes));
-    statements.join("\n")
+    stream: &StreamFacts,
+    source: &SourceOptions,
+) -> Fix {
+    if has_only_outboxes(publication, stream) {
+        sql(set_option(source, "publish = 'insert'"))
+    } else {
+        advice("move the outbox to a publication of its own, with publish = 'insert'")
+    }
 }
 
-/// Returns the SQL that gives an outbox a replica identity, if PostgreSQL would otherwise refuse the
-/// application's updates or deletes while the outbox is in this publication.
+/// Returns the SQL that gives an outbox a replica identity, if it lacks one for this publication and
+/// PostgreSQL is sure to accept the new one.
 pub(crate) fn replica_identity_sql(
     outbox: &OutboxFacts,
     publication: &PublicationFacts,
 ) -> Option<String> {
-    if outbox.table.usable_identity || !(publication.updates || publication.deletes) {
+    if !outbox.lacks_identity_for(publication) || outbox.refused_identity_columns().next().is_some()
+    {
         return None;
     }
 
@@ -91,7 +90,9 @@ pub(crate) fn replica_identity_sql(
         .chain([&outbox.table.name]);
     let statements =
         names.map(|name| format!("ALTER TABLE {} REPLICA IDENTITY {identity};", quoted(name)));
-    Some(Vec::from_iter(statements).join("\n"))
+    Some(Database::with_lock_timeout(
+        &Vec::from_iter(statements).join("\n"),
+    ))
 }
 
 /// Returns the SQL that sets a publication-wide option.

@@ -69,8 +69,7 @@ fn accepts_tables(publication: &PublicationFacts) -> bool {
 }
 
 fn can_add(outbox: &OutboxFacts, publication: &PublicationFacts) -> bool {
-    let breaks_application =
-        (publication.updates || publication.deletes) && !outbox.table.usable_identity;
+    let breaks_application = outbox.lacks_identity_for(publication);
     let partitions = outbox.partitions.iter().map(|partition| &partition.name);
     let is_partly_published = partitions
         .chain(&outbox.roots)

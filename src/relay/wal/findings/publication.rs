@@ -1,6 +1,9 @@
 //! Findings about the publication.
 
-use super::alteration::{add_tables, create_with_setup, is_created_on_startup, publish_inserts};
+use super::alteration::{
+    create_with_setup, is_created_on_startup, publish_inserts, publish_only_inserts,
+    replica_identity_sql,
+};
 use super::isolation::{ErrorScope, ScopedFindings};
 use super::new_outboxes::NewOutboxes;
 use super::published;
@@ -11,7 +14,7 @@ use crate::relay::recovery_command;
 use crate::relay::wal::findings::slot_use::sql_with_recovery_hint;
 use crate::source::postgres::{
     OutboxFacts, PublicationAutocreate, SnapshotMode, SourceOptions, StreamFacts,
-    publication_creation,
+    publication_addition, publication_creation,
 };
 
 fn missed_events_advice(config: &PostgresSettings) -> String {
@@ -126,6 +129,26 @@ fn new_table_finding(outbox: &OutboxFacts, source: &SourceOptions) -> Finding {
     )
 }
 
+/// Refuses to add an outbox to the publication if a generated column leaves it without a replica identity.
+pub(crate) fn check_generated_identity(
+    outbox: &OutboxFacts,
+    stream: &StreamFacts,
+    source: &SourceOptions,
+) -> Option<Finding> {
+    let publication = stream.publication.as_ref();
+    let publication = publication.filter(|publication| outbox.lacks_identity_for(publication))?;
+    let column = outbox.refused_identity_columns().next()?;
+
+    Some(Finding::error(
+        format!(
+            "Publication {} does not include table {}, and adding it would make the application's UPDATE or DELETE \
+             fail: the table needs a replica identity without generated column '{column}', such as a primary key.",
+            source.publication, outbox.table.name
+        ),
+        publish_only_inserts(publication, stream, source),
+    ))
+}
+
 /// Reports an outbox that the existing publication does not include.
 pub(super) fn check_membership(
     outbox: &OutboxFacts,
@@ -154,8 +177,16 @@ pub(super) fn check_membership(
             advice(format!("add {root} to table.include.list")),
         ));
     }
-    // Adding the table loses no events as long as the slot does not exist.
-    if source.autocreate == PublicationAutocreate::Filtered && stream.slot.is_none() {
+    if let Some(refusal) = check_generated_identity(outbox, stream, source) {
+        return Some(refusal);
+    }
+
+    // Adding the table loses no events as long as the slot does not exist, but `run` alters no table.
+    let identity = replica_identity_sql(outbox, publication);
+    if source.autocreate == PublicationAutocreate::Filtered
+        && stream.slot.is_none()
+        && identity.is_none()
+    {
         return Some(Finding::warning(
             format!(
                 "Publication {name} does not include table {table}; `run` will add the table on the first start."
@@ -165,16 +196,15 @@ pub(super) fn check_membership(
             ),
         ));
     }
+
+    let mut statements = Vec::from_iter(identity);
+    statements.push(publication_addition(source, &[outbox]));
     Some(Finding::error(
         format!(
             "Publication {name} does not include table {table}, so the table's events will not be sent. Adding \
              the table will not recover earlier events."
         ),
-        sql_with_recovery_hint(
-            add_tables(source, publication, &[outbox]),
-            stream,
-            &missed_events_advice(config),
-        ),
+        sql_with_recovery_hint(statements.join("\n"), stream, &missed_events_advice(config)),
     ))
 }
 

@@ -3,11 +3,13 @@
 mod columns;
 mod identity;
 
-use super::alteration::{has_only_outboxes, set_option};
+use super::alteration::{has_only_outboxes, publish_only_inserts, set_option};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{advice, sql};
-use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts, quoted};
+use crate::source::postgres::{
+    Database, OutboxFacts, PublicationFacts, PublishedTable, StreamFacts, quoted,
+};
 use columns::{affected_statements, check_unpublished_columns};
 use identity::{check_identity_columns, check_missing_identity};
 
@@ -24,14 +26,12 @@ pub(super) fn findings(
     };
     let tables = publication.published_as(outbox).unwrap_or_default();
     findings.extend(check_partitions(outbox, publication, stream, config));
-    match outbox.table.usable_identity {
-        false => findings.extend(check_missing_identity(outbox, publication, stream, config)),
-        true => {
-            let check_identity = |table: &&PublishedTable| {
-                check_identity_columns(table, outbox, publication, config)
-            };
-            findings.extend(tables.iter().find_map(check_identity));
-        }
+    if outbox.lacks_identity_for(publication) {
+        findings.extend(check_missing_identity(outbox, publication, stream, config));
+    } else {
+        let check_identity =
+            |table: &&PublishedTable| check_identity_columns(table, outbox, publication, config);
+        findings.extend(tables.iter().find_map(check_identity));
     }
     let check_filter =
         |table: &&PublishedTable| check_row_filter(table, outbox, publication, stream, config);
@@ -97,15 +97,14 @@ fn check_row_filter(
     // The filter may be one of several shards, so no fix removes it.
     let fix = if side_effect.is_empty() {
         advice("check that another connector sends the other rows")
-    } else if has_only_outboxes(publication, stream) {
-        sql(set_option(&config.source, "publish = 'insert'"))
-    } else if table.has_column_list {
-        advice("move the outbox to a publication of its own, with publish = 'insert'")
+    } else if has_only_outboxes(publication, stream)
+        || table.has_column_list
+        || outbox.refused_identity_columns().next().is_some()
+    {
+        publish_only_inserts(publication, stream, &config.source)
     } else {
-        sql(format!(
-            "ALTER TABLE {} REPLICA IDENTITY FULL;",
-            quoted(&table.name)
-        ))
+        let statement = format!("ALTER TABLE {} REPLICA IDENTITY FULL;", quoted(&table.name));
+        sql(Database::with_lock_timeout(&statement))
     };
     Some(Finding::warning(
         format!(

@@ -2,12 +2,13 @@
 
 use postgres_protocol::escape::escape_identifier;
 
-use super::alteration::{add_tables, create_with_setup, is_created_on_startup};
+use super::alteration::{create_with_setup, is_created_on_startup};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{advice, sql};
 use crate::source::postgres::{
     Facts, OutboxFacts, PublicationAutocreate, RoleFacts, RowSecurity, SnapshotMode, SourceOptions,
+    publication_addition,
 };
 
 /// Reports each privilege that the role lacks, with the statement that grants it.
@@ -157,7 +158,8 @@ fn check_publication_addition(
         && stream.slot.is_none()
         && !publication.all_tables;
 
-    let missing_tables = publication.lacks(&stream.tables);
+    let mut missing_tables = publication.lacks(&stream.tables);
+    missing_tables.retain(|outbox| !outbox.lacks_identity_for(publication));
     let may_add = |outbox: &&OutboxFacts| publication.may_alter && outbox.owned;
     if !is_added_on_startup || missing_tables.iter().all(may_add) {
         return None;
@@ -167,7 +169,7 @@ fn check_publication_addition(
         "Publication {} is missing tables that match table.include.list, and role {} may not add them.",
         source.publication, role.name
     );
-    let fix = add_tables(source, publication, &missing_tables);
+    let fix = publication_addition(source, &missing_tables);
     Some(Finding::error(message, sql(fix)))
 }
 

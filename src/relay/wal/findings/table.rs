@@ -9,7 +9,8 @@ use crate::relay::recovery_command;
 use crate::relay::wal::findings::slot_use::sql_with_recovery_hint;
 use crate::router::{self, MissingColumn};
 use crate::source::postgres::{
-    OtherTable, OutboxFacts, Partition, Storage, StreamFacts, TableKind, UnmatchedEntry, quoted,
+    Database, OtherTable, OutboxFacts, Partition, Storage, StreamFacts, TableKind, UnmatchedEntry,
+    quoted,
 };
 use crate::translate::EventTranslator;
 
@@ -152,7 +153,7 @@ pub(super) fn check_wal_logging(
                 "{subject} is UNLOGGED: its rows are not written to the WAL, so its events will not be sent."
             ),
             sql_with_recovery_hint(
-                format_args!("ALTER TABLE {} SET LOGGED;", quoted(table)),
+                Database::with_lock_timeout(&format!("ALTER TABLE {} SET LOGGED;", quoted(table))),
                 stream,
                 &recovery_hint,
             ),

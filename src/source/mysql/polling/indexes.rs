@@ -55,17 +55,20 @@ fn check_dead(table: &TableMapping, layout: &Layout) -> Option<Finding> {
     }
     let names = layout.definition.columns.iter().map(|it| it.name.as_str());
     let columns = names.filter(|name| dead.uses_column(name) && is_indexable(layout, name));
-    Some(Finding::warning(
-        format!(
-            "Table {} has no index on dead rows, so counting them may scan the whole table.",
-            table.name()
-        ),
-        sql(create_index(
-            layout,
-            "outbox_dead",
-            &Vec::from_iter(columns),
-        )?),
-    ).about(FindingSubject::TableDefinition))
+    Some(
+        Finding::warning(
+            format!(
+                "Table {} has no index on dead rows, so counting them may scan the whole table.",
+                table.name()
+            ),
+            sql(create_index(
+                layout,
+                "outbox_dead",
+                &Vec::from_iter(columns),
+            )?),
+        )
+        .about(FindingSubject::TableDefinition),
+    )
 }
 
 /// Returns whether an index can have a column in full, and leave room for others.

@@ -39,7 +39,9 @@ impl Database {
         let commit = format!("COMMIT {}", creating_xid.get::<_, &str>(0));
 
         let copy = TemporaryCopy::create(self, &options.slot, "test_decoding").await?;
-        let commit_end = self.find_commit_end(OPERATION, copy.name.as_str(), &commit).await;
+        let commit_end = self
+            .find_commit_end(OPERATION, copy.name.as_str(), &commit)
+            .await;
         copy.finish(commit_end).await
     }
 

@@ -138,7 +138,10 @@ impl<'o> SlotTrial<'o> {
         // This copy comes first, so that it has everything that the second has if the slot is moving.
         let copy = TemporaryCopy::create(&self.session, slot, "pgoutput").await?;
         let published = self
-            .consume_copy(PUBLISHED_INSERTS_QUERY, &[&copy.name.as_str(), &end, &publication])
+            .consume_copy(
+                PUBLISHED_INSERTS_QUERY,
+                &[&copy.name.as_str(), &end, &publication],
+            )
             .await;
         let mut published = match copy.finish(published).await {
             Err(error) if error.sqlstate() == Some(UNDEFINED_OBJECT) => return Ok(Decoding::Fails),
@@ -168,12 +171,32 @@ impl<'o> SlotTrial<'o> {
     }
 
     /// Returns the positions of the events in a `test_decoding` copy.
-    async fn find_events(&self, copy: &str, end: PgLsn, outboxes: &[OutboxFacts]) -> Result<Vec<PgLsn>, SourceError> {
+    async fn find_events(
+        &self,
+        copy: &str,
+        end: PgLsn,
+        outboxes: &[OutboxFacts],
+    ) -> Result<Vec<PgLsn>, SourceError> {
         let (schemas, names) = list_tables(outboxes);
         // Consuming the copy moves its `catalog_xmin`, so this comes first.
-        let unaltered: Vec<String> = self.session.query_one(OPERATION, UNALTERED_TABLES_QUERY, &[&copy]).await?.get(0);
+        let unaltered: Vec<String> = self
+            .session
+            .query_one(OPERATION, UNALTERED_TABLES_QUERY, &[&copy])
+            .await?
+            .get(0);
 
-        self.consume_copy(OUTBOX_INSERTS_QUERY, &[&copy, &end, &schemas, &names, &self.counts_former_tables, &unaltered]).await
+        self.consume_copy(
+            OUTBOX_INSERTS_QUERY,
+            &[
+                &copy,
+                &end,
+                &schemas,
+                &names,
+                &self.counts_former_tables,
+                &unaltered,
+            ],
+        )
+        .await
     }
 
     /// Returns the positions that `sql` selects from the whole copy.

@@ -7,7 +7,7 @@ use super::Step;
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
 use crate::guarantee::source::{Publication, Wal};
 use crate::support::missing_events::run_as_printed;
-use crate::support::services::{Services, scratch_dir};
+use crate::support::services::{Services, scratch_dir, skip_before_postgres};
 
 /// Returns a connector that has never run, after [`administer`] has run `sql`. The application owns the
 /// outbox, and the connector's role has only REPLICATION, SELECT and a publication of the inserts.
@@ -87,6 +87,45 @@ async fn setup_adds_a_table_without_a_key_to_a_publication_of_deletes() {
         .follow_while_writing(&[Rows::Kept], Step::script(&script))
         .await;
     deployment.start().await;
+    deployment.assert_unharmed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn table_is_not_published_if_its_deletes_would_fail() {
+    if skip_before_postgres(18) {
+        return;
+    }
+    let sql = "ALTER PUBLICATION $N DROP TABLE outbox;
+        ALTER PUBLICATION $N SET (publish = 'insert, update, delete');
+        ALTER TABLE outbox DROP CONSTRAINT outbox_pkey; GRANT $N_app TO $N";
+    let mut deployment = deployment_after(sql).await;
+    deployment.set("publication.autocreate.mode", "filtered");
+    let setup = &deployment.relay.setup;
+
+    let (code, log) = setup.run_until_exit();
+    assert!(code == 3 && log.contains("REPLICA IDENTITY FULL"), "{log}");
+
+    let refusal = "without generated column 'kind'";
+    for change in [
+        "ADD kind text GENERATED ALWAYS AS (aggregatetype) STORED",
+        "REPLICA IDENTITY FULL",
+        "DROP kind, ADD kind text GENERATED ALWAYS AS (aggregatetype) VIRTUAL",
+    ] {
+        administer(&deployment, &format!("ALTER TABLE outbox {change}")).await;
+        let applied = setup.run_command("setup", &["--apply"]);
+        assert!(
+            applied.code == 3 && applied.stderr.contains(refusal),
+            "{applied}"
+        );
+        let (code, log) = setup.run_until_exit();
+        assert!(code == 3 && log.contains(refusal), "{log}");
+        administer(&deployment, "DELETE FROM outbox").await;
+    }
+
+    let check = setup.run_command("check", &[]);
+    let mut steps = Step::script(&fix_below(&check.stdout, refusal));
+    steps.push(Step::Start);
+    deployment.follow_while_writing(&[Rows::Kept], steps).await;
     deployment.assert_unharmed().await;
 }
 

@@ -5,7 +5,7 @@ use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::sql;
 use crate::relay::wal::findings::alteration::{
-    has_only_outboxes, replica_identity_sql, set_option,
+    has_only_outboxes, publish_only_inserts, replica_identity_sql,
 };
 use crate::source::postgres::{OutboxFacts, PublicationFacts, PublishedTable, StreamFacts};
 
@@ -16,19 +16,25 @@ pub(super) fn check_missing_identity(
     config: &PostgresSettings,
 ) -> Option<Finding> {
     let statements = affected_statements(publication)?;
-    let fix = if !outbox.primary_key && has_only_outboxes(publication, stream) {
-        set_option(&config.source, "publish = 'insert'")
+    let fix = match replica_identity_sql(outbox, publication) {
+        Some(identity) if outbox.primary_key || !has_only_outboxes(publication, stream) => {
+            sql(identity)
+        }
+        _ => publish_only_inserts(publication, stream, &config.source),
+    };
+    let qualifier = if outbox.table.usable_identity {
+        " without a generated column"
     } else {
-        replica_identity_sql(outbox, publication)?
+        ""
     };
 
     Some(Finding::warning(
         format!(
-            "Table {} has no replica identity, and publication {} publishes {statements}, so the application's own \
+            "Table {} has no replica identity{qualifier}, and publication {} publishes {statements}, so the application's own \
              {statements} statements on the table will fail.",
             outbox.table.name, config.source.publication
         ),
-        sql(fix),
+        fix,
     ))
 }
 

@@ -9,7 +9,7 @@ use crate::source::postgres::{
     CapturedTable, Database, IgnoreReason, PublicationAutocreate, SourceError, SourceOptions,
     TableKind,
 };
-use crate::source::table::OutboxFacts;
+use crate::source::table::{Generated, OutboxFacts};
 
 /// A captured table that is not an outbox.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +43,27 @@ impl OutboxFacts {
         let covers_partitions = self.primary_key || !self.table.partitioned;
 
         self.table.usable_identity && covers_partitions && !has_generated_identity
+    }
+
+    /// Returns the generated columns that PostgreSQL 18 and later refuse in a replica identity, because
+    /// the publication omits them.
+    pub(crate) fn refused_identity_columns(&self) -> impl Iterator<Item = &String> {
+        let refused = self.columns.iter().filter(|column| {
+            !column.published && !matches!(column.generated, None | Some(Generated::Unpublishable))
+        });
+        refused.map(|column| &column.column.name)
+    }
+
+    /// Returns whether the table's replica identity makes the application's updates or deletes fail
+    /// while the table is in this publication.
+    pub(crate) fn lacks_identity_for(&self, publication: &PublicationFacts) -> bool {
+        let identity = self.identity.as_ref();
+        let has_refused_column = self
+            .refused_identity_columns()
+            .any(|name| identity.is_none_or(|names| names.contains(name)));
+
+        (publication.updates || publication.deletes)
+            && (!self.table.usable_identity || has_refused_column)
     }
 }
 

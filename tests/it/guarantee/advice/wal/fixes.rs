@@ -79,7 +79,7 @@ async fn fixes_for_publications_are_harmless() {
                 DROP_KEY,
             ],
             finding: "does not include table public.outbox",
-            fix: "ADD TABLE",
+            fix: "SET LOCAL lock_timeout",
             ..DEFAULTS
         },
         Case {
@@ -194,6 +194,15 @@ async fn fixes_for_replica_identities_are_harmless() {
             breaking_sql: &[DROP_KEY, DEFERRABLE_KEY, PUBLISH_ALL],
             finding: "has no replica identity",
             fix: "REPLICA IDENTITY FULL",
+            breaks_deletes: true,
+            is_running: true,
+            ..DEFAULTS
+        },
+        Case {
+            breaking_sql: &[GENERATED_COLUMN, FULL_IDENTITY, PUBLISH_ALL],
+            finding: "has no replica identity without a generated column",
+            fix: "SET (publish = 'insert')",
+            min_version: 18,
             breaks_deletes: true,
             is_running: true,
             ..DEFAULTS
