@@ -3,6 +3,7 @@
 mod application;
 mod brokers;
 mod database;
+mod lost_slot;
 mod monitoring;
 mod replica;
 mod report;
@@ -43,7 +44,9 @@ async fn ordinary_month_needs_no_person() {
         if matches!(step, Step::PlantedLoss) {
             assert!(row.tally.missing > 0, "the oracle has not noticed the loss");
         }
-        if !row.is_clean() {
+        if matches!(step, Step::LostSlot) {
+            lost_slot::assert_loss_is_bounded(&site, &row);
+        } else if !row.is_clean() {
             failed.push(name);
         }
     }

@@ -10,7 +10,7 @@ use tokio::time::MissedTickBehavior;
 use tokio_postgres::Client;
 
 use super::database::{self, OUTBOXES};
-use crate::guarantee::oracle::Event;
+use crate::guarantee::oracle::{Event, Promise};
 use crate::guarantee::writer::{new_event, transaction_sql};
 use crate::support::eventually;
 
@@ -41,6 +41,17 @@ impl Journal {
         self.types.iter().flat_map(keys_of).collect()
     }
 
+    pub fn commit_time(&self, id: usize) -> SystemTime {
+        self.times[id - 1]
+    }
+
+    /// Gives up the deleted rows that were written so far, which no snapshot can send.
+    pub fn give_up_deleted_rows(&mut self) {
+        for event in self.new_events.iter_mut().filter(|event| !event.has_row) {
+            event.promise = Promise::Nothing;
+        }
+    }
+
     /// Returns for how much of a period the application could not commit.
     pub fn outage_within(&self, period: Range<SystemTime>) -> Duration {
         let overlaps = self.outages.iter().filter_map(|outage| {
@@ -52,7 +63,7 @@ impl Journal {
 
     /// Returns how long an event has waited while the database was available.
     pub fn wait_of(&self, id: usize, arrival: SystemTime) -> Duration {
-        let commit = self.times[id - 1];
+        let commit = self.commit_time(id);
         let wait = arrival.duration_since(commit).unwrap_or_default();
         wait.saturating_sub(self.outage_within(commit..arrival))
     }

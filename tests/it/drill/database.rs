@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::PathBuf;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio_postgres::{Client, NoTls};
 
 use crate::guarantee::writer::{Rows, postgres_table_sql};
@@ -17,6 +17,7 @@ pub const RELAY_ROLE: &str = "relay";
 pub const OUTBOXES: [(&str, Rows); 2] = [("kept", Rows::Kept), ("deleted", Rows::Deleted)];
 
 const NODES: [&str; 2] = ["a", "b"];
+const MANUAL: &str = include_str!("../../../docs/runbooks/high-availability.md");
 
 pub struct Database {
     dir: PathBuf,
@@ -30,7 +31,7 @@ struct Roles {
 }
 
 impl Database {
-    /// Starts the cluster, with the application's tables and publication, and a permanent slot.
+    /// Starts the cluster, with the application's tables and publication.
     pub async fn start(relay_password: &str) -> Self {
         let dir = scratch_dir("patroni");
         let port = run_dev_script("patroni", &["start", dir.to_str().unwrap()]);
@@ -59,12 +60,45 @@ impl Database {
         );
         database.migrate(&schema).await;
 
-        // A slot that is older than its publication cannot be decoded.
-        let slot = json!({"type": "logical", "database": NAME, "plugin": "pgoutput"});
-        let setting = format!("slots.{NAME}={slot}");
-        database.patronictl("edit-config", &["--set", &setting]);
-        database.wait_until_redundant().await;
+        database.apply_manual_setting("ignore_slots=");
         database
+    }
+
+    /// Makes the connector's slot a permanent one.
+    pub async fn declare_slot(&self) {
+        self.apply_manual_setting("slots.$SLOT={");
+        self.wait_until_redundant().await;
+    }
+
+    /// Leaves the slot only on the primary, where Patroni ignores it.
+    pub async fn remove_slot_copy(&self) {
+        self.apply_manual_setting("slots.$SLOT=null");
+        for node in NODES {
+            eventually("the node has read the change", async || {
+                let config = self.get(node, "/config").await?;
+                config["slots"][NAME].is_null().then_some(())
+            })
+            .await;
+        }
+
+        let Roles { standby, .. } = self.wait_for_roles().await;
+        let session = connect_with_retry(self.read_port(standby, "port"), NAME).await;
+        let sql = format!("SELECT pg_drop_replication_slot('{NAME}')");
+        let drop_copy = async || session.batch_execute(&sql).await.ok();
+        eventually("Patroni no longer advances the copy", drop_copy).await;
+    }
+
+    /// Runs the manual's command for the setting that begins with `prefix`.
+    fn apply_manual_setting(&self, prefix: &str) {
+        let mut settings = MANUAL.lines().filter_map(|line| {
+            let quoted = line.trim().strip_prefix("patronictl edit-config --set ")?;
+            Some(quoted.trim_matches('"'))
+        });
+        let setting = settings.find(|setting| setting.starts_with(prefix));
+
+        let setting = setting.expect("the manual has the setting");
+        let setting = setting.replace("$SLOT", NAME).replace("$PGDATABASE", NAME);
+        self.patronictl("edit-config", &["--set", &setting]);
     }
 
     /// Runs statements as the superuser.
@@ -87,6 +121,14 @@ impl Database {
             .collect()
     }
 
+    /// Waits until a slot keeps every new event.
+    pub async fn wait_for_position(&self) {
+        let session = connect_with_retry(self.port, NAME).await;
+        let sql = "SELECT FROM pg_replication_slots WHERE NOT temporary AND confirmed_flush_lsn IS NOT NULL LIMIT 1";
+        let find_slot = async || session.query_one(sql, &[]).await.ok();
+        eventually("the connector holds a position", find_slot).await;
+    }
+
     /// Waits until a relay streams from the slot, and so has finished any snapshot.
     pub async fn wait_until_slot_is_read(&self) {
         let session = connect_with_retry(self.port, NAME).await;
@@ -102,10 +144,14 @@ impl Database {
     }
 
     pub async fn switch_over(&self) {
+        self.promote_standby().await;
+        self.wait_until_redundant().await;
+    }
+
+    pub async fn promote_standby(&self) {
         let Roles { primary, standby } = self.wait_for_roles().await;
         self.patronictl("switchover", &["--leader", primary, "--candidate", standby]);
         self.wait_for_promotion(standby).await;
-        self.wait_until_redundant().await;
     }
 
     /// Kills the primary's node, and starts it again once the standby has taken over.
@@ -169,8 +215,12 @@ impl Database {
     }
 
     async fn status(&self, node: &str) -> Option<Value> {
+        self.get(node, "/patroni").await
+    }
+
+    async fn get(&self, node: &str, path: &str) -> Option<Value> {
         let address = format!("127.0.0.1:{}", self.read_port(node, "api-port"));
-        serde_json::from_str(&http::try_get(&address, "/patroni").await?).ok()
+        serde_json::from_str(&http::try_get(&address, path).await?).ok()
     }
 
     fn read_port(&self, node: &str, file: &str) -> u16 {

@@ -5,13 +5,14 @@ use std::fs::File;
 use std::io::Write;
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 
+use super::database::NAME;
 use crate::support::services::{dev_script_path, scratch_dir, send_signal};
 use crate::support::worker::{RestApi, program};
 use crate::support::{eventually, free_port, http};
@@ -164,6 +165,14 @@ impl Replica {
                 Some(task["state"] == "RUNNING" && task["worker_id"] == self.api.address)
             }
         }
+    }
+
+    /// Runs one of outboxd's commands for the connector, with this replica's settings.
+    pub fn run_command(&self, arguments: &[&str]) -> Output {
+        let mut command = program();
+        command.args(arguments).arg(format!("connector:{NAME}"));
+        command.arg("--worker").arg(&self.worker_file);
+        command.output().expect("run outboxd")
     }
 
     pub fn write_to_log(&self, heading: &str) {

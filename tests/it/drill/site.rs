@@ -127,17 +127,21 @@ impl Site {
         }
     }
 
-    pub async fn summarise(&self) -> String {
+    /// Returns the missing events of the steps that have ended.
+    pub fn missing_events(&self) -> Vec<usize> {
         let mut missing = self.oracle.missing();
         missing.retain(|id| *id < self.first_id);
+        missing
+    }
 
+    pub async fn summarise(&self) -> String {
         let alerts = match &self.monitoring {
             Some(monitoring) => report::list(monitoring.describe_active().await),
             None => "unknown, because only outboxd has rules".to_owned(),
         };
         format!(
             "Events still missing: {}\nAlerts still active: {alerts}",
-            missing.len()
+            self.missing_events().len()
         )
     }
 

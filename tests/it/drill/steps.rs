@@ -3,6 +3,7 @@
 use uuid::Uuid;
 
 use super::database::{NAME, OUTBOXES, RELAY_ROLE};
+use super::lost_slot;
 use super::site::Site;
 use super::workers::{DATABASE_SECRET, KAFKA_SECRET, topic_of};
 
@@ -11,6 +12,9 @@ use super::workers::{DATABASE_SECRET, KAFKA_SECRET, topic_of};
 const ORDER: &str = "order";
 const PAYMENT: &str = "payment";
 const REFUND: &str = "refund";
+
+/// The load before the connector is registered. Half of it is left for the snapshot.
+const EARLIER_EVENTS: usize = 20;
 
 #[derive(Clone, Copy)]
 pub enum Step {
@@ -30,11 +34,12 @@ pub enum Step {
     MorePartitions,
     RecreatedTopic,
     KafkaPassword,
+    LostSlot,
     PlantedLoss,
 }
 
 /// The steps that can be selected, each with its group and its name.
-const STEPS: [(&str, &str, Step); 17] = [
+const STEPS: [(&str, &str, Step); 18] = [
     ("relay", "rollout", Step::Rollout),
     ("relay", "kill", Step::Kill),
     ("relay", "update", Step::Update),
@@ -51,6 +56,7 @@ const STEPS: [(&str, &str, Step); 17] = [
     ("brokers", "more-partitions", Step::MorePartitions),
     ("brokers", "recreated-topic", Step::RecreatedTopic),
     ("brokers", "kafka-password", Step::KafkaPassword),
+    ("unprotected", "lost-slot", Step::LostSlot),
     ("self-test", "planted-loss", Step::PlantedLoss),
 ];
 
@@ -95,6 +101,7 @@ impl Step {
             Self::MorePartitions => add_partitions(site).await,
             Self::RecreatedTopic => recreate_topic(site).await,
             Self::KafkaPassword => rotate_kafka_password(site).await,
+            Self::LostSlot => lost_slot::switch_over_without_copy(site).await,
             Self::PlantedLoss => plant_loss(site).await,
         }
     }
@@ -119,10 +126,16 @@ async fn start_replicas(site: &mut Site) {
     site.workers.replicas[1].start().await;
     site.start_monitoring().await;
 
-    site.workers.register().await;
-    site.database.wait_until_slot_is_read().await;
     site.application
         .start(site.database.port, &[ORDER, PAYMENT]);
+    site.application.wait_for_writes(EARLIER_EVENTS).await;
+
+    site.workers.register().await;
+    site.database.wait_for_position().await;
+    site.application.journal().give_up_deleted_rows();
+
+    site.database.wait_until_slot_is_read().await;
+    site.database.declare_slot().await;
 }
 
 async fn update_connector(site: &mut Site) {

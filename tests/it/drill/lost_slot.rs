@@ -1,0 +1,70 @@
+//! A switchover with a slot that Patroni only ignores. The loss must be short, and in a stored gap.
+
+use std::ops::Range;
+use std::time::{Duration, SystemTime};
+
+use fancy_regex::Regex;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use super::report::Row;
+use super::site::Site;
+
+/// The longest time of writes that may be missing.
+const MAX_LOSS: Duration = Duration::from_secs(10);
+/// The load of 30 s, so that a loss that grows until the person comes exceeds that limit.
+const UNATTENDED_EVENTS: usize = 300;
+const RESUMPTION: &str = "ran setup --resume";
+
+pub async fn switch_over_without_copy(site: &mut Site) {
+    site.database.remove_slot_copy().await;
+    site.database.promote_standby().await;
+    site.application.wait_for_writes(UNATTENDED_EVENTS).await;
+
+    site.count_intervention(RESUMPTION);
+    let output = site.workers.replicas[0].run_command(&["setup", "--apply", "--resume"]);
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Judges the step, whose row has a loss, a page and a person by design.
+pub fn assert_loss_is_bounded(site: &Site, row: &Row) {
+    // A new process knows only what is stored.
+    let output = site.workers.replicas[0].run_command(&["gaps", "list"]);
+    let list = String::from_utf8_lossy(&output.stdout);
+    println!("\n{list}");
+    let periods = Vec::from_iter(list.lines().filter_map(parse_period));
+    assert!(!periods.is_empty(), "no gap is stored: {output:?}");
+
+    let journal = site.application.journal();
+    let missing = site.missing_events();
+    for &id in &missing {
+        let commit = journal.commit_time(id);
+        let is_covered = periods.iter().any(|period| period.contains(&commit));
+        assert!(is_covered, "no gap covers event {id}, of {commit:?}");
+    }
+
+    if let Some((&first, &last)) = missing.first().zip(missing.last()) {
+        let loss = journal.wait_of(first, journal.commit_time(last));
+        println!("The missing events span {loss:.1?} of writes, all inside a stored gap.");
+        assert!(loss <= MAX_LOSS, "the loss is too long");
+    }
+
+    let reports = &row.alerts_and_crashes;
+    assert!(reports.iter().any(|report| report.contains("(page")));
+    assert!(!reports.iter().any(|report| report.contains("ended with")));
+    assert_eq!(row.interventions, [RESUMPTION]);
+    assert_eq!(row.tally.out_of_order, 0);
+}
+
+/// Returns the period between a line's first two times, including the whole of its last second.
+fn parse_period(line: &str) -> Option<Range<SystemTime>> {
+    let pattern = Regex::new(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d").unwrap();
+    let mut times = pattern.find_iter(line).map(|time| {
+        let time = format!("{}Z", time.unwrap().as_str().replace(' ', "T"));
+        SystemTime::from(OffsetDateTime::parse(&time, &Rfc3339).expect("a time in UTC"))
+    });
+
+    let start = times.next()?;
+    let end = times.next()?;
+    Some(start..end + Duration::from_secs(1))
+}
