@@ -24,6 +24,7 @@ pub(crate) mod java_properties;
 mod json_path;
 mod key_source;
 mod lateness;
+mod log_ends;
 mod lsn;
 mod name;
 pub(crate) mod name_adjustment;
@@ -92,6 +93,7 @@ pub use json_path::JsonPath;
 pub(crate) use json_path::{JsonError, JsonValue};
 pub use key_source::KeySource;
 pub(crate) use lateness::{BacklogSample, BacklogTrend, OldestEvent, is_late};
+pub(crate) use log_ends::LogEnds;
 pub use lsn::{Confirmed, ConfirmedLsn, Lsn, ParseLsnError};
 pub(crate) use name::Naming;
 pub use name::{

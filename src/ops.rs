@@ -22,6 +22,7 @@ mod metrics;
 mod monitor;
 mod overview;
 mod page;
+mod progress;
 mod quarkus;
 mod readiness;
 mod recent_errors;
@@ -60,6 +61,7 @@ pub(crate) use traces::{
 };
 
 pub(crate) use blockers::BlockerView;
+pub(crate) use progress::AttemptStage;
 pub(crate) use skips::{SKIP_TIMEOUT, SkipOrder, SkipRefusal};
 pub(crate) use verdict::ProblemView;
 pub(crate) use worker_status::WorkerStatus;

@@ -22,6 +22,10 @@ pub struct CaptureView {
 }
 
 impl CaptureView {
+    /// The age in seconds above which the job is known to be stopped or behind. It adds an entry
+    /// every five minutes even if the database is idle.
+    pub(crate) const MAX_IDLE_AGE: u32 = 6 * 60;
+
     /// Returns the time until the oldest undelivered change can expire, in seconds.
     pub(crate) fn headroom(self) -> Option<u64> {
         Some(self.retention?.saturating_sub(self.lag))

@@ -43,6 +43,14 @@ impl OldestEvent {
         Self::with_age(Duration::try_from_secs_f64(seconds.max(0.0)).unwrap_or(Duration::MAX))
     }
 
+    /// Judges the pending rows of a table. Without a column for the creation time, they have no age.
+    pub(crate) fn of_rows(pending: u64, age_seconds: Option<f64>) -> Self {
+        if pending == 0 {
+            return Self::None;
+        }
+        age_seconds.map_or(Self::Unknown, Self::with_age_seconds)
+    }
+
     /// Judges a commit time. Both times must be from the same clock.
     pub(crate) fn committed_at(commit: Timestamp, now: Timestamp) -> Self {
         let micros = u64::try_from(now.0.saturating_sub(commit.0)).unwrap_or_default();

@@ -19,6 +19,7 @@ use super::metrics::{
     CaptureMetrics, ConnectorMetrics, Handles, HealthSample, Metrics, OVERFLOW_TOPIC_LABEL,
     QueueMetrics, Stages, TableBacklog, TableMetrics, bool_to_f64, u64_to_f64, unix_seconds,
 };
+use super::progress::ProgressWatch;
 use super::recent_errors::RecentErrors;
 use super::registrar::Registration;
 use super::skips::Skips;
@@ -59,6 +60,7 @@ struct StatusInner {
     gaps: Mutex<GapWatch>,
     verdict: Mutex<VerdictState>,
     delay: Mutex<DelayWatch>,
+    progress: Mutex<ProgressWatch>,
     trend: Mutex<Trend>,
     /// The backlog of each polled table.
     tables: Mutex<BTreeMap<String, Arc<Mutex<TableBacklog>>>>,
@@ -99,6 +101,7 @@ impl ConnectorStatus {
             gaps: Mutex::default(),
             verdict: Mutex::default(),
             delay: Mutex::default(),
+            progress: Mutex::default(),
             trend: Mutex::default(),
             tables: Mutex::default(),
             registration: OnceLock::new(),
@@ -233,6 +236,11 @@ impl ConnectorStatus {
         }
     }
 
+    /// Returns the record of progress, to which the loops report. The guard must not be kept.
+    pub(crate) fn progress(&self) -> MutexGuard<'_, ProgressWatch> {
+        self.shared.progress.lock()
+    }
+
     /// Reports that the connector is disconnected because of a transient error and will retry.
     pub(crate) fn report_waiting(&self, problem: Problem) {
         self.set_state(ConnectorHealthState::Waiting(problem));
@@ -240,6 +248,7 @@ impl ConnectorStatus {
 
     /// Reports that another instance is delivering and this one will take over when it stops.
     pub(crate) fn report_standby(&self, problem: Problem) {
+        self.progress().on_standby();
         self.set_state(ConnectorHealthState::Standby(problem));
     }
 
@@ -391,6 +400,11 @@ impl ConnectorStatus {
             .record_progress(now, any_events, confirmed);
     }
 
+    /// Records a confirmed position that an earlier connection had already reached.
+    pub(crate) fn set_confirmed(&self, now: SystemTime, confirmed: ConfirmedLsn) {
+        self.shared.counters.record_progress(now, false, confirmed);
+    }
+
     /// Sets the number and size of unacknowledged events, and the enqueue time of the oldest one.
     pub fn set_in_flight(&self, events: usize, bytes: usize, oldest: Option<Instant>) {
         let metrics = self.metrics();
@@ -446,6 +460,10 @@ impl ConnectorStatus {
 
     /// Records the state of the slot. `None` means that the slot does not exist.
     pub fn record_slot(&self, view: Option<&SlotView>) {
+        if let Some(view) = view {
+            self.record_wal_end(view);
+        }
+
         let inactive_duration = self.slot_watch().record(view, clock::now());
         self.shared
             .metrics

@@ -1,7 +1,8 @@
 //! Collects the facts from which a running connector's delay and the trend of its backlog follow.
 //!
 //! Polled tables report the age of their oldest row. A log is delivered in commit order, so its
-//! oldest event is the first one in flight.
+//! oldest event is the first one in flight. With none in flight, the delay is zero only if the
+//! reader is near the end of the log.
 
 #[cfg(test)]
 mod tests;
@@ -12,8 +13,8 @@ use std::time::{Duration, Instant, SystemTime};
 use super::ConnectorStatus;
 use crate::clock;
 use crate::model::{
-    BacklogSample, BacklogTrend, Cause, OldestEvent, Problem, Timestamp, format_age, is_late,
-    scale_interval,
+    BacklogSample, BacklogTrend, CaptureView, Cause, LogEnds, Lsn, OldestEvent, Problem, SlotView,
+    Timestamp, format_age, is_late, scale_interval,
 };
 
 /// The time for which a delivered event's delay stands for that of the next one. If reading is the
@@ -33,6 +34,9 @@ pub(super) struct DelayWatch {
     oldest_commit: Option<Timestamp>,
     /// The time and the delay of the log's last delivered event.
     last_delivery: Option<(Instant, OldestEvent)>,
+    wal_ends: LogEnds<Lsn>,
+    /// Whether a change log's reader may have late events ahead of it.
+    is_far_behind: bool,
     /// The size of a change log's backlog.
     log_backlog: Option<u64>,
     /// The samples of the last period, while the connector is behind.
@@ -85,6 +89,28 @@ impl ConnectorStatus {
         watch.last_delivery = Some((clock::now(), watch.judge(commit, now)));
     }
 
+    /// Records where the WAL ends at the start of a stream.
+    pub(crate) fn set_initial_wal_end(&self, end: Lsn) {
+        self.delay_watch().wal_ends = LogEnds::starting_at(end);
+    }
+
+    /// Records where the WAL ends now, and how far the slot has come.
+    pub(super) fn record_wal_end(&self, slot: &SlotView) {
+        let Some((confirmed, lag)) = slot.confirmed_flush.zip(slot.confirmed_lag) else {
+            return;
+        };
+
+        let current_end = Lsn::new(confirmed.offset().saturating_add(lag));
+        let mut watch = self.delay_watch();
+        watch.wal_ends.observe(current_end, clock::now());
+        watch.wal_ends.pass(|end| *end <= confirmed);
+    }
+
+    /// Sets whether the unread part of a change log may have events that are already late.
+    pub(crate) fn set_far_behind(&self, is_far_behind: bool) {
+        self.delay_watch().is_far_behind = is_far_behind;
+    }
+
     /// Returns whether events are late or halfway there, so that the backlog's size is needed.
     pub(crate) fn is_behind(&self) -> bool {
         !self.delay_watch().samples.is_empty()
@@ -110,14 +136,32 @@ impl ConnectorStatus {
     fn oldest_in_log(&self, now: Instant) -> OldestEvent {
         let is_ready = self.health().check_ready(now).is_ok();
         let (in_flight, _) = self.counters().unacknowledged();
+        let unread = self.oldest_unread(now);
 
         let watch = self.delay_watch();
         match (watch.oldest_commit, watch.last_delivery) {
             (Some(commit), _) if in_flight > 0 => watch.judge(commit, clock::wall_time().into()),
             // A connector that does not read its log cannot know what is in it.
             _ if !is_ready || self.counters().is_snapshot_running() => OldestEvent::Unknown,
-            (_, Some((at, delay))) if now < at + scale_interval(LAST_DELAY_LIFETIME) => delay,
-            _ => OldestEvent::None,
+            (_, Some((at, delay))) if now < at + scale_interval(LAST_DELAY_LIFETIME) => {
+                delay.max(unread)
+            }
+            _ => unread,
+        }
+    }
+
+    /// Judges the part of the log that has not been read, or not even captured.
+    fn oldest_unread(&self, now: Instant) -> OldestEvent {
+        let capture_age = self.capture_view().map_or(0, |capture| capture.age);
+        let is_capture_stale = capture_age > u64::from(CaptureView::MAX_IDLE_AGE);
+        let confirmed = self.confirmed();
+
+        let mut watch = self.delay_watch();
+        watch.wal_ends.pass(|end| Some(*end) <= confirmed);
+        if is_capture_stale || watch.is_far_behind || watch.wal_ends.is_far_behind(now) {
+            OldestEvent::Unknown
+        } else {
+            OldestEvent::None
         }
     }
 

@@ -202,6 +202,12 @@ impl ConnectorStatus {
 
     fn stoppage(&self, now: Instant) -> Option<Problem> {
         let mut problem = self.health().check_ready(now).err()?;
+        if problem.cause == Cause::Starting
+            && let Some(unresolved) = self.progress().unresolved()
+        {
+            return Some(unresolved);
+        }
+
         let age = clock::wall_time().duration_since(problem.since);
         if problem.cause == Cause::Starting
             && !self.counters().is_snapshot_running()

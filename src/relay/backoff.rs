@@ -1,8 +1,8 @@
-//! Retry backoff and the progress tracking that resets it.
+//! The delays between retries.
 
 use std::time::Duration;
 
-use crate::model::{ConfirmedLsn, ExponentialBackoff, Lsn, scale_interval};
+use crate::model::{ExponentialBackoff, scale_interval};
 use crate::sink::RetryDelay;
 
 /// The delays between a relay's attempts.
@@ -11,13 +11,24 @@ pub(in crate::relay) struct Backoff(ExponentialBackoff);
 
 impl Backoff {
     /// Kept short because the server releases the slot within milliseconds of a client crash.
-    const INITIAL_DELAY: Duration = Duration::from_millis(50);
+    pub(in crate::relay) const INITIAL_DELAY: Duration = Duration::from_millis(50);
     const MAX_DELAY: Duration = Duration::from_secs(30);
     /// The minimum delay for [`RetryDelay::Long`].
     const MIN_LONG_DELAY: Duration = Duration::from_secs(5);
+    /// Short enough that delivery resumes within 5 s of the database, after an outage of any length.
+    const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(2);
 
     pub(in crate::relay) fn new() -> Self {
-        let delays = ExponentialBackoff::new(Self::INITIAL_DELAY, scale_interval(Self::MAX_DELAY));
+        Self::up_to(Self::MAX_DELAY)
+    }
+
+    /// Creates the delays for attempts that cost the database little more than a connection.
+    pub(in crate::relay) fn for_reconnects() -> Self {
+        Self::up_to(Self::MAX_RECONNECT_DELAY)
+    }
+
+    fn up_to(max_delay: Duration) -> Self {
+        let delays = ExponentialBackoff::new(Self::INITIAL_DELAY, scale_interval(max_delay));
         Self(delays.with_jitter(fastrand::Rng::new()))
     }
 
@@ -36,72 +47,9 @@ impl Backoff {
     }
 }
 
-/// The progress of successive streams, used to decide whether retrying is effective. Resending
-/// events does not count as progress.
-#[derive(Debug, Default)]
-pub(in crate::relay) struct StreamProgress {
-    /// The highest position that any stream has confirmed.
-    max_confirmed: Lsn,
-    /// The start position of the current stream, if any.
-    start_lsn: Option<Lsn>,
-}
-
-impl StreamProgress {
-    /// Records the start position of a stream.
-    pub(in crate::relay) fn on_stream_start(&mut self, start_lsn: Lsn) {
-        self.start_lsn = Some(start_lsn);
-    }
-
-    /// Discards the highest position, which is meaningless in a different WAL history.
-    pub(in crate::relay) fn reset(&mut self) {
-        self.max_confirmed = Lsn::ZERO;
-    }
-
-    /// Records the position confirmed at the end of an attempt. Returns whether this attempt got
-    /// further than all earlier attempts.
-    pub(in crate::relay) fn on_attempt_end(&mut self, confirmed: ConfirmedLsn) -> bool {
-        let baseline = self
-            .start_lsn
-            .take()
-            .map(|start_lsn| start_lsn.max(self.max_confirmed));
-        let has_advanced = baseline.is_some_and(|baseline| confirmed.lsn() > baseline);
-        if has_advanced {
-            self.max_confirmed = confirmed.lsn();
-        }
-        has_advanced
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_higher_confirmed_lsn_counts_as_progress() {
-        let confirmed = |lsn| ConfirmedLsn::everything_before(Lsn::new(lsn));
-        let mut progress = StreamProgress::default();
-        assert!(
-            !progress.on_attempt_end(confirmed(100)),
-            "snapshot without a slot"
-        );
-        progress.on_stream_start(Lsn::new(200));
-        assert!(
-            !progress.on_attempt_end(confirmed(200)),
-            "snapshot with a slot"
-        );
-        progress.on_stream_start(Lsn::new(200));
-        assert!(progress.on_attempt_end(confirmed(300)));
-        for _ in 0..2 {
-            // The server did not receive the confirmation and resent the same events.
-            progress.on_stream_start(Lsn::new(200));
-            assert!(!progress.on_attempt_end(confirmed(300)));
-        }
-        progress.on_stream_start(Lsn::new(300));
-        assert!(progress.on_attempt_end(confirmed(301)));
-        progress.reset();
-        progress.on_stream_start(Lsn::new(10));
-        assert!(progress.on_attempt_end(confirmed(11)));
-    }
 
     /// Returns whether the delay is the nominal value minus at most 25% jitter.
     fn is_about(delay: Duration, nominal_ms: u64) -> bool {

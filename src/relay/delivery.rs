@@ -13,6 +13,7 @@
 //! - `limits` follows the connector's share of the memory budget.
 //! - `gather` lets the sink's batches grow during a backlog.
 //! - `resume` remembers what was sent on earlier connections to the source.
+//! - `high_water` tells progress from repetition.
 //! - `exactly_once` writes records and their position in Kafka transactions.
 //! - `isolation` finds and remembers a rejected event, and `dead_letter` builds its replacement.
 //! - `blockers` names the event that others wait for, and skips it on request.
@@ -41,6 +42,7 @@ pub(super) mod exactly_once;
 mod gather;
 mod health;
 pub(super) mod heartbeat;
+mod high_water;
 mod isolation;
 mod lifecycle;
 mod limits;
@@ -73,6 +75,7 @@ use blockers::Blockers;
 use broker_health::BrokerHealth;
 use connection::SinkConnection;
 use gather::Gathering;
+use high_water::HighWaterMark;
 use isolation::{Isolation, RowPosition};
 use monitoring::Monitoring;
 use report_wait::ReportWait;
@@ -103,6 +106,7 @@ pub(super) struct Delivery {
 
     // What the source has sent, and may send again.
     resume: ResumeHistory,
+    high_water: HighWaterMark,
     /// The time at which the database connection was lost.
     disconnected_at: Option<Instant>,
 

@@ -1,7 +1,8 @@
 //! Runs a relay's attempts and retries them according to the error class (rule R9).
 //!
 //! An unknown producer error rewinds indefinitely, with backoff. After startup, a fatal error
-//! leaves the process running, and the attempt is repeated every 30 s.
+//! leaves the process running, and the attempt is repeated every 30 s. Only progress, as
+//! `ops::progress` defines it, resets a backoff.
 
 use std::time::Duration;
 
@@ -9,9 +10,10 @@ use super::backoff::Backoff;
 use super::error::{Failure, RunFailure};
 use super::stop::Stop;
 
+use crate::clock;
 use crate::config::{OnFatal, Settings};
-use crate::model::{ErrorClass, Problem, scale_interval};
-use crate::ops::{self, DesiredState, Runbook};
+use crate::model::{Cause, ErrorClass, Problem, scale_interval};
+use crate::ops::{self, AttemptStage, DesiredState, Runbook};
 use crate::sink::RetryDelay;
 
 /// The retry interval while the connector is in the failed state.
@@ -36,7 +38,7 @@ pub(crate) struct RunContext<'c> {
 
 /// A relay from a source to the sink, which the supervisor runs in repeated attempts.
 ///
-/// The supervisor calls [`Self::has_progressed`] after each attempt, and then exactly one of
+/// The supervisor calls [`Self::on_progress`] after an attempt that made any, and then exactly one of
 /// [`Self::on_error`], [`Self::reset`] and [`Self::shutdown`]. A pause adds a reset, even before the
 /// first attempt, and a stop during the delay after an error adds the shutdown. An error that ends
 /// the run is not followed by a shutdown.
@@ -58,7 +60,8 @@ pub(super) trait Relay<'c> {
     ///
     /// The supervisor awaits the result, so the attempt must end soon after `stop` is requested. It
     /// must watch this signal rather than the context's, because a pause triggers only this one. While
-    /// it waits, it must keep reporting the connector as alive.
+    /// it waits, it must keep reporting the connector as alive. It must report its progress, and that
+    /// it is idle, to [`ops::ConnectorStatus::progress`], or the last error is reported for ever.
     ///
     /// # Errors
     /// [`Failure::Overdue`] means that work was abandoned because of the stop, and is treated like
@@ -70,9 +73,8 @@ pub(super) trait Relay<'c> {
     /// Once true, it must stay true.
     fn has_started(&self) -> bool;
 
-    /// Returns whether the last attempt got further than earlier attempts. This resets the backoff, so
-    /// an attempt that only repeats an earlier one must not count.
-    fn has_progressed(&mut self) -> bool;
+    /// Resets whatever the relay increases with each failed attempt.
+    fn on_progress(&mut self) {}
 
     /// Returns whether the relay has finished its work, as it does for `outboxd skip`. Otherwise an
     /// attempt that succeeds without a stop is followed by another.
@@ -157,6 +159,7 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
     let mut retries = Retries {
         status,
         backoff: Backoff::new(),
+        reconnects: Backoff::for_reconnects(),
         last_logged: None,
     };
 
@@ -167,11 +170,14 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
             continue;
         }
 
+        let started = clock::now();
         let outcome = run_attempt(&mut relay, desired_state).await;
-        if relay.has_progressed() {
-            retries.backoff.reset();
-            retries.last_logged = None;
+        let stage = status.progress().end_attempt();
+        if stage == AttemptStage::Progressed {
+            relay.on_progress();
         }
+        retries.on_attempt_end(stage);
+
         let error = match outcome {
             // The desired state changed, possibly only briefly.
             Ok(()) | Err(Failure::Overdue) if !stop.is_requested() && !relay.is_done() => {
@@ -186,6 +192,7 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
         relay.on_error(&error).await;
         let problem = Runbook::refer(error.to_problem());
         status.record_problem(error.class(), &problem);
+        status.progress().on_error(&problem);
         if error.class() == ErrorClass::Poison {
             status.record_poison_event();
         }
@@ -196,7 +203,9 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
                 retries.after_auth_failure(&problem)
             }
             ErrorClass::Retry | ErrorClass::Rewind => {
-                retries.after_interruption(&problem, error.retry_delay(), R::RESUME_POINT)
+                let delay = retries.next_delay(&error, stage, clock::elapsed(started));
+                retries.report_interruption(&problem, delay, R::RESUME_POINT);
+                delay
             }
             ErrorClass::Fatal | ErrorClass::Poison
                 if error.aborts_snapshot() || (exits_if_never_started && !relay.has_started()) =>
@@ -212,7 +221,7 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
         tokio::select! {
             biased;
             () = stop.requested() => break,
-            () = status.wait_for_change(desired_state) => retries.backoff.reset(),
+            () = status.wait_for_change(desired_state) => {}
             () = status.skips().wait_for_request() => {}
             () = status.alive_during(tokio::time::sleep(delay)) => {}
         }
@@ -226,12 +235,45 @@ pub(super) async fn supervise<'c, R: Relay<'c>>(
 struct Retries<'c> {
     status: &'c ops::ConnectorStatus,
     backoff: Backoff,
+    /// The shorter delays that apply while the connector only waits for its database.
+    reconnects: Backoff,
     /// The problem that was logged last. It is not logged again here, because the process's monitor
     /// repeats a problem that lasts.
     last_logged: Option<Problem>,
 }
 
 impl Retries<'_> {
+    fn on_attempt_end(&mut self, stage: AttemptStage) {
+        if stage == AttemptStage::Progressed {
+            self.backoff.reset();
+            self.reconnects.reset();
+        }
+
+        // The last problem has ended, so its return is news.
+        if stage >= AttemptStage::Idle {
+            self.last_logged = None;
+        }
+    }
+
+    /// Returns the delay after a transient error in an attempt that has lasted for `duration`.
+    fn next_delay(&mut self, error: &Failure, stage: AttemptStage, duration: Duration) -> Duration {
+        // An attempt that has read in vain makes the server repeat that work.
+        let is_cheap = stage != AttemptStage::Reading;
+
+        match (error.cause(), error) {
+            // The time for which a proxy or a timeout has held the attempt counts towards the delay.
+            (Cause::DatabaseUnavailable, _) if is_cheap => {
+                let delay = self.reconnects.next(RetryDelay::Short);
+                delay.saturating_sub(duration).max(Backoff::INITIAL_DELAY)
+            }
+            // The server may still be read-only, or another replica has won the race for the slot.
+            (Cause::Other, Failure::Database(_)) if is_cheap => {
+                self.reconnects.next(RetryDelay::Short)
+            }
+            _ => self.backoff.next(error.retry_delay()),
+        }
+    }
+
     fn after_auth_failure(&mut self, problem: &Problem) -> Duration {
         self.status.report_waiting(problem.clone());
         if self.should_log(problem) {
@@ -244,14 +286,7 @@ impl Retries<'_> {
         self.backoff.next(RetryDelay::Long)
     }
 
-    fn after_interruption(
-        &mut self,
-        problem: &Problem,
-        retry_delay: RetryDelay,
-        resume_point: &str,
-    ) -> Duration {
-        let delay = self.backoff.next(retry_delay);
-
+    fn report_interruption(&mut self, problem: &Problem, delay: Duration, resume_point: &str) {
         self.status.report_waiting(problem.clone());
         if self.should_log(problem) {
             tracing::warn!(
@@ -261,7 +296,6 @@ impl Retries<'_> {
                 delay.as_millis()
             );
         }
-        delay
     }
 
     fn after_failure(&mut self, problem: Problem) -> Duration {

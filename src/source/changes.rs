@@ -31,7 +31,9 @@ pub(crate) use stored_tables::{Deletions, OrderColumns, StoredTables};
 use super::table::{StoredRow, Table};
 use super::{DatabaseError, SourceOrigin};
 use crate::model::finding::Finding;
-use crate::model::{CaptureView, ErrorClass, Problem, RelationId, TableName, Timestamp};
+use crate::model::{
+    CaptureView, ErrorClass, OldestEvent, Problem, RelationId, TableName, Timestamp,
+};
 
 pub(crate) type Result<T> = std::result::Result<T, DatabaseError>;
 
@@ -181,6 +183,15 @@ pub(crate) struct ChangeBatch {
     /// The reasons why reading must not continue, such as changes that were removed unread
     /// (rule R8). The entries of such a batch are not delivered. Warnings are only logged.
     pub(crate) findings: Vec<Finding>,
+}
+
+/// What a count has found in the log after a position.
+#[derive(Default)]
+pub(crate) struct PendingCount {
+    /// `None` if the events cannot be counted in time, or at all.
+    pub(crate) events: Option<u64>,
+    /// The oldest of them, if the count has read the log. Otherwise the caller searches for it.
+    pub(crate) oldest: Option<OldestEvent>,
 }
 
 /// A connection to a change log. After an error, the caller discards it.
@@ -338,6 +349,13 @@ pub(crate) trait ChangeSession: Send + Sync {
         None
     }
 
+    /// Returns whether reading has yet to reach where the log ended at [`follow`](Self::follow), or so
+    /// long ago that an event from then is late. It may always be `false` if a batch without
+    /// [`has_more`](ChangeBatch::has_more) is the end of the log, and other tables take no time to pass.
+    fn is_far_behind(&self) -> bool {
+        false
+    }
+
     // Monitoring and audit
 
     /// Measures the delay of the log and the connector's lag. A session that is used for this is
@@ -358,8 +376,8 @@ pub(crate) trait ChangeSession: Send + Sync {
     }
 
     /// Counts the events after a position, up to a limit of the source's choice.
-    async fn count_pending(&self, _after: &SourcePosition) -> Result<Option<u64>> {
-        Ok(None)
+    async fn count_pending(&self, _after: &SourcePosition) -> Result<PendingCount> {
+        Ok(PendingCount::default())
     }
 
     /// For a log that receives changes some time after their commit, returns a time that divides

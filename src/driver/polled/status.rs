@@ -165,11 +165,7 @@ async fn fetch_status(config: PollConfig<'_>) -> Result<PolledStatus, Failure> {
 
 impl TableStatus {
     fn oldest_row(&self) -> OldestEvent {
-        match self.oldest_pending_seconds {
-            _ if self.pending_rows == 0 => OldestEvent::None,
-            Some(seconds) => OldestEvent::with_age_seconds(seconds),
-            None => OldestEvent::Unknown,
-        }
+        OldestEvent::of_rows(self.pending_rows, self.oldest_pending_seconds)
     }
 
     fn has_publisher(&self) -> Option<bool> {

@@ -32,6 +32,9 @@ pub(in crate::ops) struct TableBacklog {
     #[serde(skip)]
     has_default_mark: bool,
     oldest_pending_seconds: f64,
+    /// Whether the table has no creation time, so that the age above is always zero.
+    #[serde(skip)]
+    is_undated: bool,
     /// Whether the counts are still being refreshed.
     #[serde(skip)]
     is_current: bool,
@@ -44,13 +47,12 @@ pub(in crate::ops) struct TableBacklog {
 
 impl TableBacklog {
     pub(in crate::ops) fn oldest_row(&self) -> OldestEvent {
-        match self.pending_rows {
-            _ if !self.is_current => OldestEvent::Unknown,
-            0 => OldestEvent::None,
-            // A table without a creation time reports no age.
-            _ if self.oldest_pending_seconds <= 0.0 => OldestEvent::Unknown,
-            _ => OldestEvent::with_age_seconds(self.oldest_pending_seconds),
+        if !self.is_current {
+            return OldestEvent::Unknown;
         }
+
+        let age = (!self.is_undated).then_some(self.oldest_pending_seconds);
+        OldestEvent::of_rows(self.pending_rows, age)
     }
 
     /// Returns the reasons why the table's rows need attention.
@@ -157,6 +159,10 @@ impl QueueMetrics {
     /// Adds the number of rows that are waiting for a retry to the recorded backlog.
     pub(crate) fn set_rejected_rows(&self, rows: usize) {
         self.backlog.lock().rejected_rows = rows;
+    }
+
+    pub(crate) fn set_undated(&self, is_undated: bool) {
+        self.backlog.lock().is_undated = is_undated;
     }
 
     pub(crate) fn set_default_mark(&self, has_default_mark: bool) {

@@ -49,7 +49,11 @@ impl ChangeTableStatus {
         };
         let retention = log.retention().await?;
 
-        let status = ChangeStatus::of_session(&mut session, preflight).await?;
+        let mut status = ChangeStatus::of_session(&mut session, preflight).await?;
+        if captured.is_some_and(CaptureProgress::is_stale) {
+            status.oldest = status.oldest.max(OldestEvent::Unknown);
+        }
+
         let position = status
             .position
             .as_ref()

@@ -120,7 +120,9 @@ impl ChangeLoop<'_, '_> {
             }
 
             let batch = self.read_batch().await?;
+            let has_more = batch.has_more;
             self.send_batch(batch).await?;
+            self.report_distance(has_more);
 
             if let Some(problem) = self.session.holdup() {
                 *self.obstacle = Some(problem);
@@ -134,6 +136,17 @@ impl ChangeLoop<'_, '_> {
         let skip = self.skip.as_ref();
         let is_skip_done = skip.is_some_and(|skip| skip.ends_by(self.progress.read()));
         self.state.transaction.is_none() && (self.stop.is_requested() || is_skip_done)
+    }
+
+    /// Reports whether the reader is far from the end of the log, or has nothing left to deliver.
+    fn report_distance(&self, has_more: bool) {
+        let is_far_behind = self.session.is_far_behind();
+        self.status.set_far_behind(is_far_behind);
+
+        let is_sending = self.state.transaction.is_some() || self.delivery.in_flight() > 0;
+        if !(is_far_behind || has_more || is_sending) {
+            self.status.progress().on_idle();
+        }
     }
 
     async fn read_batch(&mut self) -> Result<ChangeBatch, Failure> {
@@ -281,6 +294,9 @@ impl ChangeLoop<'_, '_> {
             self.progress.on_sent(position);
         } else if !self.progress.advance_to(position) {
             return Ok(());
+        } else if self.delivery.in_flight() == 0 {
+            // The ack window does not see this position, which needs no acknowledgement.
+            self.status.progress().on_progress();
         }
 
         *self.obstacle = None;

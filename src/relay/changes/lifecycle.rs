@@ -37,8 +37,6 @@ pub(in crate::relay) struct ChangeRelay<'c> {
     /// The unreadable place in the log that has ended the last attempt. A retry is not healthy until it
     /// has passed that place.
     obstacle: Option<Problem>,
-    /// Whether a position has been stored since the supervisor last checked.
-    has_progressed: bool,
     has_started: bool,
     /// The request of `outboxd skip`, after which the connector is done.
     pub(super) skip: Option<ChangeSkip>,
@@ -56,7 +54,6 @@ impl<'c> ChangeRelay<'c> {
             producer: Producer::new(&context.config.sink),
             progress: None,
             obstacle: None,
-            has_progressed: false,
             has_started: false,
             skip: None,
         }
@@ -95,7 +92,7 @@ impl<'c> ChangeRelay<'c> {
             planner: preflight.planner,
             delivery,
             progress,
-            recorder: Recorder::new(&self.writer, &self.watch, &mut self.has_progressed),
+            recorder: Recorder::new(&self.writer, &self.watch),
             ledger: &self.writer.ledger,
             health,
             stop,
@@ -162,10 +159,6 @@ impl<'c> Relay<'c> for ChangeRelay<'c> {
 
     fn has_started(&self) -> bool {
         self.has_started
-    }
-
-    fn has_progressed(&mut self) -> bool {
-        std::mem::take(&mut self.has_progressed)
     }
 
     fn is_done(&self) -> bool {

@@ -32,7 +32,6 @@ const OVERDUE_GRACE: Duration = Duration::from_secs(1);
 pub(super) struct Recorder<'r, 'c> {
     writer: &'r StateWriter<'c>,
     watch: &'r CaptureMonitor,
-    has_stored: &'r mut bool,
     write: Option<PendingWrite>,
     /// The read of the gaps that is in progress, and the time at which it began.
     reload: Option<(TopicRequest<Loaded>, Instant)>,
@@ -51,15 +50,10 @@ struct PendingWrite {
 }
 
 impl<'r, 'c> Recorder<'r, 'c> {
-    pub(super) fn new(
-        writer: &'r StateWriter<'c>,
-        watch: &'r CaptureMonitor,
-        has_stored: &'r mut bool,
-    ) -> Self {
+    pub(super) fn new(writer: &'r StateWriter<'c>, watch: &'r CaptureMonitor) -> Self {
         Self {
             writer,
             watch,
-            has_stored,
             write: None,
             reload: None,
             next_reload: Instant::now() + scale_interval(RELOAD_INTERVAL),
@@ -207,7 +201,6 @@ impl<'r, 'c> Recorder<'r, 'c> {
 
         self.watch.set_stored(Some(&delivered.position));
         progress.on_stored(delivered);
-        *self.has_stored = true;
         self.has_failed = false;
     }
 }

@@ -9,7 +9,7 @@ use crate::clock;
 use crate::model::OldestEvent;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
-use crate::source::changes::{Change, ChangeSession, SourcePosition};
+use crate::source::changes::{Change, ChangeSession, PendingCount, SourcePosition};
 
 /// The time for which the log is searched for its first pending event.
 const SEARCH_TIME: Duration = Duration::from_secs(10);
@@ -46,15 +46,16 @@ impl ChangeStatus {
         let start = preflight.log_start().filter(|_| preflight.gap.is_none());
         let pending = match &start {
             Some(start) => session.count_pending(start).await?,
-            None => None,
+            None => PendingCount::default(),
         };
 
-        let mut oldest = match &start {
-            Some(start) if pending != Some(0) => {
+        let mut oldest = match (&start, pending.oldest) {
+            (_, Some(oldest)) => oldest,
+            (Some(start), None) if pending.events != Some(0) => {
                 let search = find_oldest(session, &mut preflight.planner, start);
                 search.await.unwrap_or(OldestEvent::Unknown)
             }
-            None if preflight.stored.is_some() => OldestEvent::Unknown,
+            (None, None) if preflight.stored.is_some() => OldestEvent::Unknown,
             _ => OldestEvent::None,
         };
         if is_snapshot_due && preflight.stored.is_some() {
@@ -66,7 +67,7 @@ impl ChangeStatus {
         problems.retain(|finding| finding.severity > Severity::Ok);
         Ok(Self {
             position: preflight.stored,
-            pending,
+            pending: pending.events,
             oldest,
             is_snapshot_due,
             is_claimed,

@@ -23,8 +23,9 @@ impl Delivery {
 
         self.take_reports();
         self.apply_reports()?;
+        let has_progressed = self.track_progress();
         self.forget_acknowledged();
-        self.publish_status();
+        self.publish_status(has_progressed);
 
         // This comes last, so that what was acknowledged before a failure is not sent again.
         self.connection.check()
@@ -78,6 +79,20 @@ impl Delivery {
         Ok(())
     }
 
+    /// Reports a higher position or a first acknowledgement, and returns whether there was one.
+    fn track_progress(&mut self) -> bool {
+        let oldest = self.window.oldest_unacknowledged();
+        let row = self.resume.last_row_before(oldest);
+        let is_first = row.is_some_and(|row| self.high_water.acknowledge(row));
+        let is_higher = self.high_water.confirm(self.window.confirmed().position());
+
+        let has_progressed = is_first || is_higher;
+        if has_progressed {
+            self.status.progress().on_progress();
+        }
+        has_progressed
+    }
+
     /// Discards what was kept in case the records that are now acknowledged would fail.
     fn forget_acknowledged(&mut self) {
         self.resume
@@ -86,9 +101,10 @@ impl Delivery {
         self.update_blockers();
     }
 
-    fn publish_status(&mut self) {
+    fn publish_status(&mut self, has_progressed: bool) {
         self.monitoring.publish(
             &self.window,
+            has_progressed,
             self.deferred.as_ref(),
             &self.broker_health,
             &self.status,

@@ -28,6 +28,10 @@ pub(crate) struct DeliveryHealth<'c> {
     blockage: Option<Problem>,
     /// Whether the stream only retries a failure, whose problem still holds.
     is_retry: bool,
+    /// Whether the error of an earlier attempt may still be unresolved.
+    follows_error: bool,
+    /// The count of progress while there last was a problem, until the resumption has been logged.
+    stalled_at: Option<u64>,
     /// Whether the current reason has yet to be logged.
     needs_logging: bool,
     log_limits: BTreeMap<Cause, RateLimit>,
@@ -42,13 +46,15 @@ impl<'c> DeliveryHealth<'c> {
             current: None,
             blockage: None,
             is_retry: false,
+            follows_error: false,
+            stalled_at: None,
             needs_logging: false,
             log_limits: BTreeMap::new(),
         }
     }
 
     /// Creates the state for a new stream, with any problem that was already logged on an earlier
-    /// stream.
+    /// stream. The error that has ended that stream is reported until this one has recovered.
     pub(crate) fn start_stream(
         status: &'c ConnectorStatus,
         schema: Option<&'c dyn SchemaWatch>,
@@ -58,13 +64,21 @@ impl<'c> DeliveryHealth<'c> {
         let current = previous_reason.or(schema.and_then(SchemaWatch::problem));
         let is_retry = current.is_some() && status.has_failed();
 
+        let unresolved = status.progress().unresolved();
+        let follows_error = unresolved.is_some();
+        let is_finishing = current.is_some() && !is_stalled;
+        let current = current.or(unresolved);
+
         match &current {
-            Some(reason) if !is_stalled => status.report_finishing(reason.clone()),
+            Some(reason) if is_finishing => status.report_finishing(reason.clone()),
             current => status.report_streaming(current.clone()),
         }
+        let stalled_at = current.is_some().then(|| status.progress().steps());
         Self {
             current,
             is_retry,
+            follows_error,
+            stalled_at,
             ..Self::new(status, schema)
         }
     }
@@ -117,21 +131,53 @@ impl<'c> DeliveryHealth<'c> {
     fn update(&mut self, stall_reason: Option<Problem>) {
         let is_stalled = stall_reason.is_some();
         let current = stall_reason.or_else(|| self.schema?.problem());
+        let is_finishing = current.is_some() && !is_stalled;
+        let current = current.or_else(|| self.unresolved_error());
+
+        if current.is_some() {
+            self.stalled_at = Some(self.status.progress().steps());
+        } else {
+            self.log_recovery();
+        }
         if current == self.current {
             return;
         }
 
         self.needs_logging = is_stalled;
         match current.clone() {
-            Some(problem) if is_stalled => self.status.report_degraded(problem),
-            Some(problem) => self.status.report_finishing(problem),
+            Some(problem) if is_finishing => self.status.report_finishing(problem),
+            Some(problem) => self.status.report_degraded(problem),
             None => {
                 self.log_limits.clear();
-                tracing::info!("Delivery has resumed.");
                 self.status.clear_degraded();
             }
         }
         self.current = current;
+    }
+
+    fn unresolved_error(&mut self) -> Option<Problem> {
+        if !self.follows_error {
+            return None;
+        }
+
+        let unresolved = self.status.progress().unresolved();
+        self.follows_error = unresolved.is_some();
+        unresolved
+    }
+
+    /// Logs the end of a problem. Only progress shows that delivery has resumed.
+    fn log_recovery(&mut self) {
+        let Some(stalled_at) = self.stalled_at else {
+            return;
+        };
+
+        let steps = self.status.progress().steps();
+        if steps != stalled_at {
+            self.stalled_at = None;
+            tracing::info!("Delivery has resumed.");
+        } else if let Some(problem) = &self.current {
+            tracing::info!("The problem ({}) is no longer observed.", problem.cause);
+        }
     }
 
     /// Returns the current problem if it has yet to be logged, and its cause's limit allows that.

@@ -9,7 +9,7 @@ use super::broker_health::BrokerHealth;
 use super::connection::SinkConnection;
 use super::limits::window_limits;
 use super::resume::ResumeHistory;
-use super::{Delivery, Isolation, Monitoring, ReportWait, RowPosition, Schemas};
+use super::{Delivery, HighWaterMark, Isolation, Monitoring, ReportWait, RowPosition, Schemas};
 use crate::config::DeliveryOptions;
 use crate::model::{Blocker, Problem};
 use crate::ops::ConnectorStatus;
@@ -24,6 +24,7 @@ pub(super) struct Inheritance {
     pub(super) reason: Option<Problem>,
     /// The rows that are not sent again.
     pub(super) history: Option<ResumeHistory>,
+    pub(super) high_water: HighWaterMark,
     pub(super) isolation: Isolation,
     /// The known schema IDs, which let delivery resume while the registry is unavailable.
     schemas: SchemaCache,
@@ -68,6 +69,7 @@ impl Delivery {
             resume: inherited
                 .history
                 .unwrap_or_else(|| ResumeHistory::new(limits.resume_transactions)),
+            high_water: inherited.high_water,
             disconnected_at: None,
             isolation: inherited.isolation,
             blockers: Blockers::new(inherited.skipped),
@@ -116,6 +118,7 @@ impl Delivery {
         Inheritance {
             reason,
             history: Some(replace(&mut self.resume, ResumeHistory::new(0))),
+            high_water: take(&mut self.high_water),
             isolation: take(&mut self.isolation),
             schemas: take(&mut self.schemas.cache),
             skipped: take(&mut self.blockers.skipped),

@@ -40,6 +40,7 @@ impl Monitoring {
     pub(super) fn publish(
         &mut self,
         window: &AckWindow<Checkpoint>,
+        has_progressed: bool,
         deferred: Option<&DeferredRecord>,
         broker_health: &BrokerHealth,
         status: &ConnectorStatus,
@@ -54,9 +55,12 @@ impl Monitoring {
         broker_health.update_oldest(oldest, has_acknowledged);
 
         let checkpoint = window.confirmed();
-        if has_acknowledged || checkpoint != self.published {
-            self.published = checkpoint;
+        let has_moved = std::mem::replace(&mut self.published, checkpoint) != checkpoint;
+        let is_first_position = has_moved && status.confirmed().is_none();
+        if has_acknowledged || has_progressed || is_first_position {
             status.record_progress(now, has_acknowledged, checkpoint.in_wal());
+        } else if has_moved {
+            status.set_confirmed(now, checkpoint.in_wal());
         }
 
         let oldest_since = oldest.map(|(_, since)| since);

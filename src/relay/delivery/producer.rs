@@ -10,7 +10,7 @@ use super::connection::{SinkConnection, limit_batch_size};
 use super::exactly_once::Guarantee;
 use super::isolation::RowPosition;
 use super::lifecycle::Inheritance;
-use super::{Checkpoint, Delivery};
+use super::{Checkpoint, Delivery, HighWaterMark};
 use crate::config::DeliveryOptions;
 use crate::model::{Cause, Confirmed, ConfirmedLsn, Problem, quantity};
 use crate::ops::ConnectorStatus;
@@ -181,7 +181,7 @@ impl Producer {
         &self.driver
     }
 
-    /// Returns the current delivery, or opens a new one.
+    /// Returns the current delivery, or opens a new one, for an attempt that is about to read events.
     ///
     /// # Errors
     /// Fails if the sink cannot be opened.
@@ -190,6 +190,8 @@ impl Producer {
         limits: &DeliveryOptions,
         status: &ConnectorStatus,
     ) -> Result<&mut Delivery, SinkError> {
+        status.progress().on_reading();
+
         let delivery = match self.delivery.take() {
             Some(delivery) => delivery,
             None => {
@@ -308,6 +310,7 @@ impl Producer {
     pub(crate) async fn reset(&mut self) {
         self.close().await;
         self.inheritance.history = None;
+        self.inheritance.high_water = HighWaterMark::default();
         self.forget_suspects();
     }
 

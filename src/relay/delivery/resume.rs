@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use super::isolation::RowPosition;
 use super::{Checkpoint, Transaction};
-use crate::model::Sequence;
+use crate::model::{Lsn, Sequence};
 use crate::source::postgres::SystemIdentity;
 
 /// The number of handled rows that stands for a whole transaction.
@@ -117,6 +117,11 @@ impl ResumeHistory {
         continuity
     }
 
+    /// Returns where the server's WAL ended when the last connection began.
+    pub(super) fn initial_wal_end(&self) -> Option<Lsn> {
+        self.system.as_ref().map(|system| system.wal_end)
+    }
+
     /// Records a position received in a COMMIT or a keepalive.
     pub(crate) fn on_received(&mut self, position: Checkpoint) {
         self.received = self.received.max(position);
@@ -163,10 +168,19 @@ impl ResumeHistory {
 
     /// Records the oldest record that is still in flight, if any.
     pub(crate) fn set_oldest_in_flight(&mut self, oldest: Option<Sequence>) {
-        let done = self
-            .in_flight
-            .partition_point(|(sequence, _)| oldest.is_none_or(|oldest| *sequence < oldest));
+        let done = self.count_before(oldest);
         self.in_flight.drain(..done);
+    }
+
+    /// Returns the last of the rows that [`Self::set_oldest_in_flight`] is about to forget.
+    pub(super) fn last_row_before(&self, oldest: Option<Sequence>) -> Option<RowPosition> {
+        let index = self.count_before(oldest).checked_sub(1)?;
+        self.in_flight.get(index).map(|(_, row)| *row)
+    }
+
+    fn count_before(&self, oldest: Option<Sequence>) -> usize {
+        self.in_flight
+            .partition_point(|(sequence, _)| oldest.is_none_or(|oldest| *sequence < oldest))
     }
 
     /// Returns the earliest and the latest row of the records in flight with these indexes. They

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::resume::StreamContinuity;
-use super::{Checkpoint, Delivery, Isolation, Transaction};
+use super::{Checkpoint, Delivery, HighWaterMark, Isolation, Transaction};
 use crate::clock;
 use crate::model::{Begin, Lsn, Timestamp};
 use crate::relay::error::Failure;
@@ -16,13 +16,20 @@ impl Delivery {
     /// Records a new connection to `system`.
     pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> StreamContinuity {
         self.disconnected_at = None;
+        self.status.set_initial_wal_end(system.wal_end);
 
         let continuity = self.resume.on_connected(system);
         if continuity != StreamContinuity::Continues {
             self.window.forget_positions();
             self.isolation = Isolation::default();
+            self.high_water = HighWaterMark::default();
         }
         continuity
+    }
+
+    /// Records the slot's position at the start of a stream. To confirm it again is no progress.
+    pub(crate) fn on_stream_start(&mut self, start: Lsn) {
+        self.high_water.confirm(Checkpoint::Wal(start));
     }
 
     /// Records the loss of the connection. Unconfirmed events are resent on the next one.
@@ -143,5 +150,10 @@ impl Delivery {
             self.window.idle_position(wal_end);
         }
         self.resume.on_received(wal_end);
+
+        let initial_end = self.resume.initial_wal_end();
+        if initial_end.is_some_and(|end| self.confirmed().lsn() >= end) {
+            self.status.progress().on_idle();
+        }
     }
 }

@@ -41,8 +41,6 @@ pub(in crate::relay) struct PollRelay<'c> {
     tables: PolledTables,
     guard: TableGuard,
     held_topics: HeldTopics,
-    /// Whether any rows have been marked since the supervisor last checked.
-    has_progressed: bool,
     /// Whether an attempt has inspected the tables and opened a producer.
     has_started: bool,
     first_delivery: FirstDelivery,
@@ -59,7 +57,6 @@ impl<'c> PollRelay<'c> {
             tables: PolledTables::default(),
             guard: TableGuard::new(config),
             held_topics: HeldTopics::new(config.common.router.has_fixed_topic()),
-            has_progressed: false,
             has_started: false,
             first_delivery: FirstDelivery::default(),
         }
@@ -130,7 +127,6 @@ impl<'c> PollRelay<'c> {
                 stop,
                 status,
                 skip: &mut skip,
-                has_marked: &mut self.has_progressed,
                 first_delivery: &mut self.first_delivery,
                 marking: std::mem::replace(&mut marking, initial_marking),
                 timers: Timers::new(clock::now()),
@@ -330,10 +326,6 @@ impl<'c> Relay<'c> for PollRelay<'c> {
 
     fn has_started(&self) -> bool {
         self.has_started
-    }
-
-    fn has_progressed(&mut self) -> bool {
-        std::mem::take(&mut self.has_progressed)
     }
 
     async fn on_error(&mut self, error: &Failure) {

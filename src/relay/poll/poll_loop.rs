@@ -75,8 +75,6 @@ pub(super) struct PollLoop<'t, 'c> {
     pub(super) health: &'t mut DeliveryHealth<'c>,
     pub(super) stop: &'t Stop,
     pub(super) status: &'t ops::ConnectorStatus,
-    /// Set when a row is marked, which shows the supervisor that the attempt has made progress.
-    pub(super) has_marked: &'t mut bool,
     pub(super) first_delivery: &'t mut FirstDelivery,
     /// An operator's order that waits for the withdrawal of its record.
     pub(super) skip: &'t mut Option<ops::SkipOrder>,
@@ -117,6 +115,7 @@ impl PollLoop<'_, '_> {
                 }
                 LoopAction::AbandonLocks => return Err(expired_locks()),
                 LoopAction::Wait(until) => {
+                    self.report_if_idle();
                     self.wait(started, until).await;
                     continue;
                 }
@@ -162,6 +161,19 @@ impl PollLoop<'_, '_> {
         let blockage = Problem::most_urgent(shared.into_iter().chain(tables));
         self.health.set_blockage(blockage);
         self.health.report(self.delivery.stall_reason());
+    }
+
+    /// Reports that this instance has no row left to read or to mark, if that is so.
+    fn report_if_idle(&mut self) {
+        let is_idle = |table: &PolledTable| {
+            table.share.is_empty()
+                || (table.has_nothing_to_read() && !self.unmarked.has_rows(table.id()))
+        };
+
+        if self.tables.iter().all(is_idle) {
+            self.status.progress().on_idle();
+            self.report_health();
+        }
     }
 
     /// Does the work that precedes each read or mark. Returns the reason if the loop must end.

@@ -393,6 +393,7 @@ impl PolledTable {
             oldest,
         } = session.backlog(&self.mapping).await?;
 
+        self.metrics.set_undated(!self.mapping.has_creation_time());
         self.metrics
             .set_backlog(pending, dead, oldest, !self.share.is_empty());
         self.metrics.set_rejected_rows(self.blocked.count());

@@ -23,7 +23,6 @@ use super::slot_guard::SlotGuard;
 use crate::config::PostgresSettings;
 use crate::model::{ErrorClass, Lsn, quantity};
 use crate::ops;
-use crate::relay::backoff::StreamProgress;
 use crate::relay::delivery::Producer;
 use crate::relay::delivery::exactly_once::Guarantee;
 use crate::relay::error::Failure;
@@ -55,11 +54,9 @@ pub(in crate::relay) struct WalRelay<'c> {
     /// The producer, which survives the loss of the database connection (rule R4).
     producer: Producer,
     resumption: Resumption,
-    /// The progress of the attempts, which decides whether the retry delay starts over.
-    progress: StreamProgress,
     /// The time after which the server terminates an unresponsive session (`wal_sender_timeout`).
     session_timeout: Duration,
-    /// The number of consecutive server timeouts with no position confirmed in between.
+    /// The number of consecutive server timeouts without progress in between.
     consecutive_timeouts: u32,
     /// Whether any attempt has started streaming.
     has_streamed: bool,
@@ -67,9 +64,6 @@ pub(in crate::relay) struct WalRelay<'c> {
     has_streamed_since_reset: bool,
     /// The PID of the last stream's server process.
     last_backend_pid: Option<i32>,
-    /// Whether the slot was released since the last attempt. If another client acquired the slot
-    /// first, that client may also exit soon.
-    has_waited_for_slot: bool,
     /// The commit position of the event that stopped the connector.
     stopped_at: Option<Lsn>,
     publication_start: PublicationStartCache,
@@ -103,13 +97,11 @@ impl<'c> WalRelay<'c> {
             run_id: new_run_id().to_string(),
             producer: Producer::new(&config.sink).with_guarantee(Guarantee::for_wal(config)),
             resumption: Resumption::default(),
-            progress: StreamProgress::default(),
             session_timeout: WAL_SENDER_TIMEOUT,
             consecutive_timeouts: 0,
             has_streamed: false,
             has_streamed_since_reset: false,
             last_backend_pid: None,
-            has_waited_for_slot: false,
             stopped_at: None,
             publication_start: PublicationStartCache::default(),
             start_tasks,
@@ -187,15 +179,8 @@ impl<'c> Relay<'c> for WalRelay<'c> {
         self.has_streamed || self.first_start.has_waited()
     }
 
-    fn has_progressed(&mut self) -> bool {
-        let has_waited_for_slot = std::mem::take(&mut self.has_waited_for_slot);
-        let has_progressed =
-            self.progress.on_attempt_end(self.producer.confirmed()) || has_waited_for_slot;
-
-        if has_progressed {
-            self.consecutive_timeouts = 0;
-        }
-        has_progressed
+    fn on_progress(&mut self) {
+        self.consecutive_timeouts = 0;
     }
 
     fn is_done(&self) -> bool {

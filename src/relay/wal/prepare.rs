@@ -55,8 +55,6 @@ pub(crate) struct PreparedStream {
     pub(crate) pending_snapshot: Option<PendingSnapshot>,
     /// The findings, whose warnings have already been logged.
     pub(crate) findings: Vec<Finding>,
-    /// Whether the preflight waited for another reader to release the slot.
-    pub(crate) has_waited_for_slot: bool,
 }
 
 /// The checks and the setup that precede a stream, with the connector's state that they use.
@@ -160,7 +158,6 @@ impl WalPreflight<'_, '_> {
             publication: facts.stream.publication,
             pending_snapshot,
             findings,
-            has_waited_for_slot,
         })
     }
 

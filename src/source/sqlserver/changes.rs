@@ -47,7 +47,7 @@ use tiberius::ToSql;
 use self::commit_time::EntryTime;
 use super::queue::{TableUses, describe_change_table};
 use super::{Session, SqlServerError, SqlServerOptions, quoted, row_to_text, select_expression};
-use crate::model::{Column, Relation, RelationId, TableName};
+use crate::model::{CaptureView, Column, Relation, RelationId, TableName};
 use crate::source::table::{OrderedBatch, OutboxFacts, StoredRow};
 
 /// A connection for reading the change tables of a database.
@@ -102,6 +102,13 @@ pub struct CaptureProgress {
     pub position: LogPosition,
     /// The age of that commit, in seconds.
     pub age: i64,
+}
+
+impl CaptureProgress {
+    /// Returns whether the job is stopped or behind, so that the change tables may lack old events.
+    pub(crate) fn is_stale(self) -> bool {
+        self.age > i64::from(CaptureView::MAX_IDLE_AGE)
+    }
 }
 
 /// The position of a change: its commit and its order within the transaction.

@@ -26,6 +26,7 @@ impl ChangeRelay<'_> {
         stop: &Stop,
     ) -> Result<(), Failure> {
         let RunContext { config, status, .. } = self.context;
+        status.set_starting();
         self.forget_progress().await;
         let delivery = self.producer.open(&config.delivery, status).await?;
         let context = RunContext {
@@ -123,7 +124,7 @@ impl ChangeRelay<'_> {
 
         self.progress = None;
         self.watch.set_stored(Some(end));
-        self.has_progressed = true;
+        status.progress().on_progress();
         Ok(())
     }
 }

@@ -110,13 +110,16 @@ impl<'s, 'c> ScanSender<'s, 'c> {
             self.release_acknowledged();
 
             let pending = self.in_flight.len() + self.retry_queue.len();
+            let rows_acknowledged = rows.rows_read - pending as u64 - skipped;
+            self.sender.status.progress().on_scanned(rows_acknowledged);
             on_progress(ScanProgress {
                 table: rows.table.map(|(_, name)| name),
                 rows_read: rows.rows_read,
-                rows_acknowledged: rows.rows_read - pending as u64 - skipped,
+                rows_acknowledged,
             });
         }
 
+        self.sender.status.progress().on_scan_complete();
         let end = self.snapshot.map_or(Checkpoint::None, Checkpoint::Wal);
         self.sender.delivery.commit(end)
     }

@@ -192,7 +192,7 @@ impl PollLoop<'_, '_> {
         is_key_released: bool,
     ) {
         let id = table.relation().id;
-        *self.has_marked = true;
+        self.status.progress().on_progress();
         self.first_delivery.on_marked(table, rows);
         self.marking = self.marking.after_mark(outcome.count);
         self.unmarked.on_marked(id, rows);

@@ -59,7 +59,6 @@ impl WalRelay<'_> {
 
         let delivery = self.producer.open(&config.delivery, status).await?;
         if let Some(reason) = delivery.on_connected(system.clone()).break_reason() {
-            self.progress.reset();
             log_discontinuity(reason, delivery);
         }
         let origin = WalOrigin {
@@ -69,7 +68,7 @@ impl WalRelay<'_> {
             start: prepared.start,
         };
         self.resumption.resume(delivery, origin)?;
-        self.progress.on_stream_start(prepared.start);
+        delivery.on_stream_start(prepared.start);
 
         let health =
             DeliveryHealth::start_stream(status, Some(&self.schema_guard), delivery.stall_reason());
@@ -159,7 +158,6 @@ impl WalRelay<'_> {
             };
 
             let Some(rows) = prepared.pending_snapshot.take() else {
-                self.has_waited_for_slot |= prepared.has_waited_for_slot;
                 return Ok(Some(prepared));
             };
             self.snapshot(&prepared, rows, stop).await?;

@@ -29,7 +29,7 @@ use super::resume::Located;
 use super::server::LogEnd;
 use super::source::BinlogSource;
 use super::stream::EventStream;
-use crate::model::{Problem, TableName, scale_interval};
+use crate::model::{LogEnds, Problem, TableName, scale_interval};
 use crate::source::DatabaseError;
 use crate::source::changes::{ChangeBatch, ChangeContext, Result};
 use crate::source::mysql::connection::Connection;
@@ -60,6 +60,8 @@ pub(crate) struct BinlogReader {
     holdup: Option<Problem>,
     /// See [`Self::report_visible_at`].
     visible: Option<(LogEnd, Vec<TableName>)>,
+    /// The ends of the log that the session has observed, and that reading has not reached.
+    pub(super) log_ends: LogEnds<LogEnd>,
     /// Whether the stream can be read without waiting.
     is_ready: bool,
     /// Whether the caller waits for new changes, instead of reading to the end of the log.
@@ -93,6 +95,7 @@ impl BinlogReader {
             undecided: None,
             holdup: None,
             visible: None,
+            log_ends: LogEnds::default(),
             is_ready: false,
             is_awaited: false,
             error: None,
@@ -168,6 +171,10 @@ impl BinlogReader {
             Err(error) => self.error = Some(error),
         }
         self.watch_undecided();
+
+        let position = self.assembler.position();
+        self.log_ends
+            .pass(|end| end.compare(position.file(), position.offset()).is_le());
         self.visible.take_if(|(end, outboxes)| {
             let position = self.assembler.position();
             end.compare(position.file(), position.offset()).is_le()

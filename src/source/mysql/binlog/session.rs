@@ -20,14 +20,15 @@ use super::resume::{self, ServerLog, Start};
 use super::retention::BinlogRetention;
 use super::server::{LogState, Variables};
 use super::source::{BinlogSource, BinlogStart};
+use crate::clock;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{
     CaptureView, ErrorClass, MatchError, Problem, RelationId, TableName, Timestamp,
 };
 use crate::source::DatabaseError;
 use crate::source::changes::{
-    ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PositionStore, Result,
-    SideRecord, SourcePosition,
+    ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PendingCount,
+    PositionStore, Result, SideRecord, SourcePosition,
 };
 use crate::source::mysql::catalog;
 use crate::source::mysql::connection::Connection;
@@ -380,6 +381,13 @@ impl ChangeSession for BinlogSession {
         *self.reading.lock() = None;
     }
 
+    fn is_far_behind(&self) -> bool {
+        let reading = self.reading.lock();
+        reading
+            .as_ref()
+            .is_none_or(|reading| reading.reader.log_ends.is_far_behind(clock::now()))
+    }
+
     fn has_outbox(&self) -> bool {
         !self.outboxes.lock().is_empty()
     }
@@ -410,10 +418,10 @@ impl ChangeSession for BinlogSession {
         Ok(unread_bytes(&state, after.get()?))
     }
 
-    async fn count_pending(&self, after: &SourcePosition) -> Result<Option<u64>> {
+    async fn count_pending(&self, after: &SourcePosition) -> Result<PendingCount> {
         let after: &BinlogPosition = after.get()?;
         if after.is_snapshot_due || self.log().await?.has_gap(after).await? {
-            return Ok(None);
+            return Ok(PendingCount::default());
         }
         self.count_after(after).await
     }

@@ -1,6 +1,6 @@
 //! What an audit needs to know about an outbox table: its size, and whether rows were deleted.
 
-use super::{CaptureInstance, ChangeLog};
+use super::{CaptureInstance, CaptureProgress, ChangeLog};
 use crate::model::TableName;
 use crate::source::changes::Deletions;
 use crate::source::sqlserver::{SqlServerError, quoted};
@@ -10,8 +10,6 @@ const STORAGE_SQL: &str = "SELECT SUM(a.used_pages), MAX(p.partition_number) FRO
 const PAGE_BYTES: u64 = 8192;
 /// The value of `__$operation` for a delete, which is lower than all others.
 const DELETE: i32 = 1;
-/// The capture job adds an entry every five minutes even if the database is idle.
-const MAX_CAPTURE_AGE_SECS: i64 = 6 * 60;
 
 /// The space that a table's rows occupy.
 pub(super) struct TableSpace {
@@ -51,7 +49,7 @@ impl ChangeLog {
         if changes.optional_number(1) == Some(DELETE) {
             return Ok(Deletions::Seen);
         }
-        if progress.is_none_or(|progress| progress.age > MAX_CAPTURE_AGE_SECS) {
+        if progress.is_none_or(CaptureProgress::is_stale) {
             return unknown("the capture job is behind; try again when it has caught up");
         }
         if self.storage(table).await?.is_partitioned {

@@ -15,8 +15,8 @@ use super::{
 use crate::model::finding::Finding;
 use crate::model::{CaptureView, Problem, Timestamp, scale_interval};
 use crate::source::changes::{
-    Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PositionStore,
-    Result, SideRecord, SourcePosition,
+    Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PendingCount,
+    PositionStore, Result, SideRecord, SourcePosition,
 };
 use crate::source::table::FetchSize;
 
@@ -345,7 +345,7 @@ impl ChangeSession for ChangeTableSession {
         Ok(Some(self.log.lag(lsn_of(after)?).await?))
     }
 
-    async fn count_pending(&self, after: &SourcePosition) -> Result<Option<u64>> {
+    async fn count_pending(&self, after: &SourcePosition) -> Result<PendingCount> {
         let after = lsn_of(after)?;
         let mut count = 0;
         if let Some(until) = self.newest().await? {
@@ -356,7 +356,10 @@ impl ChangeSession for ChangeTableSession {
                     .await?;
             }
         }
-        Ok(Some(count.min(ChangeLog::MAX_COUNT)))
+        Ok(PendingCount {
+            events: Some(count.min(ChangeLog::MAX_COUNT)),
+            oldest: None,
+        })
     }
 
     /// The boundary is the midpoint of the period that the change tables cover, so that clock skew

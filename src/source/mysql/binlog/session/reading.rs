@@ -7,10 +7,11 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::BinlogSession;
-use crate::model::{TableName, scale_interval};
+use crate::clock;
+use crate::model::{LogEnds, OldestEvent, TableName, scale_interval};
 use crate::source::DatabaseError;
 use crate::source::changes::{
-    Change, ChangeBatch, ChangeContext, ChangeSession, Result, SourcePosition,
+    Change, ChangeBatch, ChangeContext, ChangeSession, PendingCount, Result, SourcePosition,
 };
 use crate::source::mysql::binlog::columns::Outboxes;
 use crate::source::mysql::binlog::findings::Logging;
@@ -31,7 +32,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The interval at which the catalog is searched for further outboxes.
 const LISTING_INTERVAL: Duration = Duration::from_secs(60);
 /// The time after which a count of the pending events is abandoned.
-const COUNT_TIMEOUT: Duration = Duration::from_secs(5);
+const COUNT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An open stream of changes.
 pub(super) struct Reading {
@@ -71,7 +72,9 @@ impl BinlogSession {
         let reader = BinlogReader::open(&self.source, connection, &located, stream, max_bytes);
         let mut reader = reader.await?;
         if server_id.is_some() {
-            reader.report_visible_at(LogEnd::read(&self.connection).await?, self.outboxes());
+            let end = LogEnd::read(&self.connection).await?;
+            reader.log_ends = LogEnds::starting_at(end.clone());
+            reader.report_visible_at(end, self.outboxes());
         }
 
         Ok(Reading {
@@ -110,6 +113,10 @@ impl BinlogSession {
             ensure_not_reset(self, position, &logging.end, was_stalled)
                 .boxed()
                 .await?;
+            reading
+                .reader
+                .log_ends
+                .observe(logging.end.clone(), clock::now());
             self.refresh_outboxes(reading).boxed().await?;
             let standstill = follow_primary(&self.source.options, &logging)
                 .boxed()
@@ -220,26 +227,43 @@ impl BinlogSession {
         find_cause.await.err().unwrap_or(error)
     }
 
-    /// Counts the events after a position. Returns `None` if that takes too long.
-    pub(super) async fn count_after(&self, after: &BinlogPosition) -> Result<Option<u64>> {
+    /// Counts the events after a position and finds the oldest, as far as the time allows.
+    pub(super) async fn count_after(&self, after: &BinlogPosition) -> Result<PendingCount> {
+        let now = self.current_time().await?;
         let start = self.start_reading(Some(after), None, FetchSize::MAX_BYTES);
         let mut reader = start.boxed().await?.reader;
         let outboxes = self.outboxes();
-        let (mut count, deadline) = (0, Instant::now() + COUNT_TIMEOUT);
-        while Instant::now() < deadline {
+
+        let deadline = Instant::now() + COUNT_TIMEOUT;
+        let mut count = 0_u64;
+        let mut first_commit = None;
+        let mut is_complete = false;
+        while !is_complete && Instant::now() < deadline {
             let batch = match reader.read(&mut RowCounter(&outboxes)).await {
-                Err(error) if find_refusal(&error).is_some() => return Ok(None),
+                Err(error) if find_refusal(&error).is_some() => break,
                 batch => batch?,
             };
-            let changes = batch.changes.iter();
-            count += changes
-                .filter(|it| matches!(it, Change::Insert(..)))
-                .count() as u64;
-            if !batch.has_more || count >= BinlogSource::MAX_COUNT {
-                return Ok(Some(count.min(BinlogSource::MAX_COUNT)));
+            for change in &batch.changes {
+                match change {
+                    Change::Begin { committed, .. } => {
+                        first_commit = first_commit.or(Some(*committed))
+                    }
+                    Change::Insert(..) => count += 1,
+                    _ => {}
+                }
             }
+            is_complete = !batch.has_more || count >= BinlogSource::MAX_COUNT;
         }
-        Ok(None)
+
+        let oldest = match first_commit.zip(now) {
+            Some((commit, now)) => OldestEvent::committed_at(commit, now),
+            None if is_complete && count == 0 => OldestEvent::None,
+            None => OldestEvent::Unknown,
+        };
+        Ok(PendingCount {
+            events: is_complete.then_some(count.min(BinlogSource::MAX_COUNT)),
+            oldest: Some(oldest),
+        })
     }
 }
 
