@@ -36,6 +36,9 @@ pub(crate) struct Transaction {
 }
 
 impl Transaction {
+    /// The commit time of a non-transactional message, which has none.
+    pub(super) const NO_TIME: Timestamp = Timestamp(0);
+
     pub(crate) const fn new(commit: Checkpoint, commit_time: Timestamp) -> Self {
         Self {
             commit,

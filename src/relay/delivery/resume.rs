@@ -2,8 +2,8 @@
 //!
 //! The producer and the ack window survive a lost database connection, and a retransmitted
 //! transaction is recognised by its position, ID and commit time. After a permanent failure, the
-//! next producer skips the rows before the first unacknowledged record, even inside a transaction,
-//! unless the WAL has diverged. Only whole transactions are confirmed.
+//! next producer skips the rows before the first unacknowledged record, even inside a transaction.
+//! Only whole transactions are confirmed.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -61,8 +61,8 @@ struct TransactionProgress {
 pub(crate) enum StreamContinuity {
     /// This is the first connection, or the WAL is the same.
     Continues,
-    /// The system is the same but its WAL has diverged, for the given reason. The history is
-    /// invalid.
+    /// The system is the same but its WAL has diverged, for the given reason. Its positions can
+    /// now belong to other transactions.
     Broken(String),
     /// The database system is different, for the given reason.
     OtherSystem(String),
@@ -87,7 +87,7 @@ impl ResumeHistory {
         }
     }
 
-    /// Records a new connection to `system`. Clears the history if the WAL is not the same.
+    /// Records a new connection to `system`. Clears the history if that is another system.
     pub(crate) fn on_connected(&mut self, system: SystemIdentity) -> StreamContinuity {
         let continuity = match &self.system {
             Some(previous) if previous.system_id != system.system_id => {
@@ -110,11 +110,30 @@ impl ResumeHistory {
             _ => StreamContinuity::Continues,
         };
 
-        if continuity != StreamContinuity::Continues {
-            *self = Self::new(self.capacity);
+        match continuity {
+            StreamContinuity::Continues => {}
+            StreamContinuity::Broken(_) => self.on_diverged(system.wal_end),
+            StreamContinuity::OtherSystem(_) => *self = Self::new(self.capacity),
         }
         self.system = Some(system);
         continuity
+    }
+
+    /// Keeps what remains a proof after a failover or a restore (rule R18).
+    ///
+    /// The new WAL reuses the positions and IDs of lost transactions, but not their commit times.
+    /// A non-transactional message has only its position, and is therefore forgotten. The rows in
+    /// flight stay, because the history must still end before them if their producer fails.
+    fn on_diverged(&mut self, wal_end: Lsn) {
+        let can_recur = |transaction: &Transaction| {
+            transaction.commit_time != Transaction::NO_TIME && transaction.commit.lsn() < wal_end
+        };
+        self.completed.retain(can_recur);
+        self.interrupted
+            .take_if(|interrupted| !can_recur(&interrupted.transaction));
+
+        self.furthest = None;
+        self.received = Checkpoint::None;
     }
 
     /// Returns where the server's WAL ended when the last connection began.

@@ -72,7 +72,7 @@ impl Delivery {
     /// is not part of its identity, because it changes when the message is resent.
     pub(crate) fn begin_message(&mut self, begin: Begin) -> Result<(), Failure> {
         let identity = Begin {
-            commit_time: Timestamp(0),
+            commit_time: Transaction::NO_TIME,
             ..begin
         };
         self.begin_with_identity(identity.into(), begin.commit_time)

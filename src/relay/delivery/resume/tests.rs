@@ -22,7 +22,7 @@ fn wal(offset: u64) -> Checkpoint {
 fn transaction(number: u64) -> Transaction {
     Begin {
         final_lsn: Lsn::new(number * 100),
-        commit_time: Timestamp(0),
+        commit_time: Timestamp(1),
         xid: Xid(u32::try_from(number).unwrap()),
     }
     .into()
@@ -123,9 +123,9 @@ fn same_lsn_with_different_xid_or_time_is_new() {
 }
 
 #[test]
-fn different_wal_clears_the_history() {
+fn other_system_or_shorter_wal_clears_the_history() {
     for other in [
-        system(2, 1000),
+        system(2, 100),
         system(1, 50),
         SystemIdentity {
             system_id: "8".to_owned(),
@@ -203,14 +203,43 @@ fn rewind_resumes_at_the_first_unacknowledged_row() {
 }
 
 #[test]
-fn different_wal_after_a_rewind_clears_the_history() {
+fn rows_in_flight_at_a_failover_are_resent_if_their_producer_fails() {
     let mut resume = ResumeHistory::new(100);
     resume.on_connected(system(1, 0));
     send_rows(&mut resume, 1, 5);
+    resume.commit();
     resume.set_oldest_in_flight(Some(Sequence(3)));
-    resume.rewind();
+
     assert!(resume.on_connected(system(2, 900)).break_reason().is_some());
-    assert_eq!(read(&mut resume, 1, 5, 99), [0, 1, 2, 3, 4]);
+    resume.rewind();
+    assert_eq!(read(&mut resume, 1, 5, 99), [3, 4]);
+}
+
+#[test]
+fn new_timeline_skips_only_a_transaction_with_the_same_commit_time() {
+    let at = |commit_time| Transaction {
+        commit_time,
+        ..transaction(1)
+    };
+    let message = at(Transaction::NO_TIME);
+
+    for (sent, received, is_skipped) in [
+        (at(Timestamp(5)), at(Timestamp(5)), true),
+        (at(Timestamp(5)), at(Timestamp(6)), false),
+        (message, message, false),
+    ] {
+        for end in [ResumeHistory::commit, ResumeHistory::on_disconnected] {
+            let mut resume = ResumeHistory::new(100);
+            resume.on_connected(system(1, 0));
+            resume.begin(sent);
+            resume.mark_handled();
+            end(&mut resume);
+
+            resume.on_connected(system(2, 900));
+            resume.begin(received);
+            assert_eq!(resume.is_handled(), is_skipped, "{received:?}");
+        }
+    }
 }
 
 #[test]

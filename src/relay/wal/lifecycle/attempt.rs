@@ -286,7 +286,7 @@ fn log_discontinuity(reason: &str, delivery: &Delivery) {
     let consequence = if delivery.is_transactional() {
         "position in Kafka"
     } else {
-        "slot's position; events delivered after that position will be sent again"
+        "slot's position; later events are sent again unless this instance remembers sending them"
     };
     tracing::warn!(
         "The WAL does not continue from the WAL that was read earlier: {reason}. Resuming from the \
