@@ -31,6 +31,10 @@ pub(super) struct SetupArgs {
     /// pgoutput. Refuses if that would lose an event. If it is interrupted, run it again.
     #[arg(long, requires = "apply", conflicts_with = "take_over")]
     convert_slot: bool,
+    /// Only replace a lost replication slot, so that delivery resumes from the position that outboxd
+    /// has held since. If it is interrupted, run it again.
+    #[arg(long, requires = "apply", conflicts_with_all = ["take_over", "convert_slot"])]
+    resume: bool,
 }
 
 impl SetupArgs {
@@ -44,6 +48,7 @@ impl SetupArgs {
             should_apply: self.apply,
             takes_over: self.take_over,
             converts_slot: self.convert_slot,
+            resumes: self.resume,
         };
         run_command(async {
             driver::set_up(&config, &request, &Terminal).await?;

@@ -54,6 +54,8 @@ pub(super) async fn set_up(
     };
     if request.converts_slot {
         Box::pin(setup.convert_slot()).await
+    } else if request.resumes {
+        Box::pin(setup.resume()).await
     } else if request.should_apply {
         Box::pin(setup.apply()).await
     } else {

@@ -24,6 +24,8 @@ pub(crate) struct SetupRequest {
     pub(crate) takes_over: bool,
     /// Whether the slot is converted to pgoutput, instead of the other steps.
     pub(crate) converts_slot: bool,
+    /// Whether a lost slot is replaced, instead of the other steps.
+    pub(crate) resumes: bool,
 }
 
 /// What `init` needs to know besides the SQL that creates an outbox.

@@ -55,6 +55,11 @@ impl SlotName {
         self.derive("holding")
     }
 
+    /// Returns the name of the slot that holds a new position after this one was lost.
+    pub(crate) fn recovery(&self) -> Self {
+        self.derive("recovery")
+    }
+
     /// Returns the name of the slot that keeps this one's events while it is converted to pgoutput.
     pub(crate) fn conversion_copy(&self) -> Self {
         self.derive("converting")

@@ -465,9 +465,22 @@ impl ConnectorStatus {
         }
 
         let inactive_duration = self.slot_watch().record(view, clock::now());
+        let recovery_slot = self.slot_watch().recovery_slot.clone();
+        let retaining = recovery_slot.as_ref().map(|(_, view)| view).or(view);
         self.shared
             .metrics
-            .record_slot(view, inactive_duration, clock::wall_time());
+            .record_slot(view, retaining, inactive_duration, clock::wall_time());
+    }
+
+    /// Records the slot that retains WAL in place of a lost one, if there is one.
+    pub(crate) fn set_recovery_slot(&self, slot: Option<(String, SlotView)>) {
+        self.slot_watch().recovery_slot = slot;
+    }
+
+    /// Returns the name of that slot.
+    pub(crate) fn recovery_slot(&self) -> Option<String> {
+        let slot = self.slot_watch().recovery_slot.clone();
+        slot.map(|(name, _)| name)
     }
 
     /// Records which slot holds the position until the configured one exists, if any does.

@@ -307,10 +307,11 @@ slot: SlotMetrics::register(name),
     pub(super) fn record_slot(
         &self,
         view: Option<&SlotView>,
+        retaining: Option<&SlotView>,
         inactive_duration: Duration,
         now: SystemTime,
     ) {
-        self.slot.record(view, inactive_duration, now);
+        self.slot.record(view, retaining, inactive_duration, now);
     }
 
     /// Marks the slot metrics as stale, because the server did not respond.

@@ -13,6 +13,8 @@ pub(super) struct SlotWatch {
     has_existed: bool,
     /// The name of the slot that is observed in place of the configured one, during a first start.
     pub(super) holding_slot: Option<String>,
+    /// The name and state of the slot that holds a new position after the configured one was lost.
+    pub(super) recovery_slot: Option<(String, SlotView)>,
     /// The time at which this process first saw the slot inactive. PostgreSQL reports this only in
     /// version 17 and later.
     inactive_since: Option<Instant>,

@@ -234,6 +234,9 @@ impl ConnectorStatus {
             let name = observation.holding_slot.unwrap_or(&self.info().slot);
             problems.extend(slot::problem(name, observation.view, &state));
         }
+        if let Some((name, view)) = &self.slot_watch().recovery_slot {
+            problems.extend(slot::problem(name, Some(view), &state));
+        }
         problems.extend(self.capture_view().into_iter().flat_map(risks::of_capture));
         problems.extend(self.binlog_view().and_then(risks::of_binlog));
         problems.extend(self.lateness(now));

@@ -16,6 +16,7 @@
 //!   brokers at another address.
 //! - `first_start` creates the publication and the slot. Until the slot exists, `holding_slot` keeps
 //!   the position, while `table_wait` waits for an outbox and `snapshot` sends its rows.
+//! - `recovery_slot` holds a new position if the slot is lost, and `failover` protects copied slots.
 //! - `former_slots` and `former_publication` handle a changed `slot.name` or `publication.name`.
 //! - `final_position` restores a slot that a restart of the server has moved back.
 //! - `resumption` starts exactly-once delivery.
@@ -42,6 +43,7 @@ mod conversion;
 mod coverage;
 mod disconnect;
 mod events;
+mod failover;
 mod final_position;
 pub(crate) mod findings;
 mod first_start;
@@ -54,6 +56,7 @@ mod monitor;
 mod peek;
 mod prepare;
 mod publication_start;
+mod recovery_slot;
 mod relations;
 mod resumption;
 pub(super) mod row_order;
@@ -77,6 +80,7 @@ pub(super) use lifecycle::WalRelay;
 pub(crate) use peek::PendingEvent;
 pub(crate) use peek::peek;
 pub(super) use peek::peek_copy;
+pub(crate) use recovery_slot::{has_held_position, release_recovery_slot, replace_lost_slot};
 pub(crate) use skip::skip;
 pub use skip_state::SkipRequest;
 pub(crate) use slot_guard::{check_slot_owner, find_slot_owner};

@@ -77,6 +77,7 @@ async fn watch(host: Arc<dyn WorkerHost>, former: Connector, monitor: Monitor) {
         return;
     };
     let holding = slot.holding();
+    let recovery = slot.recovery();
     let mut gauge = None;
     loop {
         let retained = match host.log_in(&former).await {
@@ -92,7 +93,7 @@ async fn watch(host: Arc<dyn WorkerHost>, former: Connector, monitor: Monitor) {
                 "No connector reads replication slot {slot} any more. It is kept, so that no event is \
                  lost, and retains WAL until the database's disk is full. Register a connector for it, \
                  or give up its pending events and drop it with: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots \
-                 WHERE slot_name IN ('{slot}', '{holding}');"
+                 WHERE slot_name IN ('{slot}', '{holding}', '{recovery}');"
             );
             monitor.add_abandoned_slot(&former.name, slot.as_str())
         });

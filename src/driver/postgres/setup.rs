@@ -3,6 +3,7 @@
 mod conversion;
 mod owner;
 mod polled;
+mod resume;
 mod slot;
 mod statements;
 mod step;
@@ -22,7 +23,7 @@ use crate::relay::wal::findings::conversion::{check_unfinished_conversion, uncon
 use crate::relay::{Failure, check_slot_owner, find_slot_owner, with_blocker_reports};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
-    Backend, Database, Facts, Password, SourceError, SourceOptions, password_verifier,
+    Backend, Database, Facts, Password, SlotFacts, SourceError, SourceOptions, password_verifier,
 };
 
 /// Interval between attempts to acquire a setup lock.
@@ -147,18 +148,31 @@ impl Setup<'_> {
         Ok(())
     }
 
-    pub(super) async fn convert_slot(&self) -> Result<(), CommandError> {
+    /// Opens the session for a flag that changes only the slot, and returns it with its login.
+    async fn connect_for_slot(
+        &self,
+        flag: &str,
+    ) -> Result<(Database, SourceOptions), CommandError> {
         if self.config.polling.is_some() {
-            return Err(CommandError::usage(
-                "--convert-slot does not apply to a polled table, which has no slot",
-            ));
+            return Err(CommandError::usage(format!(
+                "{flag} does not apply to a polled table, which has no slot"
+            )));
         }
 
         let options = self.connection_options().map_err(CommandError::Failed)?;
-        let database = self.connect(&options).await;
-        let database =
-            database.map_err(|error| CommandError::failed(diagnose_login(&error, &options)))?;
+        match self.connect(&options).await {
+            Ok(database) => Ok((database, options)),
+            Err(error) => Err(CommandError::failed(diagnose_login(&error, &options))),
+        }
+    }
 
+    pub(super) async fn resume(&self) -> Result<(), CommandError> {
+        let (database, options) = self.connect_for_slot("--resume").await?;
+        resume::resume(&database, &options, self.config, self.output).await
+    }
+
+    pub(super) async fn convert_slot(&self) -> Result<(), CommandError> {
+        let (database, options) = self.connect_for_slot("--convert-slot").await?;
         let conversion = SlotConversion {
             database: &database,
             options: &options,
@@ -225,6 +239,10 @@ impl Setup<'_> {
                     let is_taken_over = self.request.takes_over && owner.reader_pid.is_none();
                     let difference = check_slot_owner(&owner, config).filter(|_| !is_taken_over);
                     let first_start = database.first_start_facts(&config.source).await?;
+                    let is_lost = !facts.stream.slot.iter().any(SlotFacts::has_position);
+                    if is_lost && first_start.recovery_slot.is_some() {
+                        output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
+                    }
                     let unfinished = check_unfinished_conversion(&first_start, config);
                     admit(difference.into_iter().chain(unfinished), output).and_then(|()| {
                         let mut steps = plan_steps(Some(&facts), &rows, config)?;

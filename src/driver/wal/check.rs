@@ -4,8 +4,8 @@ use std::fmt::Display;
 
 use crate::config::PostgresSettings;
 use crate::driver::Output;
-use crate::model::advice;
 use crate::model::finding::{Finding, FindingSubject, Severity};
+use crate::model::{Cause, advice};
 use crate::relay::cleanup::check_cleanup;
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
@@ -58,6 +58,14 @@ pub(super) async fn check_database(
         config,
         SlotUse::Unknown,
     ));
+    let slot = facts.stream.slot.as_ref();
+    let recovery_slot = first_start.recovery_slot.as_ref();
+    let was_held = wal::has_held_position(&facts.stream, &source.slot);
+    wal::findings::add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
+    // `run` stops at a slot that has been lost, unless it is told to start again.
+    let is_slot_lost = findings
+        .iter()
+        .any(|finding| finding.is_failure() && finding.cause == Some(Cause::PositionLost));
     Box::pin(add_conversion_step(
         &mut findings,
         &database,
@@ -95,7 +103,9 @@ pub(super) async fn check_database(
     if can_replicate && let Err(error) = try_replication_login(source, database.server()).await {
         findings.push(diagnose_replication_login(&error, source));
     }
-    findings.extend(check_preexisting_rows(&database, &facts, config).await);
+    if !is_slot_lost {
+        findings.extend(check_preexisting_rows(&database, &facts, config).await);
+    }
     (
         findings,
         sample_route_values(&database, &facts, config).await,
@@ -140,11 +150,7 @@ async fn check_preexisting_rows(
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     let source = &config.source;
-    // `run` stops at a slot that has been lost, unless it is told to start again.
-    let is_slot_lost = (facts.stream.publication.as_ref()).is_some_and(|it| it.marks(&source.slot))
-        && !source.drop_on_stop
-        && source.snapshot != SnapshotMode::WhenNeeded;
-    if facts.stream.slot.is_some() || source.snapshot == SnapshotMode::NoData || is_slot_lost {
+    if facts.stream.slot.is_some() || source.snapshot == SnapshotMode::NoData {
         return findings;
     }
     for outbox in outboxes_with_data(database, facts).await {

@@ -8,9 +8,11 @@ use crate::driver::{CommandError, Output};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, GapView, OldestEvent, SlotView, format_size, quantity};
 use crate::relay::findings::SlotUse;
-use crate::relay::wal::check_standby_lag;
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
-use crate::relay::wal::findings::{AwaitedTable, check_holding_slot, check_slot};
+use crate::relay::wal::findings::{
+    AwaitedTable, add_recovery_slot, check_holding_slot, check_slot,
+};
+use crate::relay::wal::{check_standby_lag, has_held_position};
 use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
@@ -41,15 +43,19 @@ pub(super) async fn summarize(
     )
 }
 
-/// Returns the state of the configured slot or, until it exists, of the holding slot.
+/// Returns the state of the configured slot, or of the slot that retains WAL in its place.
 pub(super) async fn inspect_slot(config: &PostgresSettings) -> Result<Option<SlotView>, Finding> {
     let source = &config.source;
     let slot = async {
         let database = Database::connect(source).await?;
-        match database.slot_facts(&source.slot).await? {
-            None => database.slot_facts(&source.slot.holding()).await,
-            slot => Ok(slot),
+        let configured = database.slot_facts(&source.slot).await?;
+        if configured.as_ref().is_some_and(|slot| !slot.is_lost()) {
+            return Ok(configured);
         }
+
+        let recovery = database.slot_facts(&source.slot.recovery()).await?;
+        let holding = database.slot_facts(&source.slot.holding()).await?;
+        Ok::<_, SourceError>(recovery.or(configured).or(holding))
     };
     let slot = slot.await.map_err(|error| diagnose_login(&error, source))?;
     Ok(slot.as_ref().map(SlotFacts::view))
@@ -73,9 +79,10 @@ async fn fetch_status(
             Err(error) => unknown(error.to_string()),
         },
     };
-    let mut status = SlotStatus::new(&facts, pending, oldest, config);
-
     let first_start = database.first_start_facts(source).await?;
+    let recovery_slot = first_start.recovery_slot.as_ref();
+    let mut status = SlotStatus::new(&facts, recovery_slot, pending, oldest, config);
+
     let is_claimed = !status.exists && database.is_slot_claimed(&source.slot).await?;
     status.add_first_start(&facts, &first_start, is_claimed, config);
 
@@ -98,6 +105,8 @@ struct SlotStatus {
     exists: bool,
     /// The slot that holds the position of an unfinished first start, if there is one.
     holding_slot: Option<HoldingSlotStatus>,
+    /// The slot that holds a new position after the loss of this one, if there is one.
+    recovery_slot: Option<RecoverySlotStatus>,
     active: bool,
     active_pid: Option<i32>,
     application: Option<String>,
@@ -150,9 +159,16 @@ struct HoldingSlotStatus {
     awaited_table: Option<String>,
 }
 
+#[derive(Debug, Serialize)]
+struct RecoverySlotStatus {
+    slot: String,
+    retained_wal_bytes: Option<u64>,
+}
+
 impl SlotStatus {
     fn new(
         facts: &Facts,
+        recovery_slot: Option<&SlotFacts>,
         pending: Pending,
         oldest: OldestEvent,
         config: &PostgresSettings,
@@ -168,7 +184,7 @@ impl SlotStatus {
             Pending::AtLeast(rows) => (Some(rows), true, None),
             Pending::Unknown(reason) => (None, false, Some(reason)),
         };
-        let problems = collect_problems(facts, config);
+        let problems = collect_problems(facts, recovery_slot, config);
         let gap_list = GapList::from_facts(config, &facts.stream);
         let gaps = gap_list.views(config);
         let unverified = gap_list.unverified_view(config);
@@ -182,6 +198,10 @@ impl SlotStatus {
             slot: config.source.slot.to_string(),
             exists,
             holding_slot: None,
+            recovery_slot: recovery_slot.map(|recovery| RecoverySlotStatus {
+                slot: config.source.slot.recovery().to_string(),
+                retained_wal_bytes: recovery.retained_bytes(),
+            }),
             active: slot.active,
             active_pid: holder.map(|holder| holder.pid),
             application: holder.and_then(|holder| holder.application.clone()),
@@ -295,6 +315,13 @@ impl SlotStatus {
         } else if !self.exists {
             lines.push("state           missing".to_owned());
         }
+        if let Some(recovery) = &self.recovery_slot {
+            let retained = bytes(recovery.retained_wal_bytes);
+            lines.push(format!(
+                "recovery slot   {}, retains {retained}",
+                recovery.slot
+            ));
+        }
         if let Some(holding) = &self.holding_slot {
             let retained = bytes(holding.retained_wal_bytes);
             lines.push(format!(
@@ -377,8 +404,16 @@ impl SlotStatus {
 }
 
 /// Returns the slot's warnings and errors.
-fn collect_problems(facts: &Facts, config: &PostgresSettings) -> Vec<Finding> {
+fn collect_problems(
+    facts: &Facts,
+    recovery_slot: Option<&SlotFacts>,
+    config: &PostgresSettings,
+) -> Vec<Finding> {
     let mut findings = check_slot(&facts.stream, config, SlotUse::Unknown);
+    let slot = facts.stream.slot.as_ref();
+    let was_held = has_held_position(&facts.stream, &config.source.slot);
+    add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
+
     findings.retain(|finding| finding.severity > Severity::Ok);
     findings
 }

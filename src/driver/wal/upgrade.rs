@@ -2,7 +2,9 @@
 
 use postgres_protocol::escape::{escape_identifier, escape_literal};
 
-use crate::source::postgres::{SlotRecord, SourceOptions, slot_mark, wrap_in_do_block};
+use crate::source::postgres::{
+    SlotRecord, SourceOptions, slot_creation_sql, slot_mark, wrap_in_do_block,
+};
 
 /// The first version from which `pg_upgrade` can preserve a slot.
 const PRESERVES_SLOTS: i32 = 170_000;
@@ -15,11 +17,7 @@ pub(super) fn describe_steps(source: &SourceOptions, checked: &str, version: i32
     } else {
         "Your own pg_upgrade preserves the slot, and needs nothing more. Skip the two statements below for it."
     };
-    let failover = if source.failover && version >= PRESERVES_SLOTS {
-        ", failover => true"
-    } else {
-        ""
-    };
+    let create_slot = slot_creation_sql(source);
 
     format!(
         "
@@ -36,7 +34,7 @@ SELECT pg_drop_replication_slot('{slot}');
 
    and create it again afterwards, before writes resume:
 
-SELECT pg_create_logical_replication_slot('{slot}', 'pgoutput'{failover});
+{create_slot}
 
 3. Start outboxd.",
         preparation_sql(source, checked)

@@ -73,10 +73,12 @@ impl SlotMetrics {
         self.inactive_seconds.set(f64::NAN);
     }
 
-    /// Records the state of the slot and the time since it last had a consumer.
+    /// Records the state of the slot and the time since it last had a consumer. `retaining` is the slot
+    /// that holds back the server, which is another one after a loss.
     pub(super) fn record(
         &self,
         view: Option<&SlotView>,
+        retaining: Option<&SlotView>,
         inactive_duration: Duration,
         now: SystemTime,
     ) {
@@ -84,20 +86,20 @@ impl SlotMetrics {
         self.missing.set(bool_to_f64(view.is_none()));
         let or_nan = |value: Option<u64>| value.map_or(f64::NAN, u64_to_f64);
         self.retained_wal
-            .set(or_nan(view.and_then(|view| view.retained_wal)));
+            .set(or_nan(retaining.and_then(|view| view.retained_wal)));
         self.confirmed_lag
             .set(or_nan(view.and_then(|view| view.confirmed_lag)));
-        let safe_bytes = view.and_then(|view| view.safe_wal_size);
+        let safe_bytes = retaining.and_then(|view| view.safe_wal_size);
         self.safe_wal.set(safe_bytes.map_or(f64::NAN, |safe_bytes| {
             u64_to_f64(safe_bytes.unsigned_abs()).copysign(if safe_bytes < 0 { -1.0 } else { 1.0 })
         }));
         self.wal_limit
-            .set(or_nan(view.and_then(|view| view.wal_limit)));
+            .set(or_nan(retaining.and_then(|view| view.wal_limit)));
         self.active
             .set(bool_to_f64(view.is_some_and(|view| view.active)));
         self.inactive_seconds.set(inactive_duration.as_secs_f64());
         self.catalog_xmin_age
-            .set(or_nan(view.and_then(|view| view.catalog_xmin_age)));
+            .set(or_nan(retaining.and_then(|view| view.catalog_xmin_age)));
         let status = view.and_then(|view| view.wal_status);
         for (label, gauge) in &self.wal_status {
             gauge.set(bool_to_f64(status == Some(*label)));

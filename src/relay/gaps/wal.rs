@@ -7,13 +7,14 @@
 //! - `judgement` decides what an observation means, and `tracker` applies that.
 //! - `open_gaps` holds the gaps, and `resolution` lets audits close them.
 //! - `store` keeps the ledger and the last `mark` in the publication's comment.
-//! - `first_start` covers the time before the slot exists.
+//! - `first_start` covers the time before the slot exists, and `lost_slot` that after its loss.
 //! - `streamed` remembers the latest events.
 
 mod check;
 mod first_start;
 mod inspection;
 mod judgement;
+mod lost_slot;
 mod mark;
 mod open_gaps;
 mod resolution;

@@ -14,6 +14,7 @@ mod new_outboxes;
 mod other_tables;
 mod publication;
 mod published;
+mod recovery_slot;
 mod role;
 mod schema_guard;
 mod server;
@@ -25,11 +26,13 @@ mod warning_log;
 
 pub(crate) use alteration::replica_identity_sql;
 pub(crate) use awaited_table::AwaitedTable;
+pub(super) use copied_database::is_copied_database;
 pub(crate) use holding_slot::check_holding_slot;
 pub(super) use isolation::{Isolated, exclusions};
 pub(super) use new_outboxes::NewOutboxes;
 pub(super) use other_tables::describe_ignored_tables;
 pub(crate) use publication::check_generated_identity;
+pub(crate) use recovery_slot::{add_recovery_slot, check_recovery_slot_left};
 pub(super) use schema_guard::SchemaGuard;
 pub(crate) use server::{check_standbys, check_synchronous_standby_names};
 pub(crate) use slot::existing_rows_warning;
@@ -97,7 +100,7 @@ fn complete(
     }
 
     let mut findings = server::findings(&facts.server, slot);
-    if holding_slot.is_none() {
+    if holding_slot.is_none() && first_start.recovery_slot.is_none() {
         findings.extend(first_start::findings(facts, source, awaited.is_some()));
     }
     findings.extend(role::findings(facts, config));

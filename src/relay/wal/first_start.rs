@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::failover::apply_failover;
 use super::findings::AwaitedTable;
 use super::holding_slot::HoldingSlot;
 use super::table_wait::TableWait;
@@ -106,7 +107,7 @@ impl<'c> FirstStart<'c> {
 
             let note = self.gaps.observe_first_start(session).await?;
             let name = &self.holding_slot.name;
-            let held = session.create_named_slot(name, false).await?;
+            let held = session.create_named_slot(name, source.failover).await?;
             tracing::info!("Created replication slot {name}, which holds position {held}.");
 
             self.holding_slot.on_held(session, note, false).await?;
@@ -261,6 +262,12 @@ impl<'c> FirstStart<'c> {
 
         // The snapshot's own transaction is read-only.
         let writer = self.gaps.servers().connect(source, Some(&server)).await?;
+        let name = &self.holding_slot.name;
+        apply_failover(&*writer, source, name).await?;
+        if !source.drop_on_stop && self.gaps.has_read_system(&*writer).await? {
+            // The snapshot replaces a lost slot, whose gap must not wait for all rows to be sent.
+            self.gaps.on_position_held(&*writer, name).await?;
+        }
         self.holding_slot.on_held(&*writer, note, true).await?;
         Ok(snapshot)
     }
@@ -293,10 +300,18 @@ impl<'c> FirstStart<'c> {
                      events written in the meantime. Waiting for the slot to be dropped: \
                      SELECT pg_drop_replication_slot('{slot}')"
                 ),
-                Some("42704" | "55000") => {
+                Some("42704") => {
                     return Err(SourceError::Unusable(format!(
-                        "replication slot {holding_slot} was dropped, or the server removed the WAL at the snapshot's \
-                         position before all rows were sent, so replication slot {slot} cannot start there \
+                        "another client dropped replication slot {holding_slot} before all rows were sent, so \
+                         replication slot {slot} cannot start at the snapshot's position; if a cluster manager such \
+                         as Patroni drops unknown slots, see `outboxd runbook high-availability`"
+                    ))
+                    .into());
+                }
+                Some("55000") => {
+                    return Err(SourceError::Unusable(format!(
+                        "the server removed the WAL at the snapshot's position in replication slot {holding_slot} \
+                         before all rows were sent, so replication slot {slot} cannot start there \
                          ({error}); raise max_slot_wal_keep_size, or set snapshot.mode=no_data and send the rows \
                          with `outboxd replay`"
                     ))

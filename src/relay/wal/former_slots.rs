@@ -3,6 +3,7 @@
 //! A new slot would begin after the events that wait in the old one. It is therefore copied from that
 //! one, together with its gaps and its known outboxes. The old slot is reported, and never dropped.
 
+use super::failover::apply_failover;
 use super::slot_guard::recognise_destination;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
@@ -19,7 +20,7 @@ use crate::source::postgres::{
 struct FormerSlot {
     record: RecordedSlot,
     stored: Stored,
-    /// The slot or else its holding slot, if either exists.
+    /// The slot or else its holding or recovery slot, if any exists.
     existing: Option<(SlotName, SlotFacts)>,
     /// Whether the same connector has read it, with the same publication and destination.
     is_own: bool,
@@ -116,7 +117,9 @@ impl FormerSlots {
             .map(|record| &record.name)
             .chain([&config.source.slot])
         {
-            unrecorded.retain(|slot| slot != known && *slot != known.holding());
+            unrecorded.retain(|slot| {
+                slot != known && *slot != known.holding() && *slot != known.recovery()
+            });
         }
 
         let own = config.identity();
@@ -233,7 +236,9 @@ impl FormerSlots {
 
         match &former.existing {
             None => {}
-            Some((name, _)) if *name == former.record.name => copy(database, name, source).await?,
+            Some((name, _)) if *name != former.record.name.holding() => {
+                copy(database, name, source).await?
+            }
             Some((name, _)) => database.copy_slot(name, &holding_slot).await?,
         }
         Ok(true)
@@ -244,7 +249,7 @@ async fn find_existing(
     database: &dyn SlotSession,
     slot: &SlotName,
 ) -> Result<Option<(SlotName, SlotFacts)>, SourceError> {
-    for name in [slot.clone(), slot.holding()] {
+    for name in [slot.clone(), slot.holding(), slot.recovery()] {
         let facts = database.slot_facts(&name).await?;
         // A database that was built from a dump has the comment of another one.
         if let Some(facts) = facts.filter(|facts| facts.database.as_ref() == Some(&facts.here)) {
@@ -286,11 +291,7 @@ async fn copy(
     database.copy_slot(former, slot).await?;
     tracing::info!("Created replication slot {slot} at the position of {former}, which is kept.");
 
-    if source.failover
-        && let Err(error) = database.enable_failover(source).await
-    {
-        tracing::warn!("Could not enable failover for replication slot {slot}: {error}.");
-    }
+    apply_failover(database, source, slot).await?;
 
     let comment = database.read_comment(source).await?.unwrap_or_default();
     let marked = format!("{comment}; {}", slot_mark(slot));

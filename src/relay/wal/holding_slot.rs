@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
+use super::failover::apply_failover;
 use crate::config::PostgresSettings;
 use crate::model::{Lsn, SlotName};
 use crate::relay::gaps::wal::{FirstStartNote, Gaps, Stored};
@@ -119,6 +120,10 @@ impl<'c> HoldingSlot<'c> {
             self.gaps.check_corrected_names(database, &mut note).await?;
         }
         self.on_held(database, note, has_outbox).await?;
+
+        if slot.failover == Some(false) {
+            apply_failover(database, &self.config.source, &self.name).await?;
+        }
 
         // Earlier attempts may have sent rows that this process does not remember.
         self.gaps.on_backfill(slot.server_lsn.unwrap_or_default());
@@ -241,15 +246,7 @@ impl<'c> HoldingSlot<'c> {
         self.has_successor = true;
 
         let source = &self.config.source;
-        if source.failover
-            && let Err(error) = database.enable_failover(source).await
-        {
-            // Only a warning, because the slot exists and the snapshot is complete.
-            tracing::warn!(
-                "Could not enable failover for replication slot {} (slot.failover=true), so it will not be synchronised to standbys: {error}",
-                source.slot
-            );
-        }
+        apply_failover(database, source, &source.slot).await?;
         database.drop_slot(&self.name).await
     }
 

@@ -60,6 +60,8 @@ pub(in crate::relay) struct WalRelay<'c> {
     consecutive_timeouts: u32,
     /// Whether any attempt has started streaming.
     has_streamed: bool,
+    /// Whether any attempt has waited while another instance read the slot.
+    has_stood_by: bool,
     /// Whether the slot has been read since the last reset, which must then record its position.
     has_streamed_since_reset: bool,
     /// The PID of the last stream's server process.
@@ -100,6 +102,7 @@ impl<'c> WalRelay<'c> {
             session_timeout: WAL_SENDER_TIMEOUT,
             consecutive_timeouts: 0,
             has_streamed: false,
+            has_stood_by: false,
             has_streamed_since_reset: false,
             last_backend_pid: None,
             stopped_at: None,
@@ -161,7 +164,7 @@ impl<'c> Relay<'c> for WalRelay<'c> {
 
     fn describe_pause(&self) -> &'static str {
         match self.gaps.retains_wal() {
-            Some(false) if !self.first_start.holding_slot.is_in_use() => {
+            Some(false) if !self.has_other_slot() => {
                 "There is no usable replication slot, so the server retains no WAL"
             }
             _ => "The server retains all WAL from the slot's position onwards",
@@ -176,7 +179,7 @@ impl<'c> Relay<'c> for WalRelay<'c> {
 
     fn has_started(&self) -> bool {
         // A migration can pass through states that are errors, such as a table without its grant.
-        self.has_streamed || self.first_start.has_waited()
+        self.has_streamed || self.has_stood_by || self.first_start.has_waited()
     }
 
     fn on_progress(&mut self) {

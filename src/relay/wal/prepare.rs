@@ -13,6 +13,7 @@ use super::findings::{AwaitedTable, SchemaGuard, SlotUse, WarningLog};
 use super::first_start::{FirstStart, PendingSnapshot};
 use super::former_publication::FormerPublication;
 use super::former_slots::FormerSlots;
+use super::recovery_slot::{RecoveryOutcome, SlotRecovery};
 use super::slot_guard::{SlotGuard, find_slot_owner, record_owner};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
@@ -67,6 +68,8 @@ pub(super) struct WalPreflight<'p, 'c> {
     pub(super) slot_guard: &'p mut SlotGuard,
     pub(super) first_start: &'p mut FirstStart<'c>,
     pub(super) slot_use: SlotUse,
+    /// Whether this process has watched another instance read the slot.
+    pub(super) has_stood_by: &'p mut bool,
     /// The PID of the previous stream's server process.
     pub(super) last_backend_pid: Option<i32>,
 }
@@ -86,7 +89,7 @@ impl WalPreflight<'_, '_> {
     /// Waits while another instance reads the slot, or while the first outbox is awaited.
     ///
     /// # Errors
-    /// Fails, without creating or altering anything, if a finding prevents streaming.
+    /// Fails if a finding prevents streaming. Nothing is created then, except to stand in for a lost slot.
     pub(super) async fn run(mut self) -> Result<PreparedStream, Failure> {
         let Self {
             config,
@@ -100,7 +103,9 @@ impl WalPreflight<'_, '_> {
         let mut has_waited_for_slot = false;
         let mut is_takeover = false;
         let mut inspection = loop {
-            let inspection = self.inspect(&*database, has_waited_for_slot).await?;
+            let Some(inspection) = self.inspect(&*database, has_waited_for_slot).await? else {
+                continue;
+            };
             let stream = &inspection.facts.stream;
 
             if let Some(awaited) = &inspection.awaited {
@@ -109,6 +114,7 @@ impl WalPreflight<'_, '_> {
                     .await?;
             } else if let Some(holder) = stream.slot.as_ref().and_then(|slot| slot.holder.as_ref())
             {
+                *self.has_stood_by = true;
                 stand_by(&*database, config, holder, self.last_backend_pid, status).await?;
                 has_waited_for_slot = true;
                 is_takeover = holder.is_relay();
@@ -162,11 +168,12 @@ impl WalPreflight<'_, '_> {
     }
 
     /// Inspects and judges the server. If the slot does not exist, the session has then claimed it.
+    /// Returns `None` if it has changed a slot, and must be repeated.
     async fn inspect(
         &mut self,
         database: &dyn SlotSession,
         has_waited_for_slot: bool,
-    ) -> Result<Inspection, Failure> {
+    ) -> Result<Option<Inspection>, Failure> {
         let Self {
             config,
             status,
@@ -180,8 +187,15 @@ impl WalPreflight<'_, '_> {
             tracing::warn!(cause = %Cause::StartBlocked, "{reason}");
         };
 
+        // This comes first, because the slot can be replaced for as long as the recovery slot exists.
+        let is_recovering = database
+            .slot_facts(&options.slot.recovery())
+            .await?
+            .is_some();
         let mut facts = database.inspect(options, &report_wait).await?;
-        if facts.stream.slot.is_none() {
+        let may_be_replaced = |slot: &SlotFacts| slot.is_lost() || (is_recovering && !slot.active);
+        let needs_claim = facts.stream.slot.as_ref().is_none_or(may_be_replaced);
+        if needs_claim {
             database.claim_slot(&options.slot).await?;
             // The previous holder of the claim may have created everything.
             facts = database.facts(options).await?;
@@ -219,6 +233,12 @@ impl WalPreflight<'_, '_> {
             }
         }
 
+        // A standby must judge a missing slot like the instance that was reading it.
+        let slot_use = if *self.has_stood_by && !options.drop_on_stop {
+            SlotUse::InThisProcess
+        } else {
+            slot_use
+        };
         let mut all_findings =
             findings::check_start_isolated(&facts, &first_start, config, slot_use);
         all_findings.extend(former_slots.findings(stream, options));
@@ -229,6 +249,34 @@ impl WalPreflight<'_, '_> {
         gaps.set_facts(stream, findings::exclusions(stream, config));
         self.first_start.on_inspected(stream, awaited.is_some());
         gaps.check(database, Occasion::Check).await?;
+
+        if needs_claim {
+            let recovery = SlotRecovery {
+                database,
+                config,
+                status,
+                gaps,
+                stream,
+                related: &first_start,
+                slot_use,
+            };
+            let outcome = Box::pin(recovery.advance(&all_findings)).await?;
+            if stream.slot.as_ref().is_some_and(SlotFacts::has_position) {
+                database.release_claim().await?;
+            }
+            match outcome {
+                RecoveryOutcome::Unchanged => {}
+                RecoveryOutcome::Changed => return Ok(None),
+                RecoveryOutcome::Refused(warning) => all_findings.push(warning),
+            }
+        }
+        findings::add_recovery_slot(
+            &mut all_findings,
+            stream.slot.as_ref(),
+            first_start.recovery_slot.as_ref(),
+            gaps.has_held_position(),
+            config,
+        );
 
         // Without a stored position, only the slot's age can show that it was recreated.
         if gaps.slot_position().is_none()
@@ -246,13 +294,13 @@ impl WalPreflight<'_, '_> {
         {
             return Err(error.into());
         }
-        Ok(Inspection {
+        Ok(Some(Inspection {
             facts,
             first_start,
             owner,
             findings: all_findings,
             awaited,
-        })
+        }))
     }
 
     /// Puts an existing slot on record, and finishes a first start that was interrupted at its end.

@@ -138,7 +138,7 @@ impl Gaps {
 
     /// Returns the server's timeline history if it may have been promoted since a relay last read the
     /// slot. A promoted server has its own statistics.
-    async fn read_timelines(
+    pub(super) async fn read_timelines(
         &self,
         database: &dyn SlotSession,
         now: &Observation,

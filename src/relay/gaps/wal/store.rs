@@ -97,6 +97,9 @@ pub(super) struct PublicationCheckpoint {
     /// Present in a final checkpoint.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) final_position: Option<FinalPosition>,
+    /// Whether the recorded position is that of a recovery slot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_held: bool,
 }
 
 impl CommentGaps {
@@ -154,6 +157,12 @@ impl Stored {
 
     pub(in crate::relay) const fn has_checkpoint(&self) -> bool {
         self.gaps.checkpoint.is_some()
+    }
+
+    /// Returns whether the recorded position is that of a recovery slot.
+    pub(in crate::relay) fn is_held(&self) -> bool {
+        let checkpoint = self.gaps.checkpoint.as_ref();
+        checkpoint.is_some_and(|checkpoint| checkpoint.is_held)
     }
 
     /// Returns whether this has a later position of the same slot.

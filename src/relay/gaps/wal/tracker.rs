@@ -4,6 +4,7 @@
 //! and apply the result. A *mark* is a point in time before which every event is accounted for.
 
 mod checkpoint;
+mod lost_slot;
 mod outboxes;
 mod publication;
 mod reader;
@@ -69,6 +70,8 @@ pub(super) struct Tracker {
     pub(super) first_xid: Option<Xid>,
     phase: Phase,
     anchor: KnownSlotPosition,
+    /// Whether the anchor is the position of a recovery slot, from which no relay has resumed yet.
+    pub(super) is_held: bool,
     /// The timeline of the anchor and the marks, if it is known.
     pub(super) timeline: Option<u32>,
     /// The position at which this process began to read, or its predecessor did after a clean stop.
@@ -180,6 +183,7 @@ impl Tracker {
                 ..GapBoundary::default()
             });
             self.anchor = KnownSlotPosition::Other(record.clone());
+            self.is_held = gaps.checkpoint.iter().any(|checkpoint| checkpoint.is_held);
             self.timeline = gaps.checkpoint.as_ref().and_then(|it| it.timeline);
             self.streamed.interrupt();
         }
@@ -279,6 +283,7 @@ impl Tracker {
             Reader::OtherRelay => KnownSlotPosition::Other(record),
             Reader::NoRelay => return,
         };
+        self.is_held = false;
 
         // A mark says that no event was missed before it, which requires a checked publication.
         let Some(publication) = publication else {

@@ -6,15 +6,22 @@ use crate::model::finding::Finding;
 use crate::model::sql;
 use crate::relay::gaps::ledger::OutboxOrigin;
 use crate::relay::gaps::wal::Stored;
-use crate::source::postgres::{SourceOptions, StreamFacts, wrap_in_do_block};
+use crate::source::postgres::{
+    SourceOptions, StreamFacts, slot_creation_statement, wrap_in_do_block,
+};
 
-/// Reports a missing slot whose stored state describes other tables of the same names. Unlike a
-/// restore, a failover or `pg_upgrade` keeps their OIDs.
-pub(super) fn check_copy(stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
+/// Returns whether the stored state describes other tables of the same names. Unlike a restore, a
+/// failover or `pg_upgrade` keeps their OIDs.
+pub(crate) fn is_copied_database(stream: &StreamFacts, source: &SourceOptions) -> bool {
     let stored = Stored::from_facts(stream, &source.slot).gaps;
-    let known = stored.known_tables()?;
-    let mut tables = stream.tables.iter().map(|outbox| &outbox.table);
-    let is_copy = tables.any(|it| known.origin(it.id, &it.name) == OutboxOrigin::Replaced);
+    stored.known_tables().is_some_and(|known| {
+        let mut tables = stream.tables.iter().map(|outbox| &outbox.table);
+        tables.any(|table| known.origin(table.id, &table.name) == OutboxOrigin::Replaced)
+    })
+}
+
+/// Reports the missing slot of a copied database.
+pub(super) fn check_copy(stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
     let message = format!(
         "Replication slot {} is missing, although it was in use (according to the comment on publication {}). This \
          database appears to have been built from a dump, which copies that comment but not the slot. If it replaces \
@@ -22,16 +29,17 @@ pub(super) fn check_copy(stream: &StreamFacts, source: &SourceOptions) -> Option
          rows of the outbox, if there are any.",
         source.slot, source.publication
     );
-    is_copy.then(|| Finding::error(message, sql(restart_sql(source))))
+    is_copied_database(stream, source).then(|| Finding::error(message, sql(restart_sql(source))))
 }
 
 /// Returns the statement that creates the slot. If the tables have never had a row, there is nothing
 /// to audit, and it also removes the copied state.
 fn restart_sql(source: &SourceOptions) -> String {
     let (slot, publication) = (&source.slot, escape_literal(source.publication.as_str()));
+    let create_slot = slot_creation_statement(source);
     wrap_in_do_block(&format!(
         "BEGIN
-  PERFORM pg_create_logical_replication_slot('{slot}', 'pgoutput');
+  {create_slot}
   IF NOT EXISTS (SELECT FROM pg_publication_tables CROSS JOIN to_regclass(format('%I.%I', schemaname, tablename)) t
                  LEFT JOIN pg_partition_tree(t) ON true
                  WHERE pubname = {publication} AND pg_relation_size(coalesce(relid, t)) > 0) THEN

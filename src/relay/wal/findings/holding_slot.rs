@@ -3,7 +3,7 @@
 use super::slot::check_compatibility;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, advice, format_size, sql};
+use crate::model::{Cause, SlotName, advice, format_size, sql};
 use crate::relay::delivery::exactly_once::Guarantee;
 use crate::source::postgres::SlotFacts;
 
@@ -22,7 +22,10 @@ pub(crate) fn check_holding_slot(
         // It belongs to a connector with the same slot.name in another database.
         Some(_) if conflict.is_some() => None,
         Some(slot) if holding.is_covered_by(slot) => None,
-        Some(_) => Some(left_behind_finding(holding, config).with_cause(Cause::HoldingSlotLeft)),
+        Some(_) => {
+            let origin = "an unfinished first start has left behind";
+            Some(left_behind_finding(holding, &name, origin, config))
+        }
     }
 }
 
@@ -58,26 +61,36 @@ fn unfinished_start_finding(holding: &SlotFacts, config: &PostgresSettings) -> F
     )
 }
 
-/// Reports a holding slot with transactions that the configured slot has never had.
-fn left_behind_finding(holding: &SlotFacts, config: &PostgresSettings) -> Finding {
+/// Reports a slot with transactions that the configured slot has never had.
+pub(super) fn left_behind_finding(
+    holding: &SlotFacts,
+    name: &SlotName,
+    origin: &str,
+    config: &PostgresSettings,
+) -> Finding {
     let slot = &config.source.slot;
-    let name = slot.holding();
     let problem = format!(
-        "Replication slot {slot} is ahead of slot {name}, which an unfinished first start has left behind. Events \
+        "Replication slot {slot} is ahead of slot {name}, which {origin}. Events \
          that were inserted and deleted between their starts may not have been sent"
     );
     let give_up = format!("SELECT pg_drop_replication_slot('{name}');");
     if holding.is_lost() {
         let message = format!("{problem}, and the server has removed their WAL.");
-        return Finding::warning(message, sql(give_up));
+        return Finding::warning(message, sql(give_up)).with_cause(Cause::HoldingSlotLeft);
     }
 
     let recovery = if Guarantee::for_wal(config).is_some() {
+        let failover = if config.source.failover {
+            "-- on PostgreSQL 17 and later, also run in a session with replication=database:\n\
+             -- ALTER_REPLICATION_SLOT the_new_name (FAILOVER true);\n"
+        } else {
+            ""
+        };
         // The position in Kafka would make the same slot skip them.
         format!(
             "-- to send them, and all later events again, stop outboxd, set slot.name to a new name, and run:\n\
              -- SELECT pg_copy_logical_replication_slot('{name}', 'the new name');\n\
-             -- then drop the slots {slot} and {name}"
+             {failover}-- then drop the slots {slot} and {name}"
         )
     } else {
         format!(
@@ -90,6 +103,7 @@ fn left_behind_finding(holding: &SlotFacts, config: &PostgresSettings) -> Findin
         format!("{problem}. Slot {name} still has them, and retains WAL until it is dropped."),
         sql(format!("{recovery}\n-- or, to give them up:\n-- {give_up}")),
     )
+    .with_cause(Cause::HoldingSlotLeft)
 }
 
 #[cfg(test)]

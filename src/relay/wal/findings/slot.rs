@@ -11,7 +11,7 @@ use crate::relay::recovery_command;
 use crate::relay::wal::findings::SlotUse;
 use crate::source::postgres::{
     APPLICATION_NAME, PublicationFacts, SlotFacts, SnapshotMode, SourceOptions, StreamFacts,
-    slot_marking,
+    slot_creation_sql, slot_marking,
 };
 
 /// Reports every state in which the slot is unusable, or soon will be (rule R8).
@@ -62,7 +62,7 @@ fn missing_slot_finding(
     }
     let evidence = match is_marked {
         true => format!("according to the comment on publication {publication}"),
-        false => "by this process".to_owned(),
+        false => "as this process has seen".to_owned(),
     };
     let message = format!(
         "Replication slot {name} is missing, although it was in use ({evidence}). The slot was dropped or was \
@@ -81,16 +81,9 @@ fn missing_slot_finding(
         message,
         sql(format!(
             "-- create a new slot to capture events from now on:\n{}\n-- then check which events were not sent:\n-- {}",
-            create_slot_sql(name),
+            slot_creation_sql(source),
             recovery_command::missing_events_command(config, None)
         )),
-    )
-}
-
-fn create_slot_sql(name: &SlotName) -> String {
-    format!(
-        "SELECT pg_create_logical_replication_slot({}, 'pgoutput');",
-        escape_literal(name.as_str())
     )
 }
 
@@ -166,7 +159,7 @@ fn check_invalidation(slot: &SlotFacts, config: &PostgresSettings) -> Option<Fin
              -- then send the undelivered events that are still in the table:\n\
              -- {}",
             escape_literal(name.as_str()),
-            create_slot_sql(name),
+            slot_creation_sql(&config.source),
             recovery_command::missing_events_command(config, since_xid)
         )),
     ))
@@ -420,7 +413,7 @@ mod tests {
             &check(&facts, &config, SlotUse::InThisProcess),
             Severity::Error,
             &[
-                "was in use (by this process)",
+                "was in use (as this process has seen)",
                 "pg_create_logical_replication_slot('claims'",
             ],
         );

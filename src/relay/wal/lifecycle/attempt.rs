@@ -17,6 +17,7 @@ use crate::relay::wal::findings::SlotUse;
 use crate::relay::wal::first_start::PendingSnapshot;
 use crate::relay::wal::live_stream::LiveStream;
 use crate::relay::wal::prepare::{PreparedStream, WalPreflight};
+use crate::relay::wal::recovery_slot::retry_if_lost;
 use crate::relay::wal::resumption::GuaranteeStart;
 use crate::relay::wal::snapshot::InitialSnapshot;
 use crate::relay::wal::upstream::{FeedbackTimeouts, Upstream};
@@ -36,10 +37,14 @@ impl WalRelay<'_> {
         let Some(mut prepared) = Box::pin(self.prepare(stop)).await? else {
             return Ok(());
         };
-        let (stream, inbound, system) = tokio::select! {
+        let connection = tokio::select! {
             biased;
-            result = status.alive_during(self.connect(&prepared)) => result?,
+            result = status.alive_during(self.connect(&prepared)) => result,
             () = stop.requested() => return Ok(()),
+        };
+        let (stream, inbound, system) = match connection {
+            Ok(connection) => connection,
+            Err(error) => return Err(retry_if_lost(error, &self.gaps, source).await),
         };
         let translator = self.on_connected(&mut prepared, &system, stream.backend_pid())?;
 
@@ -149,6 +154,7 @@ impl WalRelay<'_> {
                 slot_guard: &mut self.slot_guard,
                 first_start: &mut self.first_start,
                 slot_use,
+                has_stood_by: &mut self.has_stood_by,
                 last_backend_pid: self.last_backend_pid,
             };
             let mut prepared = tokio::select! {
@@ -202,8 +208,10 @@ impl WalRelay<'_> {
         Ok(translator)
     }
 
-    /// Adds the publication's start to the error of a stream that began before it.
+    /// Adds the publication's start to the error of a stream that began before it, and has a lost
+    /// slot dealt with at once.
     async fn annotate_error(&mut self, error: Failure, prepared: &PreparedStream) -> Failure {
+        let error = retry_if_lost(error, &self.gaps, &self.config.source).await;
         let error = match error.into_postgres() {
             Ok(error) => error,
             Err(other) => return other,

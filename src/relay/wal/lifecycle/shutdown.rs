@@ -7,7 +7,14 @@ impl WalRelay<'_> {
     /// Logs the final state, closes the producer, and records or drops the slot.
     pub(super) async fn shut_down(&mut self) {
         self.first_start.holding_slot.shut_down().await;
+        if let Some(name) = self.status.recovery_slot() {
+            tracing::warn!(
+                "Replication slot {name} holds a position in place of the lost slot, and retains WAL until delivery \
+                 resumes. If it never will, see `outboxd runbook decommission`."
+            );
+        }
 
+        let has_other_slot = self.has_other_slot();
         let Some(delivery) = self.producer.current() else {
             return self.save_slot_position().await;
         };
@@ -15,11 +22,8 @@ impl WalRelay<'_> {
         let in_flight = delivery.in_flight();
         let summary = ShutdownSummary {
             slot: &self.config.source.slot,
-            // A holding slot that is in use was reported above, in a message of its own.
-            retains_wal: self
-                .gaps
-                .retains_wal()
-                .filter(|_| !self.first_start.holding_slot.is_in_use()),
+            // A holding or recovery slot that is in use was reported above, in a message of its own.
+            retains_wal: self.gaps.retains_wal().filter(|_| !has_other_slot),
             has_streamed: self.has_streamed,
             confirmed: delivery.confirmed(),
             in_flight,
@@ -42,6 +46,11 @@ impl WalRelay<'_> {
         } else {
             self.save_slot_position().await;
         }
+    }
+
+    /// Returns whether another slot retains WAL in place of the configured one.
+    pub(super) fn has_other_slot(&self) -> bool {
+        self.first_start.holding_slot.is_in_use() || self.status.recovery_slot().is_some()
     }
 
     /// Records the slot's final position for the next process.

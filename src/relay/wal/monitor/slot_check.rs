@@ -70,7 +70,9 @@ impl SlotCheck {
         let source = &self.config.source;
         let slot = database.slot_facts(&source.slot).await?;
         let holding_slot = database.slot_facts(&source.slot.holding()).await?;
-        self.report_slots(slot.as_ref(), holding_slot.as_ref());
+        let recovery_slot = database.slot_facts(&source.slot.recovery()).await?;
+        let recovery_slot = recovery_slot.filter(SlotFacts::is_in_this_database);
+        self.report_slots(slot.as_ref(), holding_slot.as_ref(), recovery_slot.as_ref());
 
         if self.stream > 0 {
             if let Some(reason) = self.check_primary(database).await? {
@@ -151,8 +153,18 @@ impl SlotCheck {
         Ok(None)
     }
 
-    /// Reports the configured slot or, until it exists, the holding slot.
-    fn report_slots(&self, slot: Option<&SlotFacts>, holding_slot: Option<&SlotFacts>) {
+    /// Reports the configured slot or, until it exists, the holding slot, and the recovery slot.
+    fn report_slots(
+        &self,
+        slot: Option<&SlotFacts>,
+        holding_slot: Option<&SlotFacts>,
+        recovery_slot: Option<&SlotFacts>,
+    ) {
+        let name = self.config.source.slot.recovery();
+        let usable = recovery_slot.filter(|recovery| !recovery.is_lost());
+        self.status
+            .set_recovery_slot(usable.map(|recovery| (name.to_string(), recovery.view())));
+
         let is_held = slot.is_none() && holding_slot.is_some();
         let name = is_held.then(|| self.config.source.slot.holding().to_string());
         self.status.set_holding_slot(name);
@@ -162,7 +174,12 @@ impl SlotCheck {
 
         let finding = findings::check_holding_slot(holding_slot, slot, &self.config);
         let left_behind = finding.filter(|finding| finding.cause == Some(Cause::HoldingSlotLeft));
-        let details = left_behind.iter().map(Finding::to_string).collect();
+        let unused = findings::check_recovery_slot_left(slot, recovery_slot, &self.config);
+        let details = left_behind
+            .iter()
+            .chain(&unused)
+            .map(Finding::to_string)
+            .collect();
         self.status
             .set_standing_problems(Cause::HoldingSlotLeft, details);
     }

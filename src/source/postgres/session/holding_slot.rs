@@ -10,6 +10,8 @@ use crate::source::postgres::{Database, SlotFacts, SourceError, SourceOptions};
 pub(crate) struct FirstStartFacts {
     /// The slot named by [`SlotName::holding`](crate::model::SlotName::holding), if it exists.
     pub(crate) holding_slot: Option<SlotFacts>,
+    /// The slot named by [`SlotName::recovery`](crate::model::SlotName::recovery), if this database has it.
+    pub(crate) recovery_slot: Option<SlotFacts>,
     /// The copy that an unfinished conversion of the slot has left in this database.
     pub(crate) conversion_copy: Option<SlotFacts>,
     /// The slot of another plug-in from which somebody has copied the configured one.
@@ -50,12 +52,14 @@ impl Database {
         let schemas = self
             .query(OPERATION, PUBLISHED_SCHEMAS_QUERY, &[&publication])
             .await?;
+        let recovery_slot = self.slot_facts(&options.slot.recovery()).await?;
         let conversion_copy = self.slot_facts(&options.slot.conversion_copy()).await?;
 
         Ok(FirstStartFacts {
             conversion_copy: conversion_copy.filter(SlotFacts::is_in_this_database),
             original_slot: find_original_slot(self, &options.slot).await?,
             holding_slot: self.slot_facts(&options.slot.holding()).await?,
+            recovery_slot: recovery_slot.filter(SlotFacts::is_in_this_database),
             published_schemas: schemas.iter().map(|row| row.get(0)).collect(),
         })
     }

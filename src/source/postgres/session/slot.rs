@@ -22,6 +22,27 @@ pub(crate) const DEAD_CLIENT_DETECTION: [&str; 2] = [
 const MAX_DROP_RETRIES: u32 = 30;
 const DROP_RETRY_DELAY: Duration = Duration::from_millis(100);
 
+/// Returns the SQL with which an operator creates the configured slot, on a server of any version.
+pub(crate) fn slot_creation_sql(options: &SourceOptions) -> String {
+    let statement = slot_creation_statement(options);
+    match statement.strip_prefix("PERFORM ") {
+        Some(call) => format!("SELECT {call}"),
+        None => format!("DO $$ BEGIN {statement} END $$;"),
+    }
+}
+
+/// Like [`slot_creation_sql`], for use within a PL/pgSQL block.
+pub(crate) fn slot_creation_statement(options: &SourceOptions) -> String {
+    let slot = &options.slot;
+    let call = format!("PERFORM pg_create_logical_replication_slot('{slot}', 'pgoutput'");
+    if !options.failover {
+        return format!("{call});");
+    }
+    format!(
+        "IF current_setting('server_version_num')::int >= 170000 THEN {call}, failover => true); ELSE {call}); END IF;"
+    )
+}
+
 impl Database {
     /// Prevents other outboxd instances from creating this slot for the rest of the session.
     ///

@@ -12,14 +12,15 @@ use crate::source::postgres::{Observation, PublicationFingerprint, SlotRecord};
 const CHECKPOINT_INTERVAL_MS: i64 = 10 * 60 * 1000;
 
 impl Tracker {
-    /// Returns the checkpoint to store while this process reads the slot, if one is due.
+    /// Returns the checkpoint to store while this process reads the slot or has found it lost, if one is due.
     pub(in crate::relay::gaps::wal) fn due_checkpoint(
         &self,
         occasion: Occasion,
     ) -> Option<(PublicationCheckpoint, SlotRecord)> {
         let is_reader =
             occasion != Occasion::Check || self.is_streaming() && self.anchor.own().is_some();
-        let mark = self.passed.clone().filter(|_| is_reader)?;
+        let has_new_loss = self.is_held && !self.ledger.unstored.is_empty();
+        let mark = self.passed.clone().filter(|_| is_reader || has_new_loss)?;
         let comment = self.ledger.stored()?;
         let (Some(stored), Some(record)) = (&comment.gaps.checkpoint, &comment.record) else {
             return self.checkpoint(mark);
@@ -37,6 +38,7 @@ impl Tracker {
         });
         let is_due = stored.writer != self.settings.writer
             || record.is_last
+            || stored.is_held != self.is_held
             || self
                 .anchor()
                 .is_some_and(|now| now.reads.since != record.reads.since)
@@ -121,6 +123,7 @@ impl Tracker {
             timeline: self.timeline,
             role: Some(self.settings.role),
             final_position: None,
+            is_held: self.is_held,
         };
         Some((checkpoint, record))
     }

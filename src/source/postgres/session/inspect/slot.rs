@@ -160,6 +160,11 @@ impl SlotFacts {
         self.database == other.database && positions.is_some_and(|(own, other)| other <= own)
     }
 
+    /// Returns whether the slot keeps this database's events from some position onwards.
+    pub(crate) fn has_position(&self) -> bool {
+        self.is_in_this_database() && !self.is_lost() && self.confirmed_flush_lsn.is_some()
+    }
+
     /// Returns whether the server has invalidated the slot.
     pub fn is_lost(&self) -> bool {
         self.wal_status.as_deref() == Some("lost")

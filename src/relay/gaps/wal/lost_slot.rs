@@ -1,0 +1,59 @@
+//! What gap detection knows and stores between the loss of the slot and its replacement.
+
+use super::{Gaps, Occasion};
+use crate::model::SlotName;
+use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
+
+impl Gaps {
+    /// Returns whether a relay is known to have read the slot on this database system.
+    pub(in crate::relay) async fn has_read_system(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<bool, SourceError> {
+        let Some(known) = self.tracker().anchor().cloned() else {
+            return Ok(false);
+        };
+        let now = database.observe(self.source(), &[]).await?;
+        Ok(known.reads.system == now.reads.system)
+    }
+
+    /// Returns whether a recovery slot was created since a relay last read the configured one.
+    pub(in crate::relay) fn has_held_position(&self) -> bool {
+        self.tracker().is_held
+    }
+
+    /// Returns whether the configured slot, which is ahead of the recovery slot, has had a reader.
+    pub(in crate::relay) async fn was_read_beyond(
+        &self,
+        database: &dyn SlotSession,
+        recovery: &SlotFacts,
+    ) -> Result<bool, SourceError> {
+        // Only the statistics show a reader that stores nothing, such as Debezium.
+        let now = database.observe(self.source(), &[]).await?;
+        Ok(now.reads.transactions > 0 || self.slot_position() > recovery.confirmed_flush_lsn)
+    }
+
+    /// Opens and stores the gap up to the position of this slot, which stands in for the lost one,
+    /// unless some process has done so already.
+    pub(in crate::relay) async fn on_position_held(
+        &self,
+        database: &dyn SlotSession,
+        slot: &SlotName,
+    ) -> Result<(), SourceError> {
+        let mut options = self.source().clone();
+        options.slot = slot.clone();
+        let mut now = database.observe(&options, &self.table_ids()).await?;
+        now.timelines = self.read_timelines(database, &now).await?;
+
+        let is_recovery_slot = *slot == self.source().slot.recovery();
+        let Some(gap) = self.tracker_for_change().hold(&now, is_recovery_slot) else {
+            return Ok(());
+        };
+        tracing::warn!(
+            "Gap {} opened: {}. The outbox will be audited for that period once delivery has resumed.",
+            gap.id,
+            gap.cause
+        );
+        self.check(database, Occasion::Check).await
+    }
+}
