@@ -105,9 +105,9 @@ rabbitmq-kills: ## kills a quorum queue's leader LEADER_KILLS=15 times and the r
 mysql-kills: ## kills the relay KILLS=100 times on MySQL, with rotations, migrations and a failover, and checks delivery; SEED=n changes the times
 	@OUTBOXD_TEST_KILLS=$(or $(KILLS),100) $(if $(SEED),OUTBOXD_TEST_SEED=$(SEED)) dev/it mysql::kills:: --show-output
 
-gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either
+gaps: ## checks gap detection in CASES=300 combinations of tables, topics and incidents, starting at SEED=0, and in EVENTS=50 ordinary events; 0 skips either; ROLE=owner, topic or publication gives all the same role
 	dev/install
-	@OUTBOXD_TEST_SEED=$(or $(SEED),0) OUTBOXD_TEST_CASES=$(or $(CASES),300) OUTBOXD_TEST_EVENTS=$(or $(EVENTS),50) \
+	@OUTBOXD_TEST_SEED=$(or $(SEED),0) OUTBOXD_TEST_CASES=$(or $(CASES),300) OUTBOXD_TEST_EVENTS=$(or $(EVENTS),50) $(if $(ROLE),OUTBOXD_TEST_ROLE=$(ROLE)) \
 	  dev/with-services cargo test --features failpoints --test it -- log::gap_matrix:: log::routine_events:: --nocapture
 
 coverage: ## prints the share of lines that the unit and functional tests reach; not part of CI

@@ -15,7 +15,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [versions, mysql, seeds, on-request, demos, lint, deny, minimum-rust]
+        part: [versions, mysql, seeds, on-request, roles, upgrade, demos, lint, deny, minimum-rust]
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     # The environment of ci.yml, which gives the reasons.
@@ -26,6 +26,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          # The upgrade builds an earlier commit.
+          fetch-depth: 0
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
       - run: .ci/scheduled ${{ matrix.part }}

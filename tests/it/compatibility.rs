@@ -5,5 +5,6 @@
 mod ops;
 mod polling;
 mod postgres;
+mod previous_release;
 mod stored_formats;
 mod stored_positions;

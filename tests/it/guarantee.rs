@@ -24,12 +24,13 @@ mod states;
 mod visibility;
 pub mod writer;
 
+use crate::support::role::Role;
 use source::PositionStore::{Table, Topic};
 use source::{Binlog, ChangeTables, Publication, Wal};
 
 cells! {
     first_start::table_comes_later {
-        wal: runs Wal::new(Publication::CreatedByConnector),
+        wal: runs Wal::with_role(Publication::CreatedByConnector, Role::Owner),
         binlog: runs Binlog::for_later_tables(Topic),
         change_tables: runs ChangeTables::new(Topic),
     }
@@ -139,7 +140,7 @@ cells! {
         change_tables: cannot "There is no slot.",
     }
     planned::slot_is_renamed_without_a_record {
-        wal: runs Wal::new(Publication::OfOutboxes),
+        wal: runs Wal::with_role(Publication::OfOutboxes, Role::Owner),
         binlog: cannot "There is no slot.",
         change_tables: cannot "There is no slot.",
     }

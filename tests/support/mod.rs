@@ -27,6 +27,7 @@ pub mod proxy;
 pub mod rabbitmq;
 pub mod registry;
 pub mod request_proxy;
+pub mod role;
 pub mod runbook;
 pub mod second_slot;
 pub mod secured_kafka;

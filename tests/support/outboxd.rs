@@ -23,6 +23,7 @@ use super::services::{Services, scratch_dir, send_signal};
 /// A configuration and its working directory, used to launch outboxd processes.
 pub struct Setup {
     dir: PathBuf,
+    pub program: PathBuf,
     pub connector: Map<String, Value>,
     pub worker: Option<String>,
     pub arguments: Vec<String>,
@@ -107,6 +108,7 @@ impl Setup {
     pub fn from_connector(connector: Map<String, Value>, services: Services) -> Self {
         Self {
             dir: scratch_dir("outboxd"),
+            program: release_binary().unwrap_or_else(|| env!("CARGO_BIN_EXE_outboxd").into()),
             connector,
             worker: None,
             arguments: Vec::new(),
@@ -208,8 +210,7 @@ impl Setup {
             path
         };
         let connector = write(CONNECTOR_FILE, "test", &self.connector);
-        let program = release_binary().unwrap_or_else(|| env!("CARGO_BIN_EXE_outboxd").into());
-        let mut command = Command::new(program);
+        let mut command = Command::new(&self.program);
         command.args(["--log-format", "text"]).args(subcommand);
         if !self.uses_environment_only {
             command.arg(self.file.as_ref().unwrap_or(&connector));

@@ -235,6 +235,23 @@ impl Deployment {
         }
     }
 
+    /// Starts a second process with a copy of the file and these options, and waits until it stands by.
+    pub async fn start_standby(&self, options: &[(&str, &str)]) -> Relay {
+        let mut setup = self.source.connector();
+        setup.connector = self.relay.setup.connector.clone();
+        setup.program.clone_from(&self.relay.setup.program);
+        setup.set_kafka_address(&self.kafka);
+        for (key, value) in options {
+            setup.set(key, value);
+        }
+
+        let mut standby = Relay::new(setup);
+        standby.spawn();
+        let stands_by = |verdict: &Verdict| verdict.has_cause(&["standby"]).then_some(());
+        standby.wait_until("it stands by", stands_by).await;
+        standby
+    }
+
     pub async fn stop(&mut self) {
         self.relay.stop().await;
         self.source.wait_until_released().await;
@@ -326,6 +343,10 @@ impl Deployment {
 
     pub fn allow_duplicates(&mut self) {
         self.oracle.allows_duplicates = true;
+    }
+
+    pub fn read_missing(&mut self) -> Vec<usize> {
+        self.oracle.read_missing()
     }
 
     pub async fn wait_for_last_event(&mut self) {

@@ -2,7 +2,7 @@
 //! once, so only the log has the events.
 
 use super::deployment::{Deployment, OUTBOX, Rows, find_between};
-use super::relay::{Relay, Verdict};
+use super::relay::Verdict;
 use super::source::{Loss, Source};
 use crate::support::missing_events::run_as_printed;
 
@@ -57,7 +57,7 @@ pub async fn slot_is_renamed(source: Box<dyn Source>) {
     deliver_one_more(&mut deployment).await;
 }
 
-/// A role that does not own its publication, as is usual with Debezium, cannot record its slot.
+/// A role that loses its publication and has no other store cannot record its slot.
 pub async fn slot_is_renamed_without_a_record(source: Box<dyn Source>) {
     let mut deployment = stopped_with_backlog(source).await;
     let old = deployment.source.name().to_owned();
@@ -106,7 +106,10 @@ pub async fn publication_is_renamed(source: Box<dyn Source>) {
     let check = deployment.relay.setup.run_command("check", &[]);
     check.assert_exit(3, &[&advice]);
     deployment.source.execute(&check.suggested_sql()).await;
-    let sql = format!("ALTER PUBLICATION {new} OWNER TO {old}");
+    let sql = format!(
+        "DO $$BEGIN EXECUTE (SELECT 'ALTER PUBLICATION {new} OWNER TO ' || pubowner::regrole
+                             FROM pg_publication WHERE pubname = '{old}'); END$$"
+    );
     deployment.source.execute(&sql).await;
 
     let (code, log) = deployment.relay.setup.run_until_exit();
@@ -216,32 +219,16 @@ pub async fn connector_is_renamed_and_readdressed(source: Box<dyn Source>) {
     deliver_one_more(&mut deployment).await;
 }
 
-/// Starts a second process with a copy of the file and these options, and waits until it stands by.
-async fn start_standby(deployment: &Deployment, options: &[(&str, &str)]) -> Relay {
-    let mut setup = deployment.source.connector();
-    setup.connector = deployment.relay.setup.connector.clone();
-    setup.set_kafka_address(&deployment.kafka);
-    for (key, value) in options {
-        setup.set(key, value);
-    }
-
-    let mut standby = Relay::new(setup);
-    standby.spawn();
-    let stands_by = |verdict: &Verdict| verdict.has_cause(&["standby"]).then_some(());
-    standby.wait_until("it stands by", stands_by).await;
-    standby
-}
-
 pub async fn file_is_copied(source: Box<dyn Source>) {
     let mut deployment = Deployment::delivering(source).await;
     let differs = |verdict: &Verdict| Some(verdict.has_cause(&["replicas_differ"]));
 
     let route = [("transforms.outbox.route.topic.replacement", "elsewhere")];
-    let mut copy = start_standby(&deployment, &route).await;
+    let mut copy = deployment.start_standby(&route).await;
     assert!(copy.wait_until("there is a verdict", differs).await);
     copy.stop().await;
 
-    let replica = start_standby(&deployment, &[]).await;
+    let replica = deployment.start_standby(&[]).await;
     assert!(!replica.wait_until("there is a verdict", differs).await);
     deployment.write(OUTBOX, 3, Rows::Deleted).await;
     std::mem::replace(&mut deployment.relay, replica)
@@ -263,6 +250,17 @@ pub async fn another_connector_takes_over(source: Box<dyn Source>) {
     deliver_one_more(&mut deployment).await;
 }
 
+/// Waits for the verdict on a database that refuses comments. State in a topic is still stored.
+async fn wait_for_refused_comment(deployment: &Deployment) {
+    let relay = &deployment.relay;
+    if relay.setup.connector.contains_key("offset.storage.topic") {
+        let is_stored = |verdict: &Verdict| verdict.has_audited_gaps().then_some(());
+        relay.wait_until("the state is stored", is_stored).await;
+    } else {
+        wait_for_problem(deployment, "state_not_stored").await;
+    }
+}
+
 pub async fn ddl_is_banned(source: Box<dyn Source>) {
     let mut deployment = stopped_with_backlog(source).await;
     let ban = "CREATE FUNCTION ban() RETURNS event_trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'no DDL'; END$$;
@@ -274,7 +272,7 @@ pub async fn ddl_is_banned(source: Box<dyn Source>) {
         deployment.start().await;
         deployment.write(OUTBOX, 1, Rows::Deleted).await;
         deployment.wait_for_last_event().await;
-        wait_for_problem(&deployment, "state_not_stored").await;
+        wait_for_refused_comment(&deployment).await;
         let is_quiet = |verdict: &Verdict| Some(verdict.is_quiet());
         assert!(
             deployment
@@ -303,7 +301,7 @@ pub async fn role_is_rotated(source: Box<dyn Source>) {
 
     deployment.start().await;
     deployment.wait_for_last_event().await;
-    wait_for_problem(&deployment, "state_not_stored").await;
+    wait_for_refused_comment(&deployment).await;
     deployment.stop().await;
 
     deployment

@@ -9,12 +9,14 @@ use serde_json::Value;
 use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::missing_events::{reports_gap, wait_until_gaps_close};
 use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic::{self, Record};
 use crate::support::workload::{Workload, verify_delivery};
 
 const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+const OFFSETS_TOPIC: &str = "connect-offsets";
 /// The number of rows in the workload's largest transaction.
 const MAX_TRANSACTION_ROWS: usize = 50;
 /// The minimum number of events delivered in each of the three phases.
@@ -52,6 +54,32 @@ impl Cutover {
         })
         .await
     }
+}
+
+/// Uses a role that owns nothing, so that outboxd stores its state beside Debezium's offset.
+async fn use_debeziums_privileges(setup: &mut Setup, database: &TestDatabase) {
+    let name = &database.name;
+    let sql = format!(
+        "CREATE ROLE {name} LOGIN REPLICATION PASSWORD 'postgres';
+         GRANT SELECT ON outbox TO {name};
+         CREATE PUBLICATION {name} FOR TABLE outbox"
+    );
+    database.execute(&sql).await;
+
+    setup.set("database.user", name);
+    setup.set("publication.autocreate.mode", "disabled");
+    setup.worker = Some(format!("offset.storage.topic={OFFSETS_TOPIC}"));
+}
+
+/// Checks that the offsets topic has outboxd's state, and that Connect ignores it without a warning.
+async fn assert_state_is_ignored(cutover: &Cutover, connect: &ConnectWorker) {
+    let records = topic::read_all(&cutover.kafka.address(), OFFSETS_TOPIC);
+    let is_state = |record: &Record| record.key_text().contains("outboxd state of");
+    assert!(records.iter().any(is_state));
+
+    let offsets = connect.connector_request("GET", "offsets", "").await;
+    assert_eq!(offsets.matches("\"partition\"").count(), 1, "{offsets}");
+    assert!(!connect.log().contains("Ignoring offset partition key"));
 }
 
 /// Moves Debezium's offset to the slot as `adopt` advises, and resumes the connector.
@@ -119,6 +147,7 @@ async fn cutover_and_rollback_preserve_events_order_and_partitions() {
     let mut setup = Setup::new(database);
     setup.set("key.converter", STRING_CONVERTER);
     setup.set("value.converter", STRING_CONVERTER);
+    use_debeziums_privileges(&mut setup, database).await;
 
     connect.start_connector(&setup.connector).await;
     let load = Workload::start_throttled(database, 2).await;
@@ -171,6 +200,14 @@ async fn cutover_and_rollback_preserve_events_order_and_partitions() {
     let written = load.finish(database).await;
     let records = cutover.wait_for_events(&written).await;
     connect.stop_connector().await;
+    assert_state_is_ignored(&cutover, &connect).await;
+
+    // The slot is now far beyond outboxd's state, but Debezium has delivered that stretch.
+    database.wait_until_slot_is_free().await;
+    let outboxd = setup.start().await;
+    database.wait_until_confirmed().await;
+    wait_until_gaps_close(&outboxd).await;
+    assert!(!reports_gap(&outboxd.log()), "{}", outboxd.log());
 
     let verdict = verify_delivery(&written, &records);
     println!(

@@ -1,4 +1,4 @@
-//! Combines table shapes, topic policies, replicas and incidents, and compares what outboxd reports
+//! Combines roles, table shapes, topic policies, replicas and incidents, and compares what outboxd reports
 //! with what was written and delivered.
 //!
 //! Each seed determines one case. `make gaps SEED=n CASES=1 EVENTS=0` repeats a case.

@@ -7,12 +7,13 @@ use super::Step;
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
 use crate::guarantee::source::{Publication, Wal};
 use crate::support::missing_events::run_as_printed;
+use crate::support::role::Role;
 use crate::support::services::{Services, scratch_dir, skip_before_postgres};
 
 /// Returns a connector that has never run, after [`administer`] has run `sql`. The application owns the
 /// outbox, and the connector's role has only REPLICATION, SELECT and a publication of the inserts.
 async fn deployment_after(sql: &str) -> Deployment {
-    let source = Wal::new(Publication::OfOutboxes).await;
+    let source = Wal::with_role(Publication::OfOutboxes, Role::Owner).await;
     let deployment = Deployment::new(Box::new(source)).await;
     deployment.create_outbox(OUTBOX).await;
     administer(&deployment, sql).await;

@@ -4,9 +4,11 @@ use async_trait::async_trait;
 
 use super::{Loss, Source};
 use crate::guarantee::writer::postgres_table_sql;
+use crate::log::gap_matrix::comment;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
+use crate::support::role::{Role, empty_publication};
 use crate::support::services::{Services, postgres_version, skip_test};
 
 const PASSWORD: &str = "relay-password";
@@ -25,20 +27,34 @@ pub enum Publication {
 pub struct Wal {
     database: TestDatabase,
     publication: Publication,
+    role: Role,
 }
 
 impl Wal {
+    /// Creates a database for a scenario that must pass with every kind of role.
     pub async fn new(publication: Publication) -> Self {
+        Self::with_role(publication, Role::for_this_test()).await
+    }
+
+    pub async fn with_role(publication: Publication, role: Role) -> Self {
         let database = TestDatabase::empty(Services::shared()).await;
         database.create_application_role().await;
         let wal = Self {
             database,
             publication,
+            role,
         };
 
         let name = wal.name();
-        let role = format!("CREATE ROLE {name} LOGIN REPLICATION PASSWORD '{PASSWORD}'");
-        wal.execute(&role).await;
+        let login = format!("CREATE ROLE {name} LOGIN REPLICATION PASSWORD '{PASSWORD}'");
+        wal.execute(&login).await;
+
+        if role == Role::WithEmptyPublication {
+            let empty = empty_publication(&wal.database);
+            let sql =
+                format!("CREATE PUBLICATION {empty}; ALTER PUBLICATION {empty} OWNER TO {name}");
+            wal.execute(&sql).await;
+        }
 
         match publication {
             Publication::OfOutboxes => wal.create_publication("").await,
@@ -52,11 +68,15 @@ impl Wal {
 
     async fn create_publication(&self, tables: &str) {
         let name = self.name();
-        let sql = format!(
-            "CREATE PUBLICATION {name} {tables} WITH (publish = 'insert');
-             ALTER PUBLICATION {name} OWNER TO {name}"
-        );
+        let sql = format!("CREATE PUBLICATION {name} {tables} WITH (publish = 'insert')");
         self.execute(&sql).await;
+
+        let owner = match (self.role, self.publication) {
+            (Role::Owner, _) => name.to_owned(),
+            (_, Publication::OfOutboxes) => self.database.application_role(),
+            _ => "CURRENT_USER".to_owned(),
+        };
+        self.alter_publication(&format!("OWNER TO {owner}")).await;
     }
 
     async fn alter_publication(&self, change: &str) {
@@ -78,7 +98,7 @@ impl Source for Wal {
 
     fn connector(&self) -> Setup {
         let mut setup = Setup::minimal(&self.database);
-        setup.set("database.user", self.name());
+        self.role.configure(&mut setup, &self.database);
         setup.set("database.password", PASSWORD);
 
         let mode = match self.publication {
@@ -106,10 +126,11 @@ impl Source for Wal {
     }
 
     async fn wait_until_cluster_is_recorded(&self) {
-        let sql =
-            r#"SELECT max(description) FROM pg_description WHERE description LIKE '%"cluster"%'"#;
         eventually("the cluster is on record", async || {
-            self.database.query_text(sql).await
+            comment::read(&self.database)
+                .await?
+                .get("cluster")
+                .map(|_| ())
         })
         .await;
     }
@@ -174,12 +195,12 @@ impl Source for Wal {
         }
     }
 
-    /// Copies what `pg_dump` does: the rows, and the publication's comment.
+    /// Copies what `pg_dump` does: the rows, and the publications' comments.
     async fn back_up(&mut self, table: &str) {
         let sql = format!(
             "CREATE SCHEMA backup;
              CREATE TABLE backup.rows AS TABLE {table};
-             CREATE TABLE backup.comment AS SELECT obj_description(oid, 'pg_publication') AS text FROM pg_publication"
+             CREATE TABLE backup.comment AS SELECT pubname, obj_description(oid, 'pg_publication') AS text FROM pg_publication"
         );
         self.execute(&sql).await;
     }
@@ -196,10 +217,10 @@ impl Source for Wal {
         self.execute(&load).await;
 
         self.create_publication(&format!("FOR TABLE {table}")).await;
-        let comment = format!(
-            "SELECT format('COMMENT ON PUBLICATION {name} IS %L', text) FROM backup.comment"
-        );
-        let comment = self.database.query_text(&comment).await.unwrap();
-        self.execute(&comment).await;
+        let comments =
+            "SELECT string_agg(format('COMMENT ON PUBLICATION %I IS %L', pubname, text), ';')
+                        FROM backup.comment";
+        let comments = self.database.query_text(comments).await.unwrap();
+        self.execute(&comments).await;
     }
 }

@@ -1,5 +1,7 @@
 //! The dimensions of the matrix, and the case that each seed selects.
 
+use crate::support::role::Role;
+
 /// The number of hand-picked cases, which have the lowest seeds and cover every value below.
 pub(super) const QUICK_CASE_COUNT: u64 = 8;
 
@@ -55,6 +57,7 @@ pub(super) enum Moment {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Case {
     pub(super) seed: u64,
+    pub(super) role: Role,
     pub(super) has_time_column: bool,
     pub(super) ids: Ids,
     pub(super) rows: Rows,
@@ -71,6 +74,7 @@ impl Case {
     pub(super) fn from_seed(seed: u64) -> Self {
         let base = Self {
             seed,
+            role: Role::for_case(seed),
             has_time_column: false,
             ids: Ids::Uuid,
             rows: Rows::Kept,
@@ -159,6 +163,7 @@ impl Case {
         ];
         Self {
             seed,
+            role: Role::for_case(seed),
             has_time_column: random.bool(),
             ids: pick(random, &[Ids::Uuid, Ids::Serial, Ids::Text]),
             rows: pick(

@@ -1,14 +1,34 @@
-//! Reads the state that outboxd stores in the publication's comment.
+//! Reads the state that outboxd stores in a publication's comment, or as the same text in a topic.
 
 use serde_json::Value;
 
 use crate::support::database::TestDatabase;
-use crate::support::eventually;
+use crate::support::role::state_topic;
+use crate::support::{eventually, topic};
+
+/// Returns the text of the latest revision in the offsets topic.
+fn read_topic(database: &TestDatabase) -> Option<String> {
+    let kafka = &database.services.kafka;
+    let name = state_topic(database);
+    if !topic::exists(kafka, &name) {
+        return None;
+    }
+
+    let records = topic::read_all(kafka, &name);
+    let values = records
+        .iter()
+        .filter_map(|record| serde_json::from_slice::<Value>(record.value.as_ref()?).ok());
+    let latest = values.max_by_key(|value| value["revision"].as_u64())?;
+    latest["state"].as_str().map(str::to_owned)
+}
 
 /// Returns the stored checkpoint and gaps, or `None` if nothing has been stored yet.
 pub(crate) async fn read(database: &TestDatabase) -> Option<Value> {
-    let sql = "SELECT obj_description(oid, 'pg_publication') FROM pg_publication";
-    let comment = database.query_text(sql).await?;
+    let sql = "SELECT string_agg(description, ';') FROM pg_description
+               WHERE classoid = 'pg_publication'::regclass AND description LIKE '%outboxd gaps of %'";
+    let comment = database.query_text(sql).await;
+    let comment = comment.or_else(|| read_topic(database))?;
+
     let prefix = format!("outboxd gaps of {}: ", database.name);
     let mut parts = comment.split(';');
     let json = parts.find_map(|part| part.trim().strip_prefix(&prefix))?;

@@ -16,7 +16,7 @@ pub(super) async fn cause(database: &TestDatabase, incident: Incident, events: &
         Incident::InsertsUnpublished => {
             let sql = "SELECT concat_ws(',', 'insert', CASE WHEN pubupdate THEN 'update' END,
                            CASE WHEN pubdelete THEN 'delete' END, CASE WHEN pubtruncate THEN 'truncate' END)
-                       FROM pg_publication";
+                       FROM pg_publication WHERE pubname = current_database()";
             let operations = database.query_text(sql).await.unwrap();
             (
                 format!("ALTER PUBLICATION {name} SET (publish = 'truncate')"),

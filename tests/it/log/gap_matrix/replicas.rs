@@ -17,7 +17,7 @@ pub(super) struct Replicas {
 /// Returns a new setup. Each process needs its own, because a setup has a single log.
 pub(super) fn configure(database: &TestDatabase, case: Case) -> Setup {
     let mut setup = Setup::new(database);
-    setup.set("database.user", &database.name);
+    case.role.configure(&mut setup, database);
     setup.set("key.converter", STRING_CONVERTER);
     setup.set("value.converter", STRING_CONVERTER);
     if case.topic == Topic::SharedNamed {
@@ -31,11 +31,8 @@ pub(super) fn configure(database: &TestDatabase, case: Case) -> Setup {
 
 impl Replicas {
     pub(super) async fn start(database: &TestDatabase, case: Case) -> Self {
-        let port = database.services.pg_port;
-        let url = format!("postgres://postgres:postgres@localhost:{port}");
         let setup = configure(database, case);
-        let output = setup.run_command("setup", &["--apply", "--as", &url]);
-        output.assert_exit(0, &[]);
+        case.role.create(&setup, database).await;
         if case.has_cleanup {
             let grant = format!("GRANT DELETE ON outbox TO {}", database.name);
             database.execute(&grant).await;

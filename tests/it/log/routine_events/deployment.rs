@@ -5,6 +5,7 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup, State};
 use crate::support::proxy::Proxy;
+use crate::support::role::Role;
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 
 /// The fields are dropped in this order, so that the server is the last to go.
@@ -12,6 +13,7 @@ pub(super) struct Deployment {
     active: Outboxd,
     /// The setup of each process so far, which holds its log.
     setups: Vec<Setup>,
+    role: Role,
     pub(super) keeps_rows: bool,
     pub(super) database: TestDatabase,
     /// The address of the primary, which stays the same after a failover.
@@ -19,8 +21,9 @@ pub(super) struct Deployment {
     postgres: DedicatedPostgres,
 }
 
-fn configure(database: &TestDatabase, proxy: &Proxy) -> Setup {
+fn configure(database: &TestDatabase, proxy: &Proxy, role: Role) -> Setup {
     let mut setup = Setup::new(database);
+    role.configure(&mut setup, database);
     setup.use_database_proxy(proxy);
     if postgres_version() >= 17 {
         setup.set("slot.failover", "true");
@@ -34,10 +37,15 @@ impl Deployment {
         let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
         database.execute(load::LEDGER_DDL).await;
         let proxy = Proxy::with_postgres_target(postgres.port()).await;
-        let setup = configure(&database, &proxy);
+
+        let role = Role::for_case(u64::from(!keeps_rows));
+        let setup = configure(&database, &proxy, role);
+        role.create(&setup, &database).await;
+
         Self {
             active: setup.start().await,
             setups: vec![setup],
+            role,
             keeps_rows,
             database,
             proxy,
@@ -96,7 +104,7 @@ impl Deployment {
     }
 
     fn spawn(&mut self) -> Outboxd {
-        let setup = configure(&self.database, &self.proxy);
+        let setup = configure(&self.database, &self.proxy, self.role);
         let outboxd = setup.spawn();
         self.setups.push(setup);
         outboxd
