@@ -1,7 +1,7 @@
 //! Findings about PostgreSQL server settings and limits.
 
 use crate::model::finding::Finding;
-use crate::model::{Fix, advice, sql};
+use crate::model::{Cause, Fix, advice, sql};
 use crate::source::postgres::findings::check_version;
 use crate::source::postgres::{APPLICATION_NAME, ServerFacts, SlotFacts, Standbys};
 
@@ -34,6 +34,7 @@ fn check_recovery(server: &ServerFacts) -> Option<Finding> {
             "The server is a standby (in recovery), but the slot must be on the primary.",
             advice("point database.hostname to the primary"),
         )
+        .with_cause(Cause::DatabaseUnavailable)
     })
 }
 
