@@ -1,5 +1,7 @@
 //! The kinds of fault.
 
+use std::time::Duration;
+
 macro_rules! faults {
     ($($(#[$doc:meta])* $name:ident: $kind:ident,)*) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,6 +19,15 @@ macro_rules! faults {
             }
         }
     };
+}
+
+/// What a script makes happen each time the database comes to an event.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReadFault {
+    /// The connection breaks, and the client notices a second later.
+    Disconnect,
+    /// A walsender is too busy to respond, and is slow to notice that its client has left.
+    Silence(Duration),
 }
 
 /// The way in which a fault comes about.

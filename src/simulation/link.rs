@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use super::fault::Fault;
+use super::fault::{Fault, ReadFault};
 use super::process::{Peer, Process};
 use super::world::{delay, latency};
 use crate::model::ErrorClass;
@@ -118,6 +118,13 @@ impl Link {
                     });
                 }
             }
+        }
+    }
+
+    /// Applies [`ReadFault::Disconnect`], when the server is about to send an event.
+    pub(super) fn on_event_read(&self) {
+        if self.process.world.read_fault() == Some(ReadFault::Disconnect) {
+            self.break_after(Duration::from_secs(1), Duration::ZERO);
         }
     }
 

@@ -13,6 +13,7 @@ mod missing_topics;
 mod outages;
 mod pacing;
 mod poison;
+mod progress;
 mod renames;
 mod restarts;
 mod row_failures;

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::fault::{Fault, Kind};
+use super::fault::{Fault, Kind, ReadFault};
 use super::milestone::Milestone;
 use super::options::{Options, TABLE_COUNT};
 use super::oracle::{EventNumber, Oracle, Promises, Violation};
@@ -59,6 +59,7 @@ pub(super) struct World {
     oracle: Mutex<Oracle>,
     /// The share of requests that each fault hits.
     rates: Mutex<BTreeMap<Fault, f32>>,
+    read_fault: Mutex<Option<ReadFault>>,
     /// If set, duplicates are allowed once none of these groups has every fault that took effect.
     harmless_faults: Mutex<Option<Vec<Vec<Fault>>>>,
     outcome: Mutex<Outcome>,
@@ -78,6 +79,7 @@ impl World {
             started: Instant::now(),
             oracle: Mutex::new(oracle),
             rates: Mutex::default(),
+            read_fault: Mutex::default(),
             harmless_faults: Mutex::default(),
             outcome: Mutex::default(),
             on_milestone: Notify::new(),
@@ -93,6 +95,14 @@ impl World {
 
     pub(super) fn oracle(&self) -> MutexGuard<'_, Oracle> {
         self.oracle.lock()
+    }
+
+    pub(super) fn read_fault(&self) -> Option<ReadFault> {
+        *self.read_fault.lock()
+    }
+
+    pub(super) fn set_read_fault(&self, fault: Option<ReadFault>) {
+        *self.read_fault.lock() = fault;
     }
 
     pub(super) fn set_rates(&self, rates: BTreeMap<Fault, f32>) {

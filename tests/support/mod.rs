@@ -25,6 +25,7 @@ mod printed_tsql;
 pub mod prometheus;
 pub mod proxy;
 pub mod rabbitmq;
+pub mod reconnect_loop;
 pub mod registry;
 pub mod request_proxy;
 pub mod role;

@@ -79,3 +79,56 @@ async fn trend_turns_within_its_period() {
         assert!(detail.contains(&format!("The backlog is {expected}")));
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn delay_is_unknown_while_the_reader_is_far_behind() {
+    use OldestEvent::{None, Unknown};
+    let status = streaming();
+    status.set_initial_wal_end(Lsn::new(100));
+
+    for (case, confirmed, end, expected) in [
+        ("a backlog of any age", 50, 200, Unknown),
+        ("where the log ended 40 s ago", 150, 300, None),
+        ("where it ended 80 s ago", 190, 400, Unknown),
+        ("as fast as the writers", 290, 500, Unknown),
+        ("caught up", 500, 500, None),
+        ("idle", 500, 500, None),
+        ("idle for long", 500, 500, None),
+        ("a new write", 500, 600, None),
+    ] {
+        status.record_slot(Some(&SlotView {
+            confirmed_flush: Some(Lsn::new(confirmed)),
+            confirmed_lag: Some(end - confirmed),
+            ..SlotView::default()
+        }));
+        status.record_alive();
+        assert_eq!(status.oldest_event(clock::now()), expected, "{case}");
+        tokio::time::sleep(40 * SECOND).await;
+    }
+}
+
+#[test]
+fn delay_is_unknown_once_the_capture_job_misses_its_idle_entry() {
+    let status = streaming();
+    let metrics = status.capture_metrics();
+
+    for (age, expected) in [(299, OldestEvent::None), (361, OldestEvent::Unknown)] {
+        metrics.record(Some(CaptureView {
+            age,
+            ..CaptureView::default()
+        }));
+        assert_eq!(status.oldest_event(clock::now()), expected);
+    }
+}
+
+#[test]
+fn row_of_age_zero_is_recent_unless_its_table_has_no_creation_time() {
+    let status = streaming();
+    let table = status.queue_metrics("public.outbox");
+
+    for (is_undated, delay) in [(false, Some(Duration::ZERO)), (true, None)] {
+        table.set_undated(is_undated);
+        table.set_backlog(1, 0, 0.0, true);
+        assert_eq!(status.oldest_event(clock::now()).delay(), delay);
+    }
+}

@@ -484,7 +484,15 @@ impl ChangeSession for LogSession {
 
     async fn read(&mut self, context: &mut dyn ChangeContext) -> Result<ChangeBatch> {
         self.last_read = Instant::now();
-        self.session.request(|it| execute(it.read(context))).await
+        let link = &self.session.link;
+        let read = self.session.request(|session| {
+            execute(session.read(context)).inspect(|batch| {
+                if !batch.changes.is_empty() {
+                    link.on_event_read();
+                }
+            })
+        });
+        read.await
     }
 }
 

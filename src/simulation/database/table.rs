@@ -291,6 +291,9 @@ macro_rules! poll_session {
                 let read = self.request(id(table), |source, session| {
                     let batch = execute(session.read(table, share, cursor, request))?;
                     if let Batch::Rows { rows, .. } = &batch {
+                        if !rows.is_empty() {
+                            self.session.link.on_event_read();
+                        }
                         self.row_faults.check_read(source, table, rows.iter().map(PolledRow::id))?;
                     }
                     Ok(batch)

@@ -3,7 +3,8 @@
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::Setup;
-use crate::support::proxy::{Direction, Fault};
+use crate::support::proxy::{Direction, Fault, Proxy};
+use crate::support::reconnect_loop::{EVENT_BYTES, assert_only_progress_recovers};
 use crate::support::services::{DedicatedPostgres, Services, postgres_version};
 use crate::support::topic;
 
@@ -78,6 +79,22 @@ async fn timeout_increases_when_server_is_repeatedly_silent() {
     let topic = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&database.services.kafka, &topic), 2);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reconnect_loop_pages_until_the_event_is_delivered() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let proxy = Proxy::with_postgres_target(database.services.pg_port).await;
+    let mut setup = Setup::new(&database);
+    setup.use_database_proxy(&proxy);
+    let outboxd = setup.start().await;
+
+    let payload = format!(r#"["{}"]"#, "x".repeat(EVENT_BYTES));
+    let write = async || {
+        database.insert_event("CLM-1", &payload).await;
+    };
+    assert_only_progress_recovers(&setup, &outboxd, &proxy, write).await;
+    database.wait_until_confirmed().await;
 }
 
 /// An idle server sends a message only when outboxd requests a reply.

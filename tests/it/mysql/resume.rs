@@ -7,6 +7,7 @@ use super::gaps::skip_as_printed;
 use crate::support::mysql::{OUTBOX_DDL, Outbox, READER, Server, insert_sql};
 use crate::support::outboxd::Outboxd;
 use crate::support::proxy::{Fault, Framing, Proxy};
+use crate::support::reconnect_loop::{EVENT_BYTES, assert_only_progress_recovers};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::{deduplicate, eventually, topic};
 
@@ -115,6 +116,18 @@ async fn purge_is_a_gap_only_if_the_connector_has_not_followed() {
     insert(&outbox, [3]).await;
     outbox.purge_binlogs().await;
     (outbox.setup.run_command("check", &[])).assert_exit(3, &["has purged that file"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reconnect_loop_pages_until_the_event_is_delivered() {
+    // On the shared server, other tests would move the position.
+    let mut outbox = Outbox::on(&Server::dedicated().start()).await;
+    let proxy = use_proxy(&mut outbox).await;
+    let outboxd = outbox.start().await;
+
+    let write = async || insert_transaction(&outbox, 1, EVENT_BYTES).await;
+    assert_only_progress_recovers(&outbox.setup, &outboxd, &proxy, write).await;
+    assert_eq!(outbox.wait_for_id(1).await, [1]);
 }
 
 /// After a reset, events of the same size give the stored file, offset and GTID a new meaning.

@@ -232,3 +232,17 @@ async fn audit_closes_a_gap_only_if_the_change_table_rules_out_deletes() {
     audit(&fixture).assert_exit(0, &[]);
     mock.assert_no_unknown_statements();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn delay_is_unknown_while_the_capture_job_is_stopped() {
+    let fixture = CdcFixture::with_two_outboxes();
+    fixture.submit(0..1);
+    fixture.mock.backdate_captured_commits(600);
+    fixture.deliver().await;
+
+    let status = || fixture.setup.run_command("status", &[]);
+    status().assert_exit(1, &["delay           unknown"]);
+
+    fixture.mock.run_idle_capture();
+    status().assert_exit(0, &["delay           none"]);
+}

@@ -5,11 +5,11 @@ use std::io;
 use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::state::{Holder, RECORD_BYTES};
 use super::{Postgres, pgoutput};
-use crate::simulation::fault::Fault;
+use crate::simulation::fault::{Fault, ReadFault};
 use crate::simulation::link::Link;
 use crate::simulation::options::SESSION_TIMEOUT;
 use crate::simulation::oracle::Violation;
@@ -76,6 +76,9 @@ impl Sender {
             };
             drop(timeout(SESSION_TIMEOUT, finish).await);
         }
+        if let Some(ReadFault::Silence(_)) = self.server.world.read_fault() {
+            self.link.break_after(latency(), SESSION_TIMEOUT / 3);
+        }
         self.link.close();
         let client_end = async {
             self.link.client_end.cancelled().await;
@@ -106,6 +109,7 @@ impl Sender {
         let mut described = BTreeSet::new();
         loop {
             if unsent.len() < PIPE_BYTES {
+                self.apply_read_fault(position).await;
                 self.decode(&mut position, &mut described, unsent);
             }
             if unsent.is_empty() {
@@ -117,6 +121,20 @@ impl Sender {
             let written = writer.write(&unsent.make_contiguous()[..length]).await?;
             unsent.drain(..written);
             self.link.process.on_message();
+        }
+    }
+
+    async fn apply_read_fault(&self, position: u64) {
+        let Some(fault) = self.server.world.read_fault() else {
+            return;
+        };
+        if self.server.state.lock().next_streamed(position).is_none() {
+            return;
+        }
+
+        match fault {
+            ReadFault::Disconnect => self.link.on_event_read(),
+            ReadFault::Silence(duration) => sleep(duration).await,
         }
     }
 
