@@ -56,6 +56,7 @@ mod trace_context;
 mod transaction;
 mod type_oid;
 mod unsent;
+mod utc;
 mod uuid_text;
 mod worker_record;
 
@@ -83,7 +84,7 @@ pub(crate) use document::{
 pub(crate) use error_chain::ErrorChain;
 pub use finding::Fix;
 pub(crate) use finding::{advice, sql};
-pub(crate) use gap::{GapAuditOptions, GapState, GapView};
+pub(crate) use gap::{GapAuditOptions, GapPeriod, GapState, GapView};
 pub(crate) use identity::{ConnectorIdentity, short_digest};
 pub(crate) use inline_text::InlineText;
 pub use java_pattern::{
@@ -139,6 +140,7 @@ pub(crate) use trace_context::{
 };
 pub use transaction::{Begin, Timestamp, Xid};
 pub(crate) use unsent::UnsentReason;
+pub(crate) use utc::format_millis;
 pub(crate) use uuid_text::{canonical_uuid, parse_binary_id};
 pub(crate) use worker_record::WorkerRecord;
 

@@ -5,10 +5,10 @@ use clap::{Args, Subcommand};
 
 use super::config_args::ConnectorArgs;
 use super::events::records::escape_line;
-use super::events::timestamp::format_millis;
 use super::{Exit, print_error, print_line, run_command};
 use crate::config::Settings;
 use crate::driver::{self, CommandError};
+use crate::model::format_millis;
 use crate::relay::StoredGaps;
 
 /// `outboxd gaps`

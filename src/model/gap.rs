@@ -1,8 +1,10 @@
 //! A gap in the stream as shown to operators, and the settings for auditing it.
 
-use super::Cause;
+use std::fmt;
 
 use serde::{Serialize, Serializer};
+
+use super::Cause;
 
 /// The settings of the audits that `run` starts.
 #[derive(Debug, Clone, Copy)]
@@ -32,6 +34,27 @@ pub(crate) struct GapView {
     pub(crate) missing: u64,
     /// The cause, the result, the runbook and the next step, as complete sentences.
     pub(crate) description: String,
+    #[serde(flatten)]
+    pub(crate) period: GapPeriod,
+}
+
+/// The times between which a gap's events were committed, as far as they are known.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub(crate) struct GapPeriod {
+    pub(crate) since: Option<String>,
+    pub(crate) until: Option<String>,
+    pub(crate) detected: Option<String>,
+}
+
+impl fmt::Display for GapPeriod {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let since = self.since.as_deref().unwrap_or("an unknown time");
+        match (&self.until, &self.detected) {
+            (Some(until), _) => write!(f, "from {since} to {until}"),
+            (None, Some(detected)) => write!(f, "from {since}, detected at {detected}"),
+            (None, None) => write!(f, "from {since}"),
+        }
+    }
 }
 
 /// What is known about the events of an open gap.

@@ -379,6 +379,7 @@ mod tests {
         };
         assert_eq!(values(), [""; 5]);
         let gap = GapView {
+            period: Default::default(),
             id: 7,
             state: GapState::Missing,
             missing: 4,
@@ -392,7 +393,10 @@ mod tests {
         let overview = &overview["connectors"][0];
         assert_eq!(
             overview["gaps"],
-            serde_json::json!([{"id": 7, "state": "missing", "missing": 4, "description": "Text."}])
+            serde_json::json!([{
+                "id": 7, "state": "missing", "missing": 4, "description": "Text.",
+                "since": null, "until": null, "detected": null,
+            }])
         );
         assert_eq!(overview["gaps_stored"], true);
         assert_eq!(overview["runbook"], "gap");

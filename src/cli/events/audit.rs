@@ -96,14 +96,15 @@ impl AuditArgs {
 
         let would_send = self.send && audit.counts.missing > audit.counts.unsendable;
         if would_send && !is_loss_expected && !Box::pin(audit.has_any_match(&events)).await? {
-            self.print_result(config, &audit, missing)?;
+            self.print_result(config, &audit, missing, None)?;
             let message = "nothing was sent, because no row has a record, and no gap explains that\n\
                            If the events went elsewhere, correct the topic or the brokers in the file.\n\
                            If they are all missing indeed, add --send-unmatched.";
             return Ok(print_error(&message, Exit::Failed));
         }
 
-        match (self.report(config, audit, missing).await?, driver.gaps()) {
+        self.print_result(config, &audit, missing, None)?;
+        match (self.repair(config, audit).await?, driver.gaps()) {
             (Exit::Clean, Ok(stored)) if self.filter.is_all() => {
                 Box::pin(self.check_open_gaps(config, stored)).await
             }
@@ -123,9 +124,14 @@ impl AuditArgs {
         config: &Connector,
         audit: &Audit,
         missing: MissingList,
+        gap: Option<&Gap>,
     ) -> anyhow::Result<()> {
         if self.json {
-            print_data(&to_json(&config.name, audit, &missing));
+            let mut json = to_json(&config.name, audit, &missing);
+            if let (Some(fields), Some(gap)) = (json.as_object_mut(), gap) {
+                fields.insert("gap".to_owned(), serde_json::to_value(gap.period())?);
+            }
+            print_data(&json);
         } else {
             print_line(&format_counts(audit, self.filter.is_all()));
             missing.print(audit.counts.missing);
@@ -133,15 +139,8 @@ impl AuditArgs {
         missing.finish()
     }
 
-    /// Prints the result, and sends what the flags ask for.
-    async fn report(
-        &self,
-        config: &Connector,
-        audit: Audit,
-        missing: MissingList,
-    ) -> anyhow::Result<Exit> {
-        self.print_result(config, &audit, missing)?;
-
+    /// Sends what the flags ask for.
+    async fn repair(&self, config: &Connector, audit: Audit) -> anyhow::Result<Exit> {
         let counts = audit.counts.clone();
         let unknown = counts.unknown_rows();
         let is_unknown_left = unknown > 0 && (!self.send_unknown || audit.has_changed_rows());
@@ -178,6 +177,10 @@ impl AuditArgs {
     ) -> anyhow::Result<Exit> {
         let (gap, is_stored) = stored.find(argument).await?;
         let id = gap.id;
+        if !self.json {
+            print_line(&format_args!("Gap {id}: {}.\n", gap.describe()));
+        }
+
         let result = match stored.audit(&gap, &mut |event| missing.push(event)).await? {
             AuditAttempt::Done(result) => *result,
             AuditAttempt::Waiting(reason) => {
@@ -185,7 +188,9 @@ impl AuditArgs {
                 return Ok(print_error(&message, Exit::Failed));
             }
         };
-        let exit = self.report(config, result.audit, missing).await?;
+        self.print_result(config, &result.audit, missing, Some(&gap))?;
+
+        let exit = self.repair(config, result.audit).await?;
         if let Some(doubt) = result.doubt {
             let close = recovery_command::command(
                 config,

@@ -6,13 +6,13 @@ use clap::Args;
 use serde_json::{Value, json};
 
 use super::records::escape_line;
-use super::timestamp::{self, timestamp_parser};
+use super::timestamp::timestamp_parser;
 use crate::cli::config_args::ConfigArgs;
 use crate::cli::verdict::{CommandVerdict, InstanceArgs};
 use crate::cli::{Exit, print_data, print_error, print_line, try_block_on};
 use crate::config::Connector;
 use crate::driver;
-use crate::model::quantity;
+use crate::model::{format_millis, quantity};
 use crate::relay::{
     AvroValues, EventSearch, EventState, Failure, LocatedEvent, Selection, WrittenRow,
 };
@@ -199,7 +199,7 @@ fn format_event(LocatedEvent { event, state }: &LocatedEvent, values: &AvroValue
     };
     let mut lines = vec![format!("{} {row}", event.id)];
     for location in &event.places {
-        let sent_at = location.timestamp.and_then(timestamp::format_millis);
+        let sent_at = location.timestamp.and_then(format_millis);
         let sent_at = sent_at.map_or(String::new(), |sent_at| format!(", {sent_at}"));
         let kind = match location.is_dead_letter {
             true => "   dead letter in ",

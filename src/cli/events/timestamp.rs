@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use clap::builder::{StringValueParser, TypedValueParser};
-use time::OffsetDateTime;
 
 use crate::clock;
 use crate::config::parse_duration;
+use crate::model::format_millis;
 
 /// Returns a parser that accepts SQL timestamps, ages, and the timestamps printed by Kafka's tools.
 pub(in crate::cli) fn timestamp_parser() -> impl TypedValueParser<Value = String> {
@@ -27,17 +27,6 @@ fn normalize_timestamp(text: &str, now: Duration) -> String {
 
     let timestamp = relative.or(millis).and_then(format_millis);
     timestamp.unwrap_or_else(|| text.to_owned())
-}
-
-/// Formats epoch milliseconds as an SQL timestamp in UTC.
-pub(in crate::cli) fn format_millis(millis: i64) -> Option<String> {
-    let nanos = i128::from(millis) * 1_000_000;
-    let timestamp = OffsetDateTime::from_unix_timestamp_nanos(nanos).ok()?;
-    let (hour, minute, second, milli) = timestamp.to_hms_milli();
-    Some(format!(
-        "{} {hour:02}:{minute:02}:{second:02}.{milli:03}+00",
-        timestamp.date()
-    ))
 }
 
 #[cfg(test)]

@@ -35,6 +35,7 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
         let (missing, description) = (0, "Gap 1.".to_owned());
         status.set_gaps(
             vec![GapView {
+                period: Default::default(),
                 id: 1,
                 state,
                 missing,

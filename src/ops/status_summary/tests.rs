@@ -109,6 +109,7 @@ fn retained_wal_is_reported_only_when_significant() {
 
 fn set_gaps(connector: &ConnectorStatus, states: &[GapState]) {
     let gaps = states.iter().zip(1..).map(|(state, id)| GapView {
+        period: Default::default(),
         id,
         state: *state,
         missing: 0,

@@ -138,7 +138,7 @@ impl ChangeLedger {
             {
                 gap.routing.get_or_insert(self.0.routing);
                 if !gap.is_tentative {
-                    tracing::warn!("Gap {} opened: {}.", gap.id, gap.cause);
+                    tracing::warn!("Gap {} opened: {}.", gap.id, gap.describe());
                 }
             }
             result

@@ -201,6 +201,7 @@ impl Backfiller<'_> {
             ),
             system: now.reads.system,
             until_xid: addition.xid.0,
+            until_time: Some(now.time),
             is_tentative: true,
             has_only_new_tables: true,
             backfill: Some(Backfill {

@@ -126,7 +126,10 @@ impl LedgerRecord {
     pub(in crate::relay) fn set_bypass(&mut self, cause: Option<&str>, since: Option<Timestamp>) {
         let ongoing = self.gaps.open.iter_mut().find(|gap| gap.ongoing.is_some());
         match (ongoing, cause) {
-            (Some(gap), None) => gap.ongoing = None,
+            (Some(gap), None) => {
+                gap.ongoing = None;
+                gap.end_now();
+            }
             (None, Some(cause)) => drop(self.open(Gap {
                 cause: cause.to_owned(),
                 since: GapBoundary::from_time(since),
@@ -251,6 +254,10 @@ impl LedgerRecord {
     /// Adds a gap, and returns it. A gap that absorbs another gets a new id, so that no command closes
     /// more than it has audited.
     fn open(&mut self, mut gap: Gap) -> Gap {
+        if !gap.is_tentative && gap.ongoing.is_none() {
+            gap.end_now();
+        }
+
         let similar = self
             .gaps
             .open

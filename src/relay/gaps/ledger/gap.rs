@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::signatures::MIXED_ROUTING;
 use crate::clock;
 use crate::config::Settings;
-use crate::model::{GapState, GapView, Lsn, TableName, Timestamp, Xid};
+use crate::model::{GapPeriod, GapState, GapView, Lsn, TableName, Timestamp, Xid, format_millis};
 use crate::relay::recovery_command;
 use crate::source::postgres::TableActivity;
 
@@ -69,6 +69,9 @@ pub(crate) struct Gap {
     pub(crate) since: GapBoundary,
     /// The first transaction that began after the gap.
     pub(crate) until_xid: u32,
+    /// A time by which the gap had ended, in Unix milliseconds. Releases up to 0.1.4 store none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) until_time: Option<i64>,
     /// The position from which the slot was moved. It is used only while the gap is tentative.
     pub(crate) moved_from: Option<u64>,
     /// The position to which the slot was moved, or at which it was found lost, if that is the cause.
@@ -204,6 +207,7 @@ impl Gap {
     /// Returns the unverified period that consists of an earlier one and this gap.
     pub(crate) fn to_unverified(&self, earlier: Option<Self>, result: &AuditResult) -> Self {
         let (mut period, mut result) = (self.clone(), result.clone());
+        period.end_now();
         if let Some(mut earlier) = earlier.filter(|it| !it.has_expired()) {
             result.has_nothing_to_send &= earlier.result.iter().all(|it| it.has_nothing_to_send);
             earlier.absorb(period);
@@ -212,6 +216,27 @@ impl Gap {
         period.expires_at = Some((clock::unix_time() + UNVERIFIED_LIFETIME).as_secs());
         period.result = Some(result);
         period
+    }
+
+    pub(crate) fn period(&self) -> GapPeriod {
+        // The gap for a damaged ledger has the id 1, which is no time.
+        let detected = i64::try_from(self.id).ok().filter(|id| *id > 1);
+        GapPeriod {
+            since: self.since.time.and_then(format_millis),
+            until: self.until_time.and_then(format_millis),
+            detected: detected.and_then(|seconds| format_millis(seconds.checked_mul(1000)?)),
+        }
+    }
+
+    /// Returns the cause, the positions and the times.
+    pub(crate) fn describe(&self) -> String {
+        format!("{}; {}", self.cause, self.period())
+    }
+
+    /// Makes the present the gap's end, by this machine's clock, unless it has one.
+    pub(crate) fn end_now(&mut self) {
+        let now = i64::try_from(clock::unix_time().as_millis()).ok();
+        self.until_time = self.until_time.or(now);
     }
 
     /// Names the gap's events, without implying that a tentative gap is an incident.
@@ -274,6 +299,7 @@ impl Gap {
             self.cause = format!("{first_cause}, and {}", later.cause);
         }
         self.until_xid = later.until_xid;
+        self.until_time = later.until_time;
         if (later.since.lsn, later.since.time) < (self.since.lsn, self.since.time) {
             self.since = later.since;
         }
@@ -325,17 +351,21 @@ impl Gap {
     }
 
     pub(crate) fn view(&self, config: &Settings, routing: u32, is_stored: bool) -> GapView {
-        let (id, cause) = (self.id, &self.cause);
+        let id = self.id;
+        let period = self.period();
+
         if let GapKind::Ongoing(problem) = self.kind() {
             return GapView {
                 id,
                 state: GapState::Unknown,
                 missing: 0,
                 description: format!(
-                    "Events may be missing in gap {id}, which has not ended. See `outboxd runbook gap`. {problem}"
+                    "Events may be missing in gap {id}, which has not ended ({period}). See `outboxd runbook gap`. {problem}"
                 ),
+                period,
             };
         }
+
         if let Some(result) = self.result.as_ref().filter(|_| self.is_tentative) {
             let (purpose, command) = match self.is_rerouted(routing) {
                 // With the current settings, delivered events would be sent again.
@@ -357,13 +387,16 @@ impl Gap {
                 state: GapState::Unverified,
                 missing: 0,
                 description: format!(
-                    "No bypass was observed, but {} are unverified: {}. See `outboxd runbook gap`. \
+                    "No bypass was observed, but {} are unverified: {}. The period is {period}. See `outboxd runbook gap`. \
                      {purpose}, run: {command}",
                     self.subject(),
                     result.summary
                 ),
+                period,
             };
         }
+
+        let cause = self.describe();
         let (state, statement) = match &self.result {
             None => (
                 GapState::Checking,
@@ -394,6 +427,7 @@ impl Gap {
                 "{statement}. See `outboxd runbook gap`. {purpose}, run: {}",
                 self.audit_command(config, is_stored, flags)
             ),
+            period,
         }
     }
 }
@@ -401,6 +435,28 @@ impl Gap {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn period_has_the_times_that_were_stored() {
+        let period = |json| {
+            serde_json::from_str::<Gap>(json)
+                .unwrap()
+                .period()
+                .to_string()
+        };
+
+        assert_eq!(
+            period(
+                r#"{"id":1772600767,"since":{"time":1772600707123},"until_time":1772600768000}"#
+            ),
+            "from 2026-03-04 05:05:07.123+00 to 2026-03-04 05:06:08.000+00"
+        );
+        assert_eq!(
+            period(r#"{"id":1772600767,"since":{"time":1772600707123}}"#),
+            "from 2026-03-04 05:05:07.123+00, detected at 2026-03-04 05:06:07.000+00"
+        );
+        assert_eq!(period(r#"{"id":1}"#), "from an unknown time");
+    }
 
     #[test]
     fn gap_survives_encoding_as_an_argument() {

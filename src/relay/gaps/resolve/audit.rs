@@ -98,11 +98,17 @@ impl GapAudit {
 
     /// Returns the gap with this result.
     pub(super) fn apply_to(&self, gap: &Gap) -> Gap {
+        let mut gap = gap.clone();
+        // A change log's suspicion has no end of its own, and is audited up to the present.
+        if gap.is_tentative {
+            gap.end_now();
+        }
+
         Gap {
             is_tentative: false,
             scope: self.scope.clone(),
             result: Some(self.to_result()),
-            ..gap.clone()
+            ..gap
         }
     }
 }

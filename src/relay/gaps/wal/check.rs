@@ -77,14 +77,14 @@ impl Gaps {
                 tracing::warn!(
                     "Gap {} opened: {}. The other outboxes are still delivered. {problem}",
                     gap.id,
-                    gap.cause
+                    gap.describe()
                 );
                 continue;
             }
             tracing::warn!(
                 "Gap {} opened: {}. Delivery continues, and the outbox will be audited for that period.{}",
                 gap.id,
-                gap.cause,
+                gap.describe(),
                 match self.can_store() {
                     true => String::new(),
                     false => format!(

@@ -88,6 +88,7 @@ impl Gaps {
             tables,
             system: now.reads.system,
             until_xid: now.next_xid.0,
+            until_time: Some(now.time),
             is_tentative: true,
             has_only_new_tables: true,
             backfill: Some(Backfill {
@@ -176,9 +177,6 @@ impl Gaps {
     ) -> Result<u64, SourceError> {
         let now = database.observe(self.source(), &[]).await?;
         let id = self.allocate_id(now.time);
-        tracing::warn!(
-            "Gap {id} opened: {cause}. The first start begins again, and the outbox will be audited for that period."
-        );
 
         let mut tracker = self.tracker_for_change();
         let gap = Gap {
@@ -187,11 +185,16 @@ impl Gaps {
             system: now.reads.system,
             since: note.since.clone(),
             until_xid: now.next_xid.0,
+            until_time: Some(now.time),
             // The logical decoding messages were lost with the position, which the audit must know.
             moved_to: Some(now.log_end.offset()),
             routing: Some(tracker.settings.routing),
             ..Gap::default()
         };
+        tracing::warn!(
+            "Gap {id} opened: {}. The first start begins again, and the outbox will be audited for that period.",
+            gap.describe()
+        );
         tracker.ledger.put(gap);
         drop(tracker);
 
@@ -212,6 +215,7 @@ impl Gaps {
         let gap = tracker.gaps().find(|gap| gap.id == id).cloned();
         if let Some(mut gap) = gap {
             gap.until_xid = now.next_xid.0;
+            gap.until_time = Some(now.time);
             tracker.ledger.put(gap);
         }
         Ok(())

@@ -328,6 +328,7 @@ impl Tracker {
         gap.id = self.ledger.allocate_id(now.time);
         gap.system.clone_from(&now.reads.system);
         gap.until_xid = now.next_xid.0;
+        gap.until_time = Some(now.time);
         gap.routing = gap.routing.or(Some(self.routing_since(&gap.since)));
 
         // Rows that an open gap covers are not reported twice.

@@ -292,6 +292,7 @@ impl Tracker {
             tables: ended,
             ongoing: None,
             until_xid: now.next_xid.0,
+            until_time: Some(now.time),
             ..ongoing.clone()
         };
         if remaining.is_empty() {
