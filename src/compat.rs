@@ -21,6 +21,7 @@ mod renamed;
 pub(crate) mod reports;
 pub(crate) mod router;
 pub(crate) mod sink;
+pub(crate) mod slot_history;
 mod sources;
 mod tables;
 pub(crate) mod token;

@@ -66,7 +66,9 @@ pub(crate) use error::{AckError, HeartbeatError, ProtocolViolation, cause};
 pub(crate) use event::OwnedRecord;
 pub(crate) use event::RecordDecoder;
 pub(crate) use gaps::ledger::Gap;
-pub(crate) use gaps::resolve::{AuditAttempt, GapList, StoredGaps};
+pub(crate) use gaps::resolve::{
+    AuditAttempt, ExpectedGap, GapForecast, GapList, StoredGaps, check_older_rows,
+};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{

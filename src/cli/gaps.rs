@@ -22,9 +22,10 @@ pub(super) struct GapsArgs {
 enum GapsCommand {
     /// List the open gaps, and the latest ones that were closed without proof.
     ///
-    /// Beyond eight, open gaps are merged where possible. Five closed ones are kept.
+    /// Beyond eight, open gaps are merged where possible. Five closed ones are kept. While nobody
+    /// reads PostgreSQL's slot, the gaps that the next start will open are listed too.
     ///
-    /// Exit codes: 0 no gap is open; 1 a gap is open, or gaps are not stored; 2 invalid
+    /// Exit codes: 0 no gap is open; 1 a gap is open or expected, or that is unknown; 2 invalid
     /// configuration.
     List(ConnectorArgs),
     /// Close a gap without proof, and record the reason.
@@ -88,7 +89,13 @@ async fn list(config: &Settings, stored: StoredGaps<'_>) -> Result<Exit, Command
                        `outboxd check` prints the SQL that allows storing them";
         return Ok(print_error(&message, Exit::Failed));
     }
-    if !gaps.open.is_empty() {
+
+    let expected = stored.forecast().await?.expected;
+    for gap in &expected {
+        print_line(&format_args!("{}.", gap.finding()));
+    }
+
+    if !gaps.open.is_empty() || expected.iter().any(|gap| !gap.is_routine()) {
         return Ok(Exit::Failed);
     }
     print_line(&"No gap is open.");

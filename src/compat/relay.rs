@@ -20,7 +20,7 @@ use crate::relay::{
 };
 use crate::source::changes::SourcePosition;
 use crate::source::postgres::NetworkServer;
-use crate::source::postgres::{Database, Facts, SlotHistory, SourceError, StreamFacts};
+use crate::source::postgres::{Database, Facts, SourceError, StreamFacts};
 use crate::source::sqlserver::{LogPosition, ResumePoint};
 
 /// Runs one connector until a stop is requested, retrying transient errors and reporting its state
@@ -134,15 +134,6 @@ pub fn check_stream(stream: &StreamFacts, config: &Config, slot_use: SlotUse) ->
 /// Checks the slot.
 pub fn check_slot(stream: &StreamFacts, config: &Config, slot_use: SlotUse) -> Vec<Finding> {
     convert(wal::findings::check_slot(stream, &config.into(), slot_use))
-}
-
-/// Checks whether the slot has lost or skipped part of its history.
-pub fn check_slot_history(
-    history: SlotHistory,
-    stream: &StreamFacts,
-    config: &Config,
-) -> Option<Finding> {
-    wal::findings::check_slot_history(history, stream, &config.into()).map(Finding::from)
 }
 
 impl PlannedTable {

@@ -26,8 +26,9 @@ pub use crate::compat::finding::{
     check_standbys, check_synchronous_standby_names, check_version, config_warning, diagnose_login,
     diagnose_replication_login, existing_rows_warning,
 };
-pub use crate::compat::relay::{check_database, check_slot, check_slot_history, check_stream};
+pub use crate::compat::relay::{check_database, check_slot, check_stream};
 pub use crate::compat::router::topics;
+pub use crate::compat::slot_history::check_slot_history;
 pub use crate::model::Fix;
 pub(crate) use crate::translate::LargeObjectColumn;
 

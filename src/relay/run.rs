@@ -26,6 +26,7 @@ pub(crate) async fn run_wal(
         gaps: gaps.clone(),
     };
     let _resolver = resolve::start(audited, context.status);
+    let _older_rows = resolve::report_older_rows(config, &gaps);
 
     stream_wal(config, context, gaps, process_mode).await
 }

@@ -18,6 +18,7 @@
 //!   the position, while `table_wait` waits for an outbox and `snapshot` sends its rows.
 //! - `recovery_slot` holds a new position if the slot is lost, and `failover` protects copied slots.
 //! - `former_slots` and `former_publication` handle a changed `slot.name` or `publication.name`.
+//! - `unread_slot` recognises a slot that another tool has created for the connector.
 //! - `final_position` restores a slot that a restart of the server has moved back.
 //! - `resumption` starts exactly-once delivery.
 //!
@@ -67,6 +68,7 @@ mod slot_guard;
 mod snapshot;
 mod standby_lag;
 mod table_wait;
+mod unread_slot;
 mod upstream;
 mod wal_loop;
 
@@ -85,3 +87,4 @@ pub(crate) use skip::skip;
 pub use skip_state::SkipRequest;
 pub(crate) use slot_guard::{check_slot_owner, find_slot_owner};
 pub(crate) use standby_lag::check_standby_lag;
+pub(crate) use unread_slot::{check_unread_slot, is_slot_unread};

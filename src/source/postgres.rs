@@ -25,6 +25,7 @@ mod version;
 
 #[allow(deprecated)]
 pub use crate::compat::postgres::{create_slot, publication_comment, view_slot};
+pub use crate::compat::slot_history::SlotHistory;
 pub use crate::model::{
     ColumnFacts, Disposition, DispositionResolver, IgnoreReason, TableFacts, TableFilter,
     TableFilterError, TableKind, TableSelection, UnmatchedEntry,
@@ -90,7 +91,7 @@ pub(crate) use session::slot_conversion::{create_conversion_copy, replace_with_c
 pub(crate) use session::slot_owner::{RecordedSlot, SlotOwner, owner_record_sql};
 pub(crate) use session::slot_record::STATS_DELAY;
 pub use session::slot_record::{
-    RecordedPosition, SlotHistory, SlotReads, SlotRecord, forget_slot_record, record_slot,
+    RecordedPosition, SlotReads, SlotRecord, forget_slot_record, record_slot,
 };
 pub(crate) use session::slot_trial::{Decoding, SlotTrial};
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};

@@ -244,6 +244,10 @@ impl Setup<'_> {
                         output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
                     }
                     let unfinished = check_unfinished_conversion(&first_start, config);
+                    let notices = Box::pin(slot::describe_unread_slot(
+                        &database, &facts, &owner, config,
+                    ))
+                    .await?;
                     admit(difference.into_iter().chain(unfinished), output).and_then(|()| {
                         let mut steps = plan_steps(Some(&facts), &rows, config)?;
                         if unconverted_slot(&facts.stream).is_some() {
@@ -253,6 +257,7 @@ impl Setup<'_> {
                         } else if !rows.is_snapshot_due {
                             steps.extend(owner::plan_owner_step(&owner, &facts, config));
                         }
+                        steps.extend(notices);
                         Ok(steps)
                     })
                 }

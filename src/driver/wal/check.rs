@@ -13,9 +13,14 @@ use crate::relay::wal::findings::existing_rows_warning;
 use crate::relay::wal::{
     Convertibility, FormerPublication, FormerSlots, check_external_slot, check_standby_lag,
 };
-use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server, wal};
+use crate::relay::{
+    ExpectedGap, Failure, GapForecast, GapList, check_older_rows, check_slot_owner,
+    find_slot_owner, inspect_server, wal,
+};
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
-use crate::source::postgres::{Database, Facts, OutboxFacts, SnapshotMode, try_replication_login};
+use crate::source::postgres::{
+    Database, Facts, OutboxFacts, SlotOwner, SnapshotMode, StreamFacts, try_replication_login,
+};
 
 /// Returns the database findings and a sample of the routing column's values.
 pub(super) async fn check_database(
@@ -87,9 +92,10 @@ pub(super) async fn check_database(
     let former = FormerSlots::find_for_start(&database, config, &facts.stream).await;
     let former = former.map(|former| former.findings(&facts.stream, source));
     findings.extend(or_unknown(former, "the connector has used another slot"));
-    let history = database.slot_history(source, &facts.stream).await;
-    let history = history.map(|it| wal::findings::check_slot_history(it, &facts.stream, config));
-    findings.extend(or_unknown(history, "the slot was recreated"));
+    let unread = Box::pin(check_first_read(&database, config, &facts.stream, &owner)).await;
+    findings.extend(or_unknown(unread, "the slot has every row of the outbox"));
+    let expected = Box::pin(check_expected_gaps(&database, config, &facts.stream)).await;
+    findings.extend(or_unknown(expected, "the next start will open a gap"));
     findings.extend(GapList::from_facts(config, &facts.stream).findings(config));
     let cleanup = check_cleanup(&database, config, &facts.stream).await;
     findings.extend(or_unknown(cleanup, "delivered rows can be deleted"));
@@ -110,6 +116,36 @@ pub(super) async fn check_database(
         findings,
         sample_route_values(&database, &facts, config).await,
     )
+}
+
+/// Reports what a slot that nobody has read cannot deliver.
+async fn check_first_read(
+    database: &Database,
+    config: &PostgresSettings,
+    stream: &StreamFacts,
+    owner: &SlotOwner,
+) -> Result<Option<Finding>, Failure> {
+    if !wal::is_slot_unread(database, &config.source, stream, owner).await? {
+        return Ok(None);
+    }
+    match wal::check_unread_slot(database, config, stream).await? {
+        None => Box::pin(check_older_rows(database, config, stream)).await,
+        refusal => Ok(refusal),
+    }
+}
+
+async fn check_expected_gaps(
+    database: &Database,
+    config: &PostgresSettings,
+    stream: &StreamFacts,
+) -> Result<Vec<Finding>, Failure> {
+    let forecast = GapForecast::of_wal(database, config, stream).await?;
+    let mut findings = Vec::from_iter(forecast.expected.iter().map(ExpectedGap::finding));
+
+    if !forecast.has_position && database.is_slot_younger(&config.source, stream).await? {
+        findings.extend(wal::findings::younger_slot_warning(stream, config));
+    }
+    Ok(findings)
 }
 
 /// Tries a slot that has to be converted, and puts the result into the finding about it.

@@ -13,7 +13,9 @@ use crate::relay::wal::findings::{
     AwaitedTable, add_recovery_slot, check_holding_slot, check_slot,
 };
 use crate::relay::wal::{check_standby_lag, has_held_position};
-use crate::relay::{GapList, check_slot_owner, find_slot_owner, inspect_server};
+use crate::relay::{
+    ExpectedGap, GapForecast, GapList, check_slot_owner, find_slot_owner, inspect_server,
+};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Database, Facts, FirstStartFacts, Pending, ServerFacts, SlotFacts, SlotHolder, SourceError,
@@ -79,6 +81,9 @@ async fn fetch_status(
             Err(error) => unknown(error.to_string()),
         },
     };
+    let forecast = Box::pin(GapForecast::of_wal(&database, config, &facts.stream)).await?;
+    status.add_expected_gaps(forecast.expected);
+
     let first_start = database.first_start_facts(source).await?;
     let recovery_slot = first_start.recovery_slot.as_ref();
     let mut status = SlotStatus::new(&facts, recovery_slot, pending, oldest, config);
@@ -141,6 +146,8 @@ struct SlotStatus {
     problems: Vec<String>,
     /// The open gaps that are stored.
     gaps: Vec<GapView>,
+    /// The periods that the next start will audit. Those that will be gaps are also in `problems`.
+    expected_gaps: Vec<ExpectedGap>,
     /// The period that was left to a manual audit, if any. It does not affect the exit code.
     unverified: Option<GapView>,
     /// Whether the role can store gaps.
@@ -232,6 +239,7 @@ impl SlotStatus {
             server_version: version,
             problems: problems.iter().map(Finding::to_string).collect(),
             gaps,
+            expected_gaps: Vec::new(),
             unverified,
             causes,
             gaps_stored: gap_list.is_stored,
@@ -241,6 +249,17 @@ impl SlotStatus {
                 is_in_snapshot: false,
             },
         }
+    }
+
+    fn add_expected_gaps(&mut self, expected: Vec<ExpectedGap>) {
+        for gap in &expected {
+            let finding = gap.finding();
+            self.causes.extend(finding.cause);
+            self.problems
+                .extend(gap.is_gap().then(|| finding.to_string()));
+            self.ready_for_upgrade &= gap.is_routine();
+        }
+        self.expected_gaps = expected;
     }
 
     /// Adds the holding slot. It is a problem unless an instance has claimed the first start, or
@@ -329,7 +348,11 @@ impl SlotStatus {
                 holding.slot
             ));
         }
+        let expected = self.expected_gaps.iter().filter(|gap| gap.is_gap()).count();
         lines.push(match (self.gaps.len(), self.gaps_stored) {
+            (count, true) if expected > 0 => {
+                format!("open gaps       {count}, and {expected} at the next start")
+            }
             (count, true) => format!("open gaps       {count}"),
             (_, false) => {
                 "open gaps       unknown: gaps are not stored (see outboxd check)".to_owned()
@@ -337,6 +360,8 @@ impl SlotStatus {
         });
         let gaps = self.gaps.iter().chain(&self.unverified);
         lines.extend(gaps.map(|gap| format!("\n{}", gap.description)));
+        let periods = self.expected_gaps.iter().filter(|gap| !gap.is_gap());
+        lines.extend(periods.map(|gap| format!("\n{}", gap.finding())));
         let awaited = self
             .holding_slot
             .iter()
@@ -389,6 +414,8 @@ impl SlotStatus {
             "the slot does not exist".to_owned()
         } else if !self.gaps.is_empty() {
             "a gap is open, and cannot be audited precisely in a new cluster".to_owned()
+        } else if !self.expected_gaps.iter().all(ExpectedGap::is_routine) {
+            "events may be missing; start outboxd, and let it audit them".to_owned()
         } else if self.active {
             "outboxd is still reading the slot; stop the application's writes, stop outboxd (it delivers \
              in-flight events first), and check again"

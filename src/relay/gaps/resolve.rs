@@ -21,7 +21,8 @@ pub(crate) use audit::AuditAttempt;
 pub(in crate::relay) use changes::ChangeLogGaps;
 pub(crate) use list::GapList;
 pub(in crate::relay) use resolver::start;
-pub(in crate::relay) use wal::WalGaps;
+pub(crate) use wal::{ExpectedGap, GapForecast, check_older_rows};
+pub(in crate::relay) use wal::{WalGaps, report_older_rows};
 
 use super::ledger::{Dismissal, Gap};
 use crate::clock;
@@ -42,6 +43,14 @@ impl StoredGaps<'_> {
         match self {
             Self::Wal(config) => Box::pin(wal::list(config)).await,
             Self::Changes(config) => Box::pin(changes::list(config)).await,
+        }
+    }
+
+    /// Returns the gaps that the next start will open. A change log reveals them only as it is read.
+    pub(crate) async fn forecast(self) -> Result<GapForecast, Failure> {
+        match self {
+            Self::Wal(config) => Box::pin(wal::forecast(config)).await,
+            Self::Changes(_) => Ok(GapForecast::default()),
         }
     }
 

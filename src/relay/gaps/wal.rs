@@ -8,10 +8,12 @@
 //! - `open_gaps` holds the gaps, and `resolution` lets audits close them.
 //! - `store` keeps the ledger and the last `mark` in the publication's comment.
 //! - `first_start` covers the time before the slot exists, and `lost_slot` that after its loss.
+//! - `forecast` lets a command see the gaps that the next start would open.
 //! - `streamed` remembers the latest events.
 
 mod check;
 mod first_start;
+mod forecast;
 mod inspection;
 mod judgement;
 mod lost_slot;
@@ -58,6 +60,8 @@ struct Shared {
     /// Whether the server retains WAL for the slot, or `None` before the first inspection.
     retains_wal: Mutex<Option<bool>>,
     has_work: Notify,
+    /// Notified if a preflight finds a slot that nobody has read.
+    has_unread_slot: Notify,
     /// Whether an inspection has found an outbox to publish, or rows that must be sent first.
     needs_backfill: AtomicBool,
     /// The part of the current stream's WAL that an earlier stream has delivered exactly once.
@@ -91,6 +95,7 @@ impl Gaps {
             generation: AtomicU64::new(0),
             retains_wal: Mutex::default(),
             has_work: Notify::new(),
+            has_unread_slot: Notify::new(),
             needs_backfill: AtomicBool::new(false),
             proven: watch::Sender::new(None),
         }))

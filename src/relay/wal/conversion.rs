@@ -18,7 +18,7 @@ use crate::source::postgres::{
     SourceOptions, StreamFacts,
 };
 
-const TRIAL_TIMEOUT: Duration = Duration::from_secs(120);
+pub(super) const TRIAL_TIMEOUT: Duration = Duration::from_secs(120);
 const OPEN_TRANSACTION_WAIT: Duration = Duration::from_secs(5);
 
 /// Whether a pgoutput copy of a slot has all of its events, or else what prevents that.
@@ -307,7 +307,7 @@ async fn is_publication_older(
     Ok(predates_slot(&observe(database, stream, options).await?))
 }
 
-async fn limit_trial<T>(
+pub(super) async fn limit_trial<T>(
     trial: impl Future<Output = Result<T, SourceError>>,
 ) -> Result<T, SourceError> {
     timeout(TRIAL_TIMEOUT, trial).await.unwrap_or_else(|_| {

@@ -19,16 +19,17 @@ mod role;
 mod schema_guard;
 mod server;
 mod slot;
-mod slot_history;
 mod slot_use;
 mod table;
 mod warning_log;
+mod younger_slot;
 
 pub(crate) use alteration::replica_identity_sql;
 pub(crate) use awaited_table::AwaitedTable;
 pub(super) use copied_database::is_copied_database;
 pub(crate) use holding_slot::check_holding_slot;
-pub(super) use isolation::{Isolated, exclusions};
+pub(super) use isolation::Isolated;
+pub(in crate::relay) use isolation::exclusions;
 pub(super) use new_outboxes::NewOutboxes;
 pub(super) use other_tables::describe_ignored_tables;
 pub(crate) use publication::check_generated_identity;
@@ -36,9 +37,9 @@ pub(crate) use recovery_slot::{add_recovery_slot, check_recovery_slot_left};
 pub(super) use schema_guard::SchemaGuard;
 pub(crate) use server::{check_standbys, check_synchronous_standby_names};
 pub(crate) use slot::existing_rows_warning;
-pub(crate) use slot_history::check_slot_history;
 pub use slot_use::SlotUse;
 pub(super) use warning_log::WarningLog;
+pub(crate) use younger_slot::younger_slot_warning;
 
 use isolation::{ErrorScope, ScopedFindings, isolate};
 

@@ -15,6 +15,7 @@ use super::former_publication::FormerPublication;
 use super::former_slots::FormerSlots;
 use super::recovery_slot::{RecoveryOutcome, SlotRecovery};
 use super::slot_guard::{SlotGuard, find_slot_owner, record_owner};
+use super::unread_slot::{check_unread_slot, is_slot_unread};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, Problem, SlotName};
@@ -23,8 +24,8 @@ use crate::relay::delivery::standby_check;
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::gaps::wal::{Gaps, Occasion};
 use crate::source::postgres::{
-    Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotHistory,
-    SlotHolder, SlotOwner, SlotSession, SourceError,
+    Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotHolder,
+    SlotOwner, SlotSession, SourceError, StreamFacts,
 };
 
 /// The `wal_sender_timeout` to set for the session if the server has it disabled.
@@ -278,11 +279,9 @@ impl WalPreflight<'_, '_> {
             config,
         );
 
-        // Without a stored position, only the slot's age can show that it was recreated.
-        if gaps.slot_position().is_none()
-            && let Ok(history @ SlotHistory::Younger) = database.slot_history(options, stream).await
-        {
-            all_findings.extend(findings::check_slot_history(history, stream, config));
+        if gaps.slot_position().is_none() {
+            all_findings
+                .extend(check_unrecorded_slot(database, config, stream, &owner, gaps).await?);
         }
 
         self.warning_log.log_warnings(&all_findings);
@@ -338,6 +337,30 @@ impl WalPreflight<'_, '_> {
         self.gaps.check(database, start).await?;
         self.first_start.holding_slot.forget(database).await
     }
+}
+
+/// Checks a slot for which no position is stored, so that gap detection cannot judge it.
+async fn check_unrecorded_slot(
+    database: &dyn SlotSession,
+    config: &PostgresSettings,
+    stream: &StreamFacts,
+    owner: &SlotOwner,
+    gaps: &Gaps,
+) -> Result<Option<Finding>, Failure> {
+    if is_slot_unread(database, &config.source, stream, owner).await? {
+        // A slot that cannot be tried is left to the stream.
+        if let Ok(Some(refusal)) = Box::pin(check_unread_slot(database, config, stream)).await {
+            return Err(refusal.into());
+        }
+        gaps.on_unread_slot();
+    }
+
+    Ok(
+        match database.is_slot_younger(&config.source, stream).await {
+            Ok(true) => findings::younger_slot_warning(stream, config),
+            Ok(false) | Err(_) => None,
+        },
+    )
 }
 
 /// Fails while the events are in a slot of another plug-in, or in the copy of an unfinished conversion.

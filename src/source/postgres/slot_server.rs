@@ -13,9 +13,9 @@ use futures_util::stream::{BoxStream, StreamExt};
 use super::{
     Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, Observation,
     OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader, Server,
-    SlotFacts, SlotHistory, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions,
-    Standbys, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, TupleVersion,
-    VersionVisitor, lock_wait,
+    SlotFacts, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions, Standbys,
+    StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, TupleVersion, VersionVisitor,
+    lock_wait,
 };
 use crate::model::{
     Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
@@ -241,7 +241,7 @@ slot_session! {
         fn recorded_slots() -> Vec<RecordedSlot>;
         fn idle_slots() -> Vec<SlotName>;
         fn record_slot_owner(options: &SourceOptions, owner: &ConnectorIdentity, may_replace: bool) -> ();
-        fn slot_history(options: &SourceOptions, stream: &StreamFacts) -> SlotHistory;
+        fn is_slot_younger(options: &SourceOptions, stream: &StreamFacts) -> bool;
         fn stand_by(options: &SourceOptions) -> ();
         fn create_named_slot(slot: &SlotName, failover: bool) -> Lsn;
         fn drop_slot(slot: &SlotName) -> ();

@@ -9,10 +9,12 @@ use postgres_protocol::escape::escape_literal;
 use super::step::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
+use crate::relay::check_older_rows;
 use crate::relay::wal::findings::conversion::unconverted_slot;
-use crate::relay::wal::{FormerSlots, has_unfinished_start};
+use crate::relay::wal::{FormerSlots, has_unfinished_start, is_slot_unread};
 use crate::source::postgres::{
-    Database, Facts, SnapshotMode, quoted, slot_mark, slot_marking, wrap_in_do_block,
+    Database, Facts, SlotOwner, SnapshotMode, SourceError, quoted, slot_mark, slot_marking,
+    wrap_in_do_block,
 };
 
 const SLOT_SQL: &str = include_str!("../../../../sql/slot.sql");
@@ -49,6 +51,35 @@ pub(super) async fn is_left_to_run(
         }
     }
     false
+}
+
+/// Returns the notices for a slot that another tool has created, and that nobody has read.
+pub(super) async fn describe_unread_slot(
+    database: &Database,
+    facts: &Facts,
+    owner: &SlotOwner,
+    config: &PostgresSettings,
+) -> Result<Vec<SetupStep>, SourceError> {
+    let mut notices = Vec::new();
+    if !is_slot_unread(database, &config.source, &facts.stream, owner).await? {
+        return Ok(notices);
+    }
+
+    let name = &config.source.slot;
+    if facts.stream.publication.is_none() {
+        notices.push(notice(format!(
+            "Replication slot {name} is older than the publication, and cannot be read if anything was written \
+             in between. Run `outboxd check FILE` next, which tries it and prints the fix"
+        )));
+    }
+
+    match Box::pin(check_older_rows(database, config, &facts.stream)).await {
+        Ok(warning) => notices.extend(warning.map(|warning| notice(warning.to_string()))),
+        Err(error) => notices.push(notice(format!(
+            "Cannot tell whether the outbox has rows from before replication slot {name}, which are not sent: {error}"
+        ))),
+    }
+    Ok(notices)
 }
 
 pub(super) fn plan_steps(

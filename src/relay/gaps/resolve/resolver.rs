@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, oneshot};
 use tokio::task::JoinSet;
 use tracing::Instrument;
@@ -19,7 +20,7 @@ use crate::relay::failpoint::{self, CrashPoint};
 use crate::relay::gaps::ledger::{AuditResult, BackfillState, Gap};
 
 /// Held during an audit, so that a process has the clients and buffers of only one.
-static AUDIT_LOCK: Mutex<()> = Mutex::const_new(());
+pub(super) static AUDIT_LOCK: Mutex<()> = Mutex::const_new(());
 
 /// The ledger and the rows of a connector that is running.
 pub(in crate::relay) trait AuditedLog: Clone + Send + Sync + 'static {
@@ -69,6 +70,42 @@ pub(in crate::relay) fn start(log: impl AuditedLog, status: &ConnectorStatus) ->
     tasks
 }
 
+/// Runs an audit on a thread of its own, so that reading its rows does not delay the stream. Dropping
+/// the future stops the thread.
+pub(super) fn run_on_thread<T, F>(
+    audit: impl FnOnce() -> F + Send + 'static,
+) -> BoxFuture<'static, Result<T, Failure>>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, Failure>>,
+{
+    let (mut sender, receiver) = oneshot::channel::<Result<T, Failure>>();
+    let span = tracing::Span::current();
+    let run = move || {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_all().build().map_err(Failure::Runtime);
+        let result = runtime.and_then(|runtime| {
+            runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    result = Box::pin(audit()).instrument(span) => result,
+                    () = sender.closed() => Err(Failure::Overdue),
+                }
+            })
+        });
+        // The receiver is gone if the connector has stopped.
+        let _ = sender.send(result);
+    };
+
+    let thread = std::thread::Builder::new()
+        .stack_size(STACK_BYTES)
+        .spawn(run);
+    Box::pin(async move {
+        thread.map_err(Failure::Runtime)?;
+        receiver.await.unwrap_or(Err(Failure::Overdue))
+    })
+}
+
 impl<L: AuditedLog> Resolver<L> {
     async fn run(self) {
         let mut schedules = HashMap::new();
@@ -93,30 +130,15 @@ impl<L: AuditedLog> Resolver<L> {
         }
     }
 
-    /// Audits a gap on a thread of its own, so that reading its rows does not delay the stream.
-    /// Dropping the future stops the thread.
     async fn resolve_on_thread(&self, gap: &Gap, schedule: &Schedule) -> Result<Schedule, Failure> {
-        let (resolver, gap, mut schedule) = (self.clone(), gap.clone(), schedule.clone());
-        let (mut sender, receiver) = oneshot::channel();
-        let span = tracing::Span::current();
-        let audit = move || {
-            let mut builder = tokio::runtime::Builder::new_current_thread();
-            let runtime = builder.enable_all().build().map_err(Failure::Runtime);
-            let result = runtime.and_then(|runtime| {
-                runtime.block_on(async {
-                    tokio::select! {
-                        biased;
-                        result = Box::pin(resolver.resolve(gap, &mut schedule)).instrument(span) => result,
-                        () = sender.closed() => Err(Failure::Overdue),
-                    }
-                })
-            });
-            // The receiver is gone if the connector has stopped.
-            let _ = sender.send(result.map(|()| schedule));
-        };
-        let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-        thread.spawn(audit).map_err(Failure::Runtime)?;
-        receiver.await.unwrap_or(Err(Failure::Overdue))
+        let resolver = self.clone();
+        let gap = gap.clone();
+        let mut schedule = schedule.clone();
+        run_on_thread(move || async move {
+            Box::pin(resolver.resolve(gap, &mut schedule)).await?;
+            Ok(schedule)
+        })
+        .await
     }
 
     async fn resolve(&self, mut gap: Gap, schedule: &mut Schedule) -> Result<(), Failure> {

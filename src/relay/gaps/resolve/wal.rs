@@ -3,10 +3,17 @@
 //! - `audit` selects a gap's rows by their transactions.
 //! - `retention` decides whether they can all still be there.
 //! - `sample` selects those that fit the limits of an automatic audit.
+//! - `forecast` and `older_rows` report what a start will miss.
 
 mod audit;
+mod forecast;
+mod older_rows;
 mod retention;
 mod sample;
+
+pub(crate) use forecast::{ExpectedGap, GapForecast};
+pub(crate) use older_rows::check_older_rows;
+pub(in crate::relay) use older_rows::report_older_rows;
 
 use super::audit::{AuditAttempt, GapAudit};
 use super::list::GapList;
@@ -55,6 +62,12 @@ pub(super) async fn list(config: &PostgresSettings) -> Result<GapList, Failure> 
         .map(|publication| publication.may_alter);
     let comment = publication.and_then(|publication| publication.comment);
     Ok(parse(config, comment.as_deref(), may_alter))
+}
+
+pub(super) async fn forecast(config: &PostgresSettings) -> Result<GapForecast, Failure> {
+    let database = Database::connect(&config.source).await?;
+    let stream = database.stream_facts(&config.source).await?;
+    Ok(GapForecast::of_wal(&database, config, &stream).await?)
 }
 
 pub(super) async fn audit(

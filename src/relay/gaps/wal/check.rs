@@ -29,7 +29,29 @@ impl Gaps {
             // The outbox tables are not known yet.
             return Ok(());
         }
-        let (mut opened, has_publication) = loop {
+        let (mut opened, now) = self.judge(database, occasion).await?;
+
+        let mut outcome = Ok(());
+        if now.publication.is_some() {
+            outcome = self.store_due(database, occasion).await;
+        }
+        opened.retain(|gap| {
+            self.tracker()
+                .gaps()
+                .any(|open| open.id == gap.id && !open.is_tentative)
+        });
+        self.log_opened(&opened);
+        self.publish();
+        outcome
+    }
+
+    /// Passes an observation to the tracker, and returns it with the gaps that it reveals. Stores nothing.
+    pub(super) async fn judge(
+        &self,
+        database: &dyn SlotSession,
+        occasion: Occasion,
+    ) -> Result<(Vec<Gap>, Observation), SourceError> {
+        loop {
             let generation = self.0.generation.load(Ordering::Relaxed);
             let mut now = self.observe(database).await?;
             if occasion != Occasion::Check && self.may_have_stale_reads(&now) {
@@ -45,6 +67,7 @@ impl Gaps {
                     publication.writes = database.catalog_writes(&xids).await?;
                 }
             }
+
             let has_fingerprint = self.tracker().fingerprint.is_some();
             let predates_slot =
                 !has_fingerprint && !database.horizon(self.source()).await?.changed_since_slot;
@@ -53,22 +76,9 @@ impl Gaps {
                 self.0.generation.fetch_add(1, Ordering::Relaxed);
                 self.load(&mut tracker, &now);
                 let opened = tracker.observe(&now, occasion, predates_slot);
-                break (opened, now.publication.is_some());
+                return Ok((opened, now));
             }
-        };
-
-        let mut outcome = Ok(());
-        if has_publication {
-            outcome = self.store_due(database, occasion).await;
         }
-        opened.retain(|gap| {
-            self.tracker()
-                .gaps()
-                .any(|open| open.id == gap.id && !open.is_tentative)
-        });
-        self.log_opened(&opened);
-        self.publish();
-        outcome
     }
 
     fn log_opened(&self, gaps: &[Gap]) {

@@ -155,6 +155,10 @@ impl Stored {
         Self::parse(publication.and_then(|it| it.comment.as_deref()), slot)
     }
 
+    pub(in crate::relay) const fn has_position(&self) -> bool {
+        self.record.is_some()
+    }
+
     pub(in crate::relay) const fn has_checkpoint(&self) -> bool {
         self.gaps.checkpoint.is_some()
     }

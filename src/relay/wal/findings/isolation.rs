@@ -61,7 +61,7 @@ fn check_streamed(
 }
 
 /// Returns the outboxes whose events do not reach the stream.
-pub(in crate::relay::wal) fn exclusions(
+pub(in crate::relay) fn exclusions(
     stream: &StreamFacts,
     config: &PostgresSettings,
 ) -> Vec<Exclusion> {

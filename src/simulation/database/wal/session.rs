@@ -21,9 +21,9 @@ use crate::simulation::milestone::Milestone;
 use crate::simulation::world::World;
 use crate::source::postgres::{
     Addition, CapturedTable, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Observation,
-    OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, Server, SlotFacts,
-    SlotHistory, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
-    StreamFacts, TableHistories, TupleVersion, VersionVisitor, WaitReporter,
+    OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, Server, SlotFacts, SlotOwner,
+    SlotReader, SlotSession, SourceError, SourceOptions, Standbys, StreamFacts, TableHistories,
+    TupleVersion, VersionVisitor, WaitReporter,
 };
 use crate::source::table::Table;
 
@@ -512,8 +512,8 @@ impl SlotSession for CatalogSession {
         Ok(None)
     }
 
-    async fn slot_history(&self, _: &SourceOptions, _: &StreamFacts) -> Result<SlotHistory> {
-        Ok(SlotHistory::Unbroken)
+    async fn is_slot_younger(&self, _: &SourceOptions, _: &StreamFacts) -> Result<bool> {
+        Ok(false)
     }
 
     async fn limit_statements(&self, _: Duration) -> Result<()> {

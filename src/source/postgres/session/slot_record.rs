@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use postgres_protocol::escape::escape_literal;
-use tokio::time::sleep;
 
 use crate::model::{Lsn, SlotName};
 use crate::source::postgres::session::inspect::slot_mark;
@@ -39,17 +38,6 @@ pub struct SlotReads {
     pub system: String,
     /// The statistics reset time in Unix seconds. A crash resets them, and a standby has its own.
     pub since: i64,
-}
-
-/// The inferred history of a slot since outboxd last read it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SlotHistory {
-    /// There is no sign that the slot was moved or recreated.
-    Unbroken,
-    /// The slot was left at this position and has not been read since.
-    LeftAt(RecordedPosition),
-    /// The slot appears to be newer than its marker and has never been read.
-    Younger,
 }
 
 /// The recorded position of a slot.
@@ -154,66 +142,24 @@ JOIN pg_catalog.pg_description m ON m.classoid = 'pg_catalog.pg_publication'::re
 WHERE s.slot_name = $1 AND NOT s.active AND p.pubname = $2";
 
 impl Database {
-    /// Checks whether the slot has been moved or recreated since outboxd last read it.
-    ///
-    /// # Errors
-    /// Fails if the query fails.
-    pub async fn slot_history(
+    /// Returns whether the slot appears to be newer than its marker, and has never been read.
+    pub(crate) async fn is_slot_younger(
         &self,
         options: &SourceOptions,
         stream: &StreamFacts,
-    ) -> Result<SlotHistory, SourceError> {
+    ) -> Result<bool, SourceError> {
         const OPERATION: &str = "checking whether the replication slot was recreated";
-        let slot = &options.slot;
         let publication = stream.publication.as_ref();
-        let Some(publication) = publication.filter(|publication| publication.marks(slot)) else {
-            return Ok(SlotHistory::Unbroken);
-        };
-        // A role that cannot alter the publication cannot have kept the record up to date.
-        if let Some(record) = publication.slot_record(slot)
-            && publication.may_alter
-        {
-            let mut recorded_position = record.left_at(&self.slot_reads(slot).await?);
-            let current_position = stream
-                .slot
-                .as_ref()
-                .and_then(|facts| facts.confirmed_flush_lsn);
-            if recorded_position.is_some() && current_position > Some(record.confirmed) {
-                // The statistics may not yet reflect the consumer that advanced the slot.
-                sleep(STATS_DELAY).await;
-                recorded_position = record.left_at(&self.slot_reads(slot).await?);
-            }
-            return Ok(recorded_position.map_or(SlotHistory::Unbroken, SlotHistory::LeftAt));
+        if !publication.is_some_and(|publication| publication.marks(&options.slot)) {
+            return Ok(false);
         }
-        let (slot, publication) = (slot.as_str(), options.publication.as_str());
+
+        let slot = options.slot.as_str();
+        let publication = options.publication.as_str();
         let row = self
             .query_one(OPERATION, IS_RECREATED_QUERY, &[&slot, &publication])
             .await?;
-        Ok(match row.get(0) {
-            true => SlotHistory::Younger,
-            false => SlotHistory::Unbroken,
-        })
-    }
-
-    /// Returns the slot's read statistics.
-    ///
-    /// # Errors
-    /// Fails if the query fails.
-    async fn slot_reads(&self, slot: &SlotName) -> Result<SlotReads, SourceError> {
-        const OPERATION: &str = "checking whether the replication slot was read";
-        let reads = slot_reads_sql("$1");
-        let sql =
-            format!("SELECT read::text, system::text, since::text FROM (SELECT {reads}) AS reads");
-        let row = self.query_one(OPERATION, &sql, &[&slot.as_str()]).await?;
-        let protocol_error = |error: std::num::ParseIntError| SourceError::Protocol {
-            doing: OPERATION,
-            what: error.to_string(),
-        };
-        Ok(SlotReads {
-            transactions: row.get::<_, &str>(0).parse().map_err(protocol_error)?,
-            system: row.get(1),
-            since: row.get::<_, &str>(2).parse().map_err(protocol_error)?,
-        })
+        Ok(row.get(0))
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::retention::{Changes, find_doubt};
 use super::sample::restrict_to_limits;
 use crate::config::PostgresSettings;
-use crate::model::{Lsn, RelationId, Xid, scale_interval};
+use crate::model::{ErrorChain, Lsn, RelationId, Xid, scale_interval};
 use crate::relay::audit::{Assumptions, AuditLimits, MissingEvent, exclude_skipped, id_column};
 use crate::relay::delivery::exactly_once::is_own_position;
 use crate::relay::error::Failure;
@@ -23,6 +23,31 @@ use crate::source::postgres::{
 
 /// The time that an idle session takes to report its statistics (`PGSTAT_IDLE_INTERVAL`).
 const STATISTICS_DELAY: Duration = Duration::from_secs(11);
+/// The time for which a command waits for an audit that the user has not asked for.
+pub(super) const BRIEF_AUDIT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Audits a gap at once, within the limits of an automatic audit. Returns `None` if those audits are
+/// disabled, or if the destination cannot be read back.
+pub(super) async fn audit_briefly(
+    config: &PostgresSettings,
+    gap: &Gap,
+) -> Result<Option<GapAudit>, String> {
+    if config.gap_audit.max_bytes == 0 || config.sink.records().is_err() {
+        return Ok(None);
+    }
+
+    let no_stream = Gaps::detached(config);
+    let mut ignore = drop::<MissingEvent>;
+    let audit = Box::pin(GapAudit::of_wal(config, gap, Some(&no_stream), &mut ignore));
+    match timeout(BRIEF_AUDIT_TIMEOUT, audit).await {
+        Ok(Ok(result)) => Ok(Some(result)),
+        Ok(Err(error)) => Err(ErrorChain(&error).to_string()),
+        Err(_) => Err(format!(
+            "the audit did not finish within {} s",
+            BRIEF_AUDIT_TIMEOUT.as_secs()
+        )),
+    }
+}
 
 impl GapAudit {
     /// Audits a gap after [`wait_for_writers`]. `stream` is given if this process reads the
@@ -320,7 +345,7 @@ fn assume(
 }
 
 /// Returns whether Debezium's stored offset accounts for the slot's move.
-async fn was_read_by_debezium(
+pub(super) async fn was_read_by_debezium(
     config: &PostgresSettings,
     gap: &Gap,
     limits: Option<AuditLimits>,
@@ -328,7 +353,15 @@ async fn was_read_by_debezium(
     let Some(position) = gap.moved_to.filter(|_| gap.was_read && !gap.is_tentative) else {
         return false;
     };
-    let limits = limits.map(|it| it.topics);
+    let offset = find_debezium_offset(config, limits).await;
+    offset.is_some_and(|offset| !offset.is_behind(Lsn::new(position)))
+}
+
+pub(super) async fn find_debezium_offset(
+    config: &PostgresSettings,
+    limits: Option<AuditLimits>,
+) -> Option<DebeziumOffset> {
+    let limits = limits.map(|limits| limits.topics);
     // outboxd's own position also passes the events that nobody delivered.
     let offset = offsets::find_except(
         config,
@@ -338,7 +371,10 @@ async fn was_read_by_debezium(
         DebeziumOffset::parse,
     )
     .await;
-    matches!(offset, OffsetLookup::There(offset) if !offset.is_behind(Lsn::new(position)))
+    match offset {
+        OffsetLookup::There(offset) => Some(offset),
+        OffsetLookup::None | OffsetLookup::Unknown(_) => None,
+    }
 }
 
 #[cfg(test)]

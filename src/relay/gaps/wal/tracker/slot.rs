@@ -8,7 +8,7 @@ use crate::relay::gaps::wal::judgement::{
 };
 use crate::relay::gaps::wal::store::Stored;
 use crate::relay::gaps::wal::streamed::Streamed;
-use crate::source::postgres::{Observation, ObservedSlot};
+use crate::source::postgres::{Observation, ObservedSlot, SlotRecord};
 
 impl Tracker {
     /// Makes this process the slot's reader, and returns the gap since the last one, if there is any.
@@ -34,6 +34,23 @@ impl Tracker {
             self.first_xid = None;
         }
         gap
+    }
+
+    /// Returns the gap that any replacement of a lost slot will have, unless one is open for the slot.
+    pub(in crate::relay::gaps::wal) fn gap_without_slot(&self, now: &Observation) -> Option<Gap> {
+        let KnownSlot { record, mark, .. } = self.known_slot(now)?;
+        let is_open = self
+            .gaps()
+            .any(|gap| !gap.is_tentative && gap.moved_to.is_some());
+
+        (!is_open && record.reads.system != SlotRecord::UPGRADE).then(|| Gap {
+            cause: format!(
+                "replication slot {} was lost after {}",
+                self.settings.slot, record.confirmed
+            ),
+            since: mark,
+            ..Gap::default()
+        })
     }
 
     /// Returns what the slot is judged against, unless a new one is expected.

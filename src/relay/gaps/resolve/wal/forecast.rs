@@ -1,0 +1,161 @@
+//! Tells `check`, `status` and `gaps list` which gaps the next start will open. It stores nothing.
+//!
+//! A slot that was advanced after a kill looks like any kill. As in `run`, an audit decides such cases.
+
+use serde::Serialize;
+
+use super::audit::{audit_briefly, was_read_by_debezium};
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::{Cause, GapPeriod, GapState, advice};
+use crate::relay::audit::AuditLimits;
+use crate::relay::gaps::ledger::{Gap, routing_hash};
+use crate::relay::gaps::resolve::outcome::GapOutcome;
+use crate::relay::gaps::wal::Gaps;
+use crate::relay::wal::findings::exclusions;
+use crate::relay::wal::{FormerPublication, FormerSlots};
+use crate::source::postgres::{Database, SourceError, StreamFacts};
+
+const NEXT_STEP: &str = "keep the outbox's rows, and start outboxd, which audits the period and prints the \
+                         command that sends any missing events";
+
+#[derive(Debug, Default)]
+pub(crate) struct GapForecast {
+    pub(crate) expected: Vec<ExpectedGap>,
+    /// Whether a position is stored, without which nothing can be foreseen.
+    pub(crate) has_position: bool,
+}
+
+/// A period that the next start will audit. It has no id yet.
+#[derive(Debug, Serialize)]
+pub(crate) struct ExpectedGap {
+    /// `Missing` or `Unknown` for a gap. A period with an ordinary cause is `Unverified` if no audit can
+    /// decide it, and `Checking` if the audit has failed.
+    state: GapState,
+    missing: u64,
+    description: String,
+    #[serde(flatten)]
+    period: GapPeriod,
+}
+
+impl GapForecast {
+    pub(crate) async fn of_wal(
+        database: &Database,
+        config: &PostgresSettings,
+        stream: &StreamFacts,
+    ) -> Result<Self, SourceError> {
+        let detection = Gaps::detached(config);
+        detection.set_facts(stream, exclusions(stream, config));
+        let gaps = Box::pin(detection.rehearse_start(database)).await?;
+
+        let mut expected = Vec::new();
+        if !gaps.is_empty() && !Box::pin(has_newer_state(database, config, stream)).await? {
+            for gap in gaps {
+                expected.extend(Box::pin(ExpectedGap::examine(config, gap)).await);
+            }
+        }
+        Ok(Self {
+            expected,
+            has_position: detection.slot_position().is_some(),
+        })
+    }
+}
+
+/// Returns whether a start would first take over the state of another slot or publication.
+async fn has_newer_state(
+    database: &Database,
+    config: &PostgresSettings,
+    stream: &StreamFacts,
+) -> Result<bool, SourceError> {
+    let slots = FormerSlots::find_for_start(database, config, stream).await?;
+    Ok(slots.has_predecessor(stream, &config.source)
+        || FormerPublication::find(database, config, stream)
+            .await?
+            .is_some())
+}
+
+impl ExpectedGap {
+    /// Returns `None` if the period is shown to have no missing event.
+    async fn examine(config: &PostgresSettings, mut gap: Gap) -> Option<Self> {
+        if was_read_by_debezium(config, &gap, Some(AuditLimits::new(config))).await {
+            gap.is_tentative = true;
+        }
+        if !gap.is_precaution() {
+            return Some(Self::new(&gap, GapState::Unknown, "events may be missing"));
+        }
+
+        let result = match audit_briefly(config, &gap).await {
+            Ok(Some(result)) => result,
+            Ok(None) => {
+                return Some(Self::new(
+                    &gap,
+                    GapState::Unverified,
+                    "they cannot be audited automatically",
+                ));
+            }
+            Err(reason) => return Some(Self::new(&gap, GapState::Checking, &reason)),
+        };
+
+        let is_rerouted = gap.is_rerouted(routing_hash(config, &config.source.tables));
+        match GapOutcome::of_result(&gap, &result, is_rerouted) {
+            GapOutcome::Proven | GapOutcome::PublishedAtCreation(_) => None,
+            GapOutcome::Unverified(result) => {
+                Some(Self::new(&gap, GapState::Unverified, &result.summary))
+            }
+            GapOutcome::Open(_) => {
+                let detail = format!("no record exists for {}", result.summary());
+                Some(Self {
+                    missing: result.audit.counts.missing,
+                    ..Self::new(&gap, GapState::Missing, &detail)
+                })
+            }
+        }
+    }
+
+    fn new(gap: &Gap, state: GapState, detail: &str) -> Self {
+        let period = gap.period();
+        let events = gap.subject();
+        let statement = match state {
+            GapState::Missing | GapState::Unknown => {
+                format!("The next start will open a gap ({})", gap.describe())
+            }
+            GapState::Checking => format!("Cannot tell whether {events} were delivered ({period})"),
+            GapState::Unverified => {
+                format!("Nothing suggests a loss, but {events} are not proven ({period})")
+            }
+        };
+        Self {
+            state,
+            missing: 0,
+            description: format!("{statement}: {detail}."),
+            period,
+        }
+    }
+
+    pub(crate) const fn is_gap(&self) -> bool {
+        matches!(self.state, GapState::Missing | GapState::Unknown)
+    }
+
+    /// Returns whether the period has an ordinary cause, and no sign of a loss.
+    pub(crate) fn is_routine(&self) -> bool {
+        self.state == GapState::Unverified
+    }
+
+    pub(crate) fn finding(&self) -> Finding {
+        let message = &self.description;
+        match self.state {
+            GapState::Missing | GapState::Unknown => {
+                Finding::warning(message, advice(NEXT_STEP)).with_cause(Cause::GapOpen)
+            }
+            GapState::Checking => {
+                Finding::unknown(message, advice(NEXT_STEP)).with_cause(Cause::GapUnverified)
+            }
+            GapState::Unverified => Finding::unknown(
+                message,
+                advice(
+                    "no action is needed, unless somebody has moved the slot or unpublished the outbox",
+                ),
+            ),
+        }
+    }
+}

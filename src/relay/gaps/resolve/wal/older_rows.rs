@@ -1,0 +1,124 @@
+//! Reports the rows that precede a slot which nobody has read.
+//!
+//! An existing slot means that no snapshot is taken. Sending the rows anyway would repeat the whole
+//! history wherever a reader has left no trace, so that is left to the operator.
+
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+use tracing::Instrument;
+
+use super::audit::{BRIEF_AUDIT_TIMEOUT, audit_briefly, find_debezium_offset};
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::{ErrorChain, advice, list_names};
+use crate::relay::audit::AuditLimits;
+use crate::relay::error::Failure;
+use crate::relay::gaps::ledger::Gap;
+use crate::relay::gaps::resolve::resolver::{AUDIT_LOCK, run_on_thread};
+use crate::relay::gaps::wal::Gaps;
+use crate::relay::recovery_command::command;
+use crate::source::postgres::{Database, SnapshotMode, StreamFacts};
+
+/// Starts the task that logs the warning if the preflight finds such a slot. It reads from the broker,
+/// for which the stream must not wait. Dropping the returned set stops it.
+pub(in crate::relay) fn report_older_rows(config: &PostgresSettings, gaps: &Gaps) -> JoinSet<()> {
+    let config = config.clone();
+    let check = move || async move {
+        let _lock = AUDIT_LOCK.lock().await;
+        let database = Database::connect(&config.source).await?;
+        let stream = database.stream_facts(&config.source).await?;
+        Box::pin(check_older_rows(&database, &config, &stream)).await
+    };
+
+    let gaps = gaps.clone();
+    let report = async move {
+        gaps.wait_for_unread_slot().await;
+        match run_on_thread(check).await {
+            Ok(Some(warning)) => tracing::warn!("{warning}."),
+            Ok(None) => {}
+            Err(error) => tracing::warn!(
+                "Cannot tell whether the outbox has rows from before the slot, which are not sent: {}.",
+                ErrorChain(&error)
+            ),
+        }
+    };
+
+    let mut tasks = JoinSet::new();
+    tasks.spawn(report.in_current_span());
+    tasks
+}
+
+/// Returns the warning for an [unread](crate::relay::wal::is_slot_unread) slot, if rows precede it.
+pub(crate) async fn check_older_rows(
+    database: &Database,
+    config: &PostgresSettings,
+    stream: &StreamFacts,
+) -> Result<Option<Finding>, Failure> {
+    if config.source.snapshot == SnapshotMode::NoData {
+        return Ok(None);
+    }
+    let outboxes = database.outboxes_with_data(&stream.tables).await?;
+    if outboxes.is_empty() || has_debezium_streamed(config).await {
+        return Ok(None);
+    }
+
+    // Without a publication, the slot yields none of today's rows.
+    let now = database.observe(&config.source, &[]).await?;
+    let slot = now.slot.filter(|_| stream.publication.is_some());
+    let first_xid = slot
+        .and_then(|slot| slot.catalog_xmin)
+        .unwrap_or(now.next_xid);
+
+    // A snapshot leaves no trace in the slot's statistics, but the topics show it.
+    let all_rows = Gap {
+        system: now.reads.system,
+        until_xid: first_xid.0,
+        has_only_new_tables: true,
+        ..Gap::default()
+    };
+    if stream.publication.is_some()
+        && let Ok(Some(result)) = audit_briefly(config, &all_rows).await
+    {
+        if !result.missing.is_empty() {
+            return Ok(warning(config, Vec::from_iter(result.missing.into_keys())));
+        }
+        if result.audit.counts.delivered > 0 || result.is_complete() {
+            return Ok(None);
+        }
+    }
+
+    let mut tables = Vec::new();
+    for outbox in outboxes {
+        if database.has_rows_before(&outbox.table, first_xid).await? {
+            tables.push(outbox.table.name.to_string());
+        }
+    }
+    Ok(warning(config, tables))
+}
+
+async fn has_debezium_streamed(config: &PostgresSettings) -> bool {
+    let lookup = find_debezium_offset(config, Some(AuditLimits::new(config)));
+    let offset = timeout(BRIEF_AUDIT_TIMEOUT, Box::pin(lookup)).await;
+    matches!(offset, Ok(Some(offset)) if !offset.in_snapshot)
+}
+
+fn warning(config: &PostgresSettings, tables: Vec<String>) -> Option<Finding> {
+    if tables.is_empty() {
+        return None;
+    }
+
+    let message = format!(
+        "Rows of {} from before replication slot {} will not be sent. The slot has no reader on record, but \
+         a snapshot is taken only if outboxd creates the slot itself.",
+        list_names(&tables),
+        config.source.slot
+    );
+    let send = match config.sink.records() {
+        Ok(_) => command(config, "audit", "--all --send --send-unmatched"),
+        Err(_) => command(config, "replay", "--all --apply"),
+    };
+    let fix = format!(
+        "to send them, run `{send}`; after the first start, they arrive after newer events of their keys"
+    );
+    Some(Finding::warning(message, advice(fix)))
+}

@@ -1,0 +1,53 @@
+//! Rehearses a start for a command, on a tracker that is then discarded.
+
+use std::sync::Arc;
+
+use super::{Gaps, Occasion};
+use crate::config::PostgresSettings;
+use crate::ops::{ConnectorInfo, Monitor};
+use crate::relay::gaps::ledger::Gap;
+use crate::source::postgres::{NetworkServer, Observation, SlotSession, SourceError};
+
+impl Gaps {
+    /// Returns a handle that belongs to no running connector.
+    pub(in crate::relay) fn detached(config: &PostgresSettings) -> Self {
+        let status = Monitor::new("").connector(ConnectorInfo::named(&config.name));
+        Self::new(config, Arc::new(NetworkServer), &status)
+    }
+
+    /// Returns the gaps that a start would open or audit, apart from those that are reported already.
+    /// The handle must be [detached](Self::detached), and know the [facts](Self::set_facts).
+    pub(in crate::relay) async fn rehearse_start(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<Vec<Gap>, SourceError> {
+        // A running relay has judged the slot, and has since moved it without recording each step.
+        let (_, now) = self.judge(database, Occasion::Check).await?;
+        if is_held_by_relay(&now) || self.slot_position().is_none() {
+            return Ok(Vec::new());
+        }
+        if self.retains_wal() == Some(false) {
+            return Ok(Vec::from_iter(self.tracker().gap_without_slot(&now)));
+        }
+
+        let start = Occasion::Start { is_takeover: false };
+        let (mut gaps, now) = self.judge(database, start).await?;
+        if is_held_by_relay(&now) {
+            return Ok(Vec::new());
+        }
+
+        // The last process may have stopped before it had audited its own precautions.
+        gaps.retain(|gap| !gap.is_precaution());
+        gaps.extend(
+            self.tracker()
+                .gaps()
+                .filter(|gap| gap.is_precaution())
+                .cloned(),
+        );
+        Ok(gaps)
+    }
+}
+
+fn is_held_by_relay(now: &Observation) -> bool {
+    now.slot.as_ref().is_some_and(|slot| slot.is_held_by_relay)
+}

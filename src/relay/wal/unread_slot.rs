@@ -1,0 +1,85 @@
+//! A slot that another tool, such as Patroni, has created, and that nobody has read yet.
+
+use super::conversion::{TRIAL_TIMEOUT, limit_trial};
+use crate::config::PostgresSettings;
+use crate::model::finding::Finding;
+use crate::model::{Cause, sql};
+use crate::relay::gaps::wal::Stored;
+use crate::source::postgres::{
+    Database, Decoding, SlotOwner, SlotSession, SlotTrial, SourceError, SourceOptions, StreamFacts,
+};
+
+/// Returns whether the slot exists, and the database has no trace of a reader. That is no proof, so it
+/// must never cause a row to be sent.
+pub(crate) async fn is_slot_unread(
+    database: &dyn SlotSession,
+    source: &SourceOptions,
+    stream: &StreamFacts,
+    owner: &SlotOwner,
+) -> Result<bool, SourceError> {
+    let is_idle = stream.slot.as_ref().is_some_and(|slot| {
+        slot.is_in_this_database() && !slot.active && !slot.is_lost() && !slot.needs_conversion()
+    });
+    if !is_idle
+        || owner.recorded.is_some()
+        || Stored::from_facts(stream, &source.slot).has_position()
+    {
+        return Ok(false);
+    }
+
+    let now = database.observe(source, &[]).await?;
+    let Some(slot) = &now.slot else {
+        return Ok(false);
+    };
+
+    // A crash or a failover resets the statistics. Only an owner is then sure to have left a trace.
+    let may_have_lost_reads = slot.is_synced || now.recovery_end >= Some(slot.confirmed);
+    let would_be_recorded = stream
+        .publication
+        .as_ref()
+        .is_none_or(|publication| publication.may_alter);
+    Ok(now.reads.transactions == 0 && (would_be_recorded || !may_have_lost_reads))
+}
+
+/// Refuses an unread slot that has changes from before `setup` created the publication. If its position
+/// were stored first, the fix would look like a loss.
+///
+/// Without the marker from `setup`, the publication may have been recreated, which also erases the
+/// traces of a reader. That case is left to the stream and to gap detection.
+pub(crate) async fn check_unread_slot(
+    database: &dyn SlotSession,
+    config: &PostgresSettings,
+    stream: &StreamFacts,
+) -> Result<Option<Finding>, SourceError> {
+    let source = &config.source;
+    let may_be_newer = stream.publication.as_ref().is_some_and(|publication| {
+        publication.marks(&source.slot) && publication.older_than_slot != Some(true)
+    });
+    if !may_be_newer {
+        return Ok(None);
+    }
+
+    let trial = SlotTrial::open(source, database.server(), TRIAL_TIMEOUT).await?;
+    if limit_trial(Box::pin(trial.decode(&source.slot, &[]))).await? != Decoding::Fails {
+        return Ok(None);
+    }
+
+    let session = Database::connect_to(source, database.server()).await?;
+    let (target, scope) = match limit_trial(Box::pin(session.publication_begins_at(source))).await {
+        Ok(Some(start)) => (format!("'{start}'"), "only those changes"),
+        Ok(None) | Err(_) => ("pg_current_wal_lsn()".to_owned(), "everything so far"),
+    };
+
+    let message = format!(
+        "Replication slot {} has changes from before publication {} was created, which pgoutput cannot read. \
+         Nobody has read the slot yet. Advancing it skips {scope}, including any events among them.",
+        source.slot, source.publication
+    );
+    let fix = format!(
+        "SELECT pg_replication_slot_advance('{}', {target});  -- then run outboxd check again",
+        source.slot
+    );
+    Ok(Some(
+        Finding::error(message, sql(fix)).with_cause(Cause::TableNotCaptured),
+    ))
+}
