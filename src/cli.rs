@@ -227,14 +227,14 @@ enum Command {
     /// whether it is delivering, how late, how fast, and when it last did.
     ///
     /// With --json, those are under `progress`. A connector that reads a log has the keys `gaps`,
-    /// `gaps_stored` and `unverified`, and a
+    /// `gaps_stored` and `unverified`. A WAL connector also has `expected_gaps`, and a
     /// binlog connector has `binlog`. Each polled table
     /// has `rejected_rows`, `stranded_rows`, `stranded_rows_by_state` and
     /// `stranded_rows_partial`, and `open_transactions` lists the transactions that slow polling.
     ///
     /// Exit codes: 0 no problem found, or only a warning; 1 the instance has a problem that pages,
     /// events are late, nothing reads events of unknown age, the source is missing or unusable, there
-    /// are open gaps, polled rows are dead, rejected or stranded in a waiting state, or (with
+    /// are open or expected gaps, polled rows are dead, rejected or stranded in a waiting state, or (with
     /// --for-upgrade) some events have not been delivered.
     Status(status::StatusArgs),
     /// Permanently skip an undeliverable event in a log or a polled table.

@@ -114,6 +114,9 @@ pub(super) async fn observe(
 }
 
 /// Returns whether the publication and its outboxes' entries are older than every waiting event.
+///
+/// This is a proof, and says no in doubt. `Horizon::changed_since_slot` raises an alarm, so in doubt it
+/// assumes the opposite. `PublicationFacts::older_than_slot` only tells that the publication existed.
 pub(super) fn predates_slot(now: &Observation) -> bool {
     let oldest_needed = now.slot.as_ref().and_then(|slot| slot.catalog_xmin);
     let Some((publication, oldest_needed)) = now.publication.as_ref().zip(oldest_needed) else {

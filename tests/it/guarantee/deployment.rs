@@ -290,6 +290,15 @@ impl Deployment {
         let mut gaps = self.oracle.assert_delivered_or_in_gap(&self.relay).await;
 
         let stays_open = |gap: &Gap| {
+            if let Some(until) = &gap.until {
+                assert!(
+                    gap.since <= gap.until && gap.description.contains(until),
+                    "{gap:?}"
+                );
+            } else {
+                assert!(gap.description.contains("detected at"), "{gap:?}");
+            }
+
             let command = replay_commands(&gap.description).next();
             let output = run_as_printed(command.expect(&gap.description));
             println!("the repair of gap {} ended with {output}", gap.id);

@@ -40,6 +40,8 @@ pub struct Gap {
     pub id: u64,
     pub state: String,
     pub description: String,
+    pub since: Option<String>,
+    pub until: Option<String>,
 }
 
 /// The end of a process that has refused to start.

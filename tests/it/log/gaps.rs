@@ -3,6 +3,7 @@
 mod detection;
 mod false_alarms;
 mod fixture;
+mod forecast;
 mod limits;
 mod migrations;
 mod repair;

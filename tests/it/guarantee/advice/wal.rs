@@ -2,6 +2,7 @@
 
 mod fixes;
 mod runbooks;
+mod unread_slot;
 
 use super::Step;
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
