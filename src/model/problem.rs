@@ -145,7 +145,7 @@ causes! {
     GapOpen: "gap_open", Page, Some("gap");
     /// The connector has waited ten minutes for its first usable outbox. A name may be misspelt.
     TableMissing: "table_missing", Page, Some("table-unusable");
-    /// The slot was created after the position of an unfinished first start, whose holding slot may
+    /// The slot was created after the position of a holding slot or a recovery slot, which may
     /// have the only copy of some events. Delivery continues.
     HoldingSlotLeft: "holding_slot_left", Page, None;
     /// The brokers have deleted records of the topic that stores the connectors or a position.

@@ -29,6 +29,7 @@ mod publication_changes;
 mod published_tables;
 mod query_load;
 mod reconnecting;
+mod recovery_slot;
 mod resuming;
 mod routine_events;
 mod routing;

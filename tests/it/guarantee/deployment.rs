@@ -262,10 +262,12 @@ impl Deployment {
         self.start().await;
     }
 
-    /// Runs the `skip` command or the SQL that a message gives. If it has neither, `check` has the SQL.
+    /// Runs the command or the SQL that a message gives. If it has neither, `check` has the SQL.
     async fn run_printed_fix(&self, message: &str) {
         if let Some(arguments) = find_between(message, "`outboxd skip ", "`") {
             run_as_printed(&format!("skip {arguments}")).assert_exit(0, &[]);
+        } else if let Some(arguments) = find_between(message, "position, run `outboxd ", "`") {
+            run_as_printed(arguments).assert_exit(0, &[]);
         } else if let Some(call) = find_between(message, "run: SELECT ", ". ") {
             self.source.execute(&format!("SELECT {call}")).await;
         } else {

@@ -3,10 +3,12 @@
 use serde_json::{Map, Value};
 
 use super::prerequisites::exceed_wal_keep_size;
+use super::recovery_slot::assert_only_failover_slot;
 use crate::support::database::{OUTBOX_DDL, TestDatabase, execute};
 use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::Setup;
-use crate::support::services::{DedicatedPostgres, Services, postgres_version};
+use crate::support::proxy::Fault;
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, postgres_version};
 use crate::support::worker::{WorkerSetup, example_connector};
 use crate::support::{eventually, topic};
 
@@ -20,7 +22,7 @@ pub(crate) async fn holding_slot_of(database: &TestDatabase, slot: &str) -> Stri
     database.query_text(&name).await.unwrap()
 }
 
-async fn slots(database: &TestDatabase) -> Option<String> {
+pub(super) async fn slots(database: &TestDatabase) -> Option<String> {
     let names = "SELECT string_agg(slot_name, ' ' ORDER BY slot_name) FROM pg_replication_slots
                  WHERE database = current_database()";
     database.query_text(names).await
@@ -44,13 +46,13 @@ fn insert_sql(table: &str, key: &str) -> String {
 }
 
 /// Returns the statements that write an event whose row no snapshot can see.
-fn insert_and_delete_sql(table: &str, key: &str) -> String {
+pub(super) fn insert_and_delete_sql(table: &str, key: &str) -> String {
     let insert = insert_sql(table, key);
     format!("{insert} DELETE FROM {table} WHERE aggregate_id = '{key}';")
 }
 
 /// Waits for the event with this key, and returns the keys of all records.
-async fn keys_until(database: &TestDatabase, last: &str) -> Vec<String> {
+pub(super) async fn keys_until(database: &TestDatabase, last: &str) -> Vec<String> {
     let kafka = &database.services.kafka;
     let name = format!("{}.claim.events", database.name);
     let read_keys = || {
@@ -72,11 +74,13 @@ async fn interrupt_snapshot(database: &TestDatabase) -> Setup {
     execute(&session, rejected).await;
     let mut setup = Setup::new(database);
     setup.set("snapshot.mode", "initial");
+    setup.set("slot.failover", "true");
 
     let (code, output) = setup.run_until_exit();
     let holding_slot = holding_slot_of(database, &database.name).await;
     assert_eq!(code, 3, "{output}");
     assert!(output.contains(&holding_slot), "{output}");
+    assert_only_failover_slot(database, &holding_slot).await;
 
     // An audit compares the rows with the statistics, which a session reports when it ends. In tests,
     // it does not wait long enough for those of an idle session.
@@ -311,6 +315,38 @@ async fn lost_holding_slot_or_publication_opens_a_gap() {
         wait_for_open_gap(&outboxd, "unknown").await;
         assert_eq!(slots(&database).await.as_ref(), Some(name));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holding_slot_that_is_dropped_during_the_snapshot_is_not_blamed_on_the_wal_limit() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    database.execute(&insert_sql("outbox", "kept")).await;
+    let (_kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let mut setup = Setup::new(&database);
+    setup.set("snapshot.mode", "initial");
+    setup.use_kafka_proxy(&proxy);
+
+    proxy.set_fault(Fault::Cut);
+    let mut outboxd = setup.spawn();
+    outboxd.expect_exit();
+    eventually("the snapshot has begun", async || {
+        (outboxd.metric("outboxd_snapshot_running").await? > 0.0).then_some(())
+    })
+    .await;
+    let holding_slot = holding_slot_of(&database, &database.name).await;
+    database
+        .execute(&format!(
+            "SELECT pg_drop_replication_slot('{holding_slot}')"
+        ))
+        .await;
+    proxy.set_fault(Fault::None);
+
+    assert_eq!(outboxd.wait_for_exit().await, 3);
+    let log = outboxd.log();
+    assert!(
+        log.contains("another client dropped") && !log.contains("raise max_slot"),
+        "{log}"
+    );
 }
 
 /// Before PostgreSQL 18, the stream also fails at the event, so that the gap is not audited.

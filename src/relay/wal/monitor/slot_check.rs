@@ -29,6 +29,8 @@ pub(super) struct SlotCheck {
     warning_log: WarningLog,
     /// The problems of single outboxes that are on the status page.
     table_problems: Vec<Problem>,
+    /// Whether a new primary has had a recovery slot during this stream. It gets no second one.
+    has_held_on_primary: bool,
 }
 
 /// Whether a check has found that the stream must move to another server.
@@ -54,6 +56,7 @@ impl SlotCheck {
             stream: 0,
             warning_log: WarningLog::default(),
             table_problems: Vec::new(),
+            has_held_on_primary: false,
         }
     }
 
@@ -61,13 +64,15 @@ impl SlotCheck {
     pub(super) fn follow(&mut self, stream: &CurrentStream) {
         if stream.number != self.stream {
             self.stream = stream.number;
+            self.has_held_on_primary = false;
             self.warning_log.mark_logged(&stream.findings);
         }
     }
 
     /// Runs one check. Before the first stream, it only reports the slots and checks for gaps.
     pub(super) async fn run(&mut self, database: &dyn SlotSession) -> Result<Primary, SourceError> {
-        let source = &self.config.source;
+        let config = Arc::clone(&self.config);
+        let source = &config.source;
         let slot = database.slot_facts(&source.slot).await?;
         let holding_slot = database.slot_facts(&source.slot.holding()).await?;
         let recovery_slot = database.slot_facts(&source.slot.recovery()).await?;
@@ -123,9 +128,10 @@ impl SlotCheck {
     }
 
     /// Returns the reason to reconnect if the address leads to a new primary that has the slot. If it
-    /// lacks the slot, the stream stays, because only this server has the waiting events.
+    /// lacks the slot, the stream stays, because only this server has the waiting events. A recovery slot
+    /// then keeps the events that are written on the new one.
     async fn check_primary(
-        &self,
+        &mut self,
         database: &dyn SlotSession,
     ) -> Result<Option<PreflightError>, SourceError> {
         const FACT: &str =
@@ -143,13 +149,30 @@ impl SlotCheck {
             return Ok(PreflightError::from_findings(&[finding]));
         }
 
-        let detail = format!(
+        let mut detail = format!(
             "{FACT}, which lacks replication slot {}. Its events are not sent. Once none are pending here, \
              restart outboxd, and follow the steps for a missing slot.",
             source.slot
         );
+        let name = source.slot.recovery();
+        let recovery_slot = primary.slot_facts(&name).await?;
+        self.has_held_on_primary |= recovery_slot.is_some();
+        if recovery_slot.is_some_and(|slot| slot.has_position()) {
+            detail = format!(
+                "{detail} Replication slot {name} holds a position there, and retains WAL."
+            );
+        }
         self.status
             .set_standstill(Some(Problem::new(Cause::PrimaryMoved, detail)));
+
+        let may_hold = !self.has_held_on_primary
+            && !self.status.desired_state().paused
+            && !source.drop_on_stop;
+        if may_hold && self.gaps.has_read_system(&primary).await? {
+            primary.claim_slot(&source.slot).await?;
+            primary.create_named_slot(&name, source.failover).await?;
+            self.has_held_on_primary = true;
+        }
         Ok(None)
     }
 

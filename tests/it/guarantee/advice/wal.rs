@@ -1,6 +1,7 @@
 //! Advice about PostgreSQL's WAL.
 
 mod fixes;
+mod lost_slot;
 mod runbooks;
 mod unread_slot;
 

@@ -169,41 +169,6 @@ async fn row_filter_logs_warning_and_delivery_continues() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dropped_slot_fails_connector_and_is_not_recreated() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = Setup::new(&database);
-    let mut outboxd = setup.start().await;
-    database.insert_event("CLM-1", "{}").await;
-    database.wait_until_confirmed().await;
-    let drop_slot = format!(
-        "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{0}' AND active;
-         SELECT pg_drop_replication_slot('{0}')",
-        database.name
-    );
-    eventually("the slot is dropped", async || {
-        database.client.batch_execute(&drop_slot).await.ok()
-    })
-    .await;
-    assert_connector_fails(
-        &outboxd,
-        &database,
-        &["slot $N is missing, although it was in use"],
-    )
-    .await;
-    eventually("the metric reports the missing slot", async || {
-        (outboxd.metric("outboxd_slot_missing").await == Some(1.0)).then_some(())
-    })
-    .await;
-    assert_eq!(database.slot_column("slot_name").await, None);
-    // Apply the fix that the error message suggests.
-    database
-        .execute(&format!("COMMENT ON PUBLICATION {} IS NULL", database.name))
-        .await;
-    assert_eq!(outboxd.stop().await, 0);
-    setup.start().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn invalidated_slot_fails_running_connector() {
     let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
     let kafka = DedicatedKafka::borrow();
@@ -221,7 +186,11 @@ async fn invalidated_slot_fails_running_connector() {
     assert_connector_fails(
         &outboxd,
         &database,
-        &[lost_slot_message(), "max_slot_wal_keep_size"],
+        &[
+            lost_slot_message(),
+            "max_slot_wal_keep_size",
+            "$N_recovery_",
+        ],
     )
     .await;
     let lost = "outboxd_slot_wal_status,status=\"lost\"";

@@ -1,6 +1,7 @@
 //! Slot and publication problems that are detected at startup.
 
 use super::{exceed_wal_keep_size, lost_slot_message, replication_state};
+use crate::log::holding_slot::slots;
 use crate::support::competing_reader::CompetingReader;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
@@ -14,11 +15,14 @@ async fn assert_rejected_after(statements: &[&str], expected: &[&str]) {
     for sql in statements {
         database.execute(&sql.replace("$N", &database.name)).await;
     }
+
+    let before = replication_state(&database).await;
     assert_startup_fails(&database, &Setup::new(&database), expected).await;
+    assert_eq!(replication_state(&database).await, before);
 }
 
 async fn assert_startup_fails(database: &TestDatabase, setup: &Setup, expected: &[&str]) {
-    let before = replication_state(database).await;
+    let before = database.slot_column("confirmed_flush_lsn").await;
     let (code, output) = setup.run_until_exit();
     assert_eq!(code, 3, "{output}");
     for fragment in expected {
@@ -28,7 +32,7 @@ async fn assert_startup_fails(database: &TestDatabase, setup: &Setup, expected: 
             "{fragment} is missing from {output}"
         );
     }
-    assert_eq!(replication_state(database).await, before);
+    assert_eq!(database.slot_column("confirmed_flush_lsn").await, before);
 }
 
 const CREATE_SLOT: &str = "SELECT pg_create_logical_replication_slot('$N', 'pgoutput')";
@@ -159,7 +163,7 @@ async fn lost_slot_is_reported_with_gap_and_not_recreated() {
             lost_slot_message(),
             "max_slot_wal_keep_size",
             "bytes may be missing",
-            "pg_drop_replication_slot('$N')",
+            "holds every event",
         ],
     )
     .await;
@@ -170,11 +174,18 @@ async fn lost_slot_is_reported_with_gap_and_not_recreated() {
             &format!("Replication slot {} is lost", database.name),
             "The slot was confirmed up to",
             "bytes may be missing",
-            "pg_drop_replication_slot",
+            "--apply --resume",
         ],
     );
     let status = setup.run_command("status", &[]);
     status.assert_exit(1, &["wal_status      lost", "is lost"]);
+
+    // The recovery slot is subject to the same limit.
+    exceed_wal_keep_size(&database).await;
+    assert_startup_fails(&database, &setup, &["was invalidated too"]).await;
+    let resume = setup.run_command("setup", &["--apply", "--resume"]);
+    resume.assert_exit(0, &["no position was held"]);
+    assert_eq!(slots(&database).await.as_ref(), Some(&database.name));
 }
 
 /// BR-028: PostgreSQL 17 and earlier return an error; 18 and later skip the rows with a warning.

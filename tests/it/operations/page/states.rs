@@ -328,7 +328,7 @@ async fn page_labels_every_state_correctly() {
         )
         .await;
     outboxd.send_control("resume").await;
-    let fragments = [">slot lost<", "pg_drop_replication_slot", ">invalidated<"];
+    let fragments = [">slot lost<", "--apply --resume", ">invalidated<"];
     snapshots
         .capture(
             "slot-lost",

@@ -26,14 +26,8 @@ async fn lost_slot_runbook_keeps_an_intact_slot() {
     let mut deployment = deployment_after("").await;
     deployment.start().await;
 
-    let create_slot = open("slot-lost", &deployment).command_with("pg_create_logical");
-    deployment
-        .follow([
-            Step::Stop,
-            Step::Shell(Box::new(create_slot), 1),
-            Step::Start,
-        ])
-        .await;
+    let resume = block(&open("slot-lost", &deployment), "--resume");
+    deployment.follow([Step::Stop, resume, Step::Start]).await;
     deployment.assert_unharmed().await;
 }
 

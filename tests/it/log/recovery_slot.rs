@@ -1,0 +1,348 @@
+//! The slot that holds a new position after a loss: when it is created, and how it is reported.
+//!
+//! `guarantee::advice` follows each way to resume while the application writes.
+
+use super::holding_slot::{insert_and_delete_sql, keys_until, slots};
+use crate::support::database::{TestDatabase, connect, execute};
+use crate::support::eventually;
+use crate::support::outboxd::{CommandOutput, Setup, State};
+use crate::support::proxy::Proxy;
+use crate::support::runbook::RunbookRunner;
+use crate::support::services::{DedicatedPostgres, Services, postgres_version};
+use crate::support::worker::{WorkerSetup, example_connector};
+
+/// Returns the recovery slot's name, by the rule that the manual gives.
+async fn recovery_slot_of(database: &TestDatabase) -> String {
+    let slot = &database.name;
+    let name = format!(
+        "SELECT left('{slot}', 45) || '_recovery_' || left(encode(sha256('{slot}'), 'hex'), 8)"
+    );
+    database.query_text(&name).await.unwrap()
+}
+
+async fn drop_slot(database: &TestDatabase, slot: &str) {
+    let sql = format!(
+        "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots WHERE slot_name = '{slot}' AND active;
+         SELECT pg_drop_replication_slot('{slot}')"
+    );
+    eventually("the slot is dropped", async || {
+        database.client.batch_execute(&sql).await.ok()
+    })
+    .await;
+}
+
+/// Runs the connector once, and drops its slot.
+async fn lose_slot(database: &TestDatabase) -> Setup {
+    let mut setup = Setup::new(database);
+    setup.set("slot.failover", "true");
+    assert_eq!(setup.start().await.stop().await, 0);
+    drop_slot(database, &database.name).await;
+    setup
+}
+
+fn assert_refused(setup: &Setup, text: &str) {
+    let (code, log) = setup.run_until_exit();
+    assert!(code == 3 && log.contains(text), "{code}: {log}");
+}
+
+fn resume(setup: &Setup) -> CommandOutput {
+    setup.run_command("setup", &["--apply", "--resume"])
+}
+
+pub(super) async fn assert_only_failover_slot(database: &TestDatabase, slot: &str) {
+    assert_eq!(slots(database).await.as_deref(), Some(slot));
+    if postgres_version() >= 17 {
+        let sql =
+            format!("SELECT failover::text FROM pg_replication_slots WHERE slot_name = '{slot}'");
+        assert_eq!(database.query_text(&sql).await.as_deref(), Some("true"));
+    }
+}
+
+/// Returns a connector whose role has only REPLICATION and SELECT.
+async fn without_ownership(database: &TestDatabase) -> Setup {
+    let name = &database.name;
+    let sql = format!(
+        "CREATE ROLE {name} LOGIN REPLICATION PASSWORD 'relay'; GRANT SELECT ON outbox TO {name};
+         CREATE PUBLICATION {name} FOR TABLE outbox"
+    );
+    database.execute(&sql).await;
+
+    let mut setup = Setup::new(database);
+    setup.set("database.user", name);
+    setup.set("database.password", "relay");
+    setup
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replicas_hold_one_position_and_resume_from_it() {
+    for store in ["comment", "topic", "none"] {
+        println!("store: {store}");
+        let database = TestDatabase::with_outbox(Services::shared()).await;
+        let name = &database.name;
+        let mut setup = match store {
+            "comment" => Setup::new(&database),
+            _ => without_ownership(&database).await,
+        };
+        if store == "topic" {
+            setup.set("offsets.storage.topic", &format!("{name}-offsets"));
+        }
+        setup.set("slot.failover", "true");
+        let replicas = [setup.start().await, setup.spawn()];
+        replicas[1].wait_for_cause("standby").await;
+
+        drop_slot(&database, name).await;
+        let recovery_slot = recovery_slot_of(&database).await;
+        let held = format!("{recovery_slot} holds every event");
+        for replica in &replicas {
+            replica.wait_for_problem("position_lost", &held).await;
+        }
+        assert_only_failover_slot(&database, &recovery_slot).await;
+        database
+            .execute(&insert_and_delete_sql("outbox", "held"))
+            .await;
+
+        eventually(
+            "the metrics show the loss and the retained WAL",
+            async || {
+                let missing = replicas[1].metric("outboxd_slot_missing").await?;
+                let retained = replicas[1]
+                    .metric("outboxd_slot_retained_wal_bytes")
+                    .await?;
+                (missing > 0.0 && retained > 0.0).then_some(())
+            },
+        )
+        .await;
+        setup.run_command("check", &[]).assert_exit(3, &[&held]);
+        setup
+            .run_command("status", &[])
+            .assert_exit(1, &[&format!("{recovery_slot}, retains")]);
+        if store != "none" {
+            let gaps = setup.run_subcommand(&["gaps", "list"], &[]);
+            assert_eq!(gaps.stdout.matches("was lost between").count(), 1, "{gaps}");
+        }
+        assert_refused(&setup, &held);
+
+        resume(&setup).assert_exit(0, &["at the held position"]);
+        assert_eq!(keys_until(&database, "held").await, ["held"]);
+        assert_only_failover_slot(&database, name).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_recovery_slot_is_not_created_again() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = lose_slot(&database).await;
+    assert_refused(&setup, "holds every event");
+
+    let runbook = RunbookRunner::open("decommission", &database, &setup);
+    let teardown = runbook.command_with("pg_drop_replication_slot").output();
+    CommandOutput::from_output(teardown.unwrap()).assert_exit(0, &[]);
+    assert_refused(&setup, "is missing too");
+    assert_eq!(slots(&database).await, None);
+
+    resume(&setup).assert_exit(0, &["no position was held"]);
+    assert_only_failover_slot(&database, &database.name).await;
+    let mut outboxd = setup.start().await;
+    outboxd.wait_for_log("was moved or recreated").await;
+    assert_eq!(outboxd.stop().await, 0);
+
+    // The next loss is a new incident.
+    drop_slot(&database, &database.name).await;
+    assert_refused(&setup, "holds every event");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_position_is_held_on_another_system() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = lose_slot(&database).await;
+    let relabel = "SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname,
+                                 replace(obj_description(oid), 'system=', 'system=1')) FROM pg_publication";
+    database
+        .execute(&database.query_text(relabel).await.unwrap())
+        .await;
+
+    assert_refused(&setup, "is missing, although it was in use");
+    assert_eq!(slots(&database).await, None);
+
+    let check = setup.run_command("check", &[]);
+    let mut lines = check.stdout.lines();
+    let create = lines.find(|line| line.contains("pg_create_logical"));
+    database.execute(create.expect(&check.stdout)).await;
+    assert_only_failover_slot(&database, &database.name).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_position_is_held_while_paused_or_after_a_teardown() {
+    let (database, setup, outboxd) = Setup::start_with_one_event().await;
+    let name = &database.name;
+    outboxd.send_control("pause").await;
+    outboxd.wait_for_state(State::Paused).await;
+    drop_slot(&database, name).await;
+    outboxd
+        .wait_for_problem("position_lost", "does not exist")
+        .await;
+    assert_eq!(slots(&database).await, None);
+
+    database.execute(&format!("DROP PUBLICATION {name}")).await;
+    outboxd.send_control("resume").await;
+    outboxd.wait_for_state(State::Failed).await;
+    resume(&setup).assert_exit(3, &["does not exist"]);
+    assert_eq!(slots(&database).await, None);
+
+    // The command cancels no first snapshot either.
+    database
+        .execute(&format!("CREATE PUBLICATION {name}_new FOR TABLE outbox"))
+        .await;
+    let mut setup = Setup::new(&database);
+    setup.set("publication.name", &format!("{name}_new"));
+    resume(&setup).assert_exit(3, &["the next start of outboxd creates"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slot_that_another_client_has_read_goes_back_only_on_request() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let setup = lose_slot(&database).await;
+    assert_refused(&setup, "holds every event");
+    database
+        .execute(&insert_and_delete_sql("outbox", "held"))
+        .await;
+
+    database
+        .execute(&format!(
+            "SELECT pg_create_logical_replication_slot('{name}', 'pgoutput')"
+        ))
+        .await;
+    database
+        .execute(&insert_and_delete_sql("outbox", "read"))
+        .await;
+    let read = format!(
+        "SELECT FROM pg_logical_slot_get_binary_changes('{name}', NULL, NULL, 'proto_version', '1', 'publication_names', '{name}');"
+    );
+    let was_read =
+        format!("SELECT nullif(total_txns, 0)::text FROM pg_stat_get_replication_slot('{name}')");
+    eventually("the slot has been read", async || {
+        database.execute(&read).await;
+        database.query_text(&was_read).await
+    })
+    .await;
+
+    let mut outboxd = setup.start().await;
+    outboxd
+        .wait_for_problem("holding_slot_left", "_recovery_")
+        .await;
+    assert_eq!(outboxd.stop().await, 0);
+    database.wait_until_slot_is_free().await;
+
+    let check = setup.run_command("check", &[]);
+    let is_step = |line: &&str| line.trim().starts_with("SELECT pg_") && line.contains(name);
+    for step in check.stdout.lines().filter(is_step) {
+        database.execute(step).await;
+    }
+    let _outboxd = setup.start().await;
+    assert_eq!(keys_until(&database, "read").await, ["held", "read"]);
+    assert_only_failover_slot(&database, name).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_command_and_lack_of_slots_keep_the_held_events() {
+    let postgres = DedicatedPostgres::start_with(&["max_replication_slots=2"]);
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let name = &database.name;
+    let setup = lose_slot(&database).await;
+    database
+        .execute(
+            "SELECT pg_create_physical_replication_slot(name) FROM unnest('{a,b}'::name[]) name",
+        )
+        .await;
+    assert_refused(&setup, "cannot be created, so the loss is growing");
+
+    drop_slot(&database, "a").await;
+    assert_refused(&setup, "holds every event");
+    database
+        .execute(&insert_and_delete_sql("outbox", "held"))
+        .await;
+    resume(&setup).assert_exit(1, &["max_replication_slots"]);
+
+    // This is the command's first step.
+    drop_slot(&database, "b").await;
+    let recovery_slot = recovery_slot_of(&database).await;
+    database
+        .execute(&format!(
+            "SELECT pg_copy_logical_replication_slot('{recovery_slot}', '{name}')"
+        ))
+        .await;
+    resume(&setup).assert_exit(0, &[]);
+    assert_only_failover_slot(&database, name).await;
+
+    let _outboxd = setup.start().await;
+    assert_eq!(keys_until(&database, "held").await, ["held"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_is_held_after_a_failover_and_on_a_primary_that_has_moved() {
+    let postgres = DedicatedPostgres::start();
+    let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let proxy = Proxy::with_postgres_target(postgres.port()).await;
+    let mut setup = Setup::new(&database);
+    setup.use_database_proxy(&proxy);
+    let mut outboxd = setup.start().await;
+
+    postgres.fail_over_to_standby(&[], &[]).await;
+    database.reconnect().await;
+    outboxd
+        .wait_for_problem("position_lost", "holds every event")
+        .await;
+    database
+        .execute(&insert_and_delete_sql("outbox", "first"))
+        .await;
+    resume(&setup).assert_exit(0, &[]);
+    keys_until(&database, "first").await;
+
+    // This time, the former primary keeps running.
+    let promoted = postgres.start_standby().await;
+    let session = connect(promoted.port(), &database.name).await;
+    execute(&session, "SELECT pg_promote()").await;
+    proxy.set_target(&format!("127.0.0.1:{}", promoted.port()));
+    database
+        .execute("ALTER SYSTEM SET default_transaction_read_only = on")
+        .await;
+    database.execute("SELECT pg_reload_conf()").await;
+    outboxd
+        .wait_for_problem("primary_moved", "_recovery_")
+        .await;
+    execute(&session, &insert_and_delete_sql("outbox", "second")).await;
+
+    assert_eq!(outboxd.stop().await, 0);
+    resume(&setup).assert_exit(0, &["at the held position"]);
+    let _outboxd = setup.start().await;
+    assert_eq!(keys_until(&database, "second").await, ["first", "second"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn registered_connector_holds_a_position() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = WorkerSetup::new(&database);
+    let worker = setup.start().await;
+    let response = worker
+        .api
+        .register("shop", &example_connector(&database))
+        .await;
+    assert_eq!(response.0, 201, "{response:?}");
+    eventually("the slot is streamed", async || {
+        let streaming = "SELECT max(slot_name::text) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
+                         WHERE slot_name = current_database() AND state = 'streaming'";
+        database.query_text(streaming).await
+    })
+    .await;
+
+    drop_slot(&database, &database.name).await;
+    worker.api.wait_for_state("shop", "FAILED").await;
+    database
+        .execute(&insert_and_delete_sql("outbox", "held"))
+        .await;
+
+    let resume = setup.run_command(&["setup", "connector:shop", "--apply", "--resume"]);
+    resume.assert_exit(0, &["at the held position"]);
+    assert_eq!(keys_until(&database, "held").await, ["held"]);
+}
