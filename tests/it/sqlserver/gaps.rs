@@ -235,7 +235,7 @@ async fn audit_closes_a_gap_only_if_the_change_table_rules_out_deletes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn delay_is_unknown_while_the_capture_job_is_stopped() {
-    let fixture = CdcFixture::with_two_outboxes();
+    let mut fixture = CdcFixture::with_two_outboxes();
     fixture.submit(0..1);
     fixture.mock.backdate_captured_commits(600);
     fixture.deliver().await;
