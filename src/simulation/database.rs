@@ -72,6 +72,16 @@ pub(super) trait Database {
         false
     }
 
+    /// Returns whether the slot was lost, and has not been replaced completely.
+    fn is_slot_lost(&self) -> bool {
+        false
+    }
+
+    /// Responds to a lost slot, with the printed command or with SQL. Returns whether that worked.
+    async fn replace_slot(&self, _launch: Launch<'_>) -> bool {
+        false
+    }
+
     /// Closes the stored gaps that have ended.
     fn close_gaps(&self) {}
 

@@ -74,6 +74,8 @@ faults! {
     StalePosition: Incident,
     /// Unread events are dropped: the slot is advanced, or changes expire.
     LostPosition: Incident,
+    /// The slot is dropped, or is missing after a failover.
+    LostSlot: Incident,
     /// A standby is promoted that lacks the end of the WAL.
     Failover: Incident,
     LostKafkaPosition: Incident,

@@ -51,6 +51,7 @@ impl Scenario {
             }
             Fault::LostPosition => return self.drop_unread_events().await,
             Fault::NewTableList | Fault::NewSlotName => return self.redeploy(fault).await,
+            Fault::LostSlot if self.is_redeploying.get() => return,
             Fault::Failover => return self.fail_over().await,
             _ => return self.database.inject(fault),
         }

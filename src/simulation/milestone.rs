@@ -21,6 +21,9 @@ milestones! {
     /// The WAL's snapshot has sent rows, and the slot has been created.
     SnapshotWithRows,
     RepeatedSnapshot,
+    RecoverySlot,
+    /// An operator has created a slot that lacks the events of the recovery slot.
+    SlotCreatedByHand,
     /// A running connector has published a new outbox.
     Backfill,
     ResumedBackfill,

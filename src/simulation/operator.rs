@@ -8,7 +8,7 @@ use super::milestone::Milestone;
 use super::options::{SESSION_TIMEOUT, Sink};
 use super::oracle::{EventNumber, INVALID_ROUTE};
 use super::process::Life;
-use super::replica::Instance;
+use super::replica::{Instance, Replica};
 use super::scenario::Scenario;
 use super::world::millis;
 use crate::config::OnFatal;
@@ -20,6 +20,7 @@ impl Scenario {
         loop {
             sleep(millis(500..=4000)).await;
             self.accept_reported_gap().await;
+            self.replace_reported_slot().await;
             // An impatient operator also gives up an event that only waits for its destination.
             if fastrand::u8(..4) == 0 {
                 self.skip_live(|_| true).await;
@@ -137,6 +138,14 @@ impl Scenario {
             .await
         {
             self.world.on_reached("operator", Milestone::AcceptedGap);
+        }
+    }
+
+    async fn replace_reported_slot(&self) {
+        let mut failures = self.replicas.iter().filter_map(Replica::failure);
+        if self.database.is_slot_lost() && failures.any(|message| message.contains("--resume")) {
+            self.run_skip(async |launch| self.database.replace_slot(launch).await)
+                .await;
         }
     }
 

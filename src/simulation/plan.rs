@@ -97,7 +97,7 @@ fn can_occur(fault: Fault, options: Options) -> bool {
         }
         Fault::StalePosition | Fault::LostPosition => !options.is_polled(),
         Fault::MissingBinding => options.sink == Sink::Queued && options.has_exchanges,
-        Fault::Failover | Fault::NewSlotName => options.source == Source::Wal,
+        Fault::Failover | Fault::NewSlotName | Fault::LostSlot => options.source == Source::Wal,
         Fault::NewTableList => options.source == Source::Wal || options.tables > 1,
         // Without dead letters, only the deletion of a poison row lets a snapshot complete.
         Fault::OversizedEvent | Fault::UnroutableEvent => {
@@ -125,7 +125,7 @@ fn choose_faults(rng: &mut Rng, options: Options) -> BTreeSet<Fault> {
         let probability = match fault {
             _ if is_favoured => 0.6,
             // A new slot ends whatever the old one was in the middle of.
-            Fault::NewSlotName => share / 4.0,
+            Fault::NewSlotName | Fault::LostSlot => share / 4.0,
             _ => share,
         };
         can_occur(*fault, options) && rng.f32() < probability

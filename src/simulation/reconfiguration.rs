@@ -17,7 +17,7 @@ impl Scenario {
             .replicas
             .iter()
             .all(|replica| replica.is_scheduled.get() && !replica.is_retired.get());
-        if !is_deployed || self.is_redeploying.replace(true) {
+        if !is_deployed || self.database.is_slot_lost() || self.is_redeploying.replace(true) {
             return;
         }
 

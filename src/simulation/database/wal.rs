@@ -1,7 +1,7 @@
 //! PostgreSQL with one slot and one publication.
 //!
 //! - `state` is the WAL and the slot, and `catalog` has the tables and the publication.
-//! - `holding_slot` has the position until that slot exists.
+//! - `holding_slot` has the position until that slot exists, and `lost_slot` after its loss.
 //! - `sender` streams them over a pipe, in the `pgoutput` format.
 //! - `session` runs the other statements, with the `facts` that they report, and a `reader` for rows.
 //! - `losses` decides which events need not be delivered.
@@ -11,6 +11,7 @@ mod facts;
 mod former_slots;
 mod holding_slot;
 mod losses;
+mod lost_slot;
 mod pgoutput;
 mod reader;
 mod sender;
@@ -84,7 +85,8 @@ impl Database for WalDatabase {
 
     fn pending(&self) -> Vec<EventNumber> {
         let state = self.0.state.lock();
-        let start = if state.has_slot { state.confirmed } else { 0 };
+        let has_position = state.has_slot || state.loss.is_unresolved();
+        let start = if has_position { state.confirmed } else { 0 };
         state.streamed_events(start..u64::MAX).collect()
     }
 
@@ -93,6 +95,7 @@ impl Database for WalDatabase {
         let awaits_backfill = |(_, row): &(_, Row)| self.0.world.oracle().is_owed(row.number);
         state.has_slot
             && state.held.is_none()
+            && !state.loss.is_unresolved()
             && state.confirmed == state.wal_end
             && !state.bypassed.iter().any(awaits_backfill)
     }
@@ -115,6 +118,23 @@ impl Database for WalDatabase {
         matches!(skip.await, Ok(true))
     }
 
+    fn is_slot_lost(&self) -> bool {
+        self.0.state.lock().loss.is_unresolved()
+    }
+
+    async fn replace_slot(&self, launch: Launch<'_>) -> bool {
+        if fastrand::bool() {
+            self.0.state.lock().intervene_by_hand();
+            return true;
+        }
+
+        let source = &launch.config.source;
+        match self.client(launch).connect(source, None).await {
+            Ok(session) => lost_slot::resume(&*session, source).await.is_ok(),
+            Err(_) => false,
+        }
+    }
+
     fn close_gaps(&self) {
         self.0.state.lock().close_gaps();
     }
@@ -133,6 +153,14 @@ impl Database for WalDatabase {
             Fault::LostPosition if state.holder.is_none() => return state.advance_slot(),
             Fault::StalePosition => state.restart(),
             Fault::Failover => state.fail_over(),
+            Fault::LostSlot => {
+                if !state.lose_slot() {
+                    return;
+                }
+                if fastrand::bool() {
+                    state.fail_over();
+                }
+            }
             _ => return,
         }
         self.0.network.shut_down(delay());

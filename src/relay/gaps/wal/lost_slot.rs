@@ -52,7 +52,7 @@ impl Gaps {
         tracing::warn!(
             "Gap {} opened: {}. The outbox will be audited for that period once delivery has resumed.",
             gap.id,
-            gap.cause
+            gap.describe()
         );
         self.check(database, Occasion::Check).await
     }

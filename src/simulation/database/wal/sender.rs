@@ -24,7 +24,7 @@ pub(super) fn start(
     link: &Arc<Link>,
 ) -> Option<(DuplexStream, i32, SystemIdentity)> {
     let mut state = server.state.lock();
-    if state.holder.is_some() {
+    if state.holder.is_some() || !state.has_slot {
         return None;
     }
     state.last_pid += 1;

@@ -151,6 +151,8 @@ impl SlotSession for CatalogSession {
         let look_up = self.query(|state| {
             if state.is_holding_slot(slot) {
                 state.holding_slot_facts()
+            } else if state.is_recovery_slot(slot) {
+                state.recovery_slot_facts()
             } else if slot.as_str() == state.slot_name {
                 state.slot_facts()
             } else {
@@ -186,7 +188,10 @@ impl SlotSession for CatalogSession {
         let create = self.query(|state| {
             if state.is_holding_slot(slot) {
                 state.create_holding_slot();
+            } else if state.is_recovery_slot(slot) {
+                state.create_recovery_slot();
             } else {
+                state.end_loss();
                 state.on_new_position();
                 state.create_slot(state.wal_end);
             }
@@ -213,10 +218,12 @@ impl SlotSession for CatalogSession {
     // === The holding slot ===
 
     async fn first_start_facts(&self, _: &SourceOptions) -> Result<FirstStartFacts> {
-        Ok(FirstStartFacts {
-            holding_slot: self.query(|state| state.holding_slot_facts()).await?,
+        let look_up = self.query(|state| FirstStartFacts {
+            holding_slot: state.holding_slot_facts(),
+            recovery_slot: state.recovery_slot_facts(),
             ..FirstStartFacts::default()
-        })
+        });
+        look_up.await
     }
 
     async fn copy_slot(&self, from: &SlotName, to: &SlotName) -> Result<()> {
@@ -224,6 +231,9 @@ impl SlotSession for CatalogSession {
             if state.is_holding_slot(from) {
                 state.copy_holding_slot();
                 return true;
+            }
+            if state.is_recovery_slot(from) {
+                return state.copy_recovery_slot();
             }
             state.copy_former_slot(from, to)
         });
@@ -247,7 +257,16 @@ impl SlotSession for CatalogSession {
     }
 
     async fn drop_slot(&self, slot: &SlotName) -> Result<()> {
-        self.query(|state| state.drop_holding_slot(slot)).await
+        let remove = self.query(|state| {
+            if state.is_recovery_slot(slot) {
+                state.drop_recovery_slot();
+            } else if slot.as_str() == state.slot_name {
+                state.drop_configured_slot();
+            } else {
+                state.drop_holding_slot(slot);
+            }
+        });
+        remove.await
     }
 
     async fn release_claim(&self) -> Result<()> {
@@ -264,8 +283,16 @@ impl SlotSession for CatalogSession {
 
     // === Gaps ===
 
-    async fn observe(&self, _: &SourceOptions, tables: &[RelationId]) -> Result<Observation> {
-        self.query(|state| state.observe(tables)).await
+    async fn observe(&self, options: &SourceOptions, tables: &[RelationId]) -> Result<Observation> {
+        let observe = self.query(|state| {
+            let mut now = state.observe(tables);
+            if state.is_recovery_slot(&options.slot) {
+                now.slot = state.observe_recovery_slot();
+                now.reads.transactions = 0;
+            }
+            now
+        });
+        observe.await
     }
 
     async fn catalog_writes(&self, _: &[u32]) -> Result<Vec<CatalogWrites>> {

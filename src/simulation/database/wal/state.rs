@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::catalog::Catalog;
 use super::former_slots::FormerSlot;
+use super::lost_slot::SlotLoss;
 use crate::model::{ConnectorIdentity, Lsn};
 use crate::simulation::fault::Fault;
 use crate::simulation::link::Link;
@@ -56,6 +57,7 @@ pub(super) struct State {
     pub(super) held: Option<u64>,
     /// The position of a holding slot that was lost, until there is a new one.
     pub(super) lost_position: Option<u64>,
+    pub(super) loss: SlotLoss,
     /// The session that has claimed the right to create the slot.
     claimant: Option<Arc<Link>>,
     pub(super) confirmed: u64,
@@ -94,6 +96,7 @@ impl State {
             has_slot: options.has_slot,
             held: None,
             lost_position: None,
+            loss: SlotLoss::default(),
             claimant: None,
             confirmed: FIRST_LSN,
             earlier_positions: Vec::new(),
@@ -327,6 +330,7 @@ impl State {
         self.wal_end = end;
         self.earlier_positions.retain(|position| *position <= end);
         self.confirmed = self.confirmed.min(end);
+        self.loss.since = self.loss.since.map(|since| since.min(end));
         self.fail_over_former_slots();
         self.lose_holding_slot();
         self.recover();

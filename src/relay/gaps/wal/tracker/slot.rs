@@ -43,7 +43,7 @@ impl Tracker {
             .gaps()
             .any(|gap| !gap.is_tentative && gap.moved_to.is_some());
 
-        (!is_open && record.reads.system != SlotRecord::UPGRADE).then(|| Gap {
+        (!is_open && !self.is_held && record.reads.system != SlotRecord::UPGRADE).then(|| Gap {
             cause: format!(
                 "replication slot {} was lost after {}",
                 self.settings.slot, record.confirmed
