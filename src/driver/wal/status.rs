@@ -81,12 +81,13 @@ async fn fetch_status(
             Err(error) => unknown(error.to_string()),
         },
     };
-    let forecast = Box::pin(GapForecast::of_wal(&database, config, &facts.stream)).await?;
-    status.add_expected_gaps(forecast.expected);
 
     let first_start = database.first_start_facts(source).await?;
     let recovery_slot = first_start.recovery_slot.as_ref();
     let mut status = SlotStatus::new(&facts, recovery_slot, pending, oldest, config);
+
+    let forecast = Box::pin(GapForecast::of_wal(&database, config, &facts.stream)).await?;
+    status.add_expected_gaps(forecast.expected);
 
     let is_claimed = !status.exists && database.is_slot_claimed(&source.slot).await?;
     status.add_first_start(&facts, &first_start, is_claimed, config);
