@@ -26,6 +26,12 @@ impl Gaps {
         if is_held_by_relay(&now) || self.slot_position().is_none() {
             return Ok(Vec::new());
         }
+        // A start resumes from the recovery slot, whose gap is stored.
+        let is_held = self.tracker().is_held;
+        let recovery_slot = self.source().slot.recovery();
+        if is_held && database.slot_facts(&recovery_slot).await?.is_some() {
+            return Ok(Vec::new());
+        }
         if self.retains_wal() == Some(false) {
             return Ok(Vec::from_iter(self.tracker().gap_without_slot(&now)));
         }
