@@ -69,6 +69,8 @@ pub(crate) struct Settings {
     pub(crate) offsets: OffsetStore,
     /// The store that a connector's own `offsets.storage.topic` overrides, or else the same one.
     pub(crate) worker_offsets: OffsetStore,
+    /// Whether [`Self::offsets`] is a topic that the user has named, rather than the default.
+    pub(crate) names_offsets_topic: bool,
     /// The access to the offsets topic of the worker that runs this connector, if it is registered.
     pub(crate) worker_client: Option<WorkerClient>,
     /// The connector whose slot this one may take, because its worker has deleted that one.

@@ -129,6 +129,7 @@ pub(super) fn resolve(
     let poison = poison(reader, topic_prefix.as_deref());
     let log = log(reader);
     let (offsets, worker_offsets) = offsets::stores(reader, is_server);
+    let names_offsets_topic = offsets::is_named_topic(reader, &offsets);
     let http = http(reader);
     check::check(raw, transforms, report);
 
@@ -189,6 +190,7 @@ pub(super) fn resolve(
         log: log?,
         offsets,
         worker_offsets,
+        names_offsets_topic,
         worker_client: None,
         predecessor: None,
         http: http?,

@@ -86,6 +86,16 @@ impl SlotName {
 pub struct PublicationName(String);
 
 impl PublicationName {
+    /// The start of the names of the empty publications whose comments hold connectors' state.
+    pub(crate) const STATE_PREFIX: &'static str = "outboxd_state_";
+
+    /// Returns the name of a role's state publication. A hash stands for a name that is too long.
+    pub(crate) fn for_state_of(role: &str) -> Self {
+        let prefix = Self::STATE_PREFIX;
+        let hash = u32::from_be_bytes(short_digest(role));
+        Self::new(format!("{prefix}{role}")).unwrap_or_else(|_| Self(format!("{prefix}{hash:08x}")))
+    }
+
     /// Validates the length of the name and rejects NUL, which no identifier can contain.
     ///
     /// # Errors

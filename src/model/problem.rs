@@ -191,8 +191,7 @@ causes! {
     ServerReadOnly: "server_read_only", Warn, Some("failover");
     /// A replication slot that the connector may have used under another `slot.name` retains WAL.
     SlotAbandoned: "slot_abandoned", Warn, Some("decommission");
-    /// The connector cannot store its position record and its gaps in the publication's comment, or its
-    /// name beside its position.
+    /// The connector's store refuses its position record and its gaps, or its name beside its position.
     StateNotStored: "state_not_stored", Warn, None;
     /// Exactly-once delivery was requested, but events are delivered at least once.
     ExactlyOnceFallback: "exactly_once_fallback", Warn, Some("exactly-once");

@@ -125,17 +125,13 @@ pub(super) async fn search_topic(
     Ok(select_offset(&offsets, config, false, matches_source).map(<[u8]>::to_vec))
 }
 
-/// Searches all partitions for the value of a key, if the topic exists and the sink can read it.
-pub(super) async fn search_key(
-    config: &Settings,
-    topic: &str,
-    key: &[u8],
-) -> Result<Option<Vec<u8>>, String> {
+/// Returns the values in all partitions, if the topic exists and the sink can read it.
+pub(super) async fn all_values(config: &Settings, topic: &str) -> Result<StoredOffsets, String> {
     if config.sink.records().is_err() {
-        return Ok(None);
+        return Ok(StoredOffsets::new());
     }
     let values = read_values(config, topic, None, |_| false).await?;
-    Ok(values.and_then(|mut values| values.remove(key)))
+    Ok(values.unwrap_or_default())
 }
 
 /// Returns the connector's offset in a file.

@@ -24,6 +24,12 @@ pub(crate) trait OffsetTopic: Send + Sync {
     /// exist.
     async fn read(&self) -> Result<Option<StoredValue>, TransactionSetupError>;
 
+    /// Like [`read`](Self::read), for a key that no transaction writes. It does not wait for the open
+    /// transactions of others, such as a killed instance that this one has yet to fence.
+    async fn read_uncommitted(&self) -> Result<Option<StoredValue>, TransactionSetupError> {
+        self.read().await
+    }
+
     /// Creates the topic if it is missing. Returns a finding if the topic's settings let it lose the
     /// record. The finding has a cause if that may already have happened.
     async fn prepare(&self) -> Result<Option<Finding>, TransactionSetupError>;

@@ -75,7 +75,7 @@ pub(crate) use session::lock_wait;
 pub(crate) use session::observation::{
     Observation, ObservedPublication, ObservedSlot, PublicationFingerprint, TableActivity,
 };
-pub(crate) use session::ownership::{as_publication_owner_sql, publication_ownership_sql};
+pub(crate) use session::ownership::as_publication_owner_sql;
 pub(crate) use session::pages::{PageSummary, TableSize, dated_since, from_page, in_pages};
 pub use session::publication::{
     add_to_publication, create_publication, publication_addition, publication_creation,
@@ -88,7 +88,9 @@ pub use session::rows::RowReader;
 pub(crate) use session::sampling::Sampler;
 pub(crate) use session::slot::{slot_creation_sql, slot_creation_statement};
 pub(crate) use session::slot_conversion::{create_conversion_copy, replace_with_conversion_copy};
-pub(crate) use session::slot_owner::{RecordedSlot, SlotOwner, owner_record_sql};
+pub(crate) use session::slot_owner::{
+    RecordedSlot, SlotOwner, owner_record_prefix, owner_record_sql, recorded_owners,
+};
 pub(crate) use session::slot_record::STATS_DELAY;
 pub use session::slot_record::{
     RecordedPosition, SlotReads, SlotRecord, forget_slot_record, record_slot,
@@ -96,6 +98,7 @@ pub use session::slot_record::{
 pub(crate) use session::slot_trial::{Decoding, SlotTrial};
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
+pub(crate) use session::state::{Comment, StateComments, state_publication_sql};
 pub(crate) use slot_rows::SlotReader;
 #[cfg(test)]
 pub(crate) use slot_server::WaitReporter;

@@ -109,6 +109,7 @@ impl From<&Common> for Settings {
             poison: common.poison,
             log: common.log,
             worker_offsets: common.offsets.clone(),
+            names_offsets_topic: false,
             worker_client: None,
             predecessor: None,
             offsets: common.offsets,

@@ -17,6 +17,16 @@ pub(super) fn stores(reader: &ConfigReader<'_>, is_server: bool) -> (OffsetStore
     )
 }
 
+pub(super) fn is_named_topic(reader: &ConfigReader<'_>, store: &OffsetStore) -> bool {
+    let is_set = |key| {
+        reader
+            .configured_value(key)
+            .is_some_and(|name| !name.is_empty())
+    };
+    matches!(store, OffsetStore::Topic(_))
+        && (is_set("offsets.storage.topic") || is_set("offset.storage.topic"))
+}
+
 /// Returns the worker's offset store, based on the `offset.storage` class or
 /// inferred from the other settings (`StandaloneConfig`, `DistributedConfig`, `DebeziumServer`).
 fn worker_store(reader: &ConfigReader<'_>, is_server: bool) -> OffsetStore {

@@ -15,12 +15,14 @@ use secrecy::SecretString;
 use self::conversion::SlotConversion;
 use self::polled::PollSetupState;
 use self::statements::{PASSWORD_PLACEHOLDER, RowFacts, plan_steps};
-use self::step::SetupStep;
+use self::step::{SetupStep, StepKind};
 use crate::config::PostgresSettings;
 use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
 use crate::relay::wal::findings::conversion::{check_unfinished_conversion, unconverted_slot};
-use crate::relay::{Failure, check_slot_owner, find_slot_owner, with_blocker_reports};
+use crate::relay::{
+    Failure, Place, WalStore, check_slot_owner, find_slot_owner, with_blocker_reports,
+};
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
     Backend, Database, Facts, Password, SlotFacts, SourceError, SourceOptions, password_verifier,
@@ -29,13 +31,12 @@ use crate::source::postgres::{
 /// Interval between attempts to acquire a setup lock.
 const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The explanation of a publication that could not be transferred.
-const OWNERSHIP_ADVICE: &str =
+/// The explanation of a state publication that could not be created.
+const STORE_ADVICE: &str =
     "    Events are delivered, but gaps are not stored and are lost at a restart.
-    The transfer needs a superuser or, unless the publication covers all tables or a schema, an
-    owner of the publication who can grant the role and CREATE on the database. A publication is
-    not taken from another connector's role. Run the output of `outboxd setup` in psql to see the
-    reason.";
+    This step needs a superuser, or a role that can grant the connector's role and CREATE on the
+    database. Run the output of `outboxd setup` in psql to see the reason. With Kafka, you can set
+    offsets.storage.topic instead.";
 
 /// One run of `outboxd setup`.
 pub(super) struct Setup<'a> {
@@ -53,7 +54,13 @@ impl Setup<'_> {
             Err(error) => {
                 output.notice(&error);
                 let all_steps = match &config.polling {
-                    None => plan_steps(None, &RowFacts::default(), config),
+                    None => {
+                        let rows = RowFacts {
+                            has_store: WalStore::for_setup(config).has_named_topic(),
+                            ..RowFacts::default()
+                        };
+                        plan_steps(None, &rows, config)
+                    }
                     Some(polling) => polled::plan_steps(None, config, polling),
                 };
                 (None, all_steps)
@@ -125,18 +132,25 @@ impl Setup<'_> {
                 Some(verifier) => sql.replace(PASSWORD_PLACEHOLDER, verifier),
                 None => sql,
             };
-            if let Err(error) = self.run_statement(&database, &step.description, &sql).await {
+            if step.kind == StepKind::OwnerInTopic {
+                let store = WalStore::for_setup(config);
+                store
+                    .replace_owner(&database)
+                    .await
+                    .map_err(CommandError::failed)?;
+            } else if let Err(error) = self.run_statement(&database, &step.description, &sql).await
+            {
                 let message = format!(
                     "could not set up {}: {error}; after a lock timeout, run it again; otherwise use --as with a privileged role, or have an administrator run the output of `outboxd setup`",
                     step.description
                 );
                 return Err(CommandError::Failed(message));
             }
-            if step.is_ownership_transfer {
-                let is_owned = is_publication_owned(&database, config).await;
-                if !is_owned.map_err(CommandError::failed)? {
+            if step.kind == StepKind::StatePublication {
+                let state = WalStore::for_setup(config).read(&database).await;
+                if !state.map_err(CommandError::failed)?.can_store() {
                     output.line(&format_args!("skipped: {}", step.description));
-                    output.line(&OWNERSHIP_ADVICE);
+                    output.line(&STORE_ADVICE);
                     continue;
                 }
             }
@@ -233,9 +247,14 @@ impl Setup<'_> {
             let database = self.connect(&options).await?;
             let steps = match &config.polling {
                 None => {
-                    let facts = database.facts_for_role(&config.source).await?;
-                    let rows = inspect_rows(&database, &facts, config).await?;
-                    let owner = find_slot_owner(&database, config).await?;
+                    let mut facts = database.facts_for_role(&config.source).await?;
+                    let store = WalStore::for_setup(config);
+                    let state = store.attach(&database, &mut facts.stream).await?;
+                    if let Some(unavailable) = state.wait() {
+                        output.notice(&format_args!("warning: {}", unavailable.what));
+                    }
+                    let rows = inspect_rows(&database, &facts, &store).await?;
+                    let owner = find_slot_owner(&database, &store).await?;
                     let is_taken_over = self.request.takes_over && owner.reader_pid.is_none();
                     let difference = check_slot_owner(&owner, config).filter(|_| !is_taken_over);
                     let first_start = database.first_start_facts(&config.source).await?;
@@ -250,14 +269,12 @@ impl Setup<'_> {
                     .await?;
                     admit(difference.into_iter().chain(unfinished), output).and_then(|()| {
                         let mut steps = plan_steps(Some(&facts), &rows, config)?;
-                        if unconverted_slot(&facts.stream).is_some() {
-                            // Preparing a conversion takes no publication from its owner.
-                            let is_new = facts.stream.publication.is_none();
-                            steps.retain(|step| is_new || !step.is_ownership_transfer);
-                        } else if !rows.is_snapshot_due {
-                            steps.extend(owner::plan_owner_step(&owner, &facts, config));
+                        if unconverted_slot(&facts.stream).is_none() && !rows.is_snapshot_due {
+                            steps.extend(owner::plan_owner_step(&owner, &facts, &store));
                         }
-                        steps.extend(notices);
+                        if state.is_known() {
+                            steps.extend(notices);
+                        }
                         Ok(steps)
                     })
                 }
@@ -291,8 +308,9 @@ impl Setup<'_> {
 async fn inspect_rows(
     database: &Database,
     facts: &Facts,
-    config: &PostgresSettings,
+    store: &WalStore,
 ) -> Result<RowFacts, SourceError> {
+    let config = store.config();
     let mut deletable = Vec::new();
     if config.capture.cleanup_after.is_some() && facts.role.is_some() {
         for outbox in &facts.stream.tables {
@@ -300,8 +318,15 @@ async fn inspect_rows(
             deletable.extend(cleanup.may_delete.then(|| outbox.table.name.clone()));
         }
     }
+
+    let has_store = match store.place() {
+        // A new publication will belong to the administrator.
+        Place::Publication(_) if facts.stream.publication.is_none() => store.has_named_topic(),
+        _ => store.can_store(),
+    };
     Ok(RowFacts {
-        is_snapshot_due: slot::is_left_to_run(database, facts, config).await,
+        has_store,
+        is_snapshot_due: slot::is_left_to_run(database, facts, store).await,
         deletable,
     })
 }
@@ -321,16 +346,6 @@ async fn find_misspelt_table(
     let tables = database.tables().await?.into_iter();
     let existing: Vec<_> = tables.map(|table| table.name).collect();
     Ok(new_tables.find_map(|(name, option)| check_new_table(name, option, &existing)))
-}
-
-/// Returns whether the connector's role has the privileges of the publication's owner.
-async fn is_publication_owned(
-    database: &Database,
-    config: &PostgresSettings,
-) -> Result<bool, SourceError> {
-    let facts = database.facts_for_role(&config.source).await?;
-    let publication = facts.stream.publication;
-    Ok(publication.is_some_and(|publication| publication.may_alter))
 }
 
 /// Retries `claim` until the lock is no longer held by another outboxd process (e.g. a replica).

@@ -14,7 +14,7 @@ use crate::relay::wal::{
     Convertibility, FormerPublication, FormerSlots, check_external_slot, check_standby_lag,
 };
 use crate::relay::{
-    ExpectedGap, Failure, GapForecast, GapList, check_older_rows, check_slot_owner,
+    ExpectedGap, Failure, GapForecast, GapList, WalStore, check_older_rows, check_slot_owner,
     find_slot_owner, inspect_server, wal,
 };
 use crate::source::postgres::findings::{diagnose_login, diagnose_replication_login};
@@ -28,14 +28,16 @@ pub(super) async fn check_database(
     output: &dyn Output,
 ) -> (Vec<Finding>, Vec<String>) {
     let source = &config.source;
+    let store = WalStore::for_command(config);
     let inspection = async {
         let database = Database::connect(source).await?;
-        let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
-        let owner = find_slot_owner(&database, config).await?;
+        let mut facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
+        let state = store.attach(&database, &mut facts.stream).await?;
+        let owner = find_slot_owner(&database, &store).await?;
         let first_start = database.first_start_facts(source).await?;
-        Ok((database, facts, first_start, owner))
+        Ok((database, facts, first_start, owner, state))
     };
-    let (database, facts, first_start, owner) = match inspection.await {
+    let (database, facts, first_start, owner, state) = match inspection.await {
         Ok(result) => result,
         Err(error) => return (vec![diagnose_login(&error, source)], Vec::new()),
     };
@@ -48,7 +50,7 @@ pub(super) async fn check_database(
         // The other findings would take a missing slot for a first start or a loss.
         return (vec![unfinished], Vec::new());
     }
-    let former = FormerPublication::find(&database, config, &facts.stream).await;
+    let former = FormerPublication::find(&database, &store, &facts.stream).await;
     match former.map(|former| former?.check(&facts.stream, source)) {
         // Their fixes would give up the events that only the former publication has.
         Ok(Some(refusal)) => return (vec![refusal], Vec::new()),
@@ -89,14 +91,16 @@ pub(super) async fn check_database(
         external,
         "the publication has the slot's events",
     ));
-    let former = FormerSlots::find_for_start(&database, config, &facts.stream).await;
+    let former = FormerSlots::find_for_start(&database, &store, &facts.stream).await;
     let former = former.map(|former| former.findings(&facts.stream, source));
     findings.extend(or_unknown(former, "the connector has used another slot"));
-    let unread = Box::pin(check_first_read(&database, config, &facts.stream, &owner)).await;
-    findings.extend(or_unknown(unread, "the slot has every row of the outbox"));
-    let expected = Box::pin(check_expected_gaps(&database, config, &facts.stream)).await;
+    if state.is_known() {
+        let unread = Box::pin(check_first_read(&database, config, &facts.stream, &owner)).await;
+        findings.extend(or_unknown(unread, "the slot has every row of the outbox"));
+    }
+    let expected = Box::pin(check_expected_gaps(&database, &store, &facts.stream)).await;
     findings.extend(or_unknown(expected, "the next start will open a gap"));
-    findings.extend(GapList::from_facts(config, &facts.stream).findings(config));
+    findings.extend(GapList::from_state(config, &state).findings(config));
     let cleanup = check_cleanup(&database, config, &facts.stream).await;
     findings.extend(or_unknown(cleanup, "delivered rows can be deleted"));
     let standbys = check_standby_lag(&database, &source.slot).await;
@@ -136,10 +140,11 @@ async fn check_first_read(
 
 async fn check_expected_gaps(
     database: &Database,
-    config: &PostgresSettings,
+    store: &WalStore,
     stream: &StreamFacts,
 ) -> Result<Vec<Finding>, Failure> {
-    let forecast = GapForecast::of_wal(database, config, stream).await?;
+    let config = store.config();
+    let forecast = GapForecast::of_wal(database, store, stream).await?;
     let mut findings = Vec::from_iter(forecast.expected.iter().map(ExpectedGap::finding));
 
     if !forecast.has_position && database.is_slot_younger(&config.source, stream).await? {

@@ -14,7 +14,8 @@ use crate::relay::wal::findings::{
 };
 use crate::relay::wal::{check_standby_lag, has_held_position};
 use crate::relay::{
-    ExpectedGap, GapForecast, GapList, check_slot_owner, find_slot_owner, inspect_server,
+    ExpectedGap, GapForecast, GapList, WalState, WalStore, check_slot_owner, find_slot_owner,
+    inspect_server,
 };
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
@@ -69,7 +70,9 @@ async fn fetch_status(
 ) -> Result<SlotStatus, SourceError> {
     let source = &config.source;
     let database = Database::connect(source).await?;
-    let facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
+    let mut facts = inspect_server(source, &database, |it| output.notice(&it)).await?;
+    let store = WalStore::for_command(config);
+    let state = store.attach(&database, &mut facts.stream).await?;
     let standby_finding = check_standby_lag(&database, &source.slot).await?;
 
     let unknown = |reason| (Pending::Unknown(reason), OldestEvent::Unknown);
@@ -84,15 +87,15 @@ async fn fetch_status(
 
     let first_start = database.first_start_facts(source).await?;
     let recovery_slot = first_start.recovery_slot.as_ref();
-    let mut status = SlotStatus::new(&facts, recovery_slot, pending, oldest, config);
+    let mut status = SlotStatus::new(&facts, &state, recovery_slot, pending, oldest, config);
 
-    let forecast = Box::pin(GapForecast::of_wal(&database, config, &facts.stream)).await?;
+    let forecast = Box::pin(GapForecast::of_wal(&database, &store, &facts.stream)).await?;
     status.add_expected_gaps(forecast.expected);
 
     let is_claimed = !status.exists && database.is_slot_claimed(&source.slot).await?;
     status.add_first_start(&facts, &first_start, is_claimed, config);
 
-    let owner = find_slot_owner(&database, config).await?;
+    let owner = find_slot_owner(&database, &store).await?;
     let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
     let conversion = check_unfinished_conversion(&first_start, config);
     let problems = refusal.iter().chain(&conversion).chain(&standby_finding);
@@ -154,6 +157,8 @@ struct SlotStatus {
     /// Whether the role can store gaps.
     gaps_stored: bool,
     #[serde(skip)]
+    upgrade_note: Option<String>,
+    #[serde(skip)]
     causes: Vec<Cause>,
     #[serde(skip)]
     backlog: SourceBacklog,
@@ -176,6 +181,7 @@ struct RecoverySlotStatus {
 impl SlotStatus {
     fn new(
         facts: &Facts,
+        state: &WalState,
         recovery_slot: Option<&SlotFacts>,
         pending: Pending,
         oldest: OldestEvent,
@@ -192,8 +198,8 @@ impl SlotStatus {
             Pending::AtLeast(rows) => (Some(rows), true, None),
             Pending::Unknown(reason) => (None, false, Some(reason)),
         };
-        let problems = collect_problems(facts, recovery_slot, config);
-        let gap_list = GapList::from_facts(config, &facts.stream);
+        let problems = collect_problems(facts, state, recovery_slot, config);
+        let gap_list = GapList::from_state(config, state);
         let gaps = gap_list.views(config);
         let unverified = gap_list.unverified_view(config);
         let mut causes = causes_of(&problems);
@@ -244,6 +250,7 @@ impl SlotStatus {
             unverified,
             causes,
             gaps_stored: gap_list.is_stored,
+            upgrade_note: state.stored.upgrade_note(&config.source.slot),
             backlog: SourceBacklog {
                 oldest,
                 has_reader: Some(slot.active),
@@ -409,7 +416,12 @@ impl SlotStatus {
 
     fn format_upgrade(&self, source: &SourceOptions) -> String {
         if let Some(checked) = self.current_lsn.as_ref().filter(|_| self.ready_for_upgrade) {
-            return super::upgrade::describe_steps(source, checked, self.server_version);
+            return super::upgrade::describe_steps(
+                source,
+                checked,
+                self.upgrade_note.as_deref(),
+                self.server_version,
+            );
         }
         let reason = if !self.exists {
             "the slot does not exist".to_owned()
@@ -434,6 +446,7 @@ impl SlotStatus {
 /// Returns the slot's warnings and errors.
 fn collect_problems(
     facts: &Facts,
+    state: &WalState,
     recovery_slot: Option<&SlotFacts>,
     config: &PostgresSettings,
 ) -> Vec<Finding> {
@@ -443,6 +456,7 @@ fn collect_problems(
     add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
 
     findings.retain(|finding| finding.severity > Severity::Ok);
+    findings.extend(state.finding(&config.source).filter(|_| !state.is_known()));
     findings
 }
 

@@ -10,7 +10,12 @@ use crate::source::postgres::{
 const PRESERVES_SLOTS: i32 = 170_000;
 
 /// Describes the steps for a slot that has no event up to the position `checked`.
-pub(super) fn describe_steps(source: &SourceOptions, checked: &str, version: i32) -> String {
+pub(super) fn describe_steps(
+    source: &SourceOptions,
+    checked: &str,
+    note: Option<&str>,
+    version: i32,
+) -> String {
     let slot = &source.slot;
     let preservation = if version < PRESERVES_SLOTS {
         "pg_upgrade cannot preserve the slot from this version."
@@ -37,7 +42,7 @@ SELECT pg_drop_replication_slot('{slot}');
 {create_slot}
 
 3. Start outboxd.",
-        preparation_sql(source, checked)
+        preparation_sql(source, checked, note)
     )
 }
 
@@ -45,9 +50,22 @@ SELECT pg_drop_replication_slot('{slot}');
 /// transactions without events. `pg_upgrade` refuses a slot that has any, even outboxd's last comment.
 ///
 /// It looks for further events before each of these two steps.
-fn preparation_sql(source: &SourceOptions, checked: &str) -> String {
+fn preparation_sql(source: &SourceOptions, checked: &str, note: Option<&str>) -> String {
     let slot = &source.slot;
     let name = source.publication.as_str();
+    let comment = match note {
+        Some(note) => format!(
+            "concat_ws('; ', obj_description(oid, 'pg_publication'), {})",
+            escape_literal(note)
+        ),
+        None => format!(
+            r"regexp_replace(
+               obj_description(oid, 'pg_publication'), '({} [^;]* system=)[0-9]+', E'\\1{}')",
+            slot_mark(slot),
+            SlotRecord::UPGRADE
+        ),
+    };
+
     wrap_in_do_block(&format!(
         r"DECLARE wal_end pg_lsn;
 BEGIN
@@ -59,15 +77,12 @@ BEGIN
       RAISE 'There have been further writes. Stop them, let outboxd catch up, and check again.';
     END IF;
     EXIT WHEN pass = 2;
-    EXECUTE (SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, regexp_replace(
-               obj_description(oid, 'pg_publication'), '({mark} [^;]* system=)[0-9]+', E'\\1{upgrade}'))
+    EXECUTE (SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, {comment})
              FROM pg_publication WHERE pubname = {publication});
     COMMIT;
   END LOOP;
   PERFORM pg_replication_slot_advance('{slot}', wal_end);
 END",
-        mark = slot_mark(slot),
-        upgrade = SlotRecord::UPGRADE,
         publication = escape_literal(name),
         names = escape_literal(&escape_identifier(name)),
     ))

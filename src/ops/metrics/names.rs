@@ -202,7 +202,7 @@ metrics! {
             /// cannot tell whether the events were delivered, and `unverified` is only a warning.
             OPEN_GAPS = gauge("outboxd_open_gaps", Unit::Count, "Open gaps in the stream, by state: checking, missing, unknown, unverified");
             MISSING_EVENTS = gauge("outboxd_missing_events", Unit::Count, "Events that are known to be missing in open gaps");
-            /// On PostgreSQL, they are not stored if the role does not own the publication.
+            /// On PostgreSQL, they are not stored if the role has neither a publication of its own nor an offsets topic.
             GAPS_STORED = gauge("outboxd_gaps_stored", Unit::Count, "1 if gaps are stored, 0 if they are lost at a restart");
             CHECK_FAILING = gauge("outboxd_check_failing", Unit::Count, "1 while the periodic check of the log and the tables fails or times out");
         }

@@ -5,7 +5,7 @@ use crate::config::{PostgresSettings, Settings};
 use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::delivery::exactly_once::{Guarantee, is_own_position};
-use crate::relay::gaps::wal::Stored;
+use crate::relay::gaps::wal::WalStore;
 use crate::sink::{TransactionEvidence, TransactionOptions};
 use crate::source::postgres::Database;
 
@@ -54,19 +54,13 @@ pub(crate) async fn check_exactly_once(
     build_report(evidence, &options)
 }
 
-/// Returns whether the database remembers exactly-once delivery. Other findings report its errors.
+/// Returns whether the stored state records exactly-once delivery. Other findings report its errors.
 pub(crate) async fn has_delivered_exactly_once(config: &PostgresSettings) -> bool {
-    let facts = async {
-        Database::connect(&config.source)
-            .await?
-            .stream_facts(&config.source)
-            .await
+    let Ok(database) = Database::connect(&config.source).await else {
+        return false;
     };
-    let publication = facts.await.ok().and_then(|facts| facts.publication);
-    let comment = publication.and_then(|publication| publication.comment);
-    Stored::parse(comment.as_deref(), &config.source.slot)
-        .gaps
-        .exactly_once
+    let state = WalStore::for_command(config).read(&database).await;
+    state.is_ok_and(|state| state.stored.gaps.exactly_once)
 }
 
 /// Decides as `run` does: it falls back only if it may, and has stored no position.

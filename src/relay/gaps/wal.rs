@@ -6,7 +6,8 @@
 //! - `inspection` reports the outboxes, and `check` observes the server.
 //! - `judgement` decides what an observation means, and `tracker` applies that.
 //! - `open_gaps` holds the gaps, and `resolution` lets audits close them.
-//! - `store` keeps the ledger and the last `mark` in the publication's comment.
+//! - `store` is the stored form of the ledger and the last `mark`, and `stores` reads and writes it.
+//! - `topic_sync` does so in the background, if the store is the offsets topic.
 //! - `first_start` covers the time before the slot exists, and `lost_slot` that after its loss.
 //! - `forecast` lets a command see the gaps that the next start would open.
 //! - `streamed` remembers the latest events.
@@ -21,7 +22,9 @@ mod mark;
 mod open_gaps;
 mod resolution;
 mod store;
+mod stores;
 mod streamed;
+mod topic_sync;
 mod tracker;
 
 use std::hash::BuildHasher;
@@ -36,6 +39,7 @@ pub(in crate::relay) use check::record_skip;
 pub(in crate::relay) use first_start::FirstStartNote;
 pub(in crate::relay) use store::KnownCluster;
 pub(in crate::relay) use store::Stored;
+pub(crate) use stores::{Place, State, WalStore};
 pub(in crate::relay) use tracker::{Exclusion, Occasion};
 
 use crate::config::PostgresSettings;
@@ -54,6 +58,13 @@ struct Shared {
     config: PostgresSettings,
     servers: Arc<dyn SlotServer>,
     status: ConnectorStatus,
+    store: WalStore,
+    /// Held while a start judges the slot.
+    start: tokio::sync::Mutex<()>,
+    /// Signals the end of each periodic check.
+    is_checked: Notify,
+    /// Whether the next checkpoint has to mark the slot.
+    needs_marker: AtomicBool,
     tracker: Mutex<Tracker>,
     /// Incremented by every change that makes an observation in progress obsolete.
     generation: AtomicU64,
@@ -74,6 +85,15 @@ impl Gaps {
         servers: Arc<dyn SlotServer>,
         status: &ConnectorStatus,
     ) -> Self {
+        Self::with_store(&WalStore::for_delivery(config), servers, status)
+    }
+
+    fn with_store(
+        store: &WalStore,
+        servers: Arc<dyn SlotServer>,
+        status: &ConnectorStatus,
+    ) -> Self {
+        let config = store.config();
         let destination = format!("{} {}", config.sink, config.router.topic_pattern());
         let mut tracker = Tracker::default();
         tracker.settings = TrackerSettings {
@@ -91,6 +111,10 @@ impl Gaps {
             config: config.clone(),
             servers,
             status: status.clone(),
+            store: store.clone(),
+            start: tokio::sync::Mutex::default(),
+            is_checked: Notify::new(),
+            needs_marker: AtomicBool::new(false),
             tracker: Mutex::new(tracker),
             generation: AtomicU64::new(0),
             retains_wal: Mutex::default(),
@@ -99,6 +123,10 @@ impl Gaps {
             needs_backfill: AtomicBool::new(false),
             proven: watch::Sender::new(None),
         }))
+    }
+
+    pub(in crate::relay) fn store(&self) -> &WalStore {
+        &self.0.store
     }
 
     fn source(&self) -> &SourceOptions {
@@ -145,13 +173,13 @@ impl Gaps {
             Some(period.view(&self.0.config, routing, is_stored))
         }));
         // A publication that does not exist yet will belong to the role that creates it.
-        let is_stored = ledger.write_failure.is_none();
+        let is_stored = ledger.write_failure.is_none() && !ledger.is_read_only();
         let failure = ledger.write_failure.iter().map(|reason| {
             format!(
-                "The connector's state cannot be stored in the comment of publication {}: {reason}. Delivery \
+                "The connector's state cannot be stored in {}: {reason}. Delivery \
                  continues, but a restart forgets new gaps, and does not notice a new slot.name, a new table list \
                  or a lost holding slot.",
-                self.source().publication
+                self.store().place()
             )
         });
         let failure = failure.collect();
@@ -166,7 +194,7 @@ impl Gaps {
 
     pub(in crate::relay) async fn store_skip(&self, skipped: &Skipped) -> Result<(), SourceError> {
         let database = self.servers().connect(self.source(), None).await?;
-        record_skip(&*database, self.source(), skipped).await
+        record_skip(&*database, self.store(), skipped).await
     }
 
     /// Returns the slots from whose position the configured one has continued.

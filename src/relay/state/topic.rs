@@ -3,21 +3,86 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
+use super::StateRecord;
 use crate::config::Settings;
-use crate::model::advice;
 use crate::model::finding::Finding;
+use crate::model::{Cause, advice};
 use crate::relay::error::Failure;
 use crate::sink::{OffsetTopic, PositionTopic, TransactionSetupError};
 
 /// The time for which a command waits for a topic that is only a former store.
-const FORMER_TIMEOUT: Duration = Duration::from_secs(5);
+pub(in crate::relay) const FORMER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A request to the topic, which completes while delivery continues.
 pub(in crate::relay) type TopicRequest<T> = BoxFuture<'static, Result<T, TransactionSetupError>>;
+
+/// A record of outboxd's own.
+pub(in crate::relay) struct TopicRecord {
+    name: String,
+    topic: Arc<dyn OffsetTopic>,
+}
+
+impl TopicRecord {
+    /// Returns `None` if the sink has no such topic.
+    pub(in crate::relay) fn open(settings: &Settings, name: &str, key: &Value) -> Option<Self> {
+        Some(Self {
+            name: name.to_owned(),
+            topic: open_topic(settings, name, key)?,
+        })
+    }
+
+    /// Creates the topic if it is missing, and warns if it can lose the record.
+    pub(in crate::relay) async fn prepare(&self) -> Result<(), TransactionSetupError> {
+        if let Some(finding) = self.topic.prepare().await? {
+            tracing::warn!("{finding}");
+        }
+        Ok(())
+    }
+
+    /// Fails if the brokers would refuse a write.
+    pub(in crate::relay) async fn check_writable(&self) -> Result<(), TransactionSetupError> {
+        let findings = self.topic.check().await;
+        if findings
+            .iter()
+            .all(|finding| finding.cause != Some(Cause::DestinationUnavailable))
+        {
+            return Ok(());
+        }
+        Err(TransactionSetupError::Denied(format!(
+            "the Kafka client may not create or write to topic {}",
+            self.name
+        )))
+    }
+}
+
+#[async_trait]
+impl StateRecord for TopicRecord {
+    type Error = TransactionSetupError;
+
+    async fn read(&self) -> Result<Option<String>, TransactionSetupError> {
+        let value = self
+            .topic
+            .read_uncommitted()
+            .await?
+            .and_then(|stored| stored.value);
+        Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    }
+
+    async fn write(&self, text: &str) -> Result<bool, TransactionSetupError> {
+        self.topic.write(text.as_bytes().to_vec()).await?;
+        Ok(true)
+    }
+}
+
+/// Returns a key that neither Kafka Connect nor an earlier release takes for a connector's.
+pub(in crate::relay) fn record_key(kind: &str, owner: &str, partition: &Value) -> Value {
+    json!([format!("outboxd {kind} of {owner}"), partition])
+}
 
 /// Returns Debezium's source partition, with these fields after `server`.
 pub(in crate::relay) fn source_partition(

@@ -12,6 +12,7 @@ use crate::config::PostgresSettings;
 use crate::model::Lsn;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
+use crate::relay::gaps::wal::WalStore;
 use crate::relay::offsets::{self, OffsetLookup};
 use crate::source::postgres::{Database, SlotFacts};
 use overlap::{Overlap, StoredOffset};
@@ -81,9 +82,11 @@ impl Handover {
     /// Fails if the database cannot be queried.
     pub(crate) async fn inspect(config: &PostgresSettings) -> Result<Self, Failure> {
         let database = Database::connect(&config.source).await?;
-        let facts = database.facts(&config.source).await?;
+        let mut facts = database.facts(&config.source).await?;
+        let store = WalStore::for_command(config);
+        store.attach(&database, &mut facts.stream).await?;
         let mut obstacles = findings::check_database(&facts, config, SlotUse::Unknown);
-        let owner = find_slot_owner(&database, config).await?;
+        let owner = find_slot_owner(&database, &store).await?;
         obstacles.extend(check_slot_owner(&owner, config));
         obstacles.retain(|finding| finding.severity == Severity::Error);
         let mut handover = Self {

@@ -125,7 +125,9 @@ impl Backfiller<'_> {
 
     async fn inspect(&self) -> Result<StreamFacts, SourceError> {
         let database = self.connect().await?;
-        database.stream_facts(&self.config.source).await
+        let mut stream = database.stream_facts(&self.config.source).await?;
+        self.gaps.store().attach(&*database, &mut stream).await?;
+        Ok(stream)
     }
 
     async fn publish(
@@ -214,7 +216,10 @@ impl Backfiller<'_> {
             tables,
             ..gap
         };
-        Stored::update(&*session, source, |stored| stored.gaps.put(&gap)).await?;
+        self.gaps
+            .store()
+            .update(&*session, |stored| stored.gaps.put(&gap))
+            .await?;
         Ok(Some(Uncommitted {
             session,
             outboxes: addition.outboxes,
@@ -232,7 +237,7 @@ impl Backfiller<'_> {
         extent: VisibleRows,
         health: &mut DeliveryHealth<'_>,
     ) -> Result<(), Failure> {
-        let (source, names) = (&self.config.source, list_names(&gap.tables));
+        let names = list_names(&gap.tables);
         let position = stream.slot.as_ref().and_then(|slot| slot.server_lsn);
         self.gaps.on_backfill(position.unwrap_or_default());
         let state = match self.send_rows(gap, stream, reader, extent, health).await {
@@ -264,7 +269,8 @@ impl Backfiller<'_> {
                 open.is_tentative = state == BackfillState::Sent;
             }
         };
-        Stored::update(&*self.connect().await?, source, finish).await?;
+        let database = self.connect().await?;
+        self.gaps.store().update(&*database, finish).await?;
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Recognises one cluster of brokers at different addresses (rule R17).
 //!
-//! An identity has a digest of the configured addresses. The publication's comment also says which
+//! An identity has a digest of the configured addresses. The stored state also says which
 //! cluster that digest has led to.
 
 use crate::config::PostgresSettings;
@@ -15,19 +15,21 @@ pub(super) async fn resolve_destination(config: &PostgresSettings) -> Option<u32
     Some(u32::from_be_bytes(short_digest(&signature)))
 }
 
-/// Returns whether the comment can have the cluster of this connector, but lacks it.
+/// Returns whether the state lacks the cluster of this connector.
 pub(super) fn is_unrecorded(
     publication: Option<&PublicationFacts>,
     config: &PostgresSettings,
 ) -> bool {
     let comment = publication.and_then(|publication| publication.comment.as_deref());
     let known = Stored::parse(comment, &config.source.slot).gaps.cluster;
-    publication.is_none_or(|publication| publication.may_alter)
-        && known.is_none_or(|known| known.configured != config.identity().destination())
+    known.is_none_or(|known| known.configured != config.identity().destination())
 }
 
 /// Records the connector's cluster. After a failure, the next stream tries again.
 pub(super) async fn record(gaps: Gaps, config: PostgresSettings, server: Server) {
+    if !gaps.store().can_store() {
+        return;
+    }
     let Some(resolved) = resolve_destination(&config).await else {
         return;
     };
@@ -40,7 +42,7 @@ pub(super) async fn record(gaps: Gaps, config: PostgresSettings, server: Server)
         let source = &config.source;
         let database = gaps.servers().connect(source, Some(&server)).await?;
         let change = |stored: &mut Stored| stored.gaps.cluster = Some(cluster);
-        Stored::update(&*database, source, change).await
+        gaps.store().update(&*database, change).await
     };
     if let Err(error) = write.await {
         tracing::debug!(error = %ErrorChain(&error), "Could not record the cluster.");

@@ -2,7 +2,7 @@
 
 use crate::config::PostgresSettings;
 use crate::model::TableName;
-use crate::relay::gaps::wal::Stored;
+use crate::relay::gaps::wal::WalStore;
 use crate::source::postgres::{Database, OutboxFacts, SourceError};
 
 /// Returns the outbox tables whose inserts all reach the configured slot, if that slot is active.
@@ -26,7 +26,12 @@ pub(crate) async fn streamed_tables(
     };
     let owner = database.slot_owner(&config.source).await?;
     let has_same_tables = (owner.reader).map(|reader| !reader.compare(&config.identity()).tables);
-    let gaps = Stored::from_facts(&stream, &config.source.slot).gaps;
+    let state = WalStore::for_setup(config).read(database).await?;
+    if !state.is_known() {
+        return Ok(Vec::new());
+    }
+
+    let gaps = state.stored.gaps;
     let known = gaps.known_tables().filter(|_| owner.reader_pid.is_some());
     let is_streamed = |outbox: &&OutboxFacts| {
         let name = &outbox.table.name;

@@ -203,8 +203,7 @@ impl<'c> FirstStart<'c> {
                 .await?;
         }
 
-        let identity = self.config.identity();
-        session.record_slot_owner(&source, &identity, true).await?;
+        self.gaps.store().record_owner(session, true).await?;
         Ok(held)
     }
 
@@ -230,7 +229,7 @@ impl<'c> FirstStart<'c> {
             }
         };
 
-        session.remember_slot(source).await?;
+        self.gaps.store().mark_slot(session).await?;
         log_slot_created(source, position, unsent_rows, held.is_some());
         Ok(())
     }

@@ -3,10 +3,9 @@
 //! The server applies a publication as it was when each row was written. A new one therefore lacks
 //! the events that were already waiting, and the old one must be used until they have been sent.
 
-use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Xid, advice, sql};
-use crate::relay::gaps::wal::Stored;
+use crate::relay::gaps::wal::{Stored, WalStore};
 use crate::source::postgres::{
     Database, Observation, Pending, RecordedSlot, SlotSession, SourceError, SourceOptions,
     StreamFacts, ignore_deferrable_error, publication_creation,
@@ -22,17 +21,20 @@ impl FormerPublication {
     /// Returns the publication with which the slot was last read, unless that is the configured one.
     pub(crate) async fn find(
         database: &dyn SlotSession,
-        config: &PostgresSettings,
+        store: &WalStore,
         stream: &StreamFacts,
     ) -> Result<Option<Self>, SourceError> {
-        let source = &config.source;
+        let source = &store.config().source;
         let Some(slot) = &stream.slot else {
             return Ok(None);
         };
 
         let mut latest = Stored::from_facts(stream, &source.slot);
+        if latest.is_for_other_publication(source) {
+            latest = Stored::default();
+        }
         let mut former = None;
-        for record in database.recorded_slots().await? {
+        for record in store.recorded_slots(database).await? {
             let stored = Stored::parse(Some(&record.comment), &source.slot);
             let is_other = record.name == source.slot && record.publication != source.publication;
             if is_other && (!latest.has_checkpoint() || stored.is_ahead_of(&latest)) {
@@ -47,13 +49,13 @@ impl FormerPublication {
         let is_covered = match &stream.publication {
             None => Some(false),
             Some(_) if slot.active || slot.is_lost() => None,
-            Some(publication) => {
+            Some(_) => {
                 let session = Database::connect_to(source, database.server()).await?;
                 match compare_pending(&session, stream, source, &record).await? {
                     Some(is_covered) => Some(is_covered),
                     None if predates_slot(&observe(database, stream, source).await?) => Some(true),
-                    // Only an owner can record the change. Another role would be refused at every start.
-                    None => publication.may_alter.then_some(false),
+                    // Without a store to record the change, it would be refused at every start.
+                    None => store.can_store().then_some(false),
                 }
             }
         };
@@ -91,15 +93,16 @@ impl FormerPublication {
         &self,
         database: &dyn SlotSession,
         stream: &StreamFacts,
-        source: &SourceOptions,
+        store: &WalStore,
     ) -> Result<(), SourceError> {
+        let source = &store.config().source;
         let current = observe(database, stream, source).await?.publication;
         let current = current.filter(|_| self.is_covered == Some(true));
 
         // Without a fingerprint, gap detection judges the publication by its age.
         let mut state = Stored::parse(Some(&self.record.comment), &source.slot);
         state.set_fingerprint(current.map(|publication| publication.fingerprint));
-        let update = Stored::update(database, source, |stored| stored.inherit(&state));
+        let update = store.update(database, |stored| stored.inherit(&state));
         ignore_deferrable_error(update.await.map(drop))
     }
 }
@@ -136,8 +139,7 @@ async fn compare_pending(
     former: &RecordedSlot,
 ) -> Result<Option<bool>, SourceError> {
     const UNDEFINED_OBJECT: &str = "42704";
-    let mut former_source = source.clone();
-    former_source.publication = former.publication.clone();
+    let former_source = source.with_publication(&former.publication);
 
     // The former one comes first, because more events can arrive meanwhile.
     let owed = match database.pending(stream, &former_source).await {

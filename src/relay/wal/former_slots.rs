@@ -5,15 +5,14 @@
 
 use super::failover::apply_failover;
 use super::slot_guard::recognise_destination;
-use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, Lsn, SlotName, advice, format_size, sql};
 use crate::relay::gaps::ledger::KnownTables;
-use crate::relay::gaps::wal::Stored;
+use crate::relay::gaps::wal::{Stored, WalStore};
 use crate::source::postgres::findings::idle_slot;
 use crate::source::postgres::{
     RecordedSlot, SlotFacts, SlotSession, SourceError, SourceOptions, StreamFacts,
-    ignore_deferrable_error, slot_mark,
+    ignore_deferrable_error,
 };
 
 /// A slot on record that has no reader, or whose connector resembles this one.
@@ -30,7 +29,7 @@ struct FormerSlot {
 
 pub(crate) struct FormerSlots {
     recorded: Vec<FormerSlot>,
-    /// The other slots that have neither a reader nor a record.
+    /// The other slots that have neither a reader nor a record, if the connector has no store.
     unrecorded: Vec<SlotName>,
 }
 
@@ -90,28 +89,31 @@ impl FormerSlots {
     /// Finds the other slots that the connector may have used.
     pub(crate) async fn find(
         database: &dyn SlotSession,
-        config: &PostgresSettings,
+        store: &WalStore,
     ) -> Result<Self, SourceError> {
-        Self::search(database, config, false).await
+        Self::search(database, store, false).await
     }
 
     /// Like [`Self::find`], but asks the brokers whether another address leads to them too.
     pub(crate) async fn find_for_start(
         database: &dyn SlotSession,
-        config: &PostgresSettings,
+        store: &WalStore,
         stream: &StreamFacts,
     ) -> Result<Self, SourceError> {
-        Self::search(database, config, stream.slot.is_none()).await
+        Self::search(database, store, stream.slot.is_none()).await
     }
 
     async fn search(
         database: &dyn SlotSession,
-        config: &PostgresSettings,
+        store: &WalStore,
         asks_brokers: bool,
     ) -> Result<Self, SourceError> {
-        let records = database.recorded_slots().await?;
+        let config = store.config();
+        let records = store.recorded_slots(database).await?;
         let idle = database.idle_slots().await?;
+        // Without a store, the connector leaves no record, so any of these slots may be its own.
         let mut unrecorded = idle.clone();
+        unrecorded.retain(|_| !store.can_store());
         for known in records
             .iter()
             .map(|record| &record.name)
@@ -159,7 +161,7 @@ impl FormerSlots {
 
     /// Returns the latest of the connector's own slots, if the configured one has yet to be created.
     fn predecessor(&self, stream: &StreamFacts, source: &SourceOptions) -> Option<&FormerSlot> {
-        let is_new = Stored::from_facts(stream, &source.slot) == Stored::default();
+        let is_new = Stored::from_facts(stream, &source.slot).is_blank();
         // If only the note of a first start is left, its loss must open a gap.
         let has_state = |slot: &&FormerSlot| {
             slot.position().is_some() || is_new && slot.stored.gaps.first_start.is_some()
@@ -190,18 +192,8 @@ impl FormerSlots {
         let relevant = self.recorded.iter().filter(|slot| slot.is_relevant(stream));
         let mut findings = Vec::from_iter(relevant.filter_map(check));
 
-        // A role that cannot alter the publication leaves no record, so any of these slots may be its own.
-        if stream
-            .publication
-            .as_ref()
-            .is_some_and(|publication| !publication.may_alter)
-        {
-            findings.extend(
-                self.unrecorded
-                    .iter()
-                    .map(|slot| idle_slot(slot, &format!("slot.name={slot}"))),
-            );
-        }
+        let unrecorded = self.unrecorded.iter();
+        findings.extend(unrecorded.map(|slot| idle_slot(slot, &format!("slot.name={slot}"))));
         findings
     }
 
@@ -211,8 +203,9 @@ impl FormerSlots {
         &self,
         database: &dyn SlotSession,
         stream: &StreamFacts,
-        source: &SourceOptions,
+        store: &WalStore,
     ) -> Result<bool, SourceError> {
+        let source = &store.config().source;
         let holding_slot = source.slot.holding();
         let former = self.predecessor(stream, source);
         let Some(former) = former.filter(|former| !former.facts().is_some_and(SlotFacts::is_lost))
@@ -220,7 +213,13 @@ impl FormerSlots {
             return Ok(false);
         };
         if database.slot_facts(&holding_slot).await?.is_some() {
-            return Ok(false);
+            // Without any state, it was only created while the topic was unavailable. The predecessor is earlier.
+            if !store.is_topic() || !Stored::from_facts(stream, &source.slot).is_blank() {
+                return Ok(false);
+            }
+            if former.existing.is_some() {
+                database.drop_slot(&holding_slot).await?;
+            }
         }
 
         // The state comes first, because nothing leads back to it once the slot exists.
@@ -229,7 +228,10 @@ impl FormerSlots {
         if former.facts().is_some_and(|facts| facts.active) {
             state.forget_position();
         }
-        match Stored::update(database, source, |stored| stored.inherit(&state)).await {
+        match store
+            .update(database, |stored| stored.inherit(&state))
+            .await
+        {
             Err(error) if error.class().is_transient() => return Err(error),
             result => ignore_deferrable_error(result.map(drop))?,
         }
@@ -237,7 +239,7 @@ impl FormerSlots {
         match &former.existing {
             None => {}
             Some((name, _)) if *name != former.record.name.holding() => {
-                copy(database, name, source).await?
+                copy(database, name, store).await?
             }
             Some((name, _)) => database.copy_slot(name, &holding_slot).await?,
         }
@@ -281,20 +283,18 @@ fn describe(predecessor: &FormerSlot, source: &SourceOptions) -> Option<Finding>
     Some(finding.with_cause(Cause::PositionLost))
 }
 
-/// Creates the configured slot, and marks it as used without clearing the position that it has inherited.
+/// Creates the configured slot, and marks it as used.
 async fn copy(
     database: &dyn SlotSession,
     former: &SlotName,
-    source: &SourceOptions,
+    store: &WalStore,
 ) -> Result<(), SourceError> {
+    let source = &store.config().source;
     let slot = &source.slot;
     database.copy_slot(former, slot).await?;
     tracing::info!("Created replication slot {slot} at the position of {former}, which is kept.");
 
     apply_failover(database, source, slot).await?;
 
-    let comment = database.read_comment(source).await?.unwrap_or_default();
-    let marked = format!("{comment}; {}", slot_mark(slot));
-    let result = database.replace_comment(source, Some(&comment), &marked);
-    ignore_deferrable_error(result.await.map(drop))
+    store.mark_slot(database).await
 }

@@ -22,7 +22,7 @@ use crate::source::postgres::{
 const CLAIM_RETRIES: u32 = 50;
 const CLAIM_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Returns whether the publication's comment says that a first start is unfinished.
+/// Returns whether the stored state says that a first start is unfinished.
 pub(crate) fn has_unfinished_start(stream: &StreamFacts, slot: &SlotName) -> bool {
     Stored::from_facts(stream, slot).gaps.first_start.is_some()
 }
@@ -32,10 +32,8 @@ pub(super) struct HoldingSlot<'c> {
     config: &'c PostgresSettings,
     pub(super) gaps: Gaps,
     pub(super) name: SlotName,
-    /// Set while a first start is known to be unfinished. It is also kept in the publication's comment.
+    /// Set while a first start is known to be unfinished. It is also stored.
     note: Option<FirstStartNote>,
-    /// Whether the role can write that comment.
-    can_store: bool,
     /// Whether the configured slot exists. The note outlasts its creation by a moment.
     has_successor: bool,
 }
@@ -47,7 +45,6 @@ impl<'c> HoldingSlot<'c> {
             gaps,
             name: config.source.slot.holding(),
             note: None,
-            can_store: false,
             has_successor: false,
         }
     }
@@ -69,9 +66,6 @@ impl<'c> HoldingSlot<'c> {
 
     /// Takes over what other processes have noted.
     pub(super) fn recall(&mut self, stream: &StreamFacts) {
-        // A publication that does not exist yet will belong to this role.
-        let publication = stream.publication.as_ref();
-        self.can_store = publication.is_none_or(|publication| publication.may_alter);
         self.has_successor = stream.slot.is_some();
 
         let Some(mut stored) = self.stored_note(stream) else {
@@ -110,12 +104,19 @@ impl<'c> HoldingSlot<'c> {
             None => {
                 // The connector was put on record before the holding slot was created.
                 let is_comment_lost =
-                    self.can_store && !publication.records_owner(&self.config.source.slot);
+                    publication.may_alter && !publication.records_owner(&self.config.source.slot);
                 self.gaps
                     .reconstruct_first_start(database, slot.catalog_xmin, is_comment_lost)
                     .await?
             }
         };
+        let held = slot.confirmed_flush_lsn.unwrap_or_default().offset();
+        if note.gap.is_none() && note.position.is_some_and(|noted| noted < held) {
+            let gap =
+                self.gaps
+                    .open_first_start_gap(database, self.describe_loss("disappeared"), &note);
+            gap.await?;
+        }
         if has_outbox {
             self.gaps.check_corrected_names(database, &mut note).await?;
         }
@@ -154,17 +155,14 @@ impl<'c> HoldingSlot<'c> {
         if may_have_events && !has_gap {
             // After a failover, only a note that the new server has too is from its past.
             let mut note = self.stored_note(stream).unwrap_or_default();
-            let cause = format!(
-                "replication slot {}, which held the position of the first start, {loss}",
-                self.name
-            );
+            let cause = self.describe_loss(&loss);
             let gap = self.gaps.open_first_start_gap(database, cause, &note);
             note.gap = Some(gap.await?);
             self.note = Some(note);
         }
 
         let note = self.note.as_ref();
-        if self.can_store && note.is_some_and(|note| note.gap.is_some()) {
+        if self.gaps.store().can_store() && note.is_some_and(|note| note.gap.is_some()) {
             match self.gaps.store_first_start(database, note).await {
                 // The slot is the only other evidence of the loss, so it stays while the comment is locked.
                 Err(error) if error.class().is_transient() => return Err(error),
@@ -172,6 +170,31 @@ impl<'c> HoldingSlot<'c> {
             }
         }
         database.drop_slot(&self.name).await
+    }
+
+    fn describe_loss(&self, loss: &str) -> String {
+        format!(
+            "replication slot {}, which held the position of the first start, {loss}",
+            self.name
+        )
+    }
+
+    /// Secures a position while the stored state is unavailable. Whether this is a first start is
+    /// decided once it can be read.
+    pub(super) async fn hold_provisionally(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<(), SourceError> {
+        let name = &self.name;
+        if database.slot_facts(name).await?.is_none() {
+            let held = database
+                .create_named_slot(name, self.config.source.failover)
+                .await?;
+            tracing::warn!(
+                "Created replication slot {name}, which holds position {held} and retains WAL."
+            );
+        }
+        Ok(())
     }
 
     /// Records that the slot has a position, which is not older than the note.
@@ -185,6 +208,12 @@ impl<'c> HoldingSlot<'c> {
 
         note.gap = None;
         note.has_outbox |= has_outbox;
+        if note.has_outbox && (note.position.is_some() || self.gaps.store().is_topic()) {
+            let slot = database.slot_facts(&self.name).await?;
+            note.position = slot
+                .and_then(|slot| slot.confirmed_flush_lsn)
+                .map(|held| held.offset());
+        }
         self.gaps.recall_first_start(&note);
         self.note = Some(note);
         self.store(database).await
@@ -216,7 +245,7 @@ impl<'c> HoldingSlot<'c> {
     }
 
     async fn store(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
-        if !self.can_store {
+        if !self.gaps.store().can_store() {
             return Ok(());
         }
         let note = self.note.as_ref();

@@ -101,6 +101,8 @@ impl ServerMonitor {
             schema_guard,
             preflight_error_tx,
         );
+        let mut tasks = JoinSet::new();
+        tasks.spawn(gaps.clone().sync_topic());
         let task = MonitorTask {
             config,
             status: status.clone(),
@@ -113,7 +115,6 @@ impl ServerMonitor {
             standbys: StandbyPoll::new(stall_reason_tx),
             facts_cache: None,
         };
-        let mut tasks = JoinSet::new();
         tasks.spawn(task.run(request_rx));
 
         Self {

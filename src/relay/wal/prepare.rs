@@ -82,6 +82,8 @@ struct Inspection {
     owner: SlotOwner,
     findings: Vec<Finding>,
     awaited: Option<AwaitedTable>,
+    /// The reason to wait, if the stored state is unavailable. The slot does not exist then.
+    unavailable: Option<Finding>,
 }
 
 impl WalPreflight<'_, '_> {
@@ -109,7 +111,13 @@ impl WalPreflight<'_, '_> {
             };
             let stream = &inspection.facts.stream;
 
-            if let Some(awaited) = &inspection.awaited {
+            if let Some(unavailable) = inspection.unavailable.clone() {
+                self.first_start
+                    .holding_slot
+                    .hold_provisionally(&*database)
+                    .await?;
+                return Err(unavailable.into());
+            } else if let Some(awaited) = &inspection.awaited {
                 self.first_start
                     .wait_for_table(&*database, stream, &inspection.first_start, awaited)
                     .await?;
@@ -201,19 +209,33 @@ impl WalPreflight<'_, '_> {
             // The previous holder of the claim may have created everything.
             facts = database.facts(options).await?;
         }
-        let mut former_slots = FormerSlots::find_for_start(database, config, &facts.stream).await?;
-        if former_slots
-            .continue_from_predecessor(database, &facts.stream, options)
-            .await?
+
+        let store = gaps.store();
+        let state = store.attach_for_start(database, &mut facts.stream).await?;
+        let has_slot = facts
+            .stream
+            .slot
+            .as_ref()
+            .is_some_and(|slot| !slot.is_lost());
+        if let Some(unavailable) = state.wait().filter(|_| has_slot) {
+            return Err(unavailable.into());
+        }
+
+        let mut former_slots = FormerSlots::find_for_start(database, store, &facts.stream).await?;
+        if state.wait().is_none()
+            && former_slots
+                .continue_from_predecessor(database, &facts.stream, store)
+                .await?
         {
             facts = database.facts(options).await?;
-            former_slots = FormerSlots::find(database, config).await?;
+            store.attach(database, &mut facts.stream).await?;
+            former_slots = FormerSlots::find(database, store).await?;
         }
         let first_start = database.first_start_facts(options).await?;
         let stream = &facts.stream;
 
         // This comes first, because the fixes of other findings would alter the owner's publication.
-        let owner = find_slot_owner(database, config).await?;
+        let owner = find_slot_owner(database, store).await?;
         let has_streamed = slot_use == SlotUse::InThisProcess;
         let difference = self.slot_guard.admit(&owner, config, has_streamed)?;
         let mut readers = owner.reader.iter();
@@ -224,13 +246,13 @@ impl WalPreflight<'_, '_> {
         refuse_unconverted_slot(database, &facts, &first_start, config).await?;
 
         // The other fixes would give up the events that only the former publication has.
-        let former_publication = FormerPublication::find(database, config, stream).await?;
+        let former_publication = FormerPublication::find(database, store, stream).await?;
         if let Some(former) = &former_publication {
             if let Some(refusal) = former.check(stream, options) {
                 return Err(refusal.into());
             }
             if stream.slot.as_ref().is_some_and(|slot| !slot.active) {
-                former.hand_over(database, stream, options).await?;
+                former.hand_over(database, stream, store).await?;
             }
         }
 
@@ -242,6 +264,7 @@ impl WalPreflight<'_, '_> {
         };
         let mut all_findings =
             findings::check_start_isolated(&facts, &first_start, config, slot_use);
+        all_findings.extend(state.finding(options).filter(|_| !store.can_store()));
         all_findings.extend(former_slots.findings(stream, options));
         all_findings
             .extend(difference.filter(|_| !has_waited_for_slot || owner.reader_pid.is_some()));
@@ -299,6 +322,7 @@ impl WalPreflight<'_, '_> {
             owner,
             findings: all_findings,
             awaited,
+            unavailable: state.wait(),
         }))
     }
 
@@ -309,7 +333,6 @@ impl WalPreflight<'_, '_> {
         slot: &SlotFacts,
         inspection: &Inspection,
     ) -> Result<(), Failure> {
-        let config = self.config;
         let stream = &inspection.facts.stream;
 
         // Any other holding slot may have the only copy of some events, and is reported instead.
@@ -318,12 +341,10 @@ impl WalPreflight<'_, '_> {
             self.first_start.holding_slot.release(database).await?;
         }
 
-        database
-            .remember_external_slot(&config.source, stream)
-            .await?;
-        let publication = stream.publication.as_ref();
-        if publication.is_some_and(|publication| publication.may_alter) {
-            record_owner(database, &inspection.owner, config).await?;
+        self.gaps.mark_external_slot(database, stream).await?;
+        let store = self.gaps.store();
+        if store.can_store() {
+            record_owner(database, &inspection.owner, store).await?;
         }
         Ok(())
     }

@@ -121,9 +121,7 @@ impl GuaranteeStart<'_> {
         let limits = &self.config.delivery;
         self.producer.fence(limits, self.status).await?;
 
-        let publication = self.prepared.publication.as_ref();
-        let may_alter = publication.is_none_or(|publication| publication.may_alter);
-        if self.producer.is_exactly_once() && may_alter && !was_provided {
+        if self.producer.is_exactly_once() && self.gaps.store().can_store() && !was_provided {
             let source = SourceOptions::clone(&self.config.source);
             let server = self.prepared.server.clone();
             note_task.spawn(note_guarantee(self.gaps.clone(), source, server));
@@ -156,7 +154,7 @@ impl GuaranteeStart<'_> {
         Ok(())
     }
 
-    /// Returns whether the publication's comment records exactly-once delivery. If it does, the
+    /// Returns whether the stored state records exactly-once delivery. If it does, the
     /// producer is told to expect a stored position.
     fn recall_guarantee(&mut self) -> bool {
         let publication = self.prepared.publication.as_ref();
@@ -170,14 +168,14 @@ impl GuaranteeStart<'_> {
     }
 }
 
-/// Records exactly-once delivery in the publication's comment, which an uncommitted migration can
+/// Records exactly-once delivery in the store, which an uncommitted migration can
 /// lock for any time. Delivery does not depend on the note, which only rules out a later fallback.
 async fn note_guarantee(gaps: Gaps, source: SourceOptions, server: Server) {
     loop {
         let write = async {
             let database = gaps.servers().connect(&source, Some(&server)).await?;
             let remember = |stored: &mut Stored| stored.gaps.exactly_once = true;
-            Stored::update(&*database, &source, remember).await
+            gaps.store().update(&*database, remember).await
         };
 
         match write.await {

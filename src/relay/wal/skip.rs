@@ -10,7 +10,7 @@ use crate::model::{ErrorClass, Lsn};
 use crate::ops;
 use crate::relay::backoff::Backoff;
 use crate::relay::error::{Failure, RunFailure, SkipError};
-use crate::relay::gaps::wal::{Gaps, record_skip};
+use crate::relay::gaps::wal::{Gaps, WalStore, record_skip};
 use crate::relay::stop::Stop;
 use crate::relay::supervisor::{ProcessMode, RunContext, supervise};
 use crate::sink::RetryDelay;
@@ -59,7 +59,7 @@ pub(crate) async fn skip(
         if let Some(commit) = transaction {
             advance_past(config, commit).await?;
         }
-        record_skip(&*database, &config.source, &skipped).await
+        record_skip(&*database, &WalStore::for_command(config), &skipped).await
     };
     match finish.await {
         Err(error) if transaction.is_some() => return Err(RunFailure::Stopped(error.into())),

@@ -5,7 +5,7 @@ use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{ConnectorIdentity, advice};
 use crate::relay::error::{Failure, PreflightError};
-use crate::relay::gaps::wal::Stored;
+use crate::relay::gaps::wal::{Place, Stored, WalStore};
 use crate::relay::peers::{Resource, to_wait};
 use crate::relay::recovery_command::command;
 use crate::source::postgres::{SlotOwner, SlotSession, SourceError};
@@ -15,11 +15,21 @@ const SEPARATION: &str = "give this connector its own name, slot.name and public
 /// Looks up the slot's connector, without the differences that only seem to matter.
 pub(crate) async fn find_slot_owner(
     database: &dyn SlotSession,
-    config: &PostgresSettings,
+    store: &WalStore,
 ) -> Result<SlotOwner, SourceError> {
+    let config = store.config();
     let source = &config.source;
     let own = config.identity();
     let mut owner = database.slot_owner(source).await?;
+
+    // The publication's comment is out of date if the role cannot write it.
+    let state = store.read(database).await?;
+    if let Some(recorded) = state.stored.owner.clone()
+        && matches!(state.place, Place::StatePublication(_) | Place::Topic(_))
+        && database.slot_facts(&source.slot).await?.is_some()
+    {
+        owner.recorded = Some((recorded, state.place.to_string()));
+    }
     owner.is_recorded_exactly = owner
         .recorded
         .iter()
@@ -31,9 +41,7 @@ pub(crate) async fn find_slot_owner(
         if predecessor.any(|deleted| !deleted.compare(other).name && own.compare(other).name) {
             other.assume_settings_of(&own);
         } else if own.compare(other).destination {
-            let comment = database.read_comment(source).await?;
-            let stored = Stored::parse(comment.as_deref(), &source.slot);
-            recognise_destination(other, &stored, config).await;
+            recognise_destination(other, &state.stored, config).await;
         }
     }
     Ok(owner)
@@ -70,10 +78,10 @@ pub(crate) fn check_slot_owner(owner: &SlotOwner, config: &PostgresSettings) -> 
             &format!("server process {pid}"),
         )
     });
-    let (None, Some((recorded, publication))) = (&owner.reader, &owner.recorded) else {
+    let (None, Some((recorded, place))) = (&owner.reader, &owner.recorded) else {
         return by_reader;
     };
-    let location = format!("according to the comment on publication {publication}");
+    let location = format!("according to {place}");
     match slot.judge(&own, Some(recorded), &location) {
         Some(refusal) if refusal.severity == Severity::Error => Some(Finding {
             mend: Some(advice(format!(
@@ -87,7 +95,7 @@ pub(crate) fn check_slot_owner(owner: &SlotOwner, config: &PostgresSettings) -> 
 }
 
 /// What a running connector has seen of the slot's other readers. That outweighs the record, which a
-/// role that does not own the publication can neither create nor update.
+/// connector without a store can neither create nor update.
 #[derive(Debug, Default)]
 pub(super) enum SlotGuard {
     #[default]
@@ -134,16 +142,17 @@ impl SlotGuard {
 pub(super) async fn record_owner(
     database: &dyn SlotSession,
     owner: &SlotOwner,
-    config: &PostgresSettings,
+    store: &WalStore,
 ) -> Result<(), Failure> {
-    let (source, own) = (&config.source, config.identity());
     match &owner.recorded {
         Some(_) if owner.is_recorded_exactly => Ok(()),
-        Some(_) => Ok(database.record_slot_owner(source, &own, true).await?),
+        Some(_) => Ok(store.record_owner(database, true).await?),
         None => {
-            database.record_slot_owner(source, &own, false).await?;
-            let owner = find_slot_owner(database, config).await?;
-            SlotGuard::default().admit(&owner, config, false).map(drop)
+            store.record_owner(database, false).await?;
+            let owner = find_slot_owner(database, store).await?;
+            SlotGuard::default()
+                .admit(&owner, store.config(), false)
+                .map(drop)
         }
     }
 }

@@ -102,7 +102,8 @@ impl InitialSnapshot<'_> {
         let source = self.source;
         let release = first_start.holding_slot.release(session);
         status.alive_during(release).await?;
-        status.alive_during(session.remember_slot(source)).await?;
+        let store = first_start.holding_slot.gaps.store();
+        status.alive_during(store.mark_slot(session)).await?;
 
         tracing::warn!(
             slot = %source.slot,

@@ -123,7 +123,12 @@ impl<'c> TableWait<'c> {
         database: &dyn SlotSession,
         holding_slot: &mut HoldingSlot<'_>,
     ) -> Result<Option<StillWaiting>, SourceError> {
-        let facts = database.facts(&self.config.source).await?;
+        let mut facts = database.facts(&self.config.source).await?;
+        holding_slot
+            .gaps
+            .store()
+            .attach(database, &mut facts.stream)
+            .await?;
         let first_start = database.first_start_facts(&self.config.source).await?;
         holding_slot.recall(&facts.stream);
 

@@ -85,6 +85,10 @@ impl OffsetTopic for KafkaOffsetTopic {
         self.explain("read", self.topic.read(&self.kafka).await)
     }
 
+    async fn read_uncommitted(&self) -> Result<Option<StoredValue>> {
+        self.explain("read", self.topic.read_with(&self.kafka, false).await)
+    }
+
     async fn prepare(&self) -> Result<Option<Finding>> {
         let retention = TopicRetention::inspect(&self.kafka, &self.topic.name).await?;
         if retention == TopicRetention::Missing {

@@ -67,6 +67,14 @@ impl SourceOptions {
         }
     }
 
+    /// Returns the options for a statement about another publication.
+    pub(crate) fn with_publication(&self, publication: &PublicationName) -> Self {
+        Self {
+            publication: publication.clone(),
+            ..self.clone()
+        }
+    }
+
     /// Returns whether only logical decoding messages are read, with no table include list.
     pub fn has_messages_only(&self) -> bool {
         self.messages.is_some() && !self.tables.has_include_list()

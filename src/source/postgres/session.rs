@@ -11,7 +11,8 @@
 //!
 //! Publications:
 //!
-//! - `publication` creates and changes them, and `ownership` hands them to the connector's role.
+//! - `publication` creates and changes them, and `ownership` does so as the connector's role.
+//! - `state` reads the comments that hold connectors' state.
 //! - `addition` adds tables at an exact point, and `publication_start` finds where one began.
 //!
 //! The catalog:
@@ -66,6 +67,7 @@ pub(super) mod slot_record;
 pub(super) mod slot_trial;
 pub(super) mod snapshot;
 pub(super) mod standbys;
+pub(super) mod state;
 mod survey;
 mod switchover;
 mod tables;

@@ -14,8 +14,8 @@ use super::{
     Addition, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Inbound, Observation,
     OrderFacts, RecordedSlot, ReplicationStream, RestoredRows, RouteStats, RowReader, Server,
     SlotFacts, SlotOwner, SlotReader, SnapshotSession, SourceError, SourceOptions, Standbys,
-    StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, TupleVersion, VersionVisitor,
-    lock_wait,
+    StateComments, StreamFacts, SystemIdentity, TableHistories, TimelineSwitch, TupleVersion,
+    VersionVisitor, lock_wait,
 };
 use crate::model::{
     Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
@@ -240,7 +240,6 @@ slot_session! {
         fn slot_owner(options: &SourceOptions) -> SlotOwner;
         fn recorded_slots() -> Vec<RecordedSlot>;
         fn idle_slots() -> Vec<SlotName>;
-        fn record_slot_owner(options: &SourceOptions, owner: &ConnectorIdentity, may_replace: bool) -> ();
         fn is_slot_younger(options: &SourceOptions, stream: &StreamFacts) -> bool;
         fn stand_by(options: &SourceOptions) -> ();
         fn create_named_slot(slot: &SlotName, failover: bool) -> Lsn;
@@ -267,7 +266,7 @@ slot_session! {
         fn observe(options: &SourceOptions, tables: &[RelationId]) -> Observation;
         fn catalog_writes(xids: &[u32]) -> Vec<CatalogWrites>;
         fn horizon(options: &SourceOptions) -> Horizon;
-        fn read_comment(options: &SourceOptions) -> Option<String>;
+        fn state_comments(options: &SourceOptions, role: Option<&str>) -> StateComments;
         fn replace_comment(options: &SourceOptions, old: Option<&str>, new: &str) -> bool;
 
         // The stream's tables
@@ -302,7 +301,5 @@ slot_session! {
     functions {
         fn create_publication(options: &SourceOptions, tables: &[OutboxFacts]);
         fn add_to_publication(options: &SourceOptions, tables: &[&OutboxFacts]);
-        fn remember_slot(options: &SourceOptions);
-        fn remember_external_slot(options: &SourceOptions, stream: &StreamFacts);
     }
 }

@@ -13,10 +13,10 @@ use crate::relay::wal::findings::conversion::{
     CONVERT_COMMAND, check_unfinished_conversion, unconverted_finding, unusable_copy_finding,
 };
 use crate::relay::wal::findings::{SlotUse, check_slot};
-use crate::relay::{check_slot_owner, find_slot_owner};
+use crate::relay::{WalStore, check_slot_owner, find_slot_owner};
 use crate::source::postgres::{
     Database, SlotFacts, SourceError, SourceOptions, StreamFacts, create_conversion_copy,
-    remember_slot, replace_with_conversion_copy,
+    replace_with_conversion_copy,
 };
 
 /// One conversion, on a session that has claimed the slot.
@@ -36,7 +36,7 @@ impl SlotConversion<'_> {
         let source = &config.source;
         let name = &source.slot;
 
-        let owner = find_slot_owner(database, config)
+        let owner = find_slot_owner(database, &WalStore::for_setup(config))
             .await
             .map_err(interrupted)?;
         admit(check_slot_owner(&owner, config), self.output).map_err(CommandError::Preflight)?;
@@ -187,7 +187,9 @@ impl SlotConversion<'_> {
         let source = &self.config.source;
 
         // Should the copy be lost too, the marker keeps `run` from taking that for a first start.
-        remember_slot(self.database, source).await?;
+        WalStore::for_command(self.config)
+            .mark_replaced_slot(self.database)
+            .await?;
         // A copy does not inherit the flag, and is about to be the only record of it.
         if needs_failover {
             let mut copy = source.options.clone();
@@ -203,7 +205,8 @@ impl SlotConversion<'_> {
         let name = &source.slot;
 
         // The marker tells gap detection that the publication has every event of the slot.
-        remember_slot(self.database, source)
+        WalStore::for_command(self.config)
+            .mark_replaced_slot(self.database)
             .await
             .map_err(interrupted)?;
         if needs_failover {

@@ -7,7 +7,7 @@ use crate::model::finding::Severity;
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
 use crate::relay::wal::findings::{SlotUse, check_recovery_slot_left, check_slot};
 use crate::relay::wal::{has_held_position, release_recovery_slot, replace_lost_slot};
-use crate::relay::{check_slot_owner, find_slot_owner};
+use crate::relay::{WalStore, check_slot_owner, find_slot_owner};
 use crate::source::postgres::{
     Database, FirstStartFacts, SlotFacts, SnapshotMode, SourceError, SourceOptions, StreamFacts,
 };
@@ -27,9 +27,11 @@ pub(super) async fn resume(
         ))
     };
 
-    let stream = database.stream_facts(options).await.map_err(failed)?;
+    let store = WalStore::for_setup(config);
+    let mut stream = database.stream_facts(options).await.map_err(failed)?;
+    store.attach(database, &mut stream).await.map_err(failed)?;
     let related = database.first_start_facts(options).await.map_err(failed)?;
-    let owner = find_slot_owner(database, config).await.map_err(failed)?;
+    let owner = find_slot_owner(database, &store).await.map_err(failed)?;
     let mut conflicts = Vec::from_iter(check_slot_owner(&owner, config));
     conflicts.extend(check_unfinished_conversion(&related, config));
     admit(conflicts, output).map_err(CommandError::Preflight)?;

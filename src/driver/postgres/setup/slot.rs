@@ -9,6 +9,7 @@ use postgres_protocol::escape::escape_literal;
 use super::step::{SetupStep, as_owner, extract_statement, notice, step};
 use crate::config::PostgresSettings;
 use crate::model::TableName;
+use crate::relay::WalStore;
 use crate::relay::check_older_rows;
 use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::relay::wal::{FormerSlots, has_unfinished_start, is_slot_unread};
@@ -21,11 +22,8 @@ const SLOT_SQL: &str = include_str!("../../../../sql/slot.sql");
 
 /// Returns whether only `run` may create the slot: it has begun a first start, it must continue from
 /// a former slot, or an initial snapshot is due and may have rows to send.
-pub(super) async fn is_left_to_run(
-    database: &Database,
-    facts: &Facts,
-    config: &PostgresSettings,
-) -> bool {
+pub(super) async fn is_left_to_run(database: &Database, facts: &Facts, store: &WalStore) -> bool {
+    let config = store.config();
     if facts.stream.slot.is_some() {
         return false;
     }
@@ -37,7 +35,7 @@ pub(super) async fn is_left_to_run(
     if !matches!(database.slot_facts(&holding_slot).await, Ok(None)) {
         return true;
     }
-    let former_slots = FormerSlots::find_for_start(database, config, &facts.stream).await;
+    let former_slots = FormerSlots::find_for_start(database, store, &facts.stream).await;
     if !former_slots.is_ok_and(|slots| !slots.has_predecessor(&facts.stream, &config.source)) {
         return true;
     }
@@ -93,8 +91,7 @@ pub(super) fn plan_steps(
         return vec![notice(format!(
             "Replication slot {name} will be created by `outboxd run`, which continues from the connector's \
              former slot, if there is one, or else first sends the existing rows (snapshot.mode). Rows deleted \
-             before a first start are not sent. If the role does not own publication \
-             {publication}, run setup again afterwards to mark the slot as in use"
+             before a first start are not sent"
         ))];
     }
     // The marker would assert that the publication has every event of the slot.

@@ -5,16 +5,18 @@ use std::collections::BTreeSet;
 use postgres_protocol::escape::escape_identifier;
 
 use super::slot;
-use super::step::{SetupStep, as_owner, extract_statement, is_superuser, step, table_step};
+use super::step::{
+    SetupStep, StepKind, as_owner, extract_statement, is_superuser, step, table_step,
+};
 use crate::config::PostgresSettings;
 use crate::driver::setup::{ColumnTypes, event_columns};
-use crate::model::TableName;
 use crate::model::finding::Severity;
+use crate::model::{PublicationName, TableName};
 use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::relay::wal::findings::{check_generated_identity, check_slot, replica_identity_sql};
 use crate::router;
-use crate::source::postgres::{Facts, OutboxFacts, Password, publication_ownership_sql, quoted};
+use crate::source::postgres::{Facts, OutboxFacts, Password, quoted, state_publication_sql};
 
 const OUTBOX_SQL: &str = include_str!("../../../../sql/outbox.sql");
 pub(super) const ROLE_SQL: &str = include_str!("../../../../sql/role.sql");
@@ -23,18 +25,20 @@ const PUBLICATION_SQL: &str = include_str!("../../../../sql/publication.sql");
 /// Placeholder for the role's password, which psql replaces with a literal.
 pub(super) const PASSWORD_PLACEHOLDER: &str = ":'password'";
 
-/// Facts about the rows of the existing outbox tables.
+/// Facts about the rows of the existing outbox tables, and about the connector's state.
 #[derive(Debug, Default)]
 pub(super) struct RowFacts {
     /// Whether `run` has begun a first start, or its snapshot is due and may have rows to send.
     pub(super) is_snapshot_due: bool,
     /// The tables from which the connector's role can already delete, if cleanup is configured.
     pub(super) deletable: Vec<TableName>,
+    /// Whether the connector has a store for its state without a new publication.
+    pub(super) has_store: bool,
 }
 
 /// Returns the setup steps in execution order.
 ///
-/// The publication must be created and transferred before the slot is created, or it would appear
+/// The publication must be created before the slot is created, or it would appear
 /// newer than the slot. The slot must exist before it is marked as in use. If `facts` is `None`, an
 /// empty database is assumed.
 ///
@@ -68,7 +72,10 @@ pub(super) fn plan_steps(
     steps.extend(plan_grant_steps(facts, &tables, rows, config));
     steps.extend(plan_identity_steps(facts, config)?);
     steps.push(plan_publication_step(facts, &tables, config));
-    steps.push(plan_ownership_step(facts, config));
+    steps.push(plan_store_step(
+        rows.has_store || is_superuser(facts),
+        config,
+    ));
     let names: Vec<&TableName> = tables.iter().map(|(name, _)| name).collect();
     steps.extend(slot::plan_steps(
         facts,
@@ -298,25 +305,20 @@ fn plan_publication_step(
     step(description, Some(sql))
 }
 
-fn plan_ownership_step(facts: Option<&Facts>, config: &PostgresSettings) -> SetupStep {
+fn plan_store_step(has_store: bool, config: &PostgresSettings) -> SetupStep {
     let source = &config.source;
-    let publication = facts.and_then(|facts| facts.stream.publication.as_ref());
-    let is_owned =
-        is_superuser(facts) || publication.is_some_and(|publication| publication.may_alter);
-    let description = format!(
-        "ownership of publication {} for role {}",
-        source.publication, source.user
-    );
     SetupStep {
         note: format!(
-            "outboxd stores gaps in the publication's comment, which only the owner can set.\n\
-             The previous owner can no longer alter the publication, unless it is a superuser or a member of role {}.",
-            source.user
+            "Unless role {} owns publication {}, it gets the empty publication {}.\n\
+             outboxd stores its gaps in that one's comment.",
+            source.user,
+            source.publication,
+            PublicationName::for_state_of(&source.user)
         ),
-        is_ownership_transfer: true,
+        kind: StepKind::StatePublication,
         ..step(
-            description,
-            (!is_owned).then(|| publication_ownership_sql(source)),
+            "a store for the connector's state".to_owned(),
+            (!has_store).then(|| state_publication_sql(source)),
         )
     }
 }

@@ -14,11 +14,19 @@ pub(super) struct SetupStep {
     pub(super) note: String,
     /// Whether the step is only an informational message and does not describe an object.
     pub(super) is_notice: bool,
-    /// Whether the step transfers the publication. Its statement also succeeds if the transfer is
-    /// not allowed, so the result must be checked.
-    pub(super) is_ownership_transfer: bool,
+    pub(super) kind: StepKind,
     /// The table that the statement creates unless it exists, and the option that names it.
     pub(super) new_table: Option<(TableName, &'static str)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StepKind {
+    Statement,
+    /// It creates the state publication. Its statement also succeeds if that is not allowed, so the
+    /// result must be checked.
+    StatePublication,
+    /// It records the connector in the offsets topic, which no statement can do.
+    OwnerInTopic,
 }
 
 pub(super) fn step(description: String, sql: Option<String>) -> SetupStep {
@@ -27,7 +35,7 @@ pub(super) fn step(description: String, sql: Option<String>) -> SetupStep {
         sql,
         note: String::new(),
         is_notice: false,
-        is_ownership_transfer: false,
+        kind: StepKind::Statement,
         new_table: None,
     }
 }
@@ -50,7 +58,6 @@ pub(super) fn notice(description: String) -> SetupStep {
 /// Adapts a statement that changes the publication to the connector's role being its owner.
 pub(super) fn as_owner(sql: &str, facts: Option<&Facts>, config: &PostgresSettings) -> String {
     match is_superuser(facts) {
-        // The publication is never transferred to a superuser.
         true => sql.to_owned(),
         false => as_publication_owner_sql(&config.source, sql),
     }

@@ -14,8 +14,10 @@ use crate::config::{OffsetStore, Settings};
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{Dismissal, GapLedger};
 use crate::relay::offsets;
+use crate::relay::state::StateRecord;
+use crate::relay::state::table::TableRecord;
 use crate::relay::state::topic::{
-    TopicRequest, missing_topic, open_topic, read_former, source_partition,
+    TopicRecord, TopicRequest, missing_topic, read_former, record_key, source_partition,
 };
 use crate::sink::TransactionSetupError;
 use crate::source::changes::{ChangeSession, ChangeSource, SideRecord};
@@ -168,8 +170,8 @@ impl<'c> LedgerStore<'c> {
         let Some(store) = session.position_store() else {
             return Ok(self.start_topic_load(self.topic_name()));
         };
-        let record = store.read_record(SideRecord::Ledger).await?;
-        let closures = store.read_record(SideRecord::Closures).await?;
+        let record = TableRecord(&*store, SideRecord::Ledger).read().await?;
+        let closures = TableRecord(&*store, SideRecord::Closures).read().await?;
         let loaded = Loaded::parse(record.as_deref(), closures.as_deref());
         Ok(Box::pin(ready(Ok(loaded))))
     }
@@ -181,7 +183,7 @@ impl<'c> LedgerStore<'c> {
         record: SideRecord,
     ) -> Result<Option<String>, Failure> {
         Ok(match session.position_store() {
-            Some(store) => store.read_record(record).await?,
+            Some(store) => TableRecord(&*store, record).read().await?,
             None => self.read_topic(self.topic_name(), record).await?,
         })
     }
@@ -196,24 +198,24 @@ impl<'c> LedgerStore<'c> {
     }
 
     fn read_topic(&self, name: &str, record: SideRecord) -> TopicRequest<Option<String>> {
-        let topic = open_topic(self.settings, name, &self.key(record));
+        let topic = TopicRecord::open(self.settings, name, &self.key(record));
         Box::pin(async move {
             let Some(topic) = topic else {
                 return Ok(None);
             };
-            let value = topic.read().await?.and_then(|stored| stored.value);
-            Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+            topic.read().await
         })
     }
 
     /// Searches all partitions for the ledger, because a key's partition changes when some are added.
     async fn search_topic(&self) -> Result<Option<String>, Failure> {
         let key = self.key(SideRecord::Ledger).to_string();
-        let search = offsets::search_key(self.settings, self.topic_name(), key.as_bytes());
-        let value = search.await.map_err(|reason| {
+        let search = offsets::all_values(self.settings, self.topic_name());
+        let values = search.await.map_err(|reason| {
             TransactionSetupError::Transient(format!("cannot read the gaps: {reason}"))
         })?;
-        Ok(value.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+        let value = values.get(key.as_bytes());
+        Ok(value.map(|bytes| String::from_utf8_lossy(bytes).into_owned()))
     }
 
     /// Writes a record to the source's table, or returns the request to the topic.
@@ -225,30 +227,27 @@ impl<'c> LedgerStore<'c> {
     ) -> Result<TopicRequest<()>, Failure> {
         let text = json!(content).to_string();
         if let Some(store) = session.position_store() {
-            store.write_record(record, &text).await?;
+            TableRecord(&*store, record).write(&text).await?;
             return Ok(Box::pin(ready(Ok(()))));
         }
 
         // Only the claim keeps the ledger's writers apart.
         session.ping().await?;
-        let topic = open_topic(self.settings, self.topic_name(), &self.key(record));
+        let topic = TopicRecord::open(self.settings, self.topic_name(), &self.key(record));
         let topic = topic.ok_or_else(|| missing_topic(self.settings))?;
-        Ok(Box::pin(
-            async move { topic.write(text.into_bytes()).await },
-        ))
+        Ok(Box::pin(async move { topic.write(&text).await.map(drop) }))
     }
 
     fn topic_name(&self) -> &str {
         self.settings.offsets.position_topic()
     }
 
-    /// Returns a key that neither Kafka Connect nor an earlier release takes for the connector's.
     pub(in crate::relay) fn key(&self, record: SideRecord) -> Value {
         let (owner, partition) = match record.shared_owner() {
             Some(owner) => (owner, json!({})),
             None => (self.settings.name.clone(), self.partition.clone()),
         };
-        json!([format!("outboxd {} of {owner}", record.name()), partition])
+        record_key(record.name(), &owner, &partition)
     }
 }
 

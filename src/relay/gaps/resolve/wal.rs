@@ -1,4 +1,4 @@
-//! The gaps of PostgreSQL's WAL, whose ledger is in the publication's comment.
+//! The gaps of PostgreSQL's WAL.
 //!
 //! - `audit` selects a gap's rows by their transactions.
 //! - `retention` decides whether they can all still be there.
@@ -19,55 +19,41 @@ use super::audit::{AuditAttempt, GapAudit};
 use super::list::GapList;
 use super::resolver::AuditedLog;
 use crate::config::{PostgresSettings, Settings};
-use crate::model::finding::Finding;
-use crate::model::sql;
 use crate::relay::audit::MissingEvent;
 use crate::relay::error::Failure;
 use crate::relay::gaps::ledger::{AuditResult, Dismissal, Gap, routing_hash};
-use crate::relay::gaps::wal::{Gaps, Stored};
-use crate::source::postgres::{Database, StreamFacts, publication_ownership_sql};
+use crate::relay::gaps::wal::{Gaps, State, Stored, WalStore};
+use crate::source::postgres::Database;
 use audit::wait_for_writers;
 
 impl GapList {
-    pub(crate) fn from_facts(config: &PostgresSettings, stream: &StreamFacts) -> Self {
-        let publication = stream.publication.as_ref();
-        let comment = publication.and_then(|publication| publication.comment.as_deref());
-        let may_alter = publication.map(|publication| publication.may_alter);
-        parse(config, comment, may_alter)
+    pub(crate) fn from_state(config: &PostgresSettings, state: &State) -> Self {
+        let source = &config.source;
+        Self::new(
+            &state.stored.gaps,
+            routing_hash(config, &source.tables),
+            state.finding(source),
+        )
     }
-}
-
-/// `may_alter` is `None` if the publication does not exist.
-fn parse(config: &PostgresSettings, comment: Option<&str>, may_alter: Option<bool>) -> GapList {
-    let source = &config.source;
-    let warning = (may_alter == Some(false)).then(|| {
-        let message = format!(
-            "Gaps are not stored, because role {} does not own publication {}. A restart forgets an open gap, \
-             other replicas do not see it, and a slot that is moved or an outbox that is listed while outboxd is \
-             stopped may go unnoticed.",
-            source.user, source.publication
-        );
-        Finding::warning(message, sql(publication_ownership_sql(source)))
-    });
-
-    let stored = Stored::parse(comment, &source.slot);
-    GapList::new(&stored.gaps, routing_hash(config, &source.tables), warning)
 }
 
 pub(super) async fn list(config: &PostgresSettings) -> Result<GapList, Failure> {
     let database = Database::connect(&config.source).await?;
-    let publication = database.observe(&config.source, &[]).await?.publication;
-    let may_alter = publication
-        .as_ref()
-        .map(|publication| publication.may_alter);
-    let comment = publication.and_then(|publication| publication.comment);
-    Ok(parse(config, comment.as_deref(), may_alter))
+    let state = WalStore::for_command(config).read(&database).await?;
+    match state.wait() {
+        Some(unavailable) => Err(unavailable.into()),
+        None => Ok(GapList::from_state(config, &state)),
+    }
 }
 
 pub(super) async fn forecast(config: &PostgresSettings) -> Result<GapForecast, Failure> {
     let database = Database::connect(&config.source).await?;
-    let stream = database.stream_facts(&config.source).await?;
-    Ok(GapForecast::of_wal(&database, config, &stream).await?)
+    let store = WalStore::for_command(config);
+    let mut stream = database.stream_facts(&config.source).await?;
+    if let Some(unavailable) = store.attach(&database, &mut stream).await?.wait() {
+        return Err(unavailable.into());
+    }
+    Ok(GapForecast::of_wal(&database, &store, &stream).await?)
 }
 
 pub(super) async fn audit(
@@ -92,7 +78,9 @@ pub(super) async fn close(config: &PostgresSettings, gap: &Gap) -> Result<bool, 
         }
     };
 
-    let stored = Stored::update(&database, &config.source, close).await?;
+    let stored = WalStore::for_command(config)
+        .update(&database, close)
+        .await?;
     Ok(stored.gaps.all().all(|open| open.id != gap.id))
 }
 
@@ -104,7 +92,9 @@ pub(super) async fn dismiss(
     let database = Database::connect(&config.source).await?;
     let mut was_open = false;
     let dismiss = |stored: &mut Stored| was_open |= stored.gaps.dismiss(dismissal.clone());
-    Stored::update(&database, &config.source, dismiss).await?;
+    WalStore::for_command(config)
+        .update(&database, dismiss)
+        .await?;
     Ok(was_open)
 }
 

@@ -6,13 +6,14 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 use super::store::PublicationCheckpoint;
-use super::{Gaps, Occasion, Stored, Tracker};
+use super::stores::Access;
+use super::{Gaps, Occasion, State, Stored, Tracker, WalStore};
 use crate::clock;
 use crate::model::{Cause, ErrorChain, Timestamp};
 use crate::relay::gaps::ledger::{Gap, GapKind, Skipped};
 use crate::source::postgres::{
     Observation, PublicationFingerprint, STATS_DELAY, SlotRecord, SlotSession, SourceError,
-    SourceOptions, TimelineSwitch, ignore_deferrable_error,
+    TimelineSwitch, ignore_deferrable_error,
 };
 
 /// The timeout for storing the final position at shutdown.
@@ -29,10 +30,18 @@ impl Gaps {
             // The outbox tables are not known yet.
             return Ok(());
         }
+
+        // A start may wait for the brokers, and each check would make its observation obsolete.
+        let _start = match occasion {
+            Occasion::Check if self.0.start.try_lock().is_err() => return Ok(()),
+            Occasion::Check => None,
+            Occasion::Start { .. } => Some(self.0.start.lock().await),
+        };
         let (mut opened, now) = self.judge(database, occasion).await?;
 
         let mut outcome = Ok(());
-        if now.publication.is_some() {
+        let is_left_to_sync = occasion == Occasion::Check && self.store().is_topic();
+        if now.publication.is_some() && !is_left_to_sync {
             outcome = self.store_due(database, occasion).await;
         }
         opened.retain(|gap| {
@@ -42,6 +51,7 @@ impl Gaps {
         });
         self.log_opened(&opened);
         self.publish();
+        self.0.is_checked.notify_one();
         outcome
     }
 
@@ -54,12 +64,14 @@ impl Gaps {
         loop {
             let generation = self.0.generation.load(Ordering::Relaxed);
             let mut now = self.observe(database).await?;
-            if occasion != Occasion::Check && self.may_have_stale_reads(&now) {
+            let mut state = self.read_state(database, occasion).await?;
+            if occasion != Occasion::Check && self.may_have_stale_reads(&now, &state) {
                 sleep(STATS_DELAY).await;
                 now = self.observe(database).await?;
+                state = self.read_state(database, occasion).await?;
             }
             if occasion != Occasion::Check {
-                now.timelines = self.read_timelines(database, &now).await?;
+                now.timelines = self.read_timelines(database, &now, &state).await?;
             }
             if let Some(publication) = &mut now.publication {
                 let xids = self.tracker().changes_to_examine(publication);
@@ -74,7 +86,7 @@ impl Gaps {
             let mut tracker = self.tracker();
             if self.0.generation.load(Ordering::Relaxed) == generation {
                 self.0.generation.fetch_add(1, Ordering::Relaxed);
-                self.load(&mut tracker, &now);
+                load(&mut tracker, &now, state);
                 let opened = tracker.observe(&now, occasion, predates_slot);
                 return Ok((opened, now));
             }
@@ -107,7 +119,7 @@ impl Gaps {
     }
 
     /// Stores what is due. Only the loss of the session is an error, because delivery comes first.
-    async fn store_due(
+    pub(super) async fn store_due(
         &self,
         database: &dyn SlotSession,
         occasion: Occasion,
@@ -152,8 +164,12 @@ impl Gaps {
         &self,
         database: &dyn SlotSession,
         now: &Observation,
+        state: &State,
     ) -> Result<Vec<TimelineSwitch>, SourceError> {
-        let records = [self.stored_record(now), self.tracker().anchor().cloned()];
+        let records = [
+            state.stored.record.clone(),
+            self.tracker().anchor().cloned(),
+        ];
         if records
             .iter()
             .flatten()
@@ -172,27 +188,35 @@ impl Gaps {
         }
     }
 
-    fn stored_record(&self, now: &Observation) -> Option<SlotRecord> {
-        let comment = now.publication.as_ref()?.comment.as_deref();
-        Stored::parse(comment, &self.source().slot).record
+    /// Reads the state after an observation. In this order, it includes the first checkpoint of any
+    /// replica whose progress was observed.
+    async fn read_state(
+        &self,
+        database: &dyn SlotSession,
+        occasion: Occasion,
+    ) -> Result<State, SourceError> {
+        if occasion == Occasion::Check {
+            return self.store().read(database).await;
+        }
+
+        let state = self.store().refresh(database).await?;
+        match state.access {
+            Access::Unavailable(reason) => Err(SourceError::NotYet(reason)),
+            _ => Ok(state),
+        }
     }
 
     /// Returns whether the slot looks unread although it has moved, which may only mean that the
     /// statistics lag.
-    fn may_have_stale_reads(&self, now: &Observation) -> bool {
-        let known = self
-            .stored_record(now)
+    fn may_have_stale_reads(&self, now: &Observation, state: &State) -> bool {
+        let known = state
+            .stored
+            .record
+            .clone()
             .or_else(|| self.tracker().anchor().cloned());
         let positions = known.zip(now.slot.as_ref());
         now.reads.transactions == 0
             && positions.is_some_and(|(known, slot)| slot.confirmed > known.confirmed)
-    }
-
-    fn load(&self, tracker: &mut Tracker, now: &Observation) {
-        if let Some(publication) = &now.publication {
-            let stored = Stored::parse(publication.comment.as_deref(), &self.source().slot);
-            tracker.load(stored, publication.may_alter);
-        }
     }
 
     /// Stores a checkpoint, and the gaps that are not stored yet.
@@ -209,9 +233,15 @@ impl Gaps {
                 stored.gaps.checkpoint = Some(checkpoint.clone());
                 stored.record = Some(record.clone());
             }
+            stored.is_marked |= self.0.needs_marker.load(Ordering::Relaxed);
             gaps.iter().for_each(|gap| stored.gaps.put(gap));
         };
-        let stored = Stored::update(database, self.source(), change).await?;
+
+        let stored = if checkpoint.final_position.is_some() {
+            self.store().amend(database, change).await?
+        } else {
+            self.store().update(database, change).await?
+        };
         self.tracker_for_change().ledger.on_saved(stored, &gaps);
         self.publish();
         Ok(())
@@ -229,7 +259,7 @@ impl Gaps {
                 known.is_interrupted |= *known == fingerprint;
             }
         };
-        Stored::update(database, self.source(), change).await?;
+        self.store().amend(database, change).await?;
         self.tracker_for_change().ledger.on_written(change);
         Ok(())
     }
@@ -239,9 +269,10 @@ impl Gaps {
         let write = async {
             let database = self.connect().await?;
             let now = self.observe(&*database).await?;
+            let state = self.store().read(&*database).await?;
             let checkpoint = {
                 let mut tracker = self.tracker_for_change();
-                self.load(&mut tracker, &now);
+                load(&mut tracker, &now, state);
                 tracker.final_checkpoint(&now)
             };
             match checkpoint {
@@ -252,7 +283,7 @@ impl Gaps {
         let reason = match timeout(FINAL_WRITE_TIMEOUT, write).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => ErrorChain(&error).to_string(),
-            Err(_) => "the server has not responded in time".to_owned(),
+            Err(_) => "its store has not responded in time".to_owned(),
         };
         tracing::info!(
             "The slot's final position was not stored, so the next start may audit as after a crash: {reason}."
@@ -260,14 +291,29 @@ impl Gaps {
     }
 }
 
+fn load(tracker: &mut Tracker, now: &Observation, state: State) {
+    if now.publication.is_none() {
+        return;
+    }
+    match state.access {
+        Access::Writable => tracker.load(state.stored, true),
+        Access::NoStore => tracker.load(state.stored, false),
+        Access::Denied(reason) => {
+            tracker.load(state.stored, false);
+            tracker.ledger.write_failure = Some(reason);
+        }
+        Access::Unavailable(_) => {}
+    }
+}
+
 /// Records what `outboxd skip` has passed, so that no audit reports it as missing. If the command
 /// has advanced the slot past a transaction, also records that position, so that no gap opens.
 pub(in crate::relay) async fn record_skip(
     database: &dyn SlotSession,
-    source: &SourceOptions,
+    store: &WalStore,
     skipped: &Skipped,
 ) -> Result<(), SourceError> {
-    let slot = database.slot_facts(&source.slot).await?;
+    let slot = database.slot_facts(&store.config().source.slot).await?;
     let position = slot.and_then(|slot| slot.confirmed_flush_lsn);
     let position = position.filter(|_| skipped.event.is_none());
     let change = |stored: &mut Stored| {
@@ -276,5 +322,5 @@ pub(in crate::relay) async fn record_skip(
             record.confirmed = position;
         }
     };
-    ignore_deferrable_error(Stored::update(database, source, change).await.map(drop))
+    ignore_deferrable_error(store.update(database, change).await.map(drop))
 }

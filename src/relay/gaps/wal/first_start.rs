@@ -1,6 +1,6 @@
 //! What gap detection keeps about a first start while only its holding slot exists.
 //!
-//! The holding slot alone prevents the loss of events. The note in the publication's comment lets a
+//! The holding slot alone prevents the loss of events. The stored note lets a
 //! later process notice if that slot or the publication was lost or changed in the meantime.
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +21,10 @@ pub(in crate::relay) struct FirstStartNote {
     pub(in crate::relay) has_outbox: bool,
     /// The gap for a lost position, until a new position ends it.
     pub(in crate::relay) gap: Option<u64>,
+    /// The slot's position, once it no longer moves. It reveals a slot that was created again while this
+    /// note could not be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in crate::relay) position: Option<u64>,
     /// The [selection](crate::relay::gaps::ledger::selection_hash) that matched no outbox while the slot
     /// followed the WAL.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -162,7 +166,7 @@ impl Gaps {
             gaps.iter().for_each(|gap| stored.gaps.put(gap));
         };
 
-        let written = Stored::update(database, self.source(), change).await?;
+        let written = self.store().update(database, change).await?;
         self.tracker_for_change().ledger.on_saved(written, &gaps);
         self.publish();
         Ok(())

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use super::{Gaps, Occasion};
-use crate::config::PostgresSettings;
+use super::{Gaps, Occasion, WalStore};
 use crate::ops::{ConnectorInfo, Monitor};
 use crate::relay::gaps::ledger::Gap;
 use crate::source::postgres::{NetworkServer, Observation, SlotSession, SourceError};
 
 impl Gaps {
     /// Returns a handle that belongs to no running connector.
-    pub(in crate::relay) fn detached(config: &PostgresSettings) -> Self {
-        let status = Monitor::new("").connector(ConnectorInfo::named(&config.name));
-        Self::new(config, Arc::new(NetworkServer), &status)
+    pub(in crate::relay) fn detached(store: &WalStore) -> Self {
+        let status = Monitor::new("").connector(ConnectorInfo::named(&store.config().name));
+        Self::with_store(store, Arc::new(NetworkServer), &status)
     }
 
     /// Returns the gaps that a start would open or audit, apart from those that are reported already.

@@ -1,8 +1,15 @@
 //! What gap detection knows and stores between the loss of the slot and its replacement.
 
+use std::time::Duration;
+
+use tokio::time::timeout;
+
 use super::{Gaps, Occasion};
 use crate::model::SlotName;
 use crate::source::postgres::{SlotFacts, SlotSession, SourceError};
+
+/// The time for which a preflight waits for the offsets topic to store a lost slot's gap.
+const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Gaps {
     /// Returns whether a relay is known to have read the slot on this database system.
@@ -11,7 +18,8 @@ impl Gaps {
         database: &dyn SlotSession,
     ) -> Result<bool, SourceError> {
         let Some(known) = self.tracker().anchor().cloned() else {
-            return Ok(false);
+            // An unavailable store must not keep a position from being held.
+            return Ok(self.store().is_topic() && self.store().is_topic_unread());
         };
         let now = database.observe(self.source(), &[]).await?;
         Ok(known.reads.system == now.reads.system)
@@ -43,7 +51,8 @@ impl Gaps {
         let mut options = self.source().clone();
         options.slot = slot.clone();
         let mut now = database.observe(&options, &self.table_ids()).await?;
-        now.timelines = self.read_timelines(database, &now).await?;
+        let state = self.store().read(database).await?;
+        now.timelines = self.read_timelines(database, &now, &state).await?;
 
         let is_recovery_slot = *slot == self.source().slot.recovery();
         let Some(gap) = self.tracker_for_change().hold(&now, is_recovery_slot) else {
@@ -54,6 +63,11 @@ impl Gaps {
             gap.id,
             gap.describe()
         );
+        if self.store().is_topic() {
+            // A start that is refused exits before the background task has written. After a failure, that
+            // task or the next start tries again.
+            let _ = timeout(STORE_TIMEOUT, self.store_due(database, Occasion::Check)).await;
+        }
         self.check(database, Occasion::Check).await
     }
 }

@@ -1,15 +1,15 @@
-//! The open gaps of a connector, of which the publication's comment holds as many as it can.
+//! The open gaps of a connector, of which its store holds as many as it can.
 
 use super::store::Stored;
 use crate::relay::gaps::ledger::Gap;
 
-/// What this process can do with the publication's comment.
+/// What this process can do with its store.
 #[derive(Debug, Default)]
-enum Comment {
+enum Store {
     /// The publication has not been seen yet.
     #[default]
     Unread,
-    /// The role cannot write it, so the process keeps all gaps itself.
+    /// There is none that it can write, so the process keeps all gaps itself.
     ReadOnly,
     /// The role can write it. This is its content as last read or written.
     Writable(Box<Stored>),
@@ -17,23 +17,23 @@ enum Comment {
 
 #[derive(Debug, Default)]
 pub(super) struct OpenGaps {
-    comment: Comment,
-    /// Gaps that are not in the comment, or are newer than their versions there.
+    store: Store,
+    /// Gaps that are not in the store, or are newer than their versions there.
     pub(super) unstored: Vec<Gap>,
     /// The unverified period that the role could not store.
     pub(super) unverified: Option<Gap>,
-    /// The reason why the comment cannot be written.
+    /// The reason why the store cannot be written.
     pub(super) write_failure: Option<String>,
     /// The highest id that this process has given to a gap.
     last_id: u64,
 }
 
 impl OpenGaps {
-    /// Returns the comment's content if the role can write it.
+    /// Returns the store's content if the role can write it.
     pub(super) fn stored(&self) -> Option<&Stored> {
-        match &self.comment {
-            Comment::Writable(stored) => Some(stored),
-            Comment::Unread | Comment::ReadOnly => None,
+        match &self.store {
+            Store::Writable(stored) => Some(stored),
+            Store::Unread | Store::ReadOnly => None,
         }
     }
 
@@ -42,7 +42,7 @@ impl OpenGaps {
     }
 
     pub(super) fn is_read_only(&self) -> bool {
-        matches!(self.comment, Comment::ReadOnly)
+        matches!(self.store, Store::ReadOnly)
     }
 
     pub(super) fn gaps(&self) -> impl Iterator<Item = &Gap> {
@@ -51,52 +51,49 @@ impl OpenGaps {
         stored.filter(is_current).chain(&self.unstored)
     }
 
-    /// Takes over the comment as it is now, and returns its previous content.
-    pub(super) fn load(&mut self, stored: Stored, may_alter: bool) -> Stored {
-        if !may_alter {
-            let reason = "the role does not own the publication; make it the owner, or a member of the owner";
-            self.write_failure = Some(reason.to_owned());
-        } else if self.is_read_only() {
+    /// Takes over the store as it is now, and returns its previous content.
+    pub(super) fn load(&mut self, stored: Stored, can_store: bool) -> Stored {
+        if self.is_read_only() {
             self.write_failure = None;
         }
 
         let is_erased =
             self.stored().is_some_and(Stored::has_checkpoint) && !stored.has_checkpoint();
-        if !may_alter || is_erased {
+        if !can_store || is_erased {
             self.unstored = self.gaps().cloned().collect();
         }
-        let next = match self.comment {
-            _ if may_alter => Comment::Writable(Box::new(stored)),
-            Comment::Unread => {
+        let next = match self.store {
+            _ if can_store => Store::Writable(Box::new(stored)),
+            Store::Unread => {
                 // Only once, or they would open again after this process has closed them.
                 self.unstored.extend(stored.gaps.ledger.open);
-                Comment::ReadOnly
+                Store::ReadOnly
             }
-            Comment::ReadOnly | Comment::Writable(_) => Comment::ReadOnly,
+            Store::ReadOnly | Store::Writable(_) => Store::ReadOnly,
         };
-        match std::mem::replace(&mut self.comment, next) {
-            Comment::Writable(previous) => *previous,
-            Comment::Unread | Comment::ReadOnly => Stored::default(),
+        match std::mem::replace(&mut self.store, next) {
+            Store::Writable(previous) => *previous,
+            Store::Unread | Store::ReadOnly => Stored::default(),
         }
     }
 
-    /// Records a change that this process has made to the comment.
+    /// Records a change that this process has made to the store.
     pub(super) fn on_written(&mut self, change: impl FnOnce(&mut Stored)) {
-        if let Comment::Writable(stored) = &mut self.comment {
+        if let Store::Writable(stored) = &mut self.store {
             change(stored);
         }
     }
 
     /// Records that a checkpoint was written together with these gaps.
     pub(super) fn on_saved(&mut self, written: Stored, gaps: &[Gap]) {
-        if let Comment::Writable(stored) = &mut self.comment {
+        if let Store::Writable(stored) = &mut self.store {
             self.unstored.retain(|gap| !gaps.contains(gap));
             **stored = written;
             self.write_failure = None;
         }
     }
 
-    /// Records that the server refuses to change the comment. A process that read the slot before
+    /// Records that the store refuses a change. A process that read the slot before
     /// this one may then have failed to record that, which explains a slot that was read beyond its record.
     pub(super) fn on_refused(&mut self, reason: String) {
         self.write_failure = Some(reason);

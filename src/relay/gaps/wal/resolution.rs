@@ -75,7 +75,7 @@ impl Gaps {
         if self.can_store() {
             let database = self.connect().await?;
             let change = |stored: &mut Stored| extend(&mut stored.gaps.unverified);
-            let stored = Stored::update(&*database, self.source(), change).await?;
+            let stored = self.store().update(&*database, change).await?;
             self.tracker_for_change()
                 .ledger
                 .on_written(|it| it.gaps.unverified = stored.gaps.ledger.unverified);
@@ -101,7 +101,7 @@ impl Gaps {
         } else {
             let database = self.connect().await?;
             let change = |stored: &mut Stored| replace(&mut stored.gaps.open);
-            let stored = Stored::update(&*database, self.source(), change).await?;
+            let stored = self.store().update(&*database, change).await?;
             self.tracker_for_change()
                 .ledger
                 .on_written(|it| it.gaps.open = stored.gaps.ledger.open);

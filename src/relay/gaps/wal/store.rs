@@ -1,15 +1,18 @@
-//! Stores a connector's gaps and checkpoint in the publication's comment (rule R7).
+//! The text in which a slot's state is stored, in a publication's comment or in the offsets topic.
 //!
-//! The comment is a list of parts separated by semicolons. Each slot has up to three:
+//! It is a list of parts separated by semicolons. A slot can have these:
 //!
 //! - `outboxd slot=NAME`, the marker (format 1);
 //! - `outboxd slot=NAME at=...`, the [`SlotRecord`] (format 2);
-//! - `outboxd gaps of NAME: JSON`, the [`CommentGaps`] (format 3).
+//! - `outboxd gaps of NAME: JSON`, the [`CommentGaps`] (format 3);
+//! - `outboxd connector of NAME: IDENTITY`, its connector;
+//! - `outboxd origin of NAME: JSON`, the [`Origin`] (format 6);
+//! - `outboxd upgrade of NAME: ...`, an operator's [note](Stored::upgrade_note) (format 6).
 //!
 //! Every release preserves the parts that it does not know, so releases can run side by side. One
 //! that rewrites [`CommentGaps`] drops the fields that it does not know.
 //!
-//! The comment is written at startup, pause and shutdown, shortly after each connection, when a gap
+//! The state is written at startup, pause and shutdown, shortly after each connection, when a gap
 //! changes, and every ten minutes while events flow.
 
 use std::ops::{Deref, DerefMut};
@@ -17,22 +20,32 @@ use std::ops::{Deref, DerefMut};
 use serde::{Deserialize, Serialize};
 
 use super::first_start::FirstStartNote;
-use crate::model::SlotName;
+use crate::model::{ConnectorIdentity, SlotName};
 use crate::relay::gaps::ledger::{GapBoundary, GapLedger, KnownTables};
 use crate::source::postgres::{
-    PublicationFacts, PublicationFingerprint, SlotRecord, SlotSession, SourceError, SourceOptions,
-    StreamFacts, slot_mark,
+    PublicationFacts, PublicationFingerprint, SlotRecord, SourceOptions, StreamFacts,
+    owner_record_prefix, slot_mark,
 };
 
-/// The number of attempts to change the comment. Connectors that share a publication and start
-/// together each lose one attempt to every other.
-const MAX_ATTEMPTS: usize = 200;
-
-/// Everything that the comment says about one slot, apart from the marker.
+/// Everything that is stored about one slot.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Stored {
     pub(super) record: Option<SlotRecord>,
     pub(crate) gaps: CommentGaps,
+    /// Whether the slot is known to have existed.
+    pub(in crate::relay) is_marked: bool,
+    pub(in crate::relay) owner: Option<ConnectorIdentity>,
+    pub(super) origin: Origin,
+}
+
+/// What ties a state to other stores. It is empty for one that has always been in its publication's comment.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Origin {
+    /// The publication with which the slot is read, unless the state is in its comment.
+    pub(super) publication: Option<String>,
+    /// The id and `until_xid` of each gap that was taken from another store.
+    pub(super) taken: Vec<(u64, u32)>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,6 +140,22 @@ fn gaps_prefix(slot: &SlotName) -> String {
     format!("outboxd gaps of {slot}: ")
 }
 
+fn origin_prefix(slot: &SlotName) -> String {
+    format!("outboxd origin of {slot}: ")
+}
+
+/// Returns the rest of the part that begins with this prefix.
+fn find_part<'c>(comment: &'c str, prefix: &str) -> Option<&'c str> {
+    let mut parts = comment.split([';', '\n']);
+    parts.find_map(|part| part.trim().strip_prefix(prefix))
+}
+
+/// Returns a value as JSON without separators, unless it is empty.
+fn to_part<T: Serialize + Default + PartialEq>(value: &T) -> Option<String> {
+    let json = serde_json::to_string(value).unwrap_or_default();
+    (*value != T::default()).then(|| json.replace(';', r"\u003b"))
+}
+
 impl Stored {
     /// Parses a comment. A damaged list of gaps becomes a gap itself.
     pub(crate) fn parse(comment: Option<&str>, slot: &SlotName) -> Self {
@@ -134,22 +163,27 @@ impl Stored {
             comment: comment.map(str::to_owned),
             ..PublicationFacts::default()
         };
-        let prefix = gaps_prefix(slot);
-        let mut parts = comment.unwrap_or_default().split([';', '\n']);
-        let json = parts.find_map(|part| part.trim().strip_prefix(&prefix));
-        let damaged = |_| CommentGaps {
-            ledger: GapLedger::damaged("the gaps in the publication's comment were damaged"),
-            ..CommentGaps::default()
-        };
+        let part = |prefix: String| find_part(comment.unwrap_or_default(), &prefix);
+        let gaps = part(gaps_prefix(slot))
+            .map(|json| serde_json::from_str(json).unwrap_or_else(|_| Self::damaged().gaps));
+        let origin = part(origin_prefix(slot)).and_then(|json| serde_json::from_str(json).ok());
+
         Self {
             record: publication.slot_record(slot),
-            gaps: json
-                .map(|json| serde_json::from_str(json).unwrap_or_else(damaged))
-                .unwrap_or_default(),
+            gaps: gaps.unwrap_or_default(),
+            is_marked: publication.marks(slot),
+            owner: part(owner_record_prefix(slot)).and_then(ConnectorIdentity::parse),
+            origin: origin.unwrap_or_default(),
         }
     }
 
-    /// Parses the publication's comment, if there is one.
+    pub(super) fn damaged() -> Self {
+        let mut stored = Self::default();
+        stored.gaps.ledger = GapLedger::damaged("the stored gaps were damaged");
+        stored
+    }
+
+    /// Returns the state that has been [attached](super::WalStore::attach) to the facts.
     pub(crate) fn from_facts(stream: &StreamFacts, slot: &SlotName) -> Self {
         let publication = stream.publication.as_ref();
         Self::parse(publication.and_then(|it| it.comment.as_deref()), slot)
@@ -169,6 +203,38 @@ impl Stored {
         checkpoint.is_some_and(|checkpoint| checkpoint.is_held)
     }
 
+    /// Returns whether this has nothing but the marker and the connector.
+    pub(in crate::relay) fn is_blank(&self) -> bool {
+        self.record.is_none() && self.gaps == CommentGaps::default()
+    }
+
+    /// Returns whether the state is outside its publication's comment, where 0.1.4 does not update it.
+    pub(in crate::relay) const fn is_apart(&self) -> bool {
+        self.origin.publication.is_some()
+    }
+
+    /// Returns whether the slot was last read with another publication, whose comment lacks this state.
+    pub(in crate::relay) fn is_for_other_publication(&self, source: &SourceOptions) -> bool {
+        let mut names = self.origin.publication.iter();
+        names.any(|name| name != source.publication.as_str())
+    }
+
+    /// Returns the text that announces an upgrade of the server, for a state that SQL may not reach. An
+    /// operator adds it to the publication's comment. It applies only to the current record.
+    pub(crate) fn upgrade_note(&self, slot: &SlotName) -> Option<String> {
+        let record = self.record.as_ref().filter(|_| self.is_apart())?;
+        Some(format!("outboxd upgrade of {slot}: {}", record.to_text()))
+    }
+
+    pub(super) fn apply_upgrade_note(&mut self, comment: &str, slot: &SlotName) {
+        let is_announced = self
+            .upgrade_note(slot)
+            .is_some_and(|note| comment.contains(&note));
+        if let Some(record) = self.record.as_mut().filter(|_| is_announced) {
+            SlotRecord::UPGRADE.clone_into(&mut record.reads.system);
+        }
+    }
+
     /// Returns whether this has a later position of the same slot.
     pub(in crate::relay) fn is_ahead_of(&self, other: &Self) -> bool {
         let records = self.record.as_ref().zip(other.record.as_ref());
@@ -185,8 +251,9 @@ impl Stored {
 
     /// Takes over the state of the connector's former slot or publication. Open gaps of both remain.
     pub(in crate::relay) fn inherit(&mut self, former: &Self) {
-        let own = std::mem::replace(self, former.clone());
-        own.gaps.open.iter().for_each(|gap| self.gaps.put(gap));
+        self.record.clone_from(&former.record);
+        let own = std::mem::replace(&mut self.gaps, former.gaps.clone());
+        own.open.iter().for_each(|gap| self.gaps.put(gap));
     }
 
     /// Forgets the slot's position, because its reader is still moving it.
@@ -204,58 +271,44 @@ impl Stored {
         }
     }
 
-    /// Returns the comment with this slot's parts replaced.
-    fn write_into(&self, comment: &str, slot: &SlotName) -> String {
-        let prefixes = [gaps_prefix(slot), format!("{} ", slot_mark(slot))];
-        let mut text = String::new();
+    /// Returns the comment with this slot's parts replaced. A marker or connector is never removed.
+    pub(super) fn write_into(&self, comment: &str, slot: &SlotName) -> String {
+        let old = Self::parse(Some(comment), slot);
+        let owner = self.owner.as_ref().filter(|_| self.owner != old.owner);
+        let mut parts =
+            Vec::from_iter(owner.map(|owner| (owner_record_prefix(slot), Some(owner.to_string()))));
+        parts.extend([
+            (origin_prefix(slot), to_part(&self.origin)),
+            (gaps_prefix(slot), to_part(&self.gaps)),
+            (
+                format!("{} ", slot_mark(slot)),
+                self.record.as_ref().map(SlotRecord::to_text),
+            ),
+        ]);
+
         // Each part is kept or dropped together with the separator that precedes it.
+        let mut kept = String::new();
         let mut separator = "";
         for piece in comment.split_inclusive([';', '\n']) {
             let part = piece.trim_end_matches([';', '\n']);
-            if !prefixes
+            if !parts
                 .iter()
-                .any(|prefix| part.trim().starts_with(prefix))
+                .any(|(prefix, _)| part.trim().starts_with(prefix))
             {
-                text.extend([separator, part]);
+                kept.extend([separator, part]);
             }
             separator = piece.get(part.len()..).unwrap_or_default();
         }
-        let [gaps_prefix, record_prefix] = prefixes;
-        let json = serde_json::to_string(&self.gaps).unwrap_or_default();
-        let gaps = gaps_prefix + &json.replace(';', r"\u003b");
-        let record = self.record.as_ref();
-        let record = record.map(|record| record_prefix + &record.to_text());
-        let text = text.trim_start_matches([';', ' ']).to_owned();
-        let parts = [text, gaps, record.unwrap_or_default()];
-        let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-        parts.join("; ")
-    }
 
-    /// Applies a change to the stored state, and returns the result. `change` is called again if
-    /// another process changes the comment in the meantime, so it must be idempotent.
-    pub(crate) async fn update(
-        database: &dyn SlotSession,
-        source: &SourceOptions,
-        mut change: impl FnMut(&mut Self),
-    ) -> Result<Self, SourceError> {
-        for _ in 0..MAX_ATTEMPTS {
-            let old = database.read_comment(source).await?;
-            let before = Self::parse(old.as_deref(), &source.slot);
-            let mut after = before.clone();
-            change(&mut after);
-            let new = after.write_into(old.as_deref().unwrap_or_default(), &source.slot);
-            if after == before
-                || database
-                    .replace_comment(source, old.as_deref(), &new)
-                    .await?
-            {
-                return Ok(after);
-            }
-        }
-        Err(SourceError::NotYet(format!(
-            "the comment of publication {} keeps changing",
-            source.publication
-        )))
+        let mut texts = vec![kept.trim_start_matches([';', ' ']).to_owned()];
+        texts.extend((self.is_marked && !old.is_marked).then(|| slot_mark(slot)));
+        texts.extend(
+            parts
+                .into_iter()
+                .filter_map(|(prefix, text)| Some(prefix + text?.as_str())),
+        );
+        texts.retain(|text| !text.is_empty());
+        texts.join("; ")
     }
 }
 

@@ -3,7 +3,7 @@
 use postgres_protocol::escape::escape_literal;
 
 use crate::model::finding::Finding;
-use crate::model::sql;
+use crate::model::{PublicationName, sql};
 use crate::relay::gaps::ledger::OutboxOrigin;
 use crate::relay::gaps::wal::Stored;
 use crate::source::postgres::{
@@ -36,6 +36,7 @@ pub(super) fn check_copy(stream: &StreamFacts, source: &SourceOptions) -> Option
 /// to audit, and it also removes the copied state.
 fn restart_sql(source: &SourceOptions) -> String {
     let (slot, publication) = (&source.slot, escape_literal(source.publication.as_str()));
+    let state_prefix = PublicationName::STATE_PREFIX;
     let create_slot = slot_creation_statement(source);
     wrap_in_do_block(&format!(
         "BEGIN
@@ -43,9 +44,10 @@ fn restart_sql(source: &SourceOptions) -> String {
   IF NOT EXISTS (SELECT FROM pg_publication_tables CROSS JOIN to_regclass(format('%I.%I', schemaname, tablename)) t
                  LEFT JOIN pg_partition_tree(t) ON true
                  WHERE pubname = {publication} AND pg_relation_size(coalesce(relid, t)) > 0) THEN
-    EXECUTE (SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, ltrim(regexp_replace(
-               obj_description(oid, 'pg_publication'), '(; )?outboxd (gaps of |connector of |slot=){slot}:? [^;\\n]*', '', 'g'), '; '))
-             FROM pg_publication WHERE pubname = {publication});
+    EXECUTE (SELECT string_agg(format('COMMENT ON PUBLICATION %I IS %L', pubname, ltrim(regexp_replace(
+               obj_description(oid, 'pg_publication'), '(; )?outboxd (gaps of |connector of |origin of |slot=){slot}:? [^;\\n]*', '', 'g'), '; ')), '; ')
+             FROM pg_publication WHERE pubname = {publication}
+               OR starts_with(pubname, '{state_prefix}') AND pg_has_role(pubowner, 'USAGE'));
   END IF;
 END"
     ))

@@ -7,11 +7,12 @@ use super::copied_database::check_copy;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, SlotName, TableName, advice, sql};
+use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command;
 use crate::relay::wal::findings::SlotUse;
 use crate::source::postgres::{
     APPLICATION_NAME, PublicationFacts, SlotFacts, SnapshotMode, SourceOptions, StreamFacts,
-    slot_creation_sql, slot_marking,
+    slot_creation_sql,
 };
 
 /// Reports every state in which the slot is unusable, or soon will be (rule R8).
@@ -41,7 +42,6 @@ pub(super) fn findings(
     findings.extend(
         check_wal_status(slot, name).map(|finding| finding.with_cause(Cause::LogRetention)),
     );
-    findings.extend(check_mark(stream, source));
     findings.push(check_holder(slot, source).with_cause(Cause::SourceInUse));
     findings
 }
@@ -61,6 +61,9 @@ fn missing_slot_finding(
         ));
     }
     let evidence = match is_marked {
+        true if Stored::from_facts(stream, name).is_apart() => {
+            "according to the connector's stored state".to_owned()
+        }
         true => format!("according to the comment on publication {publication}"),
         false => "as this process has seen".to_owned(),
     };
@@ -204,24 +207,6 @@ fn check_wal_status(slot: &SlotFacts, name: &SlotName) -> Option<Finding> {
     })
 }
 
-/// Warns if the publication's comment does not record the slot. Only that comment distinguishes a
-/// lost slot from one that was never created.
-fn check_mark(stream: &StreamFacts, source: &SourceOptions) -> Option<Finding> {
-    let publication = stream.publication.as_ref()?;
-    if publication.may_alter || publication.marks(&source.slot) {
-        return None;
-    }
-    let name = &source.slot;
-    Some(Finding::warning(
-        format!(
-            "The database has no record that replication slot {name} is in use, and the role lacks the \
-             privilege to add one. If the slot is dropped while outboxd is not running, a new slot will be \
-             created and any events written in between will be silently lost."
-        ),
-        sql(slot_marking(source)),
-    ))
-}
-
 fn check_holder(slot: &SlotFacts, source: &SourceOptions) -> Finding {
     let name = &source.slot;
     let Some(slot_holder) = &slot.holder else {
@@ -352,21 +337,6 @@ mod tests {
             Severity::Error,
             &["wal_status=lost", "max_slot_wal_keep_size"],
         );
-    }
-
-    #[test]
-    fn slot_that_cannot_be_marked_produces_warning() {
-        let mut facts = samples::facts();
-        let config = samples::config();
-        facts.stream.publication.as_mut().unwrap().comment = Some("for us".to_owned());
-        let results = findings(&facts.stream, &config, SlotUse::Unknown);
-        assert_eq!(results[0].severity, Severity::Warning);
-        let message = results[0].to_string();
-        let fix = "'outboxd slot=claims'";
-        assert!(message.contains(fix), "{message}");
-        facts.stream.publication.as_mut().unwrap().may_alter = true;
-        let results = findings(&facts.stream, &config, SlotUse::Unknown);
-        assert_single_finding(&results, Severity::Ok, &["is inactive"]);
     }
 
     #[test]

@@ -85,7 +85,8 @@ impl SlotCheck {
                 return Ok(Primary::Moved);
             }
 
-            let facts = database.stream_facts_with_slot(source, slot).await?;
+            let mut facts = database.stream_facts_with_slot(source, slot).await?;
+            self.gaps.store().attach(database, &mut facts).await?;
             self.report_abandoned_slots(database, &facts).await?;
             self.check_stream(database, &facts).await?;
         }
@@ -115,8 +116,7 @@ impl SlotCheck {
         self.set_preflight_error(error);
 
         if is_healthy {
-            let source = &self.config.source;
-            database.remember_external_slot(source, facts).await?;
+            self.gaps.mark_external_slot(database, facts).await?;
         }
         Ok(())
     }
@@ -212,7 +212,7 @@ impl SlotCheck {
         database: &dyn SlotSession,
         facts: &StreamFacts,
     ) -> Result<(), SourceError> {
-        let former_slots = FormerSlots::find(database, &self.config).await?;
+        let former_slots = FormerSlots::find(database, self.gaps.store()).await?;
         let mut abandoned = former_slots.findings(facts, &self.config.source);
         abandoned.retain(|finding| finding.cause == Some(Cause::SlotAbandoned));
 

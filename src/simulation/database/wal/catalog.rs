@@ -137,14 +137,4 @@ impl State {
         self.publish(addition.xid, &addition.tables);
         self.set_comment(addition.comment);
     }
-
-    /// Marks the slot in the comment, and removes the record of an earlier slot with its name.
-    pub(super) fn remember_slot(&mut self) {
-        let mark = format!("outboxd slot={}", self.slot_name);
-        let record = format!("{mark} ");
-        let mut parts = Vec::from_iter(self.catalog.comment.split("; "));
-        parts.retain(|part| !part.is_empty() && *part != mark && !part.starts_with(&record));
-        parts.push(&mark);
-        self.set_comment(parts.join("; "));
-    }
 }

@@ -175,7 +175,6 @@ impl State {
         let entry = |id: &RelationId| Some((id.0, catalog.entries[index_of(*id)]?.xid));
         let entries = Vec::from_iter(tables.iter().filter_map(entry));
         Some(ObservedPublication {
-            comment: Some(catalog.comment.clone()),
             may_alter: true,
             fingerprint: PublicationFingerprint {
                 publication: (1, created_by),

@@ -13,17 +13,17 @@ use super::reader::{Reader, to_stored};
 use super::state::State;
 use super::{Postgres, Result};
 use crate::model::{
-    Column, ConnectorIdentity, Lsn, Relation, RelationId, SlotName, TableFacts, TableName,
-    TypeNames, Xid,
+    Column, Lsn, Relation, RelationId, SlotName, TableFacts, TableName, TypeNames, Xid,
 };
 use crate::simulation::link::Link;
 use crate::simulation::milestone::Milestone;
 use crate::simulation::world::World;
 use crate::source::postgres::{
-    Addition, CapturedTable, CatalogWrites, Database, Facts, FirstStartFacts, Horizon, Observation,
-    OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, Server, SlotFacts, SlotOwner,
-    SlotReader, SlotSession, SourceError, SourceOptions, Standbys, StreamFacts, TableHistories,
-    TupleVersion, VersionVisitor, WaitReporter,
+    Addition, CapturedTable, CatalogWrites, Comment, Database, Facts, FirstStartFacts, Horizon,
+    Observation, OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, Server,
+    SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
+    StateComments, StreamFacts, TableHistories, TupleVersion, VersionVisitor, WaitReporter,
+    recorded_owners,
 };
 use crate::source::table::Table;
 
@@ -211,10 +211,6 @@ impl SlotSession for CatalogSession {
         self.publish(indexes(tables.iter().copied())).await
     }
 
-    async fn remember_slot(&self, _: &SourceOptions) -> Result<()> {
-        self.alter_publication(State::remember_slot).await
-    }
-
     // === The holding slot ===
 
     async fn first_start_facts(&self, _: &SourceOptions) -> Result<FirstStartFacts> {
@@ -303,8 +299,20 @@ impl SlotSession for CatalogSession {
         self.query(|state| state.horizon()).await
     }
 
-    async fn read_comment(&self, _: &SourceOptions) -> Result<Option<String>> {
-        self.query(|state| Some(self.visible_comment(state))).await
+    async fn state_comments(
+        &self,
+        options: &SourceOptions,
+        _: Option<&str>,
+    ) -> Result<StateComments> {
+        let read = self.query(|state| StateComments {
+            configured: Some(Comment {
+                publication: options.publication.clone(),
+                text: Some(self.visible_comment(state)),
+                may_write: true,
+            }),
+            ..StateComments::default()
+        });
+        read.await
     }
 
     async fn replace_comment(
@@ -317,6 +325,10 @@ impl SlotSession for CatalogSession {
             if old != Some(&self.visible_comment(state)) {
                 return false;
             }
+            let mut owners = recorded_owners(new).into_iter();
+            state.owner = owners
+                .find(|(slot, _)| slot.as_str() == state.slot_name)
+                .map(|(_, owner)| owner);
             match self.uncommitted_comment(state) {
                 Some(comment) => new.clone_into(comment),
                 None => state.set_comment(new.to_owned()),
@@ -509,21 +521,8 @@ impl SlotSession for CatalogSession {
         Ok(stream::empty().boxed())
     }
 
-    async fn remember_external_slot(&self, _: &SourceOptions, _: &StreamFacts) -> Result<()> {
-        Ok(())
-    }
-
     async fn slot_owner(&self, _: &SourceOptions) -> Result<SlotOwner> {
         Ok(SlotOwner::default())
-    }
-
-    async fn record_slot_owner(
-        &self,
-        _: &SourceOptions,
-        owner: &ConnectorIdentity,
-        _: bool,
-    ) -> Result<()> {
-        self.query(|state| state.owner = Some(owner.clone())).await
     }
 
     /// Every simulated slot is on record.

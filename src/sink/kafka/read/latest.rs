@@ -21,13 +21,18 @@ pub(in crate::sink::kafka) async fn latest_value(
     settings: KafkaClientSettings,
     topic: &str,
     key: &[u8],
+    is_transactional: bool,
     timeout: Duration,
 ) -> Result<Result<Option<StoredValue>, ReadError>, BrokerError> {
     wait_for_token(&settings).await?;
     let (topic, key) = (topic.to_owned(), key.to_vec());
     let runtime = tokio::runtime::Handle::current();
     run_blocking(move |is_cancelled| {
-        let consumers = Consumers::open(&settings)?;
+        let consumers = if is_transactional {
+            Consumers::open(&settings)?
+        } else {
+            Consumers::open_uncommitted(&settings)?
+        };
         let operation = Operation {
             consumers: &consumers,
             timeout,

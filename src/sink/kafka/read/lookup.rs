@@ -46,7 +46,20 @@ impl Consumers {
         settings: &KafkaClientSettings,
         limits: Option<ReadLimits>,
     ) -> Result<Self, KafkaError> {
-        let [uncommitted, committed] = consumer_configs(settings.config.clone(), limits);
+        Self::from_configs(settings, consumer_configs(settings.config.clone(), limits))
+    }
+
+    /// Opens consumers that read past open transactions.
+    pub(super) fn open_uncommitted(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
+        let [uncommitted, mut fetching] = consumer_configs(settings.config.clone(), None);
+        fetching.set("isolation.level", "read_uncommitted");
+        Self::from_configs(settings, [uncommitted, fetching])
+    }
+
+    fn from_configs(
+        settings: &KafkaClientSettings,
+        [uncommitted, committed]: [ClientConfig; 2],
+    ) -> Result<Self, KafkaError> {
         let uncommitted =
             BaseConsumer::from_config_and_context(&uncommitted, settings.quiet_context())?;
         let committed =

@@ -25,8 +25,23 @@ impl PositionTopic {
         &self,
         kafka: &KafkaOptions,
     ) -> Result<Option<StoredValue>, TransactionSetupError> {
+        self.read_with(kafka, true).await
+    }
+
+    pub(in crate::sink::kafka) async fn read_with(
+        &self,
+        kafka: &KafkaOptions,
+        is_transactional: bool,
+    ) -> Result<Option<StoredValue>, TransactionSetupError> {
         let settings = KafkaClientSettings::load(kafka);
-        let latest = latest_value(settings, &self.name, &self.key, SETUP_TIMEOUT).await?;
+        let latest = latest_value(
+            settings,
+            &self.name,
+            &self.key,
+            is_transactional,
+            SETUP_TIMEOUT,
+        )
+        .await?;
         latest.map_err(|error| match error {
             ReadError::Denied(_) => TransactionSetupError::Denied(format!(
                 "the Kafka client is not authorised to read topic {}, which stores the position; grant it \

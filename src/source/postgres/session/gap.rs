@@ -15,10 +15,7 @@ WITH RECURSIVE partitions (outbox, rel) AS (
 
 impl Database {
     /// Returns the publication's comment, or `None` if it has none or does not exist.
-    pub(crate) async fn read_comment(
-        &self,
-        options: &SourceOptions,
-    ) -> Result<Option<String>, SourceError> {
+    async fn read_comment(&self, options: &SourceOptions) -> Result<Option<String>, SourceError> {
         let sql = "SELECT (SELECT pg_catalog.obj_description(oid, 'pg_publication')
                            FROM pg_catalog.pg_publication WHERE pubname = $1)";
         let name = options.publication.as_str();

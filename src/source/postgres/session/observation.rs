@@ -45,7 +45,6 @@ pub(crate) struct ObservedSlot {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 pub(crate) struct ObservedPublication {
-    pub(crate) comment: Option<String>,
     pub(crate) may_alter: bool,
     pub(crate) fingerprint: PublicationFingerprint,
     /// The transaction that last changed the publication's own row.
@@ -138,7 +137,6 @@ SELECT pg_catalog.pg_snapshot_xmin(snapshot)::text::bigint,
        s.active_pid, (SELECT application_name FROM pg_catalog.pg_stat_activity WHERE pid = s.active_pid),
        reads.read, reads.system::text,
        (SELECT jsonb_build_object(
-            'comment', pg_catalog.obj_description(oid, 'pg_publication'),
             'may_alter', pg_catalog.pg_has_role(pubowner, 'USAGE'),
             'changed_by', xmin::text::bigint, 'changed_after', cmin::text::bigint,
             'commands', ARRAY(SELECT jsonb_build_array(xid::bigint, min(command), max(command)) FROM entries GROUP BY xid),

@@ -106,8 +106,7 @@ pub async fn remember_external_slot(
     }
 }
 
-/// Records the slot's name in the publication's comment, if the role owns the publication. The
-/// comment is the only server-side storage available to outboxd that outlives a slot (rule R8).
+/// Records the slot's name in the publication's comment, if the role owns the publication.
 ///
 /// # Errors
 /// Fails only if the session is lost, or on another temporary error.
@@ -122,10 +121,11 @@ pub async fn remember_slot(
     ignore_deferrable_error(execute_publication_change(database, options, OPERATION, &sql).await)
 }
 
-/// Ignores a comment update that the server has refused for whatever reason, such as a ban on DDL,
+/// Ignores an update of the state that its store has refused for whatever reason, such as a ban on DDL,
 /// or that has found it read-only or the publication locked. The update can be made later.
 pub(crate) fn ignore_deferrable_error(result: Result<(), SourceError>) -> Result<(), SourceError> {
     match result {
+        Err(SourceError::Unusable(_)) => Ok(()),
         Err(error) if matches!(error.sqlstate(), Some("25006" | "55P03")) => Ok(()),
         Err(error) if error.sqlstate().is_some() && !error.class().is_transient() => Ok(()),
         outcome => outcome,

@@ -8,9 +8,7 @@ use std::sync::Arc;
 use postgres_protocol::escape::escape_literal;
 
 use super::identity;
-use super::publication::{
-    execute_publication_change, ignore_deferrable_error, publication_lock_sql, wrap_in_do_block,
-};
+use super::publication::{publication_lock_sql, wrap_in_do_block};
 use crate::model::{ConnectorIdentity, PublicationName, SlotName};
 use crate::source::postgres::{
     APPLICATION_NAME, Database, PublicationFacts, SourceError, SourceOptions,
@@ -23,7 +21,7 @@ pub(crate) struct SlotOwner {
     pub(crate) reader_pid: Option<i32>,
     /// That instance's connector, unless it runs an earlier release.
     pub(crate) reader: Option<ConnectorIdentity>,
-    /// The connector on record, and the publication that has the record.
+    /// The connector on record, and a description of the place that has the record.
     pub(crate) recorded: Option<(ConnectorIdentity, String)>,
     /// Set by a caller whose own identity is on record, down to the spelling of its settings.
     pub(crate) is_recorded_exactly: bool,
@@ -41,7 +39,7 @@ pub(crate) struct RecordedSlot {
 
 const RECORD_START: &str = "outboxd connector of ";
 
-fn record_prefix(slot: &SlotName) -> String {
+pub(crate) fn owner_record_prefix(slot: &SlotName) -> String {
     format!("{RECORD_START}{slot}: ")
 }
 
@@ -50,21 +48,25 @@ fn parse_record(part: &str) -> Option<(SlotName, ConnectorIdentity)> {
     Some((SlotName::new(slot).ok()?, ConnectorIdentity::parse(owner)?))
 }
 
+/// Returns the slots whose connector a comment has on record.
+pub(crate) fn recorded_owners(comment: &str) -> Vec<(SlotName, ConnectorIdentity)> {
+    comment
+        .split([';', '\n'])
+        .filter_map(parse_record)
+        .collect()
+}
+
 impl PublicationFacts {
     /// Returns whether the comment has a connector on record for this slot.
     pub(crate) fn records_owner(&self, slot: &SlotName) -> bool {
         let comment = self.comment.as_deref().unwrap_or_default();
-        comment.contains(&record_prefix(slot))
+        comment.contains(&owner_record_prefix(slot))
     }
 }
 
 /// Returns the statement that records a slot's connector in the publication's comment.
-pub(crate) fn owner_record_sql(
-    options: &SourceOptions,
-    owner: &ConnectorIdentity,
-    may_replace: bool,
-) -> String {
-    let prefix = record_prefix(&options.slot);
+pub(crate) fn owner_record_sql(options: &SourceOptions, owner: &ConnectorIdentity) -> String {
+    let prefix = owner_record_prefix(&options.slot);
     wrap_in_do_block(&format!(
         "DECLARE recording text;
 BEGIN
@@ -73,17 +75,12 @@ BEGIN
     SELECT format('COMMENT ON PUBLICATION %I IS %L', pubname, concat_ws('; ', nullif(ltrim(kept, '; '), ''), '{prefix}{owner}'))
     FROM pg_catalog.pg_publication, pg_catalog.obj_description(oid, 'pg_publication') AS comment,
          pg_catalog.regexp_replace(comment, '(; )?{prefix}[^;[:space:]]*', '', 'g') AS kept
-    WHERE pubname = {publication}{condition}
+    WHERE pubname = {publication}
   LOOP EXECUTE recording; END LOOP;
 END",
         lock = publication_lock_sql(options),
         publication = escape_literal(options.publication.as_str()),
-        condition = if may_replace {
-            ""
-        } else {
-            " AND kept IS NOT DISTINCT FROM comment"
-        },
-    ))
+        ))
 }
 
 impl Database {
@@ -103,7 +100,7 @@ impl Database {
              ORDER BY p.pubname <> $3, p.pubname LIMIT 1",
             identity::keys_sql()
         );
-        let pattern = format!("{}([^;[:space:]]*)", record_prefix(&options.slot));
+        let pattern = format!("{}([^;[:space:]]*)", owner_record_prefix(&options.slot));
         let (slot, publication) = (options.slot.as_str(), options.publication.as_str());
         let operation = "looking up the connector of the replication slot";
         let rows = self
@@ -114,7 +111,10 @@ impl Database {
             reader: identity::decode(row.get(1)),
             recorded: (row.get::<_, Option<&str>>(2))
                 .and_then(ConnectorIdentity::parse)
-                .zip(row.get(3)),
+                .zip(
+                    row.get::<_, Option<&str>>(3)
+                        .map(|name| format!("the comment on publication {name}")),
+                ),
             is_recorded_exactly: false,
         });
         Ok(owner.unwrap_or_default())
@@ -133,7 +133,7 @@ impl Database {
                 continue;
             };
             let comment = Arc::<str>::from(row.get::<_, &str>(1));
-            let records = comment.split([';', '\n']).filter_map(parse_record);
+            let records = recorded_owners(&comment).into_iter();
             slots.extend(records.map(|(name, owner)| RecordedSlot {
                 name,
                 owner,
@@ -155,19 +155,5 @@ impl Database {
             .iter()
             .filter_map(|row| SlotName::new(row.get::<_, &str>(0)).ok())
             .collect())
-    }
-
-    /// Records the slot's connector, unless the publication is locked or the role does not own it.
-    pub(crate) async fn record_slot_owner(
-        &self,
-        options: &SourceOptions,
-        owner: &ConnectorIdentity,
-        may_replace: bool,
-    ) -> Result<(), SourceError> {
-        let record = owner_record_sql(options, owner, may_replace);
-        // A synchronous commit could be blocked by a standby, and delivery with it.
-        let sql = format!("SET LOCAL synchronous_commit = local; {record}");
-        let operation = "recording the connector in the publication's comment";
-        ignore_deferrable_error(execute_publication_change(self, options, operation, &sql).await)
     }
 }

@@ -37,10 +37,10 @@ fn empty_database_gets_all_steps_in_order() {
         marker_sql.contains("'outboxd slot=claims_outbox_slot'"),
         "{marker_sql}"
     );
-    let ownership_sql = statements.remove(statements.len() - 2);
+    let store_sql = statements.remove(statements.len() - 2);
     assert!(
-        ownership_sql.contains(r#"ALTER PUBLICATION "claims_outbox_pub" OWNER TO "debezium";"#),
-        "{ownership_sql}"
+        store_sql.contains(r#"ALTER PUBLICATION "outboxd_state_debezium" OWNER TO "debezium";"#),
+        "{store_sql}"
     );
     assert_eq!(
         statements,

@@ -14,7 +14,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::ids::IdHash;
 use crate::relay::gaps::ledger::{BackfillState, Gap, GapScope, Skipped};
 use crate::relay::gaps::resolve::audit::GapAudit;
-use crate::relay::gaps::wal::{Gaps, Stored};
+use crate::relay::gaps::wal::{Gaps, WalStore};
 use crate::relay::offsets::{self, DebeziumOffset, OffsetLookup};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::source::postgres::{
@@ -73,11 +73,15 @@ impl GapAudit {
             (gap.since.xid, gap.scope) = (None, None);
         }
         let events = StoredEvents::Wal(config);
-        let comment = now
-            .publication
-            .as_ref()
-            .and_then(|it| it.comment.as_deref());
-        let mut skipped = Stored::parse(comment, &source.slot).gaps.ledger.skipped;
+        let store = stream.map_or_else(
+            || WalStore::for_command(config),
+            |gaps| gaps.store().clone(),
+        );
+        let state = store.read(&database).await?;
+        if let Some(unavailable) = state.wait() {
+            return Err(unavailable.into());
+        }
+        let mut skipped = state.stored.gaps.ledger.skipped;
         skipped.push(Skipped {
             event: gap.skipped.clone(),
             ..Skipped::default()

@@ -11,7 +11,7 @@ use crate::model::{Cause, GapPeriod, GapState, advice};
 use crate::relay::audit::AuditLimits;
 use crate::relay::gaps::ledger::{Gap, routing_hash};
 use crate::relay::gaps::resolve::outcome::GapOutcome;
-use crate::relay::gaps::wal::Gaps;
+use crate::relay::gaps::wal::{Gaps, WalStore};
 use crate::relay::wal::findings::exclusions;
 use crate::relay::wal::{FormerPublication, FormerSlots};
 use crate::source::postgres::{Database, SourceError, StreamFacts};
@@ -41,15 +41,16 @@ pub(crate) struct ExpectedGap {
 impl GapForecast {
     pub(crate) async fn of_wal(
         database: &Database,
-        config: &PostgresSettings,
+        store: &WalStore,
         stream: &StreamFacts,
     ) -> Result<Self, SourceError> {
-        let detection = Gaps::detached(config);
+        let config = store.config();
+        let detection = Gaps::detached(store);
         detection.set_facts(stream, exclusions(stream, config));
         let gaps = Box::pin(detection.rehearse_start(database)).await?;
 
         let mut expected = Vec::new();
-        if !gaps.is_empty() && !Box::pin(has_newer_state(database, config, stream)).await? {
+        if !gaps.is_empty() && !Box::pin(has_newer_state(database, store, stream)).await? {
             for gap in gaps {
                 expected.extend(Box::pin(ExpectedGap::examine(config, gap)).await);
             }
@@ -64,12 +65,12 @@ impl GapForecast {
 /// Returns whether a start would first take over the state of another slot or publication.
 async fn has_newer_state(
     database: &Database,
-    config: &PostgresSettings,
+    store: &WalStore,
     stream: &StreamFacts,
 ) -> Result<bool, SourceError> {
-    let slots = FormerSlots::find_for_start(database, config, stream).await?;
-    Ok(slots.has_predecessor(stream, &config.source)
-        || FormerPublication::find(database, config, stream)
+    let slots = FormerSlots::find_for_start(database, store, stream).await?;
+    Ok(slots.has_predecessor(stream, &store.config().source)
+        || FormerPublication::find(database, store, stream)
             .await?
             .is_some())
 }

@@ -72,7 +72,8 @@ impl Tracker {
         Some(switch.end)
     }
 
-    /// Returns whether a relay may have read the slot with a role that could not store its position.
+    /// Returns whether a relay may have read the slot without storing its position: one with another
+    /// role, or, after a rollback, one that does not know the store.
     fn may_have_unrecorded_reader(&self, now: &Observation) -> bool {
         let Some(checkpoint) = self.stored_checkpoint() else {
             return false;
@@ -87,7 +88,8 @@ impl Tracker {
         let has_new_role = checkpoint
             .role
             .is_some_and(|role| role != self.settings.role);
-        has_new_owner || has_new_role
+        let is_apart = self.ledger.stored().is_some_and(Stored::is_apart);
+        has_new_owner || has_new_role || is_apart
     }
 
     /// Returns the gap that a judgement calls for.

@@ -39,7 +39,6 @@ impl Server {
                 since: 1,
             },
             publication: Some(ObservedPublication {
-                comment: None,
                 may_alter: can_store,
                 fingerprint: PublicationFingerprint {
                     publication: (1, 5),

@@ -1,0 +1,488 @@
+//! Selects the store of a slot's state, and reads and changes it (rule R7).
+//!
+//! The store is the first of these that the connector has:
+//!
+//! 1. The publication's comment, if the role owns the publication.
+//! 2. The comment of an empty publication that the role owns. `setup` creates it in want of a topic.
+//! 3. The offsets `topic` that the settings name.
+//!
+//! The catalog comes before the settings, so that replicas and commands agree even if their files do
+//! not. A read `merge`s the other stores in, and the next write thereby moves the `state`.
+
+mod merge;
+mod records;
+mod state;
+mod topic;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::time::timeout;
+
+pub(crate) use state::{Access, Place, State};
+
+use super::Stored;
+use crate::config::PostgresSettings;
+use crate::model::SlotName;
+use crate::relay::state::StateRecord;
+use crate::relay::state::comment::CommentRecord;
+use crate::relay::state::topic::{FORMER_TIMEOUT, TopicRecord};
+use crate::sink::TransactionSetupError;
+use crate::source::postgres::{Comment, SlotSession, SourceError, StateComments, StreamFacts};
+use merge::merge;
+use topic::{Content, Search, StateTopic};
+
+/// The number of attempts to change the state. Connectors that share a publication and start
+/// together each lose one attempt to every other.
+const MAX_ATTEMPTS: usize = 200;
+/// The time for which a start waits for the topic if it can go on without it.
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Who changes the state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Writer {
+    /// The process that reads the slot or is about to, or that has claimed it.
+    Reader,
+    /// A command, a standby, or a process that has released the slot.
+    Other,
+}
+
+/// A shared handle to a connector's stores. It remembers the topic's content.
+#[derive(Clone)]
+pub(crate) struct WalStore(Arc<Shared>);
+
+struct Shared {
+    config: PostgresSettings,
+    is_command: bool,
+    /// The connector's role, if sessions have another one.
+    role: Option<String>,
+    /// Whether the sink has offsets topics.
+    has_topics: bool,
+    /// The store at the last read, and whether it can take writes.
+    selected: Mutex<(Place, bool)>,
+
+    /// Held during each use of the topic.
+    turn: tokio::sync::Mutex<()>,
+    content: Mutex<Option<Content>>,
+    /// The error of the last read of the topic.
+    failure: Mutex<Option<TransactionSetupError>>,
+    /// Whether the last preflight has given up on the topic early.
+    was_hurried: AtomicBool,
+}
+
+impl WalStore {
+    pub(super) fn for_delivery(config: &PostgresSettings) -> Self {
+        Self::new(config, false, None)
+    }
+
+    /// Returns a store that reads the topic only once.
+    pub(crate) fn for_command(config: &PostgresSettings) -> Self {
+        Self::new(config, true, None)
+    }
+
+    /// Like [`Self::for_command`], for the session of an administrator.
+    pub(crate) fn for_setup(config: &PostgresSettings) -> Self {
+        Self::new(config, true, Some(config.source.user.clone()))
+    }
+
+    fn new(config: &PostgresSettings, is_command: bool, role: Option<String>) -> Self {
+        let topic = config.offsets.position_topic();
+        Self(Arc::new(Shared {
+            config: config.clone(),
+            is_command,
+            role,
+            has_topics: TopicRecord::open(config, topic, &Value::Null).is_some(),
+            selected: Mutex::new((Place::Publication(config.source.publication.clone()), true)),
+            turn: tokio::sync::Mutex::default(),
+            content: Mutex::default(),
+            failure: Mutex::default(),
+            was_hurried: AtomicBool::new(false),
+        }))
+    }
+
+    pub(crate) fn config(&self) -> &PostgresSettings {
+        &self.0.config
+    }
+
+    fn slot(&self) -> &SlotName {
+        &self.0.config.source.slot
+    }
+
+    /// Returns whether the settings provide a store for a role that owns no publication.
+    pub(crate) fn has_named_topic(&self) -> bool {
+        self.0.has_topics && self.0.config.names_offsets_topic
+    }
+
+    /// Returns the store as of the last read.
+    pub(crate) fn place(&self) -> Place {
+        self.0.selected.lock().0.clone()
+    }
+
+    pub(crate) fn is_topic(&self) -> bool {
+        matches!(self.place(), Place::Topic(_))
+    }
+
+    /// Returns whether the last read has found a store, even one that is unavailable.
+    pub(crate) fn can_store(&self) -> bool {
+        self.0.selected.lock().1
+    }
+
+    // === Reading ===
+
+    /// Returns the state. A running connector does not wait for the brokers here, but uses what the
+    /// topic had at the last [refresh](Self::refresh) or write.
+    pub(crate) async fn read(&self, database: &dyn SlotSession) -> Result<State, SourceError> {
+        if self.0.is_command && !self.has_tried_topic() {
+            return self.refresh(database).await;
+        }
+        let comments = self.comments(database).await?;
+        Ok(self.state(&comments, self.0.is_command))
+    }
+
+    /// [Reads](Self::read) the state, and [attaches](State::attach_to) it to the facts.
+    pub(crate) async fn attach(
+        &self,
+        database: &dyn SlotSession,
+        stream: &mut StreamFacts,
+    ) -> Result<State, SourceError> {
+        let state = self.read(database).await?;
+        state.attach_to(stream, self.slot());
+        Ok(state)
+    }
+
+    /// Returns the current state, for which it may have to wait for the brokers.
+    pub(crate) async fn refresh(&self, database: &dyn SlotSession) -> Result<State, SourceError> {
+        self.refresh_within(database, None).await
+    }
+
+    /// Attaches the current state for a preflight. Without a usable slot, the preflight has a position
+    /// to hold first, and only its next attempt waits for slow brokers.
+    pub(in crate::relay) async fn attach_for_start(
+        &self,
+        database: &dyn SlotSession,
+        stream: &mut StreamFacts,
+    ) -> Result<State, SourceError> {
+        let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
+        let is_hurried = !has_slot && !self.0.was_hurried.load(Ordering::Relaxed);
+        let limit = is_hurried.then_some(PROMPT_TIMEOUT);
+        let state = self.refresh_within(database, limit).await?;
+
+        let has_given_up = is_hurried && !state.is_known();
+        self.0.was_hurried.store(has_given_up, Ordering::Relaxed);
+        state.attach_to(stream, self.slot());
+        Ok(state)
+    }
+
+    async fn refresh_within(
+        &self,
+        database: &dyn SlotSession,
+        limit: Option<Duration>,
+    ) -> Result<State, SourceError> {
+        let comments = self.comments(database).await?;
+        let limit = match self.select(&comments) {
+            Place::Topic(_) => limit,
+            _ if !self.may_have_left_topic(&comments) => return Ok(self.state(&comments, true)),
+            _ if self.0.is_command => Some(FORMER_TIMEOUT),
+            _ => Some(PROMPT_TIMEOUT),
+        };
+
+        let load = Box::pin(self.load_topic(database));
+        match limit {
+            None => load.await?,
+            Some(limit) => timeout(limit, load).await.unwrap_or_else(|_| {
+                let reason = "the brokers have not answered yet".to_owned();
+                *self.0.failure.lock() = Some(TransactionSetupError::Transient(reason));
+                Ok(())
+            })?,
+        }
+
+        // The comments may have changed during the wait.
+        Ok(self.state(&self.comments(database).await?, true))
+    }
+
+    /// Returns whether the topic has to be read as a former store.
+    fn may_have_left_topic(&self, comments: &StateComments) -> bool {
+        if self.has_tried_topic() {
+            return self.has_state_in_topic();
+        }
+
+        // A new state publication may replace a topic that the settings no longer name.
+        let is_new = matches!(self.select(comments), Place::StatePublication(_))
+            && !self.parts(comments, self.slot()).0.has_checkpoint();
+        self.has_named_topic() || self.0.has_topics && is_new
+    }
+
+    fn has_tried_topic(&self) -> bool {
+        self.0.content.lock().is_some() || self.0.failure.lock().is_some()
+    }
+
+    pub(super) fn has_state_in_topic(&self) -> bool {
+        let content = self.0.content.lock();
+        content
+            .as_ref()
+            .is_some_and(|content| !content.text.is_empty())
+    }
+
+    /// Returns whether the last read of the topic has failed, although another may succeed.
+    pub(super) fn is_topic_unread(&self) -> bool {
+        matches!(
+            *self.0.failure.lock(),
+            Some(TransactionSetupError::Transient(_))
+        )
+    }
+
+    /// Reads the topic, and remembers its content or the brokers' error.
+    pub(super) async fn load_topic(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        let comments = self.comments(database).await?;
+        let search = match self.select(&comments) {
+            Place::Publication(_) | Place::Nowhere => Search::None,
+            _ if database
+                .idle_slots()
+                .await?
+                .iter()
+                .any(|slot| slot != self.slot()) =>
+            {
+                Search::OtherSlots
+            }
+            _ => Search::IfMissing,
+        };
+
+        let _turn = self.0.turn.lock().await;
+        let topic = self.topic(&comments);
+        let mut result = topic.load(search).await;
+
+        // An empty topic shows that no gap is open only if the connector could have stored one.
+        let is_selected = matches!(self.select(&comments), Place::Topic(_));
+        if result.is_ok() && self.0.is_command && is_selected && !self.has_state_in_topic() {
+            result = async { topic.state_record()?.check_writable().await }.await;
+        }
+        *self.0.failure.lock() = result.err();
+        Ok(())
+    }
+
+    async fn comments(&self, database: &dyn SlotSession) -> Result<StateComments, SourceError> {
+        let role = self.0.role.as_deref();
+        database.state_comments(&self.0.config.source, role).await
+    }
+
+    fn topic<'t>(&'t self, server: &'t StateComments) -> StateTopic<'t> {
+        StateTopic {
+            config: &self.0.config,
+            server,
+            content: &self.0.content,
+        }
+    }
+
+    fn select(&self, comments: &StateComments) -> Place {
+        let config = self.config();
+        let configured = &config.source.publication;
+        match writable(comments) {
+            Some(own) if own.publication != *configured => {
+                Place::StatePublication(own.publication.clone())
+            }
+            Some(_) => Place::Publication(configured.clone()),
+            None if comments.configured.is_none() => Place::Publication(configured.clone()),
+            None if self.has_named_topic() => {
+                Place::Topic(config.offsets.position_topic().to_owned())
+            }
+            None => Place::Nowhere,
+        }
+    }
+
+    /// Returns what the selected store says about a slot, and what the others say.
+    fn parts(&self, comments: &StateComments, slot: &SlotName) -> (Stored, Vec<Stored>) {
+        let selected = writable(comments).map(|comment| &comment.publication);
+        let mut current = Stored::default();
+        let mut formers = Vec::new();
+        for comment in comments.own.iter().chain(&comments.configured) {
+            let stored = Stored::parse(comment.text.as_deref(), slot);
+            if Some(&comment.publication) == selected {
+                current = stored;
+            } else {
+                formers.push(stored);
+            }
+        }
+
+        if let Some(content) = self.topic(comments).known() {
+            let others = content.others.iter().flatten();
+            formers.extend(others.map(|text| Stored::parse(Some(text), slot)));
+
+            let stored = Stored::parse(Some(&content.text), slot);
+            match self.select(comments) {
+                Place::Topic(_) => current = stored,
+                _ => formers.push(stored),
+            }
+        }
+        (current, formers)
+    }
+
+    /// Unless the state `must_be_current`, the topic's last content stands in after a failed read.
+    fn state(&self, comments: &StateComments, must_be_current: bool) -> State {
+        let (current, formers) = self.parts(comments, self.slot());
+        let mut stored = merge(&current, &formers);
+        if let Some(Comment {
+            text: Some(text), ..
+        }) = &comments.configured
+        {
+            stored.apply_upgrade_note(text, self.slot());
+        }
+
+        let place = self.select(comments);
+        let has_content = self.topic(comments).known().is_some();
+        let failure = self.0.failure.lock().clone();
+        let access = match (&place, failure) {
+            (Place::Nowhere, _) => Access::NoStore,
+            (Place::Publication(_) | Place::StatePublication(_), _) => Access::Writable,
+            (_, Some(TransactionSetupError::Transient(_))) if has_content && !must_be_current => {
+                Access::Writable
+            }
+            (_, Some(TransactionSetupError::Transient(reason))) => Access::Unavailable(reason),
+            (_, Some(refusal)) => Access::Denied(refusal.to_string()),
+            (_, None) if has_content => Access::Writable,
+            (_, None) => Access::Unavailable("it has not been read yet".to_owned()),
+        };
+
+        let can_store = matches!(access, Access::Writable | Access::Unavailable(_));
+        *self.0.selected.lock() = (place.clone(), can_store);
+        State {
+            stored,
+            place,
+            access,
+        }
+    }
+
+    // === Writing ===
+
+    /// Applies a change to the stored state, and returns the result. `change` is called again if
+    /// another process changes the state in the meantime, so it must be idempotent.
+    ///
+    /// # Errors
+    /// Fails with a transient error if the brokers are unavailable, and with
+    /// [`SourceError::Unusable`] if they refuse the topic or there is no store.
+    pub(crate) async fn update(
+        &self,
+        database: &dyn SlotSession,
+        mut change: impl FnMut(&mut Stored) + Send,
+    ) -> Result<Stored, SourceError> {
+        let writer = if self.0.is_command {
+            Writer::Other
+        } else {
+            Writer::Reader
+        };
+        Box::pin(self.write(database, writer, &mut change)).await
+    }
+
+    /// Like [`Self::update`], while another process may be reading the slot. In the topic, the change
+    /// is lost if that process writes at the same time.
+    pub(super) async fn amend(
+        &self,
+        database: &dyn SlotSession,
+        mut change: impl FnMut(&mut Stored) + Send,
+    ) -> Result<Stored, SourceError> {
+        Box::pin(self.write(database, Writer::Other, &mut change)).await
+    }
+
+    async fn write(
+        &self,
+        database: &dyn SlotSession,
+        writer: Writer,
+        change: &mut (dyn FnMut(&mut Stored) + Send),
+    ) -> Result<Stored, SourceError> {
+        if self.0.is_command {
+            self.read(database).await?;
+        }
+
+        for _ in 0..MAX_ATTEMPTS {
+            let comments = self.comments(database).await?;
+            let written = if let Some(found) = writable(&comments) {
+                let source = &self.0.config.source;
+                let record = CommentRecord {
+                    database,
+                    source,
+                    found,
+                };
+                let old = record.read().await?.unwrap_or_default();
+                let (stored, is_changed) = self.apply(&comments, writer, change);
+                let is_stored =
+                    !is_changed || record.write(&stored.write_into(&old, self.slot())).await?;
+                is_stored.then_some(stored)
+            } else if self.has_named_topic() {
+                let write = self.write_topic(&comments, writer, change).await;
+                write.map_err(|error| match error {
+                    TransactionSetupError::Transient(reason) => SourceError::NotYet(reason),
+                    refusal => SourceError::Unusable(refusal.to_string()),
+                })?
+            } else {
+                return Err(SourceError::Unusable(format!(
+                    "role {} has no store for the connector's state; `outboxd setup FILE` prints the statement that creates one",
+                    self.0.config.source.user
+                )));
+            };
+
+            if let Some(stored) = written {
+                return Ok(stored);
+            }
+        }
+        Err(SourceError::NotYet(format!(
+            "{} keeps changing",
+            self.place()
+        )))
+    }
+
+    /// Returns `None` if the change has to be made again.
+    async fn write_topic(
+        &self,
+        comments: &StateComments,
+        writer: Writer,
+        change: &mut (dyn FnMut(&mut Stored) + Send),
+    ) -> Result<Option<Stored>, TransactionSetupError> {
+        let _turn = self.0.turn.lock().await;
+        let topic = self.topic(comments);
+        topic.load(Search::IfMissing).await?;
+        *self.0.failure.lock() = None;
+
+        let (stored, is_changed) = self.apply(comments, writer, change);
+        if !is_changed {
+            return Ok(Some(stored));
+        }
+        let text = stored.write_into("", self.slot());
+        topic.write(text.clone(), writer).await?;
+
+        // A command reports success only once it has seen that its amendment counts.
+        if self.0.is_command {
+            topic.load(Search::IfMissing).await?;
+        }
+        let is_stored = topic.known().is_some_and(|content| content.text == text);
+        Ok(is_stored.then_some(stored))
+    }
+
+    /// Returns the changed state, and whether it differs from what the selected store has.
+    fn apply(
+        &self,
+        comments: &StateComments,
+        writer: Writer,
+        change: &mut (dyn FnMut(&mut Stored) + Send),
+    ) -> (Stored, bool) {
+        let State {
+            mut stored, place, ..
+        } = self.state(comments, false);
+        change(&mut stored);
+
+        if writer == Writer::Reader || !stored.is_apart() {
+            let is_apart = !matches!(place, Place::Publication(_));
+            stored.origin.publication =
+                is_apart.then(|| self.0.config.source.publication.to_string());
+        }
+        let is_changed = stored != self.parts(comments, self.slot()).0;
+        (stored, is_changed)
+    }
+}
+
+/// Returns the first comment that the role can write.
+fn writable(comments: &StateComments) -> Option<&Comment> {
+    let mut all = comments.configured.iter().chain(&comments.own);
+    all.find(|comment| comment.may_write)
+}

@@ -1,0 +1,114 @@
+//! Combines what a connector's current and former stores say about a slot.
+//!
+//! A former store is never changed, since the role can usually no longer write it. Each store
+//! instead lists the gaps that it has taken from others, so that a closed gap does not open again.
+
+use crate::relay::gaps::ledger::Gap;
+use crate::relay::gaps::wal::Stored;
+
+/// The number of taken gaps that a store remembers.
+const MAX_TAKEN: usize = 64;
+
+/// Returns the state with the latest position, and with every gap that no store has closed.
+pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
+    let all = || std::iter::once(current).chain(formers);
+    let mut latest = current;
+    for former in formers {
+        if is_later(former, latest) {
+            latest = former;
+        }
+    }
+
+    let mut merged = latest.clone();
+    merged.is_marked = all().any(|stored| stored.is_marked);
+    merged.owner = merged
+        .owner
+        .or_else(|| all().find_map(|stored| stored.owner.clone()));
+    merged.gaps.exactly_once = all().any(|stored| stored.gaps.exactly_once);
+
+    let is_closed = |gap: &Gap| all().any(|stored| has_closed(stored, gap));
+    for gap in all().flat_map(|stored| &stored.gaps.open) {
+        if !has_gap(&merged, gap) && !is_closed(gap) {
+            merged.gaps.put(gap);
+        }
+    }
+    merged.gaps.open.retain(|gap| !is_closed(gap));
+
+    let taken = &mut merged.origin.taken;
+    for gap in formers.iter().flat_map(|stored| &stored.gaps.open) {
+        if !taken.contains(&(gap.id, gap.until_xid)) {
+            taken.push((gap.id, gap.until_xid));
+        }
+    }
+    taken.drain(..taken.len().saturating_sub(MAX_TAKEN));
+    merged
+}
+
+fn is_later(former: &Stored, current: &Stored) -> bool {
+    match (&former.gaps.checkpoint, &current.gaps.checkpoint) {
+        // A failover or a restore can take positions back, but not the time.
+        (Some(theirs), Some(own)) => {
+            former.is_ahead_of(current) && theirs.mark.time >= own.mark.time
+        }
+        (Some(_), None) => true,
+        (None, _) => current.is_blank() && !former.is_blank(),
+    }
+}
+
+fn has_gap(stored: &Stored, gap: &Gap) -> bool {
+    stored.gaps.open.iter().any(|open| open.id == gap.id)
+}
+
+/// A gap that was extended since it was taken counts as another one.
+fn has_closed(stored: &Stored, gap: &Gap) -> bool {
+    stored.origin.taken.contains(&(gap.id, gap.until_xid)) && !has_gap(stored, gap)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn open(stored: &mut Stored, id: u64, until_xid: u32) {
+        stored.gaps.put(&Gap {
+            id,
+            until_xid,
+            ..Gap::default()
+        });
+    }
+
+    fn moved(to: &Stored, from: &Stored) -> Stored {
+        merge(to, std::slice::from_ref(from))
+    }
+
+    fn ids(stored: &Stored) -> Vec<u64> {
+        stored.gaps.open.iter().map(|gap| gap.id).collect()
+    }
+
+    #[test]
+    fn open_gaps_move_there_and_back_and_closed_ones_stay_closed() {
+        let mut comment = Stored::default();
+        open(&mut comment, 1, 10);
+
+        let mut topic = moved(&Stored::default(), &comment);
+        assert!(topic.gaps.close(1));
+        open(&mut topic, 2, 20);
+        assert_eq!(ids(&moved(&topic, &comment)), [2]);
+
+        let mut comment = moved(&comment, &topic);
+        assert_eq!(ids(&comment), [2]);
+        comment.gaps.close(2);
+        assert!(ids(&moved(&comment, &topic)).is_empty());
+    }
+
+    #[test]
+    fn gap_that_a_former_store_has_extended_is_open_again() {
+        let mut comment = Stored::default();
+        open(&mut comment, 1, 10);
+        let mut topic = moved(&Stored::default(), &comment);
+        topic.gaps.close(1);
+
+        open(&mut comment, 1, 11);
+
+        assert_eq!(ids(&moved(&topic, &comment)), [1]);
+    }
+}

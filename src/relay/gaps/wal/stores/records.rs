@@ -1,0 +1,109 @@
+//! Which slots are in use, and by which connectors (rules R8 and R17).
+
+use super::WalStore;
+use super::merge::merge;
+use crate::model::PublicationName;
+use crate::source::postgres::{
+    RecordedSlot, SlotSession, SourceError, StreamFacts, ignore_deferrable_error, recorded_owners,
+};
+
+impl WalStore {
+    /// Records that the slot exists, which tells its loss from a first start. If the store refuses that
+    /// or is locked, a later check tries again.
+    pub(crate) async fn mark_slot(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        let update = self.update(database, |stored| stored.is_marked = true);
+        ignore_deferrable_error(update.await.map(drop))
+    }
+
+    /// Marks a slot that has replaced its predecessor without a loss, and forgets that one's position.
+    pub(crate) async fn mark_replaced_slot(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<(), SourceError> {
+        let update = self.update(database, |stored| {
+            stored.is_marked = true;
+            stored.forget_position();
+        });
+        ignore_deferrable_error(update.await.map(drop))
+    }
+
+    /// Returns whether to mark a slot that another tool has created. The marker also asserts that the
+    /// publication predates the slot.
+    pub(in crate::relay) fn should_mark(&self, stream: &StreamFacts) -> bool {
+        let mut publication = stream.publication.iter();
+        self.can_store()
+            && publication
+                .any(|facts| facts.older_than_slot == Some(true) && !facts.marks(self.slot()))
+    }
+
+    /// Records the slot's connector, unless the store refuses that or is locked.
+    pub(crate) async fn record_owner(
+        &self,
+        database: &dyn SlotSession,
+        may_replace: bool,
+    ) -> Result<(), SourceError> {
+        let update = self.update(database, |stored| {
+            if may_replace || stored.owner.is_none() {
+                stored.owner = Some(self.config().identity());
+            }
+        });
+        ignore_deferrable_error(update.await.map(drop))
+    }
+
+    /// Takes the slot over from another connector.
+    pub(crate) async fn replace_owner(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<(), SourceError> {
+        let update = self.update(database, |stored| {
+            stored.owner = Some(self.config().identity())
+        });
+        update.await.map(drop)
+    }
+
+    /// Returns the slots whose connector is on record in any comment of the database, or in the topic
+    /// as it was last read.
+    pub(in crate::relay) async fn recorded_slots(
+        &self,
+        database: &dyn SlotSession,
+    ) -> Result<Vec<RecordedSlot>, SourceError> {
+        let configured = &self.config().source.publication;
+        let mut slots = database.recorded_slots().await?;
+        let comments = self.comments(database).await?;
+        slots.retain(|slot| {
+            comments
+                .own
+                .iter()
+                .all(|own| own.publication != slot.publication)
+        });
+
+        let topic = self.topic(&comments).known().unwrap_or_default();
+        let texts = comments.own.iter().flat_map(|comment| &comment.text);
+        let texts = texts
+            .chain([&topic.text])
+            .chain(topic.others.iter().flatten());
+        for (name, owner) in texts.flat_map(|text| recorded_owners(text)) {
+            let (current, formers) = self.parts(&comments, &name);
+            let stored = merge(&current, &formers);
+            let publication = stored
+                .origin
+                .publication
+                .as_deref()
+                .map(PublicationName::new);
+            let publication = publication
+                .and_then(Result::ok)
+                .unwrap_or_else(|| configured.clone());
+
+            slots.retain(|slot| {
+                slot.name != name || ![configured, &publication].contains(&&slot.publication)
+            });
+            slots.push(RecordedSlot {
+                comment: stored.write_into("", &name).into(),
+                owner: stored.owner.unwrap_or(owner),
+                name,
+                publication,
+            });
+        }
+        Ok(slots)
+    }
+}

@@ -1,0 +1,122 @@
+//! The result of reading a connector's stores.
+
+use std::fmt;
+
+use crate::model::finding::Finding;
+use crate::model::{Cause, PublicationName, SlotName, advice, sql};
+use crate::relay::gaps::wal::Stored;
+use crate::source::postgres::{SourceOptions, StreamFacts, state_publication_sql};
+
+/// The store to which a connector writes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Place {
+    /// The comment of the configured publication, which the role owns or has yet to create.
+    Publication(PublicationName),
+    /// The comment of an empty publication that the role owns.
+    StatePublication(PublicationName),
+    Topic(String),
+    Nowhere,
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Publication(name) | Self::StatePublication(name) => {
+                write!(formatter, "the comment on publication {name}")
+            }
+            Self::Topic(name) => write!(formatter, "topic {name}"),
+            Self::Nowhere => formatter.write_str("a publication's comment"),
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Access {
+    Writable,
+    NoStore,
+    /// The brokers refuse the topic for this reason. The connector runs as if it had no store.
+    Denied(String),
+    /// The topic cannot be read at the moment.
+    Unavailable(String),
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct State {
+    /// What the readable stores say. It may be incomplete unless the state [is known](Self::is_known).
+    pub(crate) stored: Stored,
+    pub(crate) place: Place,
+    pub(crate) access: Access,
+}
+
+impl State {
+    pub(crate) fn can_store(&self) -> bool {
+        self.access == Access::Writable
+    }
+
+    pub(crate) const fn is_known(&self) -> bool {
+        matches!(self.access, Access::Writable | Access::NoStore)
+    }
+
+    /// Puts the state where findings look for it: into the facts about the publication's comment.
+    pub(crate) fn attach_to(&self, stream: &mut StreamFacts, slot: &SlotName) {
+        let Some(publication) = &mut stream.publication else {
+            return;
+        };
+
+        // The topic outlives a database that is rebuilt, so its marker does not hold back a new slot.
+        // Its checkpoint opens a gap instead.
+        let mut stored = self.stored.clone();
+        stored.is_marked &= stream.slot.is_some() || !matches!(self.place, Place::Topic(_));
+
+        let comment = publication.comment.as_deref().unwrap_or_default();
+        publication.comment = Some(stored.write_into(comment, slot));
+    }
+
+    /// Says why gaps are not stored, or cannot be listed.
+    pub(crate) fn finding(&self, source: &SourceOptions) -> Option<Finding> {
+        let reason = match &self.access {
+            Access::Writable => return None,
+            Access::NoStore => format!(
+                "role {} does not own publication {}, and the settings name no offsets topic",
+                source.user, source.publication
+            ),
+            Access::Denied(reason) => reason.clone(),
+            Access::Unavailable(reason) => {
+                let finding = Finding::unknown(
+                    format!(
+                        "Cannot tell whether a gap is open, because {} is unavailable: {reason}.",
+                        self.place
+                    ),
+                    advice("check the connection to the brokers"),
+                );
+                return Some(finding.with_cause(Cause::BrokerUnavailable));
+            }
+        };
+
+        let message = format!(
+            "Gaps are not stored, because {reason}. A restart forgets an open gap, and other replicas do not see it. \
+             If the slot is dropped or moved, or an outbox is listed, while outboxd is stopped, events may be lost \
+             unnoticed. This statement, which `outboxd setup FILE` also prints, gives the role an empty publication to store them in."
+        );
+        Some(Finding::warning(
+            message,
+            sql(state_publication_sql(source)),
+        ))
+    }
+
+    /// Returns the reason to wait before the slot is read or created. Either would destroy the evidence
+    /// of a loss, which is the difference between the slot and its stored position.
+    pub(crate) fn wait(&self) -> Option<Finding> {
+        let Access::Unavailable(reason) = &self.access else {
+            return None;
+        };
+        let finding = Finding::wait(
+            format!(
+                "The connector's state in {} is unavailable: {reason}.",
+                self.place
+            ),
+            advice("check the connection to the brokers"),
+        );
+        Some(finding.with_cause(Cause::BrokerUnavailable))
+    }
+}

@@ -1,0 +1,378 @@
+//! A slot's state in Kafka Connect's offsets topic.
+//!
+//! The topic cannot compare a value before it replaces it, so there are two records. The slot's reader
+//! writes the *state*. Everybody else writes an *amendment*, which counts only while the state that it
+//! was made from is the latest. A late amendment is thus ignored, and cannot erase a gap. If a late
+//! write of a former reader replaces the state, the current reader notices that and repairs it.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::timeout;
+
+use super::Writer;
+use crate::config::{OffsetStore, PostgresSettings};
+use crate::model::{SlotName, short_digest};
+use crate::relay::gaps::wal::Stored;
+use crate::relay::offsets;
+use crate::relay::state::StateRecord;
+use crate::relay::state::topic::{TopicRecord, record_key, source_partition};
+use crate::sink::TransactionSetupError;
+use crate::source::postgres::StateComments;
+
+type Result<T> = std::result::Result<T, TransactionSetupError>;
+
+const STATE: &str = "state";
+const AMENDMENT: &str = "amendment";
+/// The time for a search of topics that the settings do not name, and which may belong to others.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The value of either record. Kafka Connect expects an object without nested values.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Entry {
+    revision: u64,
+    /// In an amendment, a digest of the state that it was made from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    amends: Option<u32>,
+    connector: String,
+    /// See [`StateComments::since`]. It tells a server from its clones, which have the same system.
+    since: i64,
+    /// The same text as in a publication's comment.
+    state: String,
+}
+
+impl Entry {
+    /// A damaged value becomes a gap itself.
+    fn parse(text: &str, slot: &SlotName) -> Self {
+        serde_json::from_str(text).unwrap_or_else(|_| Self {
+            state: Stored::damaged().write_into("", slot),
+            ..Self::default()
+        })
+    }
+
+    fn digest(&self) -> u32 {
+        u32::from_be_bytes(short_digest(&format!("{} {}", self.revision, self.state)))
+    }
+
+    /// Returns the text that applies.
+    fn amended(&self, amendment: Option<Self>) -> String {
+        let amendment = amendment.filter(|amendment| amendment.amends == Some(self.digest()));
+        amendment.map_or_else(|| self.state.clone(), |amendment| amendment.state)
+    }
+
+    /// Returns the text to write again if `found` has replaced this entry without having seen it.
+    fn repair(&self, found: &Self, slot: &SlotName) -> Option<String> {
+        if found.revision > self.revision || found == self {
+            return None;
+        }
+
+        let own = Stored::parse(Some(&self.state), slot);
+        let other = Stored::parse(Some(&found.state), slot);
+        let (mut repaired, older) = if found.revision < self.revision {
+            (own, other)
+        } else {
+            (other, own)
+        };
+        for gap in &older.gaps.open {
+            if repaired.gaps.open.iter().all(|open| open.id != gap.id) {
+                repaired.gaps.put(gap);
+            }
+        }
+        Some(repaired.write_into("", slot))
+    }
+}
+
+/// What the topic had when it was last read or written.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Content {
+    system: String,
+    /// The state's record, which is empty if there is none.
+    entry: Entry,
+    /// Whether this process has written that.
+    is_own: bool,
+    /// The slot's state.
+    pub(super) text: String,
+    /// The states of the database's other slots, if the whole topic has been read.
+    pub(super) others: Option<Vec<String>>,
+}
+
+/// How far a read goes beyond the slot's two records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Search {
+    None,
+    /// If they are missing, it looks wherever other settings would have put them.
+    IfMissing,
+    /// It also finds the states of other slots.
+    OtherSlots,
+}
+
+/// The access to the records, and their last known content. Reads and writes must not overlap.
+pub(super) struct StateTopic<'t> {
+    pub(super) config: &'t PostgresSettings,
+    pub(super) server: &'t StateComments,
+    pub(super) content: &'t Mutex<Option<Content>>,
+}
+
+impl StateTopic<'_> {
+    pub(super) fn known(&self) -> Option<Content> {
+        let content = self.content.lock().clone();
+        content.filter(|content| content.system == self.server.system)
+    }
+
+    pub(super) async fn load(&self, search: Search) -> Result<()> {
+        let known = self.known().unwrap_or_default();
+        let (entry, mut text) = self.read(self.name()).await?;
+        if known.is_own
+            && let Some(repaired) = known.entry.repair(&entry, &self.config.source.slot)
+        {
+            self.state_record()?.prepare().await?;
+            return self.write(repaired, Writer::Reader).await;
+        }
+
+        // A search that has found nothing is not repeated.
+        let mut others = known.others;
+        let is_missing = text.is_empty() && (others.is_none() || !known.text.is_empty());
+        if search != Search::None && is_missing || search == Search::OtherSlots && others.is_none()
+        {
+            let (own, rest) = self.read_all_keys().await?;
+            others = Some(rest);
+            if text.is_empty() {
+                text = match own {
+                    Some(own) => own,
+                    None => self.read_former_topic().await?,
+                };
+            }
+        }
+
+        *self.content.lock() = Some(Content {
+            system: self.server.system.clone(),
+            is_own: known.is_own && known.entry == entry,
+            entry,
+            text,
+            others,
+        });
+        Ok(())
+    }
+
+    /// Replaces the text that was last loaded.
+    pub(super) async fn write(&self, text: String, writer: Writer) -> Result<()> {
+        let mut content = self.known().unwrap_or_default();
+        let is_reader = writer == Writer::Reader;
+        let entry = Entry {
+            revision: content.entry.revision.saturating_add(u64::from(is_reader)),
+            amends: (!is_reader).then(|| content.entry.digest()),
+            connector: self.config.name.clone(),
+            since: self.server.since,
+            state: text.clone(),
+        };
+
+        let record = self.record(self.name(), if is_reader { STATE } else { AMENDMENT })?;
+        if content.entry.revision == 0 || is_reader && !content.is_own {
+            record.prepare().await?;
+        }
+        record.write(&json!(entry).to_string()).await?;
+
+        content.text = text;
+        if is_reader {
+            content.entry = entry;
+            content.is_own = true;
+        }
+        *self.content.lock() = Some(content);
+        Ok(())
+    }
+
+    pub(super) fn state_record(&self) -> Result<TopicRecord> {
+        self.record(self.name(), STATE)
+    }
+
+    fn name(&self) -> &str {
+        self.config.offsets.position_topic()
+    }
+
+    fn key(&self, kind: &str) -> Value {
+        let source = &self.config.source;
+        let fields = vec![
+            ("system", self.server.system.clone()),
+            ("database", source.database.clone()),
+        ];
+        record_key(
+            kind,
+            source.slot.as_str(),
+            &source_partition(self.config, fields),
+        )
+    }
+
+    fn record(&self, topic: &str, kind: &str) -> Result<TopicRecord> {
+        let record = TopicRecord::open(self.config, topic, &self.key(kind));
+        record.ok_or_else(|| {
+            TransactionSetupError::Unsupported("the sink has no offsets topic".to_owned())
+        })
+    }
+
+    /// Returns the state's record, and the text that applies.
+    async fn read(&self, topic: &str) -> Result<(Entry, String)> {
+        let state = self.record(topic, STATE)?;
+        let amendment = self.record(topic, AMENDMENT)?;
+        let (state, amendment) = tokio::try_join!(biased; state.read(), amendment.read())?;
+
+        let parse = |text: String| Entry::parse(&text, &self.config.source.slot);
+        let entry = state.map(parse).unwrap_or_default();
+        let text = entry.amended(amendment.map(parse));
+        Ok((entry, text))
+    }
+
+    /// Returns this slot's state under any key and in any partition, and those of the other slots. A
+    /// key moves when partitions are added, and changes with `topic.prefix` or an upgrade of the server.
+    async fn read_all_keys(&self) -> Result<(Option<String>, Vec<String>)> {
+        let values = offsets::all_values(self.config, self.name()).await;
+        let values = values.map_err(TransactionSetupError::Transient)?;
+
+        let mut own = None;
+        let mut others = Vec::new();
+        for (key, value) in &values {
+            let Some((slot, partition)) = parse_state_key(key) else {
+                continue;
+            };
+            let parse = |value: &Vec<u8>| Entry::parse(&String::from_utf8_lossy(value), &slot);
+            let entry = parse(value);
+            if !self.is_about_this_database(&partition, &entry) {
+                continue;
+            }
+
+            let amendment = record_key(AMENDMENT, slot.as_str(), &partition).to_string();
+            let text = entry.amended(values.get(amendment.as_bytes()).map(parse));
+            if slot == self.config.source.slot {
+                let checkpoint = Stored::parse(Some(&text), &slot).gaps.checkpoint;
+                own = own.max(Some((
+                    checkpoint.map(|checkpoint| checkpoint.mark.time),
+                    text,
+                )));
+            } else {
+                others.push(text);
+            }
+        }
+
+        others.sort_unstable();
+        Ok((own.map(|(_, text)| text), others))
+    }
+
+    /// Connectors for different servers often have the same names for their database and slot.
+    fn is_about_this_database(&self, partition: &Value, entry: &Entry) -> bool {
+        let has =
+            |field: &str, value: &str| partition.get(field).and_then(Value::as_str) == Some(value);
+        let is_same_server = has("system", &self.server.system)
+            && (has("server", &self.config.topic_prefix) || entry.since == self.server.since);
+
+        has("database", &self.config.source.database)
+            && (is_same_server || entry.connector == self.config.name)
+    }
+
+    /// Returns the state in a topic that the settings have named before, or an empty text.
+    async fn read_former_topic(&self) -> Result<String> {
+        let search = offsets::search_other_topics(self.config, self.key(STATE).to_string());
+        let found = timeout(SEARCH_TIMEOUT, Box::pin(search)).await;
+        let topic = match (&found, &self.config.worker_offsets) {
+            (Ok(Ok(Some((topic, _)))), _) => topic,
+            (_, OffsetStore::Topic(topic)) if topic != self.name() => topic,
+            _ => return Ok(String::new()),
+        };
+
+        match self.read(topic).await {
+            Err(error @ TransactionSetupError::Transient(_)) => Err(error),
+            // A connector that may not read the topic cannot have used it.
+            result => Ok(result.map(|(_, text)| text).unwrap_or_default()),
+        }
+    }
+}
+
+fn parse_state_key(key: &[u8]) -> Option<(SlotName, Value)> {
+    let (name, partition): (String, Value) = serde_json::from_slice(key).ok()?;
+    let slot = name.strip_prefix(&format!("outboxd {STATE} of "))?;
+    Some((SlotName::new(slot).ok()?, partition))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::stored_formats::{assert_preserved, read_sample};
+    use crate::relay::gaps::ledger::Gap;
+
+    fn slot() -> SlotName {
+        SlotName::new("claims").unwrap()
+    }
+
+    fn entry(revision: u64, gaps: &[u64]) -> Entry {
+        let mut stored = Stored::default();
+        for &id in gaps {
+            stored.gaps.put(&Gap {
+                id,
+                ..Gap::default()
+            });
+        }
+        Entry {
+            revision,
+            state: stored.write_into("", &slot()),
+            ..Entry::default()
+        }
+    }
+
+    fn gaps(text: &str) -> Vec<u64> {
+        let stored = Stored::parse(Some(text), &slot());
+        stored.gaps.open.iter().map(|gap| gap.id).collect()
+    }
+
+    #[test]
+    fn late_amendment_erases_no_gap() {
+        let read = entry(5, &[1]);
+        let closure = Entry {
+            amends: Some(read.digest()),
+            ..entry(5, &[])
+        };
+
+        assert!(gaps(&read.amended(Some(closure.clone()))).is_empty());
+        for revision in [5, 6] {
+            let later = entry(revision, &[1, 2]);
+            assert_eq!(gaps(&later.amended(Some(closure.clone()))), [1, 2]);
+        }
+    }
+
+    #[test]
+    fn reader_repairs_a_state_that_has_not_seen_its_own() {
+        let written = entry(6, &[1]);
+        let repair = |found: Entry| written.repair(&found, &slot()).map(|text| gaps(&text));
+
+        assert_eq!(repair(entry(6, &[2])), Some(vec![2, 1]));
+        assert_eq!(repair(Entry::default()), Some(vec![1]));
+        assert_eq!(repair(entry(6, &[1])), None);
+        assert_eq!(repair(entry(7, &[])), None);
+    }
+
+    #[test]
+    fn damaged_value_is_an_open_gap() {
+        assert_eq!(gaps(&Entry::parse("{}", &slot()).state).len(), 1);
+    }
+
+    #[test]
+    fn records_of_format_6_open_whole() {
+        let [state, amendment] = ["format-6-state.json", "format-6-amendment.json"].map(|name| {
+            let text = read_sample(name);
+            let entry = Entry::parse(&text, &slot());
+            assert_preserved(&text, &json!(entry).to_string());
+            entry
+        });
+
+        let stored = Stored::parse(Some(&state.state), &slot());
+        assert!(stored.is_marked && stored.is_apart() && stored.has_checkpoint());
+        assert!(stored.owner.is_some() && stored.record.is_some());
+        assert_eq!(stored.origin.taken.len(), 1);
+        let (_, ledger) = state.state.split_once("outboxd gaps of claims: ").unwrap();
+        assert_preserved(
+            ledger.split_once("; ").unwrap().0,
+            &json!(stored.gaps).to_string(),
+        );
+        assert_eq!(gaps(&state.state).len(), 1);
+        assert!(gaps(&state.amended(Some(amendment))).is_empty());
+    }
+}

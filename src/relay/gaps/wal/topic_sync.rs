@@ -1,0 +1,80 @@
+//! Reads and writes the offsets topic on behalf of the periodic check, which must not wait for brokers.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use super::{Gaps, Occasion};
+use crate::clock;
+use crate::model::{ErrorChain, scale_check_interval};
+use crate::source::postgres::{SlotSession, SourceError, StreamFacts};
+
+/// The interval between reads while a gap is open, which a command may close, or after a failure.
+const BUSY_INTERVAL: Duration = Duration::from_secs(20);
+/// The interval between reads otherwise. They show a standby the reader's gaps.
+const IDLE_INTERVAL: Duration = Duration::from_secs(300);
+
+impl Gaps {
+    /// Runs for as long as the connector is monitored.
+    pub(in crate::relay) async fn sync_topic(self) {
+        let mut synced_at = clock::now();
+        loop {
+            self.0.is_checked.notified().await;
+            if !self.is_sync_due(clock::elapsed(synced_at)) {
+                continue;
+            }
+
+            // A network partition does not produce an error.
+            let sync = tokio::time::timeout(IDLE_INTERVAL, Box::pin(self.sync()));
+            if let Ok(Err(error)) = sync.await {
+                tracing::debug!(error = %ErrorChain(&error), "Could not store the connector's state.");
+            }
+            synced_at = clock::now();
+            self.publish();
+        }
+    }
+
+    /// Marks a slot that another tool has created, once that is due.
+    pub(in crate::relay) async fn mark_external_slot(
+        &self,
+        database: &dyn SlotSession,
+        stream: &StreamFacts,
+    ) -> Result<(), SourceError> {
+        let store = self.store();
+        let is_due = store.should_mark(stream);
+        if is_due && !store.is_topic() {
+            return store.mark_slot(database).await;
+        }
+
+        // The next checkpoint takes it along.
+        self.0.needs_marker.store(is_due, Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn is_sync_due(&self, elapsed: Duration) -> bool {
+        let store = self.store();
+        let is_unread = store.is_topic_unread();
+        let is_busy = is_unread || self.has_open() && store.has_state_in_topic();
+        let has_waited = elapsed >= scale_check_interval(BUSY_INTERVAL);
+        if !store.is_topic() {
+            return is_busy && has_waited;
+        }
+
+        let tracker = self.tracker();
+        let has_write = tracker.due_interruption().is_some()
+            || tracker.due_checkpoint(Occasion::Check).is_some();
+        has_write && tracker.ledger.write_failure.is_none()
+            || is_busy && has_waited
+            || elapsed >= scale_check_interval(IDLE_INTERVAL)
+    }
+
+    async fn sync(&self) -> Result<(), SourceError> {
+        let database = self.connect().await?;
+        let store = self.store();
+        store.load_topic(&*database).await?;
+
+        if store.is_topic() && !store.is_topic_unread() {
+            self.store_due(&*database, Occasion::Check).await?;
+        }
+        Ok(())
+    }
+}
