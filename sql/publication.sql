@@ -9,14 +9,18 @@
 -- or fails, depending on table.op.invalid.behavior); this requires the primary key. Deletes and
 -- truncates are not published, because cleaning up the outbox should not produce events.
 --
--- The role owns the publication so that outboxd can store gaps in its comment. The previous owner can no
--- longer alter it, unless it is a superuser or a member of the role. Without a superuser, as on managed
--- services, use the SQL that `outboxd setup` prints instead.
+-- The role owns the publication so that outboxd can store gaps in its comment. If the application's
+-- migrations create the publication, or without a superuser, use the SQL that `outboxd setup` prints instead.
 --
 -- Create the publication before the replication slot. Decoding uses the publication as it was at each
 -- WAL position, and fails on a row that was written before the publication existed.
+
+-- One transaction, so that an existing publication is not taken from its owner.
+BEGIN;
 
 CREATE PUBLICATION claims_outbox_pub FOR TABLE public.outbox
     WITH (publish = 'insert, update');
 
 ALTER PUBLICATION claims_outbox_pub OWNER TO debezium;
+
+COMMIT;

@@ -75,7 +75,9 @@ pub(crate) use session::lock_wait;
 pub(crate) use session::observation::{
     Observation, ObservedPublication, ObservedSlot, PublicationFingerprint, TableActivity,
 };
-pub(crate) use session::ownership::as_publication_owner_sql;
+pub(crate) use session::ownership::{
+    as_publication_owner_sql, owned_publication_sql, state_publication_sql,
+};
 pub(crate) use session::pages::{PageSummary, TableSize, dated_since, from_page, in_pages};
 pub use session::publication::{
     add_to_publication, create_publication, publication_addition, publication_creation,
@@ -98,7 +100,7 @@ pub use session::slot_record::{
 pub(crate) use session::slot_trial::{Decoding, SlotTrial};
 pub use session::snapshot::{Snapshot, SnapshotSession, TemporarySlot};
 pub use session::standbys::Standbys;
-pub(crate) use session::state::{Comment, StateComments, state_publication_sql};
+pub(crate) use session::state::{Comment, StateComments};
 pub(crate) use slot_rows::SlotReader;
 #[cfg(test)]
 pub(crate) use slot_server::WaitReporter;

@@ -320,7 +320,7 @@ async fn inspect_rows(
     }
 
     let has_store = match store.place() {
-        // A new publication will belong to the administrator.
+        // The administrator may be unable to give the role a new publication.
         Place::Publication(_) if facts.stream.publication.is_none() => store.has_named_topic(),
         _ => store.can_store(),
     };

@@ -78,7 +78,8 @@ async fn assert_delivers(database: &TestDatabase, setup: &Setup) {
 }
 
 async fn publication_owner(database: &TestDatabase) -> String {
-    let owner = "SELECT pubowner::regrole::text FROM pg_publication";
+    let owner =
+        "SELECT pubowner::regrole::text FROM pg_publication WHERE pubname = current_database()";
     database.query_text(owner).await.expect("a publication")
 }
 
@@ -162,7 +163,7 @@ async fn apply_creates_missing_objects_and_reports_existing_ones() {
             "done: table public.outbox",
             "done: role",
             "done: publication",
-            "done: ownership of publication",
+            "done: a store",
         ],
     );
     assert!(!output.stdout.contains("already exists"), "{output}");
@@ -199,7 +200,7 @@ async fn apply_creates_missing_objects_and_reports_existing_ones() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn managed_administrator_transfers_publication_and_leaves_no_privilege() {
+async fn managed_administrator_creates_publication_for_the_role_and_leaves_no_privilege() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let (mut setup, role) = setup_with_new_role(&database);
     let (admin, url) = create_managed_roles(&database, &role).await;
@@ -209,7 +210,11 @@ async fn managed_administrator_transfers_publication_and_leaves_no_privilege() {
     );
     let before = database.query_text(&privileges).await;
     let arguments = ["--apply", "--as", &url];
-    let expected = ["done: ownership", "previous owner", "done: the slot marker"];
+    let expected = [
+        "done: publication",
+        "done: a store",
+        "done: the slot marker",
+    ];
     setup
         .run_command("setup", &arguments)
         .assert_exit(0, &expected);
@@ -222,7 +227,7 @@ async fn managed_administrator_transfers_publication_and_leaves_no_privilege() {
             "CREATE TABLE second (LIKE outbox INCLUDING ALL); ALTER TABLE second OWNER TO {admin}"
         ))
         .await;
-    let expected = ["done: publication", "already exists: ownership"];
+    let expected = ["done: publication", "already exists: a store"];
     setup
         .run_command("setup", &arguments)
         .assert_exit(0, &expected);
@@ -231,7 +236,7 @@ async fn managed_administrator_transfers_publication_and_leaves_no_privilege() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_transfer_is_reported_as_skipped() {
+async fn existing_publication_stays_with_its_owner() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let (setup, role) = setup_with_new_role(&database);
     let (admin, url) = create_managed_roles(&database, &role).await;
@@ -241,9 +246,20 @@ async fn refused_transfer_is_reported_as_skipped() {
             "CREATE PUBLICATION {name} FOR ALL TABLES; ALTER PUBLICATION {name} OWNER TO {admin}"
         ))
         .await;
+
+    database
+        .execute(&format!("ALTER DATABASE {name} OWNER TO postgres"))
+        .await;
     let output = setup.run_command("setup", &["--apply", "--as", &url]);
-    output.assert_exit(0, &["skipped: ownership", "done: the slot marker"]);
-    assert!(!output.stdout.contains("done: ownership"), "{output}");
+    output.assert_exit(0, &["skipped: a store", "done: the slot marker"]);
+
+    database
+        .execute(&format!("ALTER DATABASE {name} OWNER TO {admin}"))
+        .await;
+    let output = setup.run_command("setup", &["--apply", "--as", &url]);
+    output.assert_exit(0, &["done: a store"]);
+    let may_create = format!("SELECT has_database_privilege('{role}', '{name}', 'CREATE')::text");
+    assert_eq!(database.query_text(&may_create).await.unwrap(), "false");
     assert_eq!(publication_owner(&database).await, admin);
     drop_managed_roles(&database, &role, &admin).await;
 }
@@ -255,12 +271,12 @@ async fn publication_is_not_taken_from_another_connector() {
     let (first, first_role) = setup_with_new_role(&database);
     first
         .run_command("setup", &arguments)
-        .assert_exit(0, &["done: ownership"]);
+        .assert_exit(0, &["done: publication"]);
     let (mut second, second_role) = setup_with_new_role(&database);
     second.set("slot.name", &format!("{}_b", database.name));
     second
         .run_command("setup", &arguments)
-        .assert_exit(0, &["skipped: ownership"]);
+        .assert_exit(0, &["done: a store"]);
     assert_eq!(publication_owner(&database).await, first_role);
     drop_role(&database, &first_role).await;
     drop_role(&database, &second_role).await;

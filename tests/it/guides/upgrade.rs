@@ -47,7 +47,7 @@ async fn upgrade_and_rollback_deliver_each_event_once() {
     ]);
     let mut guide = Guide::open("docs/operate/upgrade.md", &[], &mut shell);
     let changes = guide.run_through("setup").await;
-    assert!(changes.contains("done: ownership"), "{changes}");
+    assert!(changes.contains("done: a store"), "{changes}");
     guide.run_through("kill -TERM").await;
     assert_eq!(installed.wait_for_exit().await, 0);
     for version in ["\"$NEW\" run", "outboxd run"] {

@@ -16,7 +16,9 @@ use crate::relay::findings::SlotUse;
 use crate::relay::wal::findings::conversion::unconverted_slot;
 use crate::relay::wal::findings::{check_generated_identity, check_slot, replica_identity_sql};
 use crate::router;
-use crate::source::postgres::{Facts, OutboxFacts, Password, quoted, state_publication_sql};
+use crate::source::postgres::{
+    Facts, OutboxFacts, Password, owned_publication_sql, quoted, state_publication_sql,
+};
 
 const OUTBOX_SQL: &str = include_str!("../../../../sql/outbox.sql");
 pub(super) const ROLE_SQL: &str = include_str!("../../../../sql/role.sql");
@@ -285,11 +287,17 @@ fn plan_publication_step(
         };
         return step(description, sql);
     }
+
+    let create = |sql: String| {
+        let sql = if is_superuser(facts) {
+            sql
+        } else {
+            owned_publication_sql(&config.source, &sql)
+        };
+        step(description, Some(sql))
+    };
     if tables.is_empty() {
-        return step(
-            description,
-            Some(format!("CREATE PUBLICATION {quoted_name};")),
-        );
+        return create(format!("CREATE PUBLICATION {quoted_name};"));
     }
     let names: Vec<String> = tables.iter().map(publication_member).collect();
     let mut sql = extract_statement(PUBLICATION_SQL, "CREATE PUBLICATION claims_outbox_pub")
@@ -302,7 +310,7 @@ fn plan_publication_step(
     if outboxes.any(|outbox| outbox.table.partitioned) {
         sql = sql.replace(");", ", publish_via_partition_root = true);");
     }
-    step(description, Some(sql))
+    create(sql)
 }
 
 fn plan_store_step(has_store: bool, config: &PostgresSettings) -> SetupStep {

@@ -1,9 +1,5 @@
-//! The comments in which a connector can keep its state, and the empty publication that provides one.
+//! The comments in which a connector can keep its state.
 
-use postgres_protocol::escape::{escape_identifier, escape_literal};
-
-use super::ownership::with_membership;
-use super::publication::wrap_in_do_block;
 use super::slot_record::slot_reads_sql;
 use crate::model::PublicationName;
 use crate::source::postgres::{Database, SourceError, SourceOptions};
@@ -72,40 +68,4 @@ impl Database {
         }
         Ok(comments)
     }
-}
-
-/// Returns the statement that creates an empty publication for the connector's role, unless that owns
-/// the configured one.
-///
-/// Unless the administrator is a superuser, PostgreSQL requires that it is a member of the role, and
-/// that the role has CREATE on the database. Both are granted and revoked within the statement. If that
-/// is not allowed, the statement changes nothing and only warns, because delivery does not depend on it.
-pub(crate) fn state_publication_sql(options: &SourceOptions) -> String {
-    let role = escape_identifier(&options.user);
-    let role_name = escape_literal(&options.user);
-    let database = escape_identifier(&options.database);
-    let name = PublicationName::for_state_of(&options.user);
-    let publication = escape_identifier(name.as_str());
-
-    let creation = format!(
-        "CREATE PUBLICATION {publication} WITH (publish = '');
-  IF lacks_create THEN GRANT CREATE ON DATABASE {database} TO {role}; END IF;
-  ALTER PUBLICATION {publication} OWNER TO {role};
-  IF lacks_create THEN REVOKE CREATE ON DATABASE {database} FROM {role}; END IF;"
-    );
-    wrap_in_do_block(&format!(
-        "DECLARE
-  lacks_create boolean := NOT has_database_privilege({role_name}, current_database(), 'CREATE');
-  lacks_membership boolean := NOT pg_has_role({role_name}, 'USAGE');
-BEGIN
-  IF EXISTS (SELECT FROM pg_publication WHERE pubname IN ({configured}, {name})
-             AND pg_has_role({role_name}, pubowner, 'USAGE')) THEN RETURN; END IF;
-  {}
-EXCEPTION WHEN insufficient_privilege OR invalid_grant_operation OR duplicate_object THEN
-  RAISE WARNING 'role % was not given publication %, so it cannot store gaps: %', {role_name}, {name}, SQLERRM;
-END",
-        with_membership(options, &creation),
-        configured = escape_literal(options.publication.as_str()),
-        name = escape_literal(name.as_str()),
-    ))
 }

@@ -42,6 +42,9 @@ fn empty_database_gets_all_steps_in_order() {
         store_sql.contains(r#"ALTER PUBLICATION "outboxd_state_debezium" OWNER TO "debezium";"#),
         "{store_sql}"
     );
+    let publication_sql = statements.remove(statements.len() - 2);
+    let creation = r#"CREATE PUBLICATION "claims_outbox_pub" FOR TABLE "public"."outbox" WITH (publish = 'insert, update');"#;
+    assert!(publication_sql.contains(creation), "{publication_sql}");
     assert_eq!(
         statements,
         [
@@ -50,7 +53,6 @@ fn empty_database_gets_all_steps_in_order() {
             r#"GRANT CONNECT ON DATABASE "claims" TO "debezium";"#,
             r#"GRANT USAGE ON SCHEMA "public" TO "debezium";"#,
             r#"GRANT SELECT ON "public"."outbox" TO "debezium";"#,
-            r#"CREATE PUBLICATION "claims_outbox_pub" FOR TABLE "public"."outbox" WITH (publish = 'insert, update');"#,
             r#"SELECT pg_create_logical_replication_slot('claims_outbox_slot', 'pgoutput') WHERE pg_try_advisory_xact_lock(hashtextextended('outboxd slot=claims_outbox_slot', 0)) AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'claims_outbox_slot_holding_13ac46f7') AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = 'claims_outbox_slot');"#,
         ]
     );
