@@ -3,7 +3,7 @@
 //! - `client` imitates librdkafka for the production Kafka producer, which `gathering` watches.
 //! - `kafka` answers that client, and `transactions` adds transactions to both.
 //! - `queue` and `exchange` are transports for the production queued producer.
-//! - `offsets` is the topic with a change log's position, and `records` has those that cleanup reads.
+//! - `offsets` is the topic with a log's position or state, and `records` has those that cleanup reads.
 //! - `meter` shows the oracle what a producer holds.
 
 mod client;
@@ -61,6 +61,7 @@ type DelayedRequest = Box<dyn Fn(&mut Broker) + Send>;
 #[derive(Default)]
 pub(super) struct Broker {
     pub(super) down_until: Option<Instant>,
+    pub(super) offsets_down_until: Option<Instant>,
     pub(super) throttled_until: Option<Instant>,
     /// The quota for Kafka's records in bytes per second, and the time until which it is used up.
     pub(super) quota: Option<(u32, Instant)>,
@@ -104,6 +105,14 @@ impl Broker {
 
     fn is_missing(&self, topic: &str) -> bool {
         is_before(self.missing_until.get(topic).copied())
+    }
+
+    fn serves_offsets(&self, world: &World) -> bool {
+        let is_down = is_before(self.offsets_down_until);
+        if is_down {
+            world.on_effect("broker", Fault::StoreOutage);
+        }
+        !is_down
     }
 
     const fn size_limit(&self) -> usize {
@@ -287,7 +296,7 @@ impl SinkDriver for BrokerAccess {
         Some(Arc::new(offsets::Offsets {
             records: self.broker().offset_record.clone()?,
             broker: self.clone(),
-            side: crate::source::memory::changes::side_record(&topic.key),
+            key: topic.key,
         }))
     }
 

@@ -53,7 +53,7 @@ pub(super) trait Database {
         self.pending().is_empty()
     }
 
-    /// Returns the position, if the broker's offsets topic has it.
+    /// Returns the position and the gaps, if the broker's offsets topic can have them.
     fn offset_record(&self) -> Option<Arc<dyn OffsetRecord>> {
         None
     }
@@ -82,8 +82,20 @@ pub(super) trait Database {
         false
     }
 
-    /// Closes the stored gaps that have ended.
-    fn close_gaps(&self) {}
+    /// Returns the IDs of the stored gaps that no longer grow.
+    fn ended_gaps(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
+    /// Closes them, and returns whether that worked.
+    async fn close_gaps(&self, _launch: Launch<'_>) -> bool {
+        false
+    }
+
+    /// Returns the events whose gap is in no store any more, although nobody has closed it.
+    fn forgotten_events(&self) -> Vec<EventNumber> {
+        Vec::new()
+    }
 
     /// Records that the connector's file now lists this table.
     fn on_listed(&self, _table: usize) {}

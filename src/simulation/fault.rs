@@ -64,6 +64,8 @@ faults! {
     Restart: Incident,
     Pause: Incident,
     BrokerOutage: Incident,
+    /// Only the offsets topic is unavailable.
+    StoreOutage: Incident,
     Throttling: Incident,
     MissingTopic: Incident,
     /// An exchange returns the events of one key.
@@ -91,6 +93,8 @@ faults! {
     /// The connector is deployed with the second table added to its list, or left out.
     NewTableList: Incident,
     NewSlotName: Incident,
+    /// The connector's role gains or loses the publication, which changes the store of its state.
+    NewOwner: Incident,
 
     /// A transaction commits after one that started later.
     LateCommit: Workload,

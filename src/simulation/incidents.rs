@@ -30,6 +30,7 @@ impl Scenario {
         let end = Instant::now() + duration;
         match fault {
             Fault::BrokerOutage => self.broker.lock().down_until = Some(end),
+            Fault::StoreOutage => self.broker.lock().offsets_down_until = Some(end),
             Fault::Throttling => self.broker.lock().throttled_until = Some(end),
             Fault::MissingTopic => {
                 let topic = ROUTES[fastrand::usize(..ROUTES.len())].to_owned();

@@ -33,6 +33,10 @@ milestones! {
     ExpiredRow,
     /// An operator's command has passed a stretch of a change log that was gone.
     AcceptedGap,
+    /// The offsets topic has a gap of the WAL.
+    GapInTopic,
+    /// An open gap has been written to another store.
+    MovedGap,
     /// A running instance has skipped its blocker on an operator's order.
     LiveSkip,
     /// The WAL loop has detected a backlog, and Kafka has received the records that it gathered.

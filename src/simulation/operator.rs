@@ -27,7 +27,7 @@ impl Scenario {
             }
             // An open gap would keep cleanup from ever running again.
             if self.world.options.has_cleanup() && self.database.is_drained() {
-                self.database.close_gaps();
+                self.close_gaps().await;
             }
 
             let mut poisons = self.database.pending();
@@ -54,6 +54,14 @@ impl Scenario {
                     instance.status.request_restart();
                 }
             }
+        }
+    }
+
+    /// Closes the gaps that have ended, as their audits or `outboxd gaps close` would.
+    pub(super) async fn close_gaps(&self) {
+        if !self.database.ended_gaps().is_empty() {
+            self.run_skip(async |launch| self.database.close_gaps(launch).await)
+                .await;
         }
     }
 

@@ -110,8 +110,12 @@ pub(super) struct Options {
     pub(super) sink: Sink,
     /// Whether the queued producer's broker behaves like RabbitMQ.
     pub(super) has_exchanges: bool,
-    /// Whether a change log's position is in the broker's offsets topic.
+    /// Whether a change log's position is in the broker's offsets topic, or the WAL's file names one.
     pub(super) has_offsets_topic: bool,
+    /// Whether the role has the publication from `setup` for its state.
+    pub(super) has_empty_publication: bool,
+    /// Whether the role owns the connector's publication at first.
+    pub(super) owns_publication: bool,
     /// Whether a log's connector sends the rows from before it had a position (`snapshot.mode`).
     pub(super) has_snapshot: bool,
     /// Whether a change log's connector takes a snapshot instead of stopping at a gap.
@@ -156,6 +160,8 @@ impl Options {
             sink,
             has_exchanges: false,
             has_offsets_topic: false,
+            has_empty_publication: false,
+            owns_publication: true,
             has_snapshot: false,
             accepts_gaps: false,
             has_slot: true,
@@ -192,6 +198,12 @@ impl Options {
         self.source == Source::Wal && is_table_awaited && !self.publishes_all_tables
     }
 
+    /// Returns whether the WAL's role can do without owning the publication. The application has then
+    /// created that for all its outboxes.
+    pub(super) fn has_second_store(&self) -> bool {
+        self.source == Source::Wal && (self.has_offsets_topic || self.has_empty_publication)
+    }
+
     pub(super) fn has_cleanup(&self) -> bool {
         self.source == Source::Wal && self.deletes_rows
     }
@@ -209,11 +221,14 @@ impl Options {
         if !self.has_snapshot {
             config.source.snapshot = SnapshotMode::NoData;
         }
-        config.source.autocreate = if self.publishes_all_tables {
+        config.source.autocreate = if self.has_second_store() {
+            PublicationAutocreate::Disabled
+        } else if self.publishes_all_tables {
             PublicationAutocreate::AllTables
         } else {
             PublicationAutocreate::Filtered
         };
+        config.names_offsets_topic = self.has_offsets_topic;
         config.capture.cleanup_after = self.has_cleanup().then_some(CLEANUP_DELAY);
 
         config.delivery.max_queue_size = self.max_events;

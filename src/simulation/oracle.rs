@@ -72,6 +72,8 @@ pub(super) struct Promises {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Violation {
+    /// The gap that covered an undelivered event is no longer stored.
+    ForgottenGap(EventNumber),
     /// A record is not that of any committed event.
     Altered(String),
     /// An event that can be sent went to the dead-letter topic.
@@ -111,6 +113,7 @@ impl fmt::Display for Violation {
                 write!(f, "{events} events with {bytes} bytes exceed the budget")
             }
             Self::Lost(event) => write!(f, "event {event} was lost without a record"),
+            Self::ForgottenGap(event) => write!(f, "the gap of event {event} is no longer stored"),
             Self::Stalled(what) => write!(f, "timed out waiting until {what}"),
             Self::Panicked(message) => write!(f, "a task panicked: {message}"),
         }

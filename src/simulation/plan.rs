@@ -13,7 +13,7 @@ use tokio::time::sleep;
 
 use super::broker::SIZE_LIMIT;
 use super::fault::{Fault, Kind};
-use super::options::{Listing, Options, Sink, Source};
+use super::options::{Listing, Options, Sink, Source, TABLE_COUNT};
 use super::oracle::{EventForm, INVALID_ROUTE};
 use super::scenario::{NewEvent, harmless_faults, simulate};
 use super::world::Outcome;
@@ -63,6 +63,8 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
         sink,
         has_exchanges: seed % 2 == 1,
         has_offsets_topic: source == Changes && sink == Kafka && !seed.is_multiple_of(3),
+        has_empty_publication: false,
+        owns_publication: true,
         has_snapshot,
         accepts_gaps: source == Changes && has_snapshot && rng.bool(),
         has_slot: source != Wal || rng.bool(),
@@ -89,6 +91,26 @@ fn choose_options(rng: &mut Rng, seed: u64) -> Options {
     }
 }
 
+/// Gives half of the WAL's connectors a store besides the publication's comment.
+fn choose_store(rng: &mut Rng, options: Options) -> Options {
+    if options.source != Source::Wal || rng.bool() {
+        return options;
+    }
+
+    let has_offsets_topic = options.sink != Sink::Queued && rng.u8(..8) > 0;
+    Options {
+        has_offsets_topic,
+        has_empty_publication: !has_offsets_topic,
+        owns_publication: rng.u8(..4) == 0,
+        tables: if options.publishes_all_tables {
+            options.tables
+        } else {
+            TABLE_COUNT
+        },
+        ..options
+    }
+}
+
 fn can_occur(fault: Fault, options: Options) -> bool {
     match fault {
         Fault::LostKafkaPosition | Fault::StaleKafkaPosition => options.sink == Sink::ExactlyOnce,
@@ -96,6 +118,8 @@ fn can_occur(fault: Fault, options: Options) -> bool {
             options.is_polled()
         }
         Fault::StalePosition | Fault::LostPosition => !options.is_polled(),
+        Fault::StoreOutage => options.has_offsets_topic,
+        Fault::NewOwner => options.has_second_store(),
         Fault::MissingBinding => options.sink == Sink::Queued && options.has_exchanges,
         Fault::Failover | Fault::NewSlotName | Fault::LostSlot => options.source == Source::Wal,
         Fault::NewTableList => options.source == Source::Wal || options.tables > 1,
@@ -210,6 +234,7 @@ impl Plan {
     pub(super) fn new(seed: u64) -> Self {
         let rng = &mut Rng::with_seed(seed);
         let options = choose_options(rng, seed);
+        let options = choose_store(rng, options);
         let faults = choose_faults(rng, options);
         let mut actions = choose_workload(rng, options, &faults);
         let mut rates = BTreeMap::new();

@@ -122,6 +122,9 @@ pub(super) fn harmless_faults(options: Options) -> Vec<Vec<Fault>> {
     if options.source == Source::Table(Instances::Single) {
         groups.push(vec![RefusedWrite, FailingExpression]);
     }
+    if options.has_second_store() {
+        groups.push(vec![StoreOutage, NewOwner, Restart]);
+    }
     groups.iter_mut().for_each(|group| group.push(LateCommit));
     groups
 }
@@ -249,5 +252,11 @@ impl Scenario {
         self.stop().await;
         let verdict = self.world.oracle().on_drained();
         self.world.judge(verdict);
+
+        let delivered = Vec::from_iter(self.broker.lock().stored.iter().map(|(event, _)| *event));
+        let mut forgotten = self.database.forgotten_events().into_iter();
+        if let Some(event) = forgotten.find(|event| !delivered.contains(event)) {
+            self.world.fail(Violation::ForgottenGap(event));
+        }
     }
 }

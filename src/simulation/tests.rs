@@ -19,6 +19,7 @@ mod restarts;
 mod row_failures;
 mod script;
 mod shutdown;
+mod stores;
 mod takeovers;
 mod wal;
 

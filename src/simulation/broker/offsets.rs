@@ -1,26 +1,31 @@
-//! A change log's position and gaps in the broker's offsets topic.
+//! A change log's position and gaps, or the WAL's state, in the broker's offsets topic.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::BrokerAccess;
+use super::{BrokerAccess, REQUEST_TIMEOUT};
 use crate::model::finding::Finding;
 use crate::sink::{OffsetTopic, StoredValue, TransactionSetupError};
-use crate::source::changes::SideRecord;
 
 /// The records: the position, or one beside it. The database supplies them, because it knows the events
 /// that they stand for.
 pub(in crate::simulation) trait OffsetRecord: Send + Sync {
-    fn get(&self, side: Option<SideRecord>) -> Option<Vec<u8>>;
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>>;
 
-    fn set(&self, side: Option<SideRecord>, value: &[u8]);
+    fn set(&self, key: &[u8], value: &[u8]);
+
+    /// Returns the records that a connector finds only by reading the whole topic.
+    fn searchable(&self) -> BTreeMap<Vec<u8>, Vec<u8>> {
+        BTreeMap::new()
+    }
 }
 
 pub(super) struct Offsets {
     pub(super) broker: BrokerAccess,
     pub(super) records: Arc<dyn OffsetRecord>,
-    pub(super) side: Option<SideRecord>,
+    pub(super) key: Vec<u8>,
 }
 
 fn timeout() -> TransactionSetupError {
@@ -29,14 +34,19 @@ fn timeout() -> TransactionSetupError {
 
 impl Offsets {
     /// Sends a request a few times, as a client does.
-    async fn request<T>(
+    async fn request<T: Send>(
         &self,
         request: impl Fn(&dyn OffsetRecord) -> T + Clone + Send + 'static,
     ) -> Result<T, TransactionSetupError> {
         for _ in 0..5 {
             let (record, request) = (Arc::clone(&self.records), request.clone());
-            if let Some(response) = self.broker.exchange(move |_, _| request(&*record)).await {
-                return Ok(response);
+            let exchange = self.broker.exchange(move |broker, world| {
+                broker.serves_offsets(world).then(|| request(&*record))
+            });
+            match exchange.await {
+                Some(Some(response)) => return Ok(response),
+                Some(None) => tokio::time::sleep(REQUEST_TIMEOUT).await,
+                None => {}
             }
         }
         Err(timeout())
@@ -46,8 +56,8 @@ impl Offsets {
 #[async_trait]
 impl OffsetTopic for Offsets {
     async fn read(&self) -> Result<Option<StoredValue>, TransactionSetupError> {
-        let side = self.side;
-        let value = self.request(move |records| records.get(side)).await?;
+        let key = self.key.clone();
+        let value = self.request(move |records| records.get(&key)).await?;
         Ok(Some(StoredValue {
             partition: 0,
             value,
@@ -59,7 +69,7 @@ impl OffsetTopic for Offsets {
     }
 
     async fn write(&self, value: Vec<u8>) -> Result<(), TransactionSetupError> {
-        let side = self.side;
-        self.request(move |records| records.set(side, &value)).await
+        let key = self.key.clone();
+        self.request(move |records| records.set(&key, &value)).await
     }
 }

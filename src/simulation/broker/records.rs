@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 
 use super::{Broker, BrokerAccess};
+use crate::config::OffsetStore;
 use crate::simulation::oracle::Row;
 use crate::simulation::world::World;
 use crate::sink::{
@@ -79,6 +80,20 @@ fn read_all(broker: &mut Broker, world: &World) -> Vec<TopicRecord> {
     records
 }
 
+fn read_offsets(broker: &mut Broker, world: &World) -> Option<Vec<TopicRecord>> {
+    let values = broker
+        .offset_record
+        .iter()
+        .flat_map(|records| records.searchable());
+    let records = values.map(|(key, value)| TopicRecord {
+        topic: OffsetStore::DEFAULT_TOPIC.to_owned(),
+        key,
+        value,
+        headers: Vec::new(),
+    });
+    broker.serves_offsets(world).then(|| records.collect())
+}
+
 #[async_trait]
 impl RecordStore for BrokerAccess {
     async fn open_reader(
@@ -102,7 +117,14 @@ impl RecordSource for BrokerAccess {
         spans: Vec<(String, RecordRange)>,
         mut visit: Visitor,
     ) -> Result<BTreeMap<String, TopicState>, BrokerError> {
-        let records = self.exchange(read_all).await;
+        let records = if spans
+            .iter()
+            .any(|(topic, _)| topic == OffsetStore::DEFAULT_TOPIC)
+        {
+            self.exchange(read_offsets).await.flatten()
+        } else {
+            self.exchange(read_all).await
+        };
         let records = records.ok_or_else(|| BrokerError::refusal("no response"))?;
 
         let topics = spans

@@ -29,7 +29,7 @@ use crate::source::changes::{
     ChangeBatch, ChangeContext, ChangeSession, ChangeSource, Continuity, EarlierRows,
     LogInspection, PositionStore, Result, SideRecord, SnapshotRows, SourcePosition,
 };
-use crate::source::memory::changes::{MemoryLog, MemoryLogState, Offset};
+use crate::source::memory::changes::{MemoryLog, MemoryLogState, Offset, side_record};
 use crate::source::memory::table;
 
 /// The interval at which an idle log is read, which shows a lost connection.
@@ -47,8 +47,8 @@ struct Server {
 }
 
 impl OffsetRecord for Server {
-    fn get(&self, side: Option<SideRecord>) -> Option<Vec<u8>> {
-        if let Some(side) = side {
+    fn get(&self, key: &[u8]) -> Option<Vec<u8>> {
+        if let Some(side) = side_record(key) {
             return self
                 .state
                 .borrow()
@@ -61,8 +61,8 @@ impl OffsetRecord for Server {
         Some(offset.to_json().to_string().into_bytes())
     }
 
-    fn set(&self, side: Option<SideRecord>, value: &[u8]) {
-        if let Some(side) = side {
+    fn set(&self, key: &[u8], value: &[u8]) {
+        if let Some(side) = side_record(key) {
             let text = String::from_utf8(value.to_vec()).unwrap();
             self.state
                 .send_modify(|state| drop(state.records.insert(side, text)));

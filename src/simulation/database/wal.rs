@@ -4,7 +4,7 @@
 //! - `holding_slot` has the position until that slot exists, and `lost_slot` after its loss.
 //! - `sender` streams them over a pipe, in the `pgoutput` format.
 //! - `session` runs the other statements, with the `facts` that they report, and a `reader` for rows.
-//! - `losses` decides which events need not be delivered.
+//! - `stores` has the connector's state, from which `losses` decides which events need not be delivered.
 
 mod catalog;
 mod facts;
@@ -17,6 +17,7 @@ mod reader;
 mod sender;
 mod session;
 mod state;
+mod stores;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,6 +30,7 @@ use super::{Database, Launch};
 use crate::model::{ConnectorIdentity, Lsn, SlotName};
 use crate::relay::run::run_wal_on;
 use crate::relay::{self, RunFailure, SkipRequest};
+use crate::simulation::broker::OffsetRecord;
 use crate::simulation::fault::Fault;
 use crate::simulation::link::Network;
 use crate::simulation::oracle::{EventNumber, Row};
@@ -135,8 +137,35 @@ impl Database for WalDatabase {
         }
     }
 
-    fn close_gaps(&self) {
-        self.0.state.lock().close_gaps();
+    fn offset_record(&self) -> Option<Arc<dyn OffsetRecord>> {
+        let has_topic = self.0.world.options.has_offsets_topic;
+        has_topic.then(|| Arc::clone(&self.0) as Arc<dyn OffsetRecord>)
+    }
+
+    fn ended_gaps(&self) -> Vec<u64> {
+        self.0.state.lock().ended_gaps()
+    }
+
+    async fn close_gaps(&self, launch: Launch<'_>) -> bool {
+        let ended = self.ended_gaps();
+        self.0.state.lock().in_gaps = None;
+        let Ok(session) = self
+            .client(launch)
+            .connect(&launch.config.source, None)
+            .await
+        else {
+            return false;
+        };
+
+        let store = relay::WalStore::for_command(launch.config);
+        let update = store.update(&*session, |stored| {
+            stored.gaps.open.retain(|gap| !ended.contains(&gap.id));
+        });
+        update.await.is_ok()
+    }
+
+    fn forgotten_events(&self) -> Vec<EventNumber> {
+        self.0.state.lock().forgotten_events()
     }
 
     fn on_listed(&self, table: usize) {
@@ -151,6 +180,7 @@ impl Database for WalDatabase {
         let mut state = self.0.state.lock();
         match fault {
             Fault::LostPosition if state.holder.is_none() => return state.advance_slot(),
+            Fault::NewOwner => return state.change_owner(),
             Fault::StalePosition => state.restart(),
             Fault::Failover => state.fail_over(),
             Fault::LostSlot => {

@@ -8,6 +8,7 @@ mod cases;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::stores::{WITH_EMPTY_PUBLICATION, WITH_TOPIC};
 use super::{check, event};
 use crate::simulation::broker::SIZE_LIMIT;
 use crate::simulation::fault::Fault;
@@ -112,7 +113,9 @@ macro_rules! contract_test {
     };
 }
 
-const PEERS: [Options; 5] = [
+const PEERS: [Options; 7] = [
+    WITH_TOPIC,
+    WITH_EMPTY_PUBLICATION,
     Options::new(Source::Wal, Sink::Kafka),
     Options::new(Source::Wal, Sink::ExactlyOnce),
     Options::new(Source::Wal, Sink::Queued),

@@ -53,7 +53,7 @@ fn cleanup_waits_for_an_open_gap_and_then_keeps_its_missing_rows() {
         sleep(5 * CLEANUP_DELAY).await;
         assert_eq!(run.world.oracle().cleaned(), [0]);
 
-        run.database.close_gaps();
+        run.close_gaps().await;
         run.wait_until_cleaned(&[0, 2]).await;
         run.finish().await;
     });

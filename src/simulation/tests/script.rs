@@ -182,6 +182,10 @@ impl Scenario {
         self.broker.lock().down_until = is_down.then(|| Instant::now() + FOREVER);
     }
 
+    pub(super) fn set_store_down(&self, is_down: bool) {
+        self.broker.lock().offsets_down_until = is_down.then(|| Instant::now() + FOREVER);
+    }
+
     pub(super) fn remove_topic(&self, topic: &str) {
         let missing = &mut self.broker.lock().missing_until;
         missing.insert(topic.to_owned(), Instant::now() + FOREVER);

@@ -31,6 +31,8 @@ pub(super) struct Catalog {
     /// The transaction that has created each table, or 0 if it existed from the start.
     pub(super) created_by: [u32; TABLE_COUNT],
     pub(super) publication: Option<Published>,
+    /// Whether the connector's role owns the publication, or will.
+    pub(super) is_owned: bool,
     pub(super) has_all_tables: bool,
     /// The publication's entry for each table, unless it has all tables.
     pub(super) entries: [Option<Published>; TABLE_COUNT],
@@ -43,14 +45,19 @@ impl Catalog {
         let mut catalog = Self {
             exists: std::array::from_fn(|table| table < options.tables),
             has_all_tables: options.publishes_all_tables,
+            is_owned: options.owns_publication,
             ..Self::default()
         };
 
-        if options.has_slot {
+        if options.has_slot && options.owns_publication {
+            catalog.comment = "outboxd slot=claims".to_owned();
+        }
+        if options.has_slot || options.has_second_store() {
             let long_ago = Some(Published { xid: 1, lsn: 0 });
             catalog.publication = long_ago;
-            catalog.comment = "outboxd slot=claims".to_owned();
-            for table in (0..options.tables).filter(|table| options.listing.includes(*table)) {
+            let is_published =
+                |table: &usize| options.has_second_store() || options.listing.includes(*table);
+            for table in (0..options.tables).filter(is_published) {
                 catalog.entries[table] = long_ago.filter(|_| !options.publishes_all_tables);
             }
         }

@@ -54,7 +54,8 @@ fn column_names(outbox: &OutboxFacts) -> Vec<String> {
 impl State {
     pub(super) fn facts(&self, options: &SourceOptions) -> Facts {
         let mut facts = SERVER.clone();
-        facts.role.as_mut().unwrap().superuser = self.catalog.has_all_tables;
+        facts.role.as_mut().unwrap().superuser =
+            self.catalog.has_all_tables && !self.world.options.has_second_store();
 
         let stream = &mut facts.stream;
         stream.slot = self.slot_facts();
@@ -124,7 +125,7 @@ impl State {
         Some(PublicationFacts {
             all_tables: self.catalog.has_all_tables,
             inserts: true,
-            may_alter: true,
+            may_alter: self.catalog.is_owned,
             comment: Some(self.catalog.comment.clone()),
             older_than_slot: self.has_slot.then_some(true),
             tables: tables.collect(),
@@ -175,7 +176,7 @@ impl State {
         let entry = |id: &RelationId| Some((id.0, catalog.entries[index_of(*id)]?.xid));
         let entries = Vec::from_iter(tables.iter().filter_map(entry));
         Some(ObservedPublication {
-            may_alter: true,
+            may_alter: self.catalog.is_owned,
             fingerprint: PublicationFingerprint {
                 publication: (1, created_by),
                 entries: entries.iter().map(|(id, xid)| i64::from(id * xid)).sum(),

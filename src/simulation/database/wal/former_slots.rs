@@ -2,7 +2,7 @@
 
 use super::state::State;
 use crate::model::{ConnectorIdentity, PublicationName, SlotName};
-use crate::source::postgres::{RecordedSlot, SlotFacts};
+use crate::source::postgres::{RecordedSlot, SlotFacts, recorded_owners};
 
 pub(super) struct FormerSlot {
     name: SlotName,
@@ -38,18 +38,34 @@ impl State {
         let to_record = |slot: &FormerSlot| RecordedSlot {
             name: slot.name.clone(),
             owner: slot.owner.clone(),
-            publication: PublicationName::new("former").unwrap(),
+            publication: PublicationName::new("claims_pub").unwrap(),
             comment: self.catalog.comment.as_str().into(),
         };
-        self.former_slots.iter().map(to_record).collect()
+        let owners = recorded_owners(&self.catalog.comment);
+        let is_recorded = |slot: &&FormerSlot| owners.iter().any(|(name, _)| *name == slot.name);
+        self.former_slots
+            .iter()
+            .filter(is_recorded)
+            .map(to_record)
+            .collect()
+    }
+
+    /// Returns those that exist, and their holding slots, each with its position.
+    pub(super) fn former_slots(&self) -> Vec<(SlotName, u64)> {
+        let slots = self.former_slots.iter().flat_map(|slot| {
+            [
+                (slot.name.clone(), slot.confirmed),
+                (slot.name.holding(), slot.held),
+            ]
+        });
+        slots
+            .filter_map(|(name, position)| Some((name, position?)))
+            .collect()
     }
 
     fn former_position(&self, name: &SlotName) -> Option<u64> {
-        self.former_slots.iter().find_map(|slot| match name {
-            _ if *name == slot.name => slot.confirmed,
-            _ if *name == slot.name.holding() => slot.held,
-            _ => None,
-        })
+        let mut slots = self.former_slots().into_iter();
+        slots.find_map(|(slot, position)| (slot == *name).then_some(position))
     }
 
     pub(super) fn former_slot_facts(&self, name: &SlotName) -> Option<SlotFacts> {

@@ -14,6 +14,12 @@ impl State {
             self.held.is_none(),
             "two sessions have created the holding slot"
         );
+
+        // With its state in the topic, a new process replaces a lost slot as in a first start.
+        if self.loss.since.is_some() && self.world.options.has_snapshot {
+            self.on_resumed_snapshot();
+        }
+        self.end_loss();
         self.on_new_position();
 
         let position = self.wal_end;
@@ -55,7 +61,15 @@ impl State {
             "the simulated connector keeps its slot"
         );
         if let Some(held) = self.held.take() {
-            let is_covered = self.has_slot && self.confirmed <= held;
+            let own = self.has_slot.then_some(self.confirmed);
+            let formers = self
+                .former_slots()
+                .into_iter()
+                .map(|(_, position)| position);
+            let is_covered = formers
+                .chain(own)
+                .chain(self.loss.held)
+                .any(|position| position <= held);
             assert!(
                 is_covered,
                 "the holding slot had the only copy of its position"
@@ -70,7 +84,8 @@ impl State {
         };
 
         // Without the note, nothing shows that the connector had ever started.
-        if !self.catalog.comment.contains("first_start") {
+        if !self.stored_text().contains("first_start") && self.stored_gaps()["checkpoint"].is_null()
+        {
             self.has_had_position = false;
         } else {
             self.lost_position.get_or_insert(held.min(self.wal_end));

@@ -7,7 +7,9 @@ use serde_json::Value;
 
 use super::facts::OUTBOXES;
 use super::state::State;
+use super::stores::Store;
 use crate::simulation::oracle::{EventForm, EventNumber, Row};
+use crate::source::postgres::recorded_owners;
 
 impl State {
     /// Returns the committed events that no snapshot or backfill can send, or is meant to.
@@ -56,19 +58,30 @@ impl State {
         self.bypassed.extend(passed);
     }
 
-    fn gaps_json(&self) -> Option<&str> {
+    fn gaps_in(&self, store: Store) -> Value {
         let prefix = format!("outboxd gaps of {}: ", self.slot_name);
-        let mut parts = self.catalog.comment.split("; ");
-        parts.find_map(|part| part.strip_prefix(&prefix))
-    }
-
-    pub(super) fn stored_gaps(&self) -> Value {
-        let json = self.gaps_json();
+        let text = self.text_in(store);
+        let json = text.split("; ").find_map(|part| part.strip_prefix(&prefix));
         json.map_or(Value::Null, |json| serde_json::from_str(json).unwrap())
     }
 
-    pub(super) fn set_comment(&mut self, comment: String) {
-        self.catalog.comment = comment;
+    pub(super) fn open_gaps_in(&self, store: Store) -> Vec<Value> {
+        self.gaps_in(store)["open"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    pub(super) fn stored_gaps(&self) -> Value {
+        self.gaps_in(self.stores.last_written)
+    }
+
+    pub(super) fn on_state_stored(&mut self) {
+        let mut owners = recorded_owners(&self.stored_text()).into_iter();
+        if let Some((_, owner)) = owners.find(|(slot, _)| slot.as_str() == self.slot_name) {
+            self.owner = Some(owner);
+        }
+
         if self.stored_gaps()["checkpoint"].is_object() {
             for (table, was_listed) in self.was_listed.iter_mut().enumerate() {
                 *was_listed |= self.world.oracle().is_listed(table);
@@ -88,22 +101,36 @@ impl State {
                 let is_sendable = !row.is_deleted && !self.world.oracle().is_poison(row.number);
                 covers(gap, *xid, row) && !(is_sendable && promises_rows(gap))
             };
-            let covered = self.bypassed.extract_if(.., is_covered);
-            let events = Vec::from_iter(covered.map(|(_, row)| row.number));
+            let mut covered = Vec::from_iter(self.bypassed.extract_if(.., is_covered));
+            let events = Vec::from_iter(covered.iter().map(|(_, row)| row.number));
+
+            // A backfill closes its own gap.
+            if let Some(in_gaps) = self.in_gaps.as_mut().filter(|_| gap["backfill"].is_null()) {
+                covered.retain(|(_, row)| self.world.oracle().is_owed(row.number));
+                in_gaps.extend(covered);
+            }
             self.world.excuse("are in a gap", &events);
         }
     }
 
-    /// Closes the gaps that have ended, as their audits or an operator would.
-    pub(super) fn close_gaps(&mut self) {
-        let mut gaps = self.stored_gaps();
-        let (Some(json), Some(open)) = (self.gaps_json(), gaps["open"].as_array_mut()) else {
-            return;
-        };
-        open.retain(|gap| gap["ongoing"].is_string() || gap["backfill"]["state"] == "pending");
+    pub(super) fn ended_gaps(&self) -> Vec<u64> {
+        let mut gaps = self.open_gaps_in(self.stores.last_written);
+        gaps.retain(|gap| !gap["ongoing"].is_string() && gap["backfill"]["state"] != "pending");
+        gaps.iter().map(|gap| gap["id"].as_u64().unwrap()).collect()
+    }
 
-        let remaining = gaps.to_string().replace(';', r"\u003b");
-        self.catalog.comment = self.catalog.comment.replace(json, &remaining);
+    pub(super) fn forgotten_events(&self) -> Vec<EventNumber> {
+        let gaps = Store::ALL.map(|store| self.open_gaps_in(store)).concat();
+        let exists = |row: &Row| {
+            self.committed_rows()
+                .any(|(_, other)| other.number == row.number)
+        };
+
+        let excused = self.in_gaps.iter().flatten();
+        excused
+            .filter(|(xid, row)| exists(row) && !gaps.iter().any(|gap| covers(gap, *xid, row)))
+            .map(|(_, row)| row.number)
+            .collect()
     }
 }
 

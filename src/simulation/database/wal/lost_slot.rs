@@ -12,7 +12,7 @@ pub(super) struct SlotLoss {
     /// The position from which no slot has the events, until there is a new one.
     pub(super) since: Option<u64>,
     /// The position of the recovery slot, if it exists.
-    held: Option<u64>,
+    pub(super) held: Option<u64>,
     /// Whether the operator has dropped the recovery slot of this loss.
     is_saving_disk: bool,
 }
@@ -45,7 +45,7 @@ impl State {
     /// Drops the slot, if it is the only one and is on record as read. Returns whether it has.
     pub(super) fn lose_slot(&mut self) -> bool {
         let marker = format!("outboxd slot={}", self.slot_name);
-        let is_marked = self.catalog.comment.split("; ").any(|part| part == marker);
+        let is_marked = self.stored_text().split("; ").any(|part| part == marker);
         let gaps = self.stored_gaps();
         let is_on_record =
             is_marked && gaps["checkpoint"].is_object() && gaps["first_start"].is_null();

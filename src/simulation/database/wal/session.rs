@@ -10,10 +10,11 @@ use tokio::time::sleep;
 
 use super::facts::{OUTBOXES, index_of};
 use super::reader::{Reader, to_stored};
-use super::state::State;
+use super::state::{SYSTEM_ID, State};
 use super::{Postgres, Result};
 use crate::model::{
-    Column, Lsn, Relation, RelationId, SlotName, TableFacts, TableName, TypeNames, Xid,
+    Column, Lsn, PublicationName, Relation, RelationId, SlotName, TableFacts, TableName, TypeNames,
+    Xid,
 };
 use crate::simulation::link::Link;
 use crate::simulation::milestone::Milestone;
@@ -23,7 +24,6 @@ use crate::source::postgres::{
     Observation, OrderFacts, OutboxFacts, RecordedSlot, RestoredRows, RouteStats, Server,
     SlotFacts, SlotOwner, SlotReader, SlotSession, SourceError, SourceOptions, Standbys,
     StateComments, StreamFacts, TableHistories, TupleVersion, VersionVisitor, WaitReporter,
-    recorded_owners,
 };
 use crate::source::table::Table;
 
@@ -39,6 +39,16 @@ pub(super) struct CatalogSession {
 fn indexes<'o>(outboxes: impl IntoIterator<Item = &'o OutboxFacts>) -> Vec<usize> {
     let outboxes = outboxes.into_iter();
     outboxes.map(|outbox| index_of(outbox.table.id)).collect()
+}
+
+fn not_owner() -> SourceError {
+    SourceError::Server {
+        doing: "storing the state",
+        message: "must be owner of publication".to_owned(),
+        code: "42501".to_owned(),
+        routine: "aclcheck_error".to_owned(),
+        hint: String::new(),
+    }
 }
 
 impl CatalogSession {
@@ -304,38 +314,54 @@ impl SlotSession for CatalogSession {
         options: &SourceOptions,
         _: Option<&str>,
     ) -> Result<StateComments> {
-        let read = self.query(|state| StateComments {
-            configured: Some(Comment {
+        let read = self.query(|state| {
+            let configured = Comment {
                 publication: options.publication.clone(),
                 text: Some(self.visible_comment(state)),
+                may_write: state.catalog.is_owned,
+            };
+            let own = state.world.options.has_empty_publication.then(|| Comment {
+                publication: PublicationName::for_state_of(&options.user),
+                text: Some(state.stores.empty_publication.clone()),
                 may_write: true,
-            }),
-            ..StateComments::default()
+            });
+            StateComments {
+                system: SYSTEM_ID.to_owned(),
+                since: state.resets,
+                configured: state.catalog.publication.map(|_| configured),
+                own: Vec::from_iter(own),
+            }
         });
         read.await
     }
 
     async fn replace_comment(
         &self,
-        _: &SourceOptions,
+        options: &SourceOptions,
         old: Option<&str>,
         new: &str,
     ) -> Result<bool> {
+        if options.publication == PublicationName::for_state_of(&options.user) {
+            return self
+                .query(|state| state.replace_empty_publication(old, new))
+                .await;
+        }
+
         let replace = self.alter_publication(|state| {
             if old != Some(&self.visible_comment(state)) {
-                return false;
+                return Ok(false);
             }
-            let mut owners = recorded_owners(new).into_iter();
-            state.owner = owners
-                .find(|(slot, _)| slot.as_str() == state.slot_name)
-                .map(|(_, owner)| owner);
+            if !state.catalog.is_owned {
+                return Err(not_owner());
+            }
+
             match self.uncommitted_comment(state) {
                 Some(comment) => new.clone_into(comment),
                 None => state.set_comment(new.to_owned()),
             }
-            true
+            Ok(true)
         });
-        replace.await
+        replace.await?
     }
 
     // === Snapshots and backfills ===
@@ -525,9 +551,9 @@ impl SlotSession for CatalogSession {
         Ok(SlotOwner::default())
     }
 
-    /// Every simulated slot is on record.
     async fn idle_slots(&self) -> Result<Vec<SlotName>> {
-        Ok(Vec::new())
+        let slots = self.server.state.lock().former_slots();
+        Ok(slots.into_iter().map(|(name, _)| name).collect())
     }
 
     async fn recorded_slots(&self) -> Result<Vec<RecordedSlot>> {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use super::catalog::Catalog;
 use super::former_slots::FormerSlot;
 use super::lost_slot::SlotLoss;
+use super::stores::Stores;
 use crate::model::{ConnectorIdentity, Lsn};
 use crate::simulation::fault::Fault;
 use crate::simulation::link::Link;
@@ -41,6 +42,7 @@ pub(super) struct Holder {
 pub(super) struct State {
     pub(super) world: Arc<World>,
     pub(super) catalog: Catalog,
+    pub(super) stores: Stores,
     pub(super) wal_end: u64,
     /// The position up to which a standby is known to have the WAL.
     replicated: u64,
@@ -70,6 +72,8 @@ pub(super) struct State {
     pub(super) resets: i64,
     /// The committed rows that the stream lacks and no gap has excused, with their transactions.
     pub(super) bypassed: Vec<(u32, Row)>,
+    /// The owed ones that a gap has excused. `None` once the operator closes gaps.
+    pub(super) in_gaps: Option<Vec<(u32, Row)>>,
     /// Whether the connector can know that it has had a position.
     pub(super) has_had_position: bool,
     /// The connector on record for the configured slot.
@@ -85,6 +89,7 @@ impl State {
         Self {
             world: Arc::clone(world),
             catalog: Catalog::new(options),
+            stores: Stores::default(),
             wal_end: FIRST_LSN,
             replicated: FIRST_LSN,
             committed: Vec::new(),
@@ -105,6 +110,7 @@ impl State {
             reads: 0,
             resets: 0,
             bypassed: Vec::new(),
+            in_gaps: Some(Vec::new()),
             has_had_position: options.has_slot,
             owner: None,
             former_slots: Vec::new(),

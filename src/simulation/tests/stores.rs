@@ -1,0 +1,108 @@
+//! The WAL's state outside the publication's comment.
+
+use std::rc::Rc;
+
+use super::script::{deleted, seconds};
+use super::{check, event};
+use crate::model::Cause;
+use crate::simulation::fault::Fault;
+use crate::simulation::options::{Options, Sink, Source};
+use crate::simulation::scenario::Scenario;
+
+pub(super) const WITH_TOPIC: Options = Options {
+    owns_publication: false,
+    has_offsets_topic: true,
+    ..Options::new(Source::Wal, Sink::Kafka)
+};
+pub(super) const WITH_EMPTY_PUBLICATION: Options = Options {
+    owns_publication: false,
+    has_empty_publication: true,
+    ..Options::new(Source::Wal, Sink::Kafka)
+};
+
+/// Delivers event 0, stops the connector, and loses event 1.
+async fn lose_event(run: &Rc<Scenario>, fault: Fault) {
+    run.start(0);
+    run.deliver(&[event("a")]).await;
+    run.stop().await;
+    seconds(1).await;
+
+    run.commit(&[deleted("b")]).await;
+    run.database.inject(fault);
+}
+
+#[test]
+fn open_gap_moves_with_the_ownership_in_both_directions() {
+    for options in [WITH_TOPIC, WITH_EMPTY_PUBLICATION] {
+        for owns_publication in [false, true] {
+            let options = Options {
+                owns_publication,
+                ..options
+            };
+            check(options, &[], async |run| {
+                lose_event(&run, Fault::LostPosition).await;
+
+                for key in ["c", "d", "e"] {
+                    run.start(0);
+                    run.deliver(&[event(key)]).await;
+                    run.stop().await;
+                    assert_eq!(run.database.ended_gaps().len(), 1);
+                    run.database.inject(Fault::NewOwner);
+                }
+                assert_eq!(run.stored("claims"), [0, 2, 3, 4]);
+            });
+        }
+    }
+}
+
+#[test]
+fn unavailable_topic_does_not_stop_a_running_connector() {
+    check(WITH_TOPIC, &[], async |run| {
+        run.start(0);
+        run.deliver(&[event("a")]).await;
+
+        run.set_store_down(true);
+        for _ in 0..8 {
+            seconds(100).await;
+            run.deliver(&[event("a")]).await;
+        }
+
+        run.set_store_down(false);
+        run.finish().await;
+    });
+}
+
+#[test]
+fn unavailable_topic_neither_hides_a_loss_nor_lets_it_grow() {
+    for fault in [Fault::LostPosition, Fault::LostSlot] {
+        check(WITH_TOPIC, &[], async |run| {
+            lose_event(&run, fault).await;
+
+            run.set_store_down(true);
+            run.start(0);
+            run.wait_for_cause(Cause::BrokerUnavailable).await;
+            run.commit(&[deleted("c")]).await;
+            seconds(60).await;
+
+            run.set_store_down(false);
+            run.finish().await;
+            assert_eq!(run.stored("claims"), [0, 2]);
+        });
+    }
+}
+
+#[test]
+fn new_owner_notices_a_loss_that_only_the_unavailable_topic_shows() {
+    check(WITH_TOPIC, &[], async |run| {
+        lose_event(&run, Fault::LostPosition).await;
+        run.database.inject(Fault::NewOwner);
+
+        run.set_store_down(true);
+        run.start(0);
+        run.commit(&[event("c")]).await;
+        seconds(30).await;
+
+        run.set_store_down(false);
+        run.finish().await;
+    });
+}
