@@ -30,7 +30,7 @@ enum GapsCommand {
     List(ConnectorArgs),
     /// Close a gap without proof, and record the reason.
     ///
-    /// Its missing events are not sent. A running outboxd picks up the change within 10 s.
+    /// Its missing events are not sent. A running outboxd picks up the change within a minute.
     ///
     /// Exit codes: 0 closed; 1 the gap is not open; 2 invalid configuration.
     Close(CloseArgs),

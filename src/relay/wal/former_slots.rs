@@ -214,7 +214,7 @@ impl FormerSlots {
         };
         if database.slot_facts(&holding_slot).await?.is_some() {
             // Without any state, it was only created while the topic was unavailable. The predecessor is earlier.
-            if !store.is_topic() || !Stored::from_facts(stream, &source.slot).is_blank() {
+            if !store.has_named_topic() || !Stored::from_facts(stream, &source.slot).is_blank() {
                 return Ok(false);
             }
             if former.existing.is_some() {

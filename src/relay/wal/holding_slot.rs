@@ -187,6 +187,12 @@ impl<'c> HoldingSlot<'c> {
     ) -> Result<(), SourceError> {
         let name = &self.name;
         if database.slot_facts(name).await?.is_none() {
+            // A comment without this record would later look as if it had been lost.
+            let store = self.gaps.store();
+            if !store.is_topic() {
+                store.record_owner(database, false).await?;
+            }
+
             let held = database
                 .create_named_slot(name, self.config.source.failover)
                 .await?;

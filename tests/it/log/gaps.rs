@@ -7,4 +7,5 @@ mod forecast;
 mod limits;
 mod migrations;
 mod repair;
+mod stores;
 mod unknown;

@@ -3,6 +3,7 @@
 use crate::support::database::{OUTBOX_DDL, TestDatabase, connect, execute};
 use crate::support::outboxd::Setup;
 use crate::support::proxy::Proxy;
+use crate::support::role::Role;
 use crate::support::services::{DedicatedPostgres, Services, skip_test};
 use crate::support::{eventually, topic};
 
@@ -150,13 +151,15 @@ async fn polling_leaves_a_read_only_server_for_the_new_primary() {
 }
 
 /// Follows the printed steps. The application deletes its rows, so no audit can prove anything.
-async fn upgrade(preserves_slot: bool) {
+async fn upgrade(preserves_slot: bool, role: Role) {
     if cfg!(not(target_arch = "x86_64")) {
         skip_test("pg_upgrade is installed only on x86-64");
     }
     let server = DedicatedPostgres::start_version(17, &[]);
     let mut database = TestDatabase::with_outbox(Services::shared().with_postgres(&server)).await;
-    let setup = Setup::new(&database);
+    let mut setup = Setup::new(&database);
+    role.configure(&mut setup, &database);
+    role.create(&setup, &database).await;
     let mut outboxd = setup.start().await;
     deliver(&database, "CLM-1").await;
     database.execute("DELETE FROM outbox").await;
@@ -198,12 +201,12 @@ async fn upgrade(preserves_slot: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrade_with_a_preserved_slot_does_not_page() {
-    upgrade(true).await;
+    upgrade(true, Role::Owner).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upgrade_with_a_new_slot_does_not_page() {
-    upgrade(false).await;
+    upgrade(false, Role::WithTopic).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -184,6 +184,7 @@ impl WalStore {
         let comments = self.comments(database).await?;
         let limit = match self.select(&comments) {
             Place::Topic(_) => limit,
+            _ if self.depends_on_former_topic(&comments) => limit,
             _ if !self.may_have_left_topic(&comments) => return Ok(self.state(&comments, true)),
             _ if self.0.is_command => Some(FORMER_TIMEOUT),
             _ => Some(PROMPT_TIMEOUT),
@@ -201,6 +202,16 @@ impl WalStore {
 
         // The comments may have changed during the wait.
         Ok(self.state(&self.comments(database).await?, true))
+    }
+
+    /// Returns whether a start has nothing to judge the slot by but a topic that it has yet to read, as
+    /// when the role has just become an owner.
+    fn depends_on_former_topic(&self, comments: &StateComments) -> bool {
+        !self.0.is_command
+            && self.has_named_topic()
+            && comments.configured.is_some()
+            && self.topic(comments).known().is_none()
+            && self.parts(comments, self.slot()).0.is_blank()
     }
 
     /// Returns whether the topic has to be read as a former store.
@@ -335,6 +346,11 @@ impl WalStore {
         let failure = self.0.failure.lock().clone();
         let access = match (&place, failure) {
             (Place::Nowhere, _) => Access::NoStore,
+            (_, Some(TransactionSetupError::Transient(reason)))
+                if must_be_current && self.depends_on_former_topic(comments) =>
+            {
+                Access::Unavailable(reason)
+            }
             (Place::Publication(_) | Place::StatePublication(_), _) => Access::Writable,
             (_, Some(TransactionSetupError::Transient(_))) if has_content && !must_be_current => {
                 Access::Writable

@@ -111,10 +111,7 @@ impl State {
             return None;
         };
         let finding = Finding::wait(
-            format!(
-                "The connector's state in {} is unavailable: {reason}.",
-                self.place
-            ),
+            format!("The connector's state in the offsets topic is unavailable: {reason}."),
             advice("check the connection to the brokers"),
         );
         Some(finding.with_cause(Cause::BrokerUnavailable))

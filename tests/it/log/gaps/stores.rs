@@ -1,0 +1,326 @@
+//! A role that does not own the publication keeps its state elsewhere (rule R7).
+//!
+//! The application deletes its rows at once, so only the stored state can reveal a loss.
+
+use serde_json::{Map, Value};
+
+use super::fixture::{Fixture, Role};
+use crate::log::holding_slot::{holding_slot_of, insert_and_delete_sql, keys_until, slots};
+use crate::support::database::OUTBOX_DDL;
+use crate::support::missing_events::{open_gaps, wait_for_open_gap, wait_until_gaps_close};
+use crate::support::outboxd::{CommandOutput, Outboxd};
+use crate::support::proxy::{Fault, Proxy};
+use crate::support::role::state_topic;
+use crate::support::services::{DedicatedKafka, Services};
+use crate::support::{eventually, topic};
+
+impl Fixture {
+    async fn with_topic(services: Services) -> Self {
+        let mut fixture = Self::create(services, OUTBOX_DDL, Role::Reader).await;
+        fixture
+            .setup
+            .set("offset.storage.topic", &state_topic(&fixture.database));
+        fixture
+    }
+
+    async fn with_topic_behind_proxy() -> (Self, DedicatedKafka, Proxy) {
+        let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+        let mut fixture = Self::with_topic(Services::shared().with_kafka(&kafka)).await;
+        fixture.setup.use_kafka_proxy(&proxy);
+        (fixture, kafka, proxy)
+    }
+
+    async fn write_and_delete(&self, key: &str) {
+        self.run_in_new_session(&insert_and_delete_sql("outbox", key))
+            .await;
+    }
+
+    async fn stop(&self, mut outboxd: Outboxd) {
+        assert_eq!(outboxd.stop().await, 0);
+        self.database.wait_until_slot_is_free().await;
+    }
+
+    /// Stops the connector, drops its slot, and writes an event.
+    async fn lose_event(&self, outboxd: Outboxd) {
+        self.stop(outboxd).await;
+        self.database
+            .execute("SELECT pg_drop_replication_slot(current_database())")
+            .await;
+        self.write_and_delete("lost").await;
+    }
+
+    /// Runs the statement that `check` prints for a connector without a store.
+    async fn create_state_publication(&self) {
+        let check = self.setup.run_command("check", &[]);
+        check.assert_exit(0, &["Gaps are not stored"]);
+        let (_, advice) = check.stdout.split_once("Gaps are not stored").unwrap();
+        let block = advice.split("$$").nth(1).expect(advice);
+        self.database.execute(&format!("DO $${block}$$")).await;
+    }
+
+    async fn give_publication_to(&self, role: &str) {
+        let sql = format!("ALTER PUBLICATION {} OWNER TO {role}", self.database.name);
+        self.database.execute(&sql).await;
+    }
+
+    fn list_gaps(&self) -> CommandOutput {
+        self.setup.run_subcommand(&["gaps", "list"], &[])
+    }
+
+    fn close_gap(&self, id: &str) {
+        let arguments = ["--gap", id, "--reason", "accepted"];
+        self.setup
+            .run_subcommand(&["gaps", "close"], &arguments)
+            .assert_exit(0, &[]);
+    }
+
+    /// Starts the connector, and asserts whether it has this gap.
+    async fn assert_start_has_gap(&self, id: &str, is_open: bool) {
+        let outboxd = self.setup.start().await;
+        let gaps = open_gaps(&outboxd).await;
+        assert_eq!(gaps.iter().any(|gap| gap.id == id), is_open, "{gaps:?}");
+        self.stop(outboxd).await;
+    }
+
+    /// Asserts that a loss is reported, survives a rollout, and ends when an operator accepts it.
+    async fn assert_gap_lasts_until_closed(&self) {
+        let mut first = self.setup.start().await;
+        let gap = wait_for_open_gap(&first, "unknown").await;
+        self.list_gaps().assert_exit(1, &[&gap.id]);
+
+        let second = self.start_standby().await;
+        assert_eq!(first.stop().await, 0);
+        self.deliver("after").await;
+        assert_eq!(wait_for_open_gap(&second, "unknown").await.id, gap.id);
+
+        self.close_gap(&gap.id);
+        wait_until_gaps_close(&second).await;
+        self.setup
+            .run_command("status", &[])
+            .assert_exit(0, &["open gaps       0"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn topic_reveals_a_slot_that_was_dropped_during_a_stop() {
+    let fixture = Fixture::with_topic(Services::shared()).await;
+    fixture.lose_event(fixture.setup.start().await).await;
+
+    fixture.list_gaps().assert_exit(1, &["will open a gap"]);
+    fixture.assert_gap_lasts_until_closed().await;
+
+    // Kafka Connect requires a name and a partition, and objects without nested values.
+    for record in topic::read_all(fixture.kafka(), &state_topic(&fixture.database)) {
+        let (name, partition): (String, Map<String, Value>) =
+            serde_json::from_str(&record.key_text()).unwrap();
+        let value: Map<String, Value> = serde_json::from_str(&record.value_text()).unwrap();
+        let names = ["state", "amendment"]
+            .map(|kind| format!("outboxd {kind} of {}", fixture.database.name));
+        assert!(names.contains(&name), "{name}");
+        assert_eq!(
+            Vec::from_iter(partition.keys()),
+            ["server", "system", "database"]
+        );
+        assert!(
+            value
+                .values()
+                .all(|field| field.is_string() || field.is_number())
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connector_without_a_store_is_healthy_and_the_advice_gives_it_one() {
+    let fixture = Fixture::create(Services::shared(), OUTBOX_DDL, Role::Reader).await;
+    let outboxd = fixture.setup.start().await;
+    outboxd.wait_for_log("Gaps are not stored").await;
+    assert_eq!(outboxd.find_problem("state_not_stored").await, None);
+    fixture
+        .setup
+        .run_command("status", &[])
+        .assert_exit(0, &["gaps are not stored"]);
+
+    fixture.create_state_publication().await;
+    let checkpoint =
+        "SELECT max(description) FROM pg_description WHERE description LIKE '%outboxd gaps of%'";
+    eventually("the state is stored", async || {
+        fixture.database.query_text(checkpoint).await
+    })
+    .await;
+
+    fixture.lose_event(outboxd).await;
+    fixture.create_slot().await;
+    fixture.assert_gap_lasts_until_closed().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn open_gap_moves_with_ownership_and_settings() {
+    let mut fixture = Fixture::create(Services::shared(), OUTBOX_DDL, Role::Reader).await;
+    let name = fixture.database.name.clone();
+    fixture
+        .setup
+        .set("offset.storage.topic", &format!("{name}-offsets-1"));
+    fixture.lose_event(fixture.setup.start().await).await;
+    let outboxd = fixture.setup.start().await;
+    let id = wait_for_open_gap(&outboxd, "unknown").await.id;
+    fixture.stop(outboxd).await;
+
+    for (key, value) in [
+        ("topic.prefix", "renamed"),
+        ("offset.storage.topic", &state_topic(&fixture.database)),
+    ] {
+        fixture.setup.set(key, value);
+        fixture.assert_start_has_gap(&id, true).await;
+    }
+
+    let outboxd = fixture.setup.start().await;
+    fixture.give_publication_to(&name).await;
+    let comment =
+        format!("SELECT max(description) FROM pg_description WHERE description LIKE '%:{id},%'");
+    eventually("the gap is in the comment", async || {
+        fixture.database.query_text(&comment).await
+    })
+    .await;
+    fixture.stop(outboxd).await;
+
+    fixture.setup.connector.remove("offset.storage.topic");
+    fixture.give_publication_to("postgres").await;
+    fixture.create_state_publication().await;
+    fixture.assert_start_has_gap(&id, true).await;
+
+    // The former stores still list it.
+    fixture.close_gap(&id);
+    fixture.give_publication_to(&name).await;
+    fixture.assert_start_has_gap(&id, false).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn topic_keeps_the_slot_of_a_stopped_connector_until_it_is_taken_over() {
+    let mut fixture = Fixture::with_topic(Services::shared()).await;
+    fixture.stop(fixture.setup.start().await).await;
+
+    let setup = &mut fixture.setup;
+    setup
+        .arguments
+        .extend(["--set", "name=billing"].map(str::to_owned));
+    setup.set("topic.prefix", "billing");
+    setup.set("transforms.outbox.route.topic.replacement", "billing");
+    setup
+        .run_command("check", &[])
+        .assert_exit(3, &["according to topic"]);
+
+    setup
+        .run_command("setup", &["--apply", "--take-over"])
+        .assert_exit(0, &[]);
+    setup.run_command("check", &[]).assert_exit(0, &[]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unavailable_topic_delays_neither_a_stop_nor_a_new_position() {
+    let (fixture, _kafka, proxy) = Fixture::with_topic_behind_proxy().await;
+    let outboxd = fixture.setup.start().await;
+    proxy.set_fault(Fault::Cut);
+    fixture.lose_event(outboxd).await;
+
+    let outboxd = fixture.setup.spawn();
+    outboxd.wait_for_cause("broker_unavailable").await;
+    let holding_slot = holding_slot_of(&fixture.database, &fixture.database.name).await;
+    assert_eq!(slots(&fixture.database).await, Some(holding_slot));
+    fixture.write_and_delete("held").await;
+
+    proxy.set_fault(Fault::None);
+    assert_eq!(keys_until(&fixture.database, "held").await, ["held"]);
+    wait_for_open_gap(&outboxd, "unknown").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unavailable_topic_does_not_turn_a_new_slot_name_into_a_first_start() {
+    let (mut fixture, _kafka, proxy) = Fixture::with_topic_behind_proxy().await;
+    fixture.stop(fixture.setup.start().await).await;
+    fixture.write_and_delete("waiting").await;
+
+    proxy.set_fault(Fault::Cut);
+    fixture
+        .setup
+        .set("slot.name", &format!("{}_new", fixture.database.name));
+    let outboxd = fixture.setup.spawn();
+    outboxd.wait_for_cause("broker_unavailable").await;
+    fixture.write_and_delete("held").await;
+
+    proxy.set_fault(Fault::None);
+    assert_eq!(
+        keys_until(&fixture.database, "held").await,
+        ["waiting", "held"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn holding_slot_that_is_replaced_while_the_topic_is_unavailable_opens_a_gap() {
+    let (mut fixture, _kafka, proxy) = Fixture::with_topic_behind_proxy().await;
+    let database = &fixture.database;
+    database.execute("INSERT INTO outbox VALUES (gen_random_uuid(), 'claim', 'large', 'T', to_jsonb(repeat('x', 3000000)))").await;
+    fixture.setup.set("snapshot.mode", "initial");
+    fixture.setup.set("outboxd.on.fatal", "exit");
+    let (_, log) = fixture.setup.run_until_exit();
+    let holding_slot = holding_slot_of(database, &database.name).await;
+    assert_eq!(slots(database).await.as_ref(), Some(&holding_slot), "{log}");
+
+    database
+        .execute(&format!(
+            "DELETE FROM outbox; SELECT pg_drop_replication_slot('{holding_slot}')"
+        ))
+        .await;
+    fixture.write_and_delete("lost").await;
+    proxy.set_fault(Fault::Cut);
+    let outboxd = fixture.setup.spawn();
+    outboxd.wait_for_cause("broker_unavailable").await;
+
+    proxy.set_fault(Fault::None);
+    let gap = wait_for_open_gap(&outboxd, "unknown").await;
+    assert!(gap.description.contains("disappeared"), "{gap:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn denied_topic_stops_no_delivery_and_is_never_taken_for_empty() {
+    let kafka = DedicatedKafka::start_with(&[
+        "--prop",
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--prop",
+        "allow.everyone.if.no.acl.found=true",
+    ]);
+    let fixture = Fixture::with_topic(Services::shared().with_kafka(&kafka)).await;
+    let name = state_topic(&fixture.database);
+    topic::create(fixture.kafka(), &name, 1).await;
+    kafka.run_tool(
+        "acls",
+        &[
+            "--add",
+            "--allow-principal",
+            "User:connect",
+            "--operation",
+            "All",
+            "--topic",
+            &name,
+        ],
+    );
+    eventually("the denial has taken effect", async || {
+        (fixture.list_gaps().code == 1).then_some(())
+    })
+    .await;
+
+    let outboxd = fixture.setup.start().await;
+    fixture.deliver("denied").await;
+    outboxd
+        .wait_for_problem("state_not_stored", "not authorised")
+        .await;
+
+    fixture.create_state_publication().await;
+    eventually("the warning has ended", async || {
+        outboxd
+            .find_problem("state_not_stored")
+            .await
+            .is_none()
+            .then_some(())
+    })
+    .await;
+}
