@@ -14,6 +14,8 @@ use super::site::Site;
 const MAX_LOSS: Duration = Duration::from_secs(10);
 /// The load of 30 s, so that a loss that grows until the person comes exceeds that limit.
 const UNATTENDED_EVENTS: usize = 300;
+/// How much later than the server the application may learn of a commit.
+const RESPONSE_TIME: Duration = Duration::from_millis(100);
 const RESUMPTION: &str = "ran setup --resume";
 
 pub async fn switch_over_without_copy(site: &mut Site) {
@@ -56,9 +58,9 @@ pub fn assert_loss_is_bounded(site: &Site, row: &Row) {
     assert_eq!(row.tally.out_of_order, 0);
 }
 
-/// Returns the period between a line's first two times, including the whole of its last second.
+/// Returns the period between a line's first two times.
 fn parse_period(line: &str) -> Option<Range<SystemTime>> {
-    let pattern = Regex::new(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d").unwrap();
+    let pattern = Regex::new(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+").unwrap();
     let mut times = pattern.find_iter(line).map(|time| {
         let time = format!("{}Z", time.unwrap().as_str().replace(' ', "T"));
         SystemTime::from(OffsetDateTime::parse(&time, &Rfc3339).expect("a time in UTC"))
@@ -66,5 +68,5 @@ fn parse_period(line: &str) -> Option<Range<SystemTime>> {
 
     let start = times.next()?;
     let end = times.next()?;
-    Some(start..end + Duration::from_secs(1))
+    Some(start..end + RESPONSE_TIME)
 }
