@@ -21,10 +21,11 @@ groups:
             configuration error and code 3 a database problem; run "outboxd check FILE".
 
       - alert: OutboxdNotReady
-        # A snapshot is an expected state, like a standby.
+        # A snapshot is an expected state, like a standby, unless the replicas only take turns at failing.
         expr: >-
           outboxd_ready == 0 unless outboxd_standby == 1
           unless ignoring (cause, severity, runbook) outboxd_problem{severity="info"} == 1
+          or (outboxd_ready == 0 and changes(outboxd_reconnects_total[5m]) > 0 unless on (connector) outboxd_ready == 1)
         for: 5m
         labels: {severity: page}
         annotations:

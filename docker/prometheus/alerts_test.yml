@@ -292,6 +292,38 @@ tests:
       - expr: ALERTS{alertname="OutboxdLagHigh",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+  - name: "OutboxdNotReady fires: replicas take turns without progress"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: "0x9"
+      - series: 'outboxd_standby{connector="claims",instance="a"}'
+        values: "0 1 0 1 0 1 0 1 0 1"
+      - series: 'outboxd_reconnects_total{connector="claims",instance="a"}'
+        values: "1 1 2 2 3 3 4 4 5 5"
+      - series: 'outboxd_ready{connector="claims",instance="b"}'
+        values: "0x9"
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdNotReady",alertstate="firing",instance="a"}
+        eval_time: 9m
+        exp_samples:
+          - labels: 'ALERTS{alertname="OutboxdNotReady",alertstate="firing",severity="page",connector="claims",instance="a"}'
+            value: 1
+  - name: "OutboxdNotReady does not fire: the other replica delivers in its turns"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_ready{connector="claims",instance="a"}'
+        values: "0x9"
+      - series: 'outboxd_standby{connector="claims",instance="a"}'
+        values: "0 1 0 1 0 1 0 1 0 1"
+      - series: 'outboxd_reconnects_total{connector="claims",instance="a"}'
+        values: "1 1 2 2 3 3 4 4 5 5"
+      - series: 'outboxd_ready{connector="claims",instance="b"}'
+        values: "0 1 0 1 0 1 0 1 0 1"
+    promql_expr_test:
+      - expr: ALERTS{alertname="OutboxdNotReady",alertstate="firing",instance="a"}
+        eval_time: 9m
+        exp_samples: []
   - name: "OutboxdNoProgress fires"
     interval: 1m
     input_series:
