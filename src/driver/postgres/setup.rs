@@ -262,7 +262,8 @@ impl Setup<'_> {
                     if is_lost && first_start.recovery_slot.is_some() {
                         output.notice(&"warning: the replication slot was lost; to resume delivery, run `outboxd setup FILE --apply --resume`");
                     }
-                    let unfinished = check_unfinished_conversion(&first_start, config);
+                    let unfinished =
+                        check_unfinished_conversion(&first_start, &facts.stream, config);
                     let notices = Box::pin(slot::describe_unread_slot(
                         &database, &facts, &owner, config,
                     ))

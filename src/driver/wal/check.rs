@@ -46,7 +46,7 @@ pub(super) async fn check_database(
         // The fixes of other findings would alter the other connector's publication.
         return (findings, Vec::new());
     }
-    if let Some(unfinished) = check_unfinished_conversion(&first_start, config) {
+    if let Some(unfinished) = check_unfinished_conversion(&first_start, &facts.stream, config) {
         // The other findings would take a missing slot for a first start or a loss.
         return (vec![unfinished], Vec::new());
     }

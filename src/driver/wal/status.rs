@@ -97,7 +97,7 @@ async fn fetch_status(
 
     let owner = find_slot_owner(&database, &store).await?;
     let refusal = check_slot_owner(&owner, config).filter(|it| it.severity == Severity::Error);
-    let conversion = check_unfinished_conversion(&first_start, config);
+    let conversion = check_unfinished_conversion(&first_start, &facts.stream, config);
     let problems = refusal.iter().chain(&conversion).chain(&standby_finding);
     status.causes.extend(causes_of(problems.clone()));
     status.problems.extend(problems.map(Finding::to_string));

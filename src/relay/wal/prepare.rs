@@ -244,6 +244,10 @@ impl WalPreflight<'_, '_> {
         status.set_replica_difference(rivalry.map(Finding::to_string));
 
         refuse_unconverted_slot(database, &facts, &first_start, config).await?;
+        if first_start.conversion_copy.iter().any(SlotFacts::is_lost) {
+            // The stored position remains as evidence, and a recovery slot may need the place.
+            database.drop_slot(&options.slot.conversion_copy()).await?;
+        }
 
         // The other fixes would give up the events that only the former publication has.
         let former_publication = FormerPublication::find(database, store, stream).await?;
@@ -392,17 +396,18 @@ async fn refuse_unconverted_slot(
     first_start: &FirstStartFacts,
     config: &PostgresSettings,
 ) -> Result<(), Failure> {
-    let refusals = if let Some(unfinished) = check_unfinished_conversion(first_start, config) {
-        vec![unfinished]
-    } else if unconverted_slot(&facts.stream).is_some() {
-        findings::check_start(facts, first_start, config, SlotUse::Unknown)
-    } else if first_start.original_slot.is_some() {
-        // A copy that cannot be tried, as without a free slot, is left to the stream and gap detection.
-        let trial = check_external_slot(database, &facts.stream, first_start, &config.source);
-        Vec::from_iter(Box::pin(trial).await.ok().flatten())
-    } else {
-        Vec::new()
-    };
+    let refusals =
+        if let Some(unfinished) = check_unfinished_conversion(first_start, &facts.stream, config) {
+            vec![unfinished]
+        } else if unconverted_slot(&facts.stream).is_some() {
+            findings::check_start(facts, first_start, config, SlotUse::Unknown)
+        } else if first_start.original_slot.is_some() {
+            // A copy that cannot be tried, as without a free slot, is left to the stream and gap detection.
+            let trial = check_external_slot(database, &facts.stream, first_start, &config.source);
+            Vec::from_iter(Box::pin(trial).await.ok().flatten())
+        } else {
+            Vec::new()
+        };
 
     PreflightError::from_findings(&refusals).map_or(Ok(()), |error| Err(error.into()))
 }

@@ -5,6 +5,8 @@ mod decoderbufs;
 use rdkafka::producer::BaseRecord;
 use tokio_postgres::Client;
 
+use super::prerequisites::exceed_wal_keep_size;
+use super::recovery_slot::assert_only_failover_slot;
 use crate::support::database::{TestDatabase, execute};
 use crate::support::missing_events::run_as_printed;
 use crate::support::outboxd::{CommandOutput, Setup};
@@ -64,6 +66,7 @@ impl Migration {
         setup.set("database.password", "secret");
         setup.set("plugin.name", "decoderbufs");
         setup.connector.remove("publication.autocreate.mode");
+        setup.connector.remove("snapshot.mode");
         Self {
             application: database.open_application_session().await,
             database,
@@ -132,7 +135,8 @@ impl Migration {
         let copy_back = "EXECUTE ON FUNCTION pg_copy_logical_replication_slot(name, name, boolean)";
         self.execute(&format!("REVOKE {copy_back} FROM PUBLIC"))
             .await;
-        self.convert().assert_exit(1, &["Drop no slot"]);
+        let failure = self.convert();
+        assert!(failure.stderr.contains("Drop no slot"), "{failure}");
         assert_eq!(self.slots("slot_name ~ '_converting_'").await, "true");
         self.execute(&format!("GRANT {copy_back} TO PUBLIC")).await;
     }
@@ -500,6 +504,66 @@ async fn failover_flag_outlasts_an_interruption() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn lost_copy_opens_a_gap() {
+    const RECREATE: &str = "SELECT pg_create_logical_replication_slot($SLOT, 'test_decoding')";
+    const DROP_COPY: &str = "SELECT pg_drop_replication_slot($COPY)";
+    let postgres = DedicatedPostgres::start_with(&["max_slot_wal_keep_size=1MB"]);
+
+    for sequel in ["", DROP_COPY, RECREATE] {
+        let mut migration =
+            Migration::without_slot(Services::shared().with_postgres(&postgres)).await;
+        migration.publish_as_application().await;
+        migration.create_slot("test_decoding").await;
+        migration.publish_with_setup();
+        write_event(&migration.application).await;
+        migration.interrupt_after_the_drop().await;
+        exceed_wal_keep_size(&migration.database).await;
+        migration.execute(sequel).await;
+
+        let flag = if sequel == RECREATE {
+            "--convert-slot"
+        } else {
+            let (code, log) = migration.setup.run_until_exit();
+            assert!(code == 3 && log.contains("--resume"), "{log}");
+            "--resume"
+        };
+        let held = write_event(&migration.application).await;
+        migration
+            .setup
+            .run_command("setup", &["--apply", flag])
+            .assert_exit(0, &[]);
+
+        let mut outboxd = migration.setup.start().await;
+        migration.wait_for_events(&[held]);
+        assert_eq!(outboxd.stop().await, 0);
+        let sql =
+            "SELECT string_agg(obj_description(oid, 'pg_publication'), '') FROM pg_publication";
+        let state = migration.database.query_text(sql).await.unwrap();
+        assert!(
+            state.contains(r#""cause":"replication slot"#),
+            "{state}: {}",
+            outboxd.log()
+        );
+        assert_eq!(migration.slots("slot_name").await, migration.slot);
+    }
+
+    // Without a store, the invalidated copy is the only evidence.
+    let mut migration = Migration::without_slot(Services::shared().with_postgres(&postgres)).await;
+    migration.publish_as_application().await;
+    migration.create_slot("test_decoding").await;
+    migration.interrupt_after_the_drop().await;
+    exceed_wal_keep_size(&migration.database).await;
+    assert_eq!(migration.setup.run_until_exit().0, 3);
+
+    migration.setup.set("slot.failover", "true");
+    let refusal = migration.convert();
+    assert_refusal(&refusal, "the server has invalidated it");
+    let fix = refusal.stderr.find("DO $$").expect("the fix has SQL");
+    migration.execute(&refusal.stderr[fix..]).await;
+    assert_only_failover_slot(&migration.database, &migration.slot).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn slot_is_not_replaced_by_a_copy_that_does_not_decode() {
     let mut migration = Migration::new().await;
     write_event(&migration.application).await;
@@ -513,7 +577,7 @@ async fn slot_is_not_replaced_by_a_copy_that_does_not_decode() {
     assert_refusal(&refusal, "to continue without that copy");
     assert_eq!(migration.slots("plugin").await, "test_decoding pgoutput");
 
-    let fix = refusal.stderr.find("SELECT").expect("the fix has SQL");
+    let fix = refusal.stderr.find("DO $$").expect("the fix has SQL");
     migration.execute(&refusal.stderr[fix..]).await;
     let rights = migration.database.application_rights().await;
     migration.publish_with_setup();

@@ -2,7 +2,7 @@
 //!
 //! A slot can be neither renamed nor given another plug-in, so it is copied, dropped and copied back.
 //! The copy lasts until the final slot exists and is no further ahead, and no connector starts while
-//! it does. The two slots are the only state, so another run finishes an interrupted one.
+//! it does. The two slots show how far it has come, so another run finishes an interrupted one.
 
 use crate::config::PostgresSettings;
 use crate::driver::setup::admit;
@@ -36,22 +36,37 @@ impl SlotConversion<'_> {
         let source = &config.source;
         let name = &source.slot;
 
-        let owner = find_slot_owner(database, &WalStore::for_setup(config))
+        let store = WalStore::for_setup(config);
+        let owner = find_slot_owner(database, &store)
             .await
             .map_err(interrupted)?;
         admit(check_slot_owner(&owner, config), self.output).map_err(CommandError::Preflight)?;
 
-        let stream = database
+        let mut stream = database
             .facts_for_role(source)
             .await
             .map_err(interrupted)?
             .stream;
+        store
+            .attach(database, &mut stream)
+            .await
+            .map_err(interrupted)?;
         let first_start = database
             .first_start_facts(source)
             .await
             .map_err(interrupted)?;
+
         let slot = stream.slot.as_ref();
-        let copy = first_start.conversion_copy.as_ref();
+        let mut copy = first_start.conversion_copy.as_ref();
+        if copy.take_if(|copy| copy.is_lost()).is_some() {
+            let refusal = check_unfinished_conversion(&first_start, &stream, config);
+            admit(refusal, self.output).map_err(CommandError::Preflight)?;
+            database
+                .drop_slot(&name.conversion_copy())
+                .await
+                .map_err(interrupted)?;
+            self.output.notice(&"warning: the server has invalidated the copy of an earlier conversion. If events were lost, `outboxd run FILE` opens a gap.");
+        }
         if copy.is_none() && !slot.is_some_and(SlotFacts::needs_conversion) {
             return self.report_nothing_to_convert(&stream);
         }
@@ -62,13 +77,6 @@ impl SlotConversion<'_> {
                  says so, and run this command again",
                 holder.pid
             )));
-        }
-        if copy.is_some_and(SlotFacts::is_lost) {
-            admit(
-                check_unfinished_conversion(&first_start, config),
-                self.output,
-            )
-            .map_err(CommandError::Preflight)?;
         }
 
         let mut slots = slot.into_iter().chain(copy);
@@ -82,7 +90,7 @@ impl SlotConversion<'_> {
             (None, _) => {}
         }
 
-        self.replace_slot(needs_failover)
+        self.replace_slot(&store, needs_failover)
             .await
             .map_err(interrupted)?;
         self.finish(needs_failover).await
@@ -92,7 +100,7 @@ impl SlotConversion<'_> {
         let name = &self.config.source.slot;
         if stream.slot.is_none() {
             return Err(CommandError::Preflight(format!(
-                "replication slot {name} does not exist, so there is nothing to convert; check slot.name"
+                "replication slot {name} does not exist, so there is nothing to convert; check slot.name, and run `outboxd check FILE`"
             )));
         }
 
@@ -183,17 +191,23 @@ impl SlotConversion<'_> {
         CommandError::Preflight(obstacle.explain(&problem, stream, source).to_string())
     }
 
-    async fn replace_slot(&self, needs_failover: bool) -> Result<(), SourceError> {
+    async fn replace_slot(
+        &self,
+        store: &WalStore,
+        needs_failover: bool,
+    ) -> Result<(), SourceError> {
         let source = &self.config.source;
+        let mut copy = source.options.clone();
+        copy.slot = source.slot.conversion_copy();
 
-        // Should the copy be lost too, the marker keeps `run` from taking that for a first start.
+        // Should the copy be lost too, `run` must not take that for a first start.
         WalStore::for_command(self.config)
-            .mark_replaced_slot(self.database)
+            .mark_slot(self.database)
             .await?;
+        store.record_copy(self.database, &copy).await?;
+
         // A copy does not inherit the flag, and is about to be the only record of it.
         if needs_failover {
-            let mut copy = source.options.clone();
-            copy.slot = source.slot.conversion_copy();
             self.database.enable_failover(&copy).await?;
         }
 
@@ -206,7 +220,7 @@ impl SlotConversion<'_> {
 
         // The marker tells gap detection that the publication has every event of the slot.
         WalStore::for_command(self.config)
-            .mark_replaced_slot(self.database)
+            .mark_slot(self.database)
             .await
             .map_err(interrupted)?;
         if needs_failover {

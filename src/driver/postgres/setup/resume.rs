@@ -33,7 +33,7 @@ pub(super) async fn resume(
     let related = database.first_start_facts(options).await.map_err(failed)?;
     let owner = find_slot_owner(database, &store).await.map_err(failed)?;
     let mut conflicts = Vec::from_iter(check_slot_owner(&owner, config));
-    conflicts.extend(check_unfinished_conversion(&related, config));
+    conflicts.extend(check_unfinished_conversion(&related, &stream, config));
     admit(conflicts, output).map_err(CommandError::Preflight)?;
 
     let recovery = related.recovery_slot.as_ref();

@@ -3,8 +3,9 @@
 use crate::config::PostgresSettings;
 use crate::model::finding::{Finding, FindingSubject};
 use crate::model::{Cause, SlotName, advice, sql};
+use crate::relay::gaps::wal::Stored;
 use crate::relay::recovery_command::missing_events_command;
-use crate::source::postgres::{FirstStartFacts, SlotFacts, StreamFacts};
+use crate::source::postgres::{FirstStartFacts, SlotFacts, StreamFacts, slot_creation_statement};
 
 pub(crate) const CONVERT_COMMAND: &str = "`outboxd setup FILE --apply --convert-slot`";
 
@@ -32,14 +33,15 @@ pub(crate) fn unconverted_finding(slot: &SlotFacts, name: &SlotName) -> Finding 
 /// Reports a conversion that has begun. Its copy may be the only slot that has some events.
 pub(crate) fn check_unfinished_conversion(
     first_start: &FirstStartFacts,
+    stream: &StreamFacts,
     config: &PostgresSettings,
 ) -> Option<Finding> {
     let copy = first_start.conversion_copy.as_ref()?;
     if copy.is_lost() {
-        return Some(unusable_copy_finding(
-            "the server has invalidated it",
-            config,
-        ));
+        // With its position on record, this is a lost slot like any other.
+        let is_recorded = Stored::from_facts(stream, &config.source.slot).has_position();
+        return (!is_recorded)
+            .then(|| unusable_copy_finding("the server has invalidated it", config));
     }
 
     let name = &config.source.slot;
@@ -58,6 +60,8 @@ pub(crate) fn check_unfinished_conversion(
 pub(crate) fn unusable_copy_finding(reason: &str, config: &PostgresSettings) -> Finding {
     let name = &config.source.slot;
     let copy = name.conversion_copy();
+    let create_slot = slot_creation_statement(&config.source);
+
     let finding = Finding::error(
         format!(
             "Slot {copy} kept the events of replication slot {name} during its conversion, but {reason}. Events \
@@ -65,8 +69,8 @@ pub(crate) fn unusable_copy_finding(reason: &str, config: &PostgresSettings) -> 
         ),
         sql(format!(
             "-- to continue without that copy:\n\
-             SELECT pg_create_logical_replication_slot('{name}', 'pgoutput') \
-             WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{name}');\n\
+             DO $$ BEGIN IF NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = '{name}') THEN \
+             {create_slot} END IF; END $$;\n\
              SELECT pg_drop_replication_slot('{copy}');\n\
              -- then check which events were not sent:\n-- {}",
             missing_events_command(config, None)

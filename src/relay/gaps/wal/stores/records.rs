@@ -4,7 +4,8 @@ use super::WalStore;
 use super::merge::merge;
 use crate::model::PublicationName;
 use crate::source::postgres::{
-    RecordedSlot, SlotSession, SourceError, StreamFacts, ignore_deferrable_error, recorded_owners,
+    RecordedSlot, SlotRecord, SlotSession, SourceError, SourceOptions, StreamFacts,
+    ignore_deferrable_error, recorded_owners,
 };
 
 impl WalStore {
@@ -15,14 +16,25 @@ impl WalStore {
         ignore_deferrable_error(update.await.map(drop))
     }
 
-    /// Marks a slot that has replaced its predecessor without a loss, and forgets that one's position.
-    pub(crate) async fn mark_replaced_slot(
+    /// Records the position of the copy that is about to replace the slot, so that losing the copy opens
+    /// a gap. An earlier record stays, because it may be the only evidence of such a loss.
+    pub(crate) async fn record_copy(
         &self,
         database: &dyn SlotSession,
+        copy: &SourceOptions,
     ) -> Result<(), SourceError> {
+        let now = database.observe(copy, &[]).await?;
+        let record = now.slot.and_then(|slot| {
+            Some(SlotRecord {
+                confirmed: slot.confirmed,
+                oldest_running: slot.catalog_xmin?,
+                reads: now.reads,
+                is_last: false,
+            })
+        });
+
         let update = self.update(database, |stored| {
-            stored.is_marked = true;
-            stored.forget_position();
+            stored.record = stored.record.take().or_else(|| record.clone());
         });
         ignore_deferrable_error(update.await.map(drop))
     }
