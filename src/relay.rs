@@ -69,7 +69,7 @@ pub(crate) use gaps::ledger::Gap;
 pub(crate) use gaps::resolve::{
     AuditAttempt, ExpectedGap, GapForecast, GapList, StoredGaps, check_older_rows,
 };
-pub(crate) use gaps::wal::{Place, State as WalState, WalStore};
+pub(crate) use gaps::wal::{Place as StorePlace, State as WalState, WalStore};
 pub use offsets::{DebeziumOffset, OffsetLookup};
 pub use planned::PlannedTable;
 pub(crate) use poll::{

@@ -21,7 +21,7 @@ use crate::driver::setup::{admit, check_new_table, sql_comment};
 use crate::driver::{CommandError, Output, SetupRequest};
 use crate::relay::wal::findings::conversion::{check_unfinished_conversion, unconverted_slot};
 use crate::relay::{
-    Failure, Place, WalStore, check_slot_owner, find_slot_owner, with_blocker_reports,
+    Failure, StorePlace, WalStore, check_slot_owner, find_slot_owner, with_blocker_reports,
 };
 use crate::source::postgres::findings::diagnose_login;
 use crate::source::postgres::{
@@ -322,7 +322,7 @@ async fn inspect_rows(
 
     let has_store = match store.place() {
         // The administrator may be unable to give the role a new publication.
-        Place::Publication(_) if facts.stream.publication.is_none() => store.has_named_topic(),
+        StorePlace::Publication(_) if facts.stream.publication.is_none() => store.has_named_topic(),
         _ => store.can_store(),
     };
     Ok(RowFacts {

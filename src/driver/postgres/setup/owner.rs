@@ -1,7 +1,7 @@
 //! The setup step that records which connector a slot belongs to (rule R17).
 
 use super::step::{SetupStep, StepKind, as_owner, step};
-use crate::relay::{Place, WalStore};
+use crate::relay::{StorePlace, WalStore};
 use crate::source::postgres::{Facts, SlotOwner, as_publication_owner_sql, owner_record_sql};
 
 /// Returns the step that puts the connector on record. An existing slot without a record could be
@@ -20,7 +20,7 @@ pub(super) fn plan_owner_step(
     };
 
     let (publication, sql) = match store.place() {
-        Place::Topic(topic) if owner.recorded.is_some() && store.can_store() => {
+        StorePlace::Topic(topic) if owner.recorded.is_some() && store.can_store() => {
             let hint = "-- Only `outboxd setup --apply` can write to the topic.";
             return Some(SetupStep {
                 kind: StepKind::OwnerInTopic,
@@ -30,7 +30,7 @@ pub(super) fn plan_owner_step(
                 )
             });
         }
-        Place::StatePublication(name) => {
+        StorePlace::StatePublication(name) => {
             let target = source.with_publication(&name);
             (
                 name,

@@ -36,7 +36,7 @@ pub(super) async fn audit_briefly(
         return Ok(None);
     }
 
-    let no_stream = Gaps::detached(config);
+    let no_stream = Gaps::detached(&WalStore::for_command(config));
     let mut ignore = drop::<MissingEvent>;
     let audit = Box::pin(GapAudit::of_wal(config, gap, Some(&no_stream), &mut ignore));
     match timeout(BRIEF_AUDIT_TIMEOUT, audit).await {
