@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::failover::apply_failover;
 use super::findings::{SlotUse, is_copied_database};
+use super::holding_slot::has_unfinished_start;
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
 use crate::model::{Cause, ErrorClass, Problem, SlotName, advice};
@@ -83,6 +84,15 @@ impl SlotRecovery<'_> {
             (None, Some(recovery)) if recovery.has_position() => {
                 self.keep(recovery, findings).await
             }
+            (None, None)
+                if self
+                    .related
+                    .holding_slot
+                    .iter()
+                    .any(SlotFacts::has_position) =>
+            {
+                self.take_holding_slot(findings).await
+            }
             (None, None) if self.must_wait(findings) && self.may_hold().await? => self.hold().await,
             _ => Ok(RecoveryOutcome::Unchanged),
         }
@@ -93,13 +103,8 @@ impl SlotRecovery<'_> {
         self.stream.slot.is_none() && self.config.source.snapshot == SnapshotMode::WhenNeeded
     }
 
-    /// Returns whether the connector would otherwise wait without any position.
+    /// Returns whether the connector has to wait before it can replace the slot.
     fn must_wait(&self, findings: &[Finding]) -> bool {
-        let holding_slot = self.related.holding_slot.as_ref();
-        if holding_slot.is_some_and(SlotFacts::has_position) {
-            return false;
-        }
-
         let mut failures = findings.iter().filter(|finding| finding.is_failure());
         if self.starts_again() {
             // Exactly-once delivery tests the brokers before the snapshot takes its position.
@@ -124,7 +129,10 @@ impl SlotRecovery<'_> {
         if self.slot_use == SlotUse::Unknown && is_copied_database(self.stream, source) {
             return Ok(false);
         }
-        self.gaps.has_read_system(self.database).await
+
+        // A store that is unavailable cannot name the system, and must not delay the position.
+        let state = self.gaps.store().read(self.database).await?;
+        Ok(state.wait().is_some() || self.gaps.has_read_system(self.database).await?)
     }
 
     async fn hold(&self) -> Result<RecoveryOutcome, SourceError> {
@@ -153,6 +161,27 @@ impl SlotRecovery<'_> {
         }
     }
 
+    /// Takes over the position that a start has held before it could tell the loss from a first start.
+    async fn take_holding_slot(
+        &self,
+        findings: &[Finding],
+    ) -> Result<RecoveryOutcome, SourceError> {
+        let slot = &self.config.source.slot;
+        let is_lost = self.must_wait(findings) || self.gaps.has_held_position();
+        if !is_lost || self.starts_again() || has_unfinished_start(self.stream, slot) {
+            return Ok(RecoveryOutcome::Unchanged);
+        }
+        self.rename(&slot.holding(), &slot.recovery()).await
+    }
+
+    async fn rename(&self, from: &SlotName, to: &SlotName) -> Result<RecoveryOutcome, SourceError> {
+        let Self { database, .. } = *self;
+        database.copy_slot(from, to).await?;
+        apply_failover(database, &self.config.source, to).await?;
+        database.drop_slot(from).await?;
+        Ok(RecoveryOutcome::Changed)
+    }
+
     /// Stores the gap that ends at the held position, and passes that position to a snapshot that is due.
     async fn keep(
         &self,
@@ -172,10 +201,7 @@ impl SlotRecovery<'_> {
 
         let holding_slot = source.slot.holding();
         database.drop_slot(&holding_slot).await?;
-        database.copy_slot(&name, &holding_slot).await?;
-        apply_failover(database, source, &holding_slot).await?;
-        database.drop_slot(&name).await?;
-        Ok(RecoveryOutcome::Changed)
+        self.rename(&name, &holding_slot).await
     }
 
     /// Ends the recovery once the configured slot exists again. A slot that was created by hand lacks the

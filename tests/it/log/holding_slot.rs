@@ -12,7 +12,7 @@ use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, post
 use crate::support::worker::{WorkerSetup, example_connector};
 use crate::support::{eventually, topic};
 
-const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
+pub(super) const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 
 /// Returns the name of this slot's holding slot, by the rule that the manual gives.
 pub(crate) async fn holding_slot_of(database: &TestDatabase, slot: &str) -> String {

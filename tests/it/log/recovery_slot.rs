@@ -2,13 +2,15 @@
 //!
 //! `guarantee::advice` follows each way to resume while the application writes.
 
-use super::holding_slot::{insert_and_delete_sql, keys_until, slots};
+use super::holding_slot::{
+    STRING_CONVERTER, holding_slot_of, insert_and_delete_sql, keys_until, slots,
+};
 use crate::support::database::{TestDatabase, connect, execute};
 use crate::support::eventually;
-use crate::support::outboxd::{CommandOutput, Setup, State};
-use crate::support::proxy::Proxy;
+use crate::support::outboxd::{CommandOutput, Outboxd, Setup, State};
+use crate::support::proxy::{Fault, Proxy};
 use crate::support::runbook::RunbookRunner;
-use crate::support::services::{DedicatedPostgres, Services, postgres_version};
+use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, postgres_version};
 use crate::support::worker::{WorkerSetup, example_connector};
 
 /// Returns the recovery slot's name, by the rule that the manual gives.
@@ -47,6 +49,25 @@ fn assert_refused(setup: &Setup, text: &str) {
 
 fn resume(setup: &Setup) -> CommandOutput {
     setup.run_command("setup", &["--apply", "--resume"])
+}
+
+fn assert_resume_fails(setup: &Setup, code: i32, text: &str) {
+    let output = resume(setup);
+    assert!(
+        output.code == code && output.stderr.contains(text),
+        "{output}"
+    );
+}
+
+/// Waits for one of the successive details of a problem.
+async fn wait_for_detail(outboxd: &Outboxd, cause: &str, text: &str) {
+    eventually(&format!("{cause} says '{text}'"), async || {
+        outboxd
+            .find_problem(cause)
+            .await
+            .filter(|detail| detail.contains(text))
+    })
+    .await;
 }
 
 pub(super) async fn assert_only_failover_slot(database: &TestDatabase, slot: &str) {
@@ -94,7 +115,7 @@ async fn replicas_hold_one_position_and_resume_from_it() {
         let recovery_slot = recovery_slot_of(&database).await;
         let held = format!("{recovery_slot} holds every event");
         for replica in &replicas {
-            replica.wait_for_problem("position_lost", &held).await;
+            wait_for_detail(replica, "position_lost", &held).await;
         }
         assert_only_failover_slot(&database, &recovery_slot).await;
         database
@@ -186,7 +207,7 @@ async fn no_position_is_held_while_paused_or_after_a_teardown() {
     database.execute(&format!("DROP PUBLICATION {name}")).await;
     outboxd.send_control("resume").await;
     outboxd.wait_for_state(State::Failed).await;
-    resume(&setup).assert_exit(3, &["does not exist"]);
+    assert_resume_fails(&setup, 3, "does not exist");
     assert_eq!(slots(&database).await, None);
 
     // The command cancels no first snapshot either.
@@ -195,7 +216,7 @@ async fn no_position_is_held_while_paused_or_after_a_teardown() {
         .await;
     let mut setup = Setup::new(&database);
     setup.set("publication.name", &format!("{name}_new"));
-    resume(&setup).assert_exit(3, &["the next start of outboxd creates"]);
+    assert_resume_fails(&setup, 3, "the next start of outboxd creates");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -262,7 +283,7 @@ async fn interrupted_command_and_lack_of_slots_keep_the_held_events() {
     database
         .execute(&insert_and_delete_sql("outbox", "held"))
         .await;
-    resume(&setup).assert_exit(1, &["max_replication_slots"]);
+    assert_resume_fails(&setup, 1, "max_replication_slots");
 
     // This is the command's first step.
     drop_slot(&database, "b").await;
@@ -290,9 +311,7 @@ async fn position_is_held_after_a_failover_and_on_a_primary_that_has_moved() {
 
     postgres.fail_over_to_standby(&[], &[]).await;
     database.reconnect().await;
-    outboxd
-        .wait_for_problem("position_lost", "holds every event")
-        .await;
+    wait_for_detail(&outboxd, "position_lost", "holds every event").await;
     database
         .execute(&insert_and_delete_sql("outbox", "first"))
         .await;
@@ -308,9 +327,7 @@ async fn position_is_held_after_a_failover_and_on_a_primary_that_has_moved() {
         .execute("ALTER SYSTEM SET default_transaction_read_only = on")
         .await;
     database.execute("SELECT pg_reload_conf()").await;
-    outboxd
-        .wait_for_problem("primary_moved", "_recovery_")
-        .await;
+    wait_for_detail(&outboxd, "primary_moved", "_recovery_").await;
     execute(&session, &insert_and_delete_sql("outbox", "second")).await;
 
     assert_eq!(outboxd.stop().await, 0);
@@ -324,10 +341,9 @@ async fn registered_connector_holds_a_position() {
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let setup = WorkerSetup::new(&database);
     let worker = setup.start().await;
-    let response = worker
-        .api
-        .register("shop", &example_connector(&database))
-        .await;
+    let mut connector = example_connector(&database);
+    connector.insert("key.converter".to_owned(), STRING_CONVERTER.into());
+    let response = worker.api.register("shop", &connector).await;
     assert_eq!(response.0, 201, "{response:?}");
     eventually("the slot is streamed", async || {
         let streaming = "SELECT max(slot_name::text) FROM pg_replication_slots JOIN pg_stat_replication ON pid = active_pid
@@ -345,4 +361,59 @@ async fn registered_connector_holds_a_position() {
     let resume = setup.run_command(&["setup", "connector:shop", "--apply", "--resume"]);
     resume.assert_exit(0, &["at the held position"]);
     assert_eq!(keys_until(&database, "held").await, ["held"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_is_held_while_the_store_is_unavailable() {
+    let (kafka, proxy) = DedicatedKafka::borrow_behind_proxy().await;
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let name = &database.name;
+    let mut setup = without_ownership(&database).await;
+    setup.set("offsets.storage.topic", &format!("{name}-offsets"));
+    setup.use_kafka_proxy(&proxy);
+    let outboxd = setup.start().await;
+
+    proxy.set_fault(Fault::Cut);
+    drop_slot(&database, name).await;
+    let held = format!(
+        "SELECT max(confirmed_flush_lsn)::text FROM pg_replication_slots WHERE slot_name = '{}'",
+        recovery_slot_of(&database).await
+    );
+    eventually("a position is held", async || {
+        database.query_text(&held).await
+    })
+    .await;
+    database
+        .execute(&insert_and_delete_sql("outbox", "held"))
+        .await;
+
+    proxy.set_fault(Fault::None);
+    wait_for_detail(&outboxd, "position_lost", "holds every event").await;
+    resume(&setup).assert_exit(0, &["at the held position"]);
+    assert_eq!(keys_until(&database, "held").await, ["held"]);
+    setup
+        .run_subcommand(&["gaps", "list"], &[])
+        .assert_exit(1, &["was lost between"]);
+}
+
+/// A start that cannot read its store leaves such a holding slot.
+#[tokio::test(flavor = "multi_thread")]
+async fn position_of_a_supposed_first_start_is_taken_over() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let setup = lose_slot(&database).await;
+    let holding_slot = holding_slot_of(&database, &database.name).await;
+    database
+        .execute(&format!(
+            "SELECT pg_create_logical_replication_slot('{holding_slot}', 'pgoutput')"
+        ))
+        .await;
+    database
+        .execute(&insert_and_delete_sql("outbox", "held"))
+        .await;
+
+    assert_refused(&setup, "holds every event");
+    resume(&setup).assert_exit(0, &["at the held position"]);
+    let _outboxd = setup.start().await;
+    assert_eq!(keys_until(&database, "held").await, ["held"]);
+    assert_only_failover_slot(&database, &database.name).await;
 }

@@ -22,8 +22,8 @@ pub(super) async fn resume(
     let name = &options.slot;
     let failed = |error: SourceError| {
         CommandError::Failed(format!(
-            "could not replace replication slot {name}: {error}; any held position is kept, so fix the cause and \
-             run this command again"
+            "could not replace replication slot {name}; any held position is kept, so run this command again \
+             once this is fixed: {error}"
         ))
     };
 
@@ -90,8 +90,8 @@ fn find_refusal(
         || findings
             .iter()
             .any(|finding| finding.severity == Severity::Error);
-    let is_left_to_run =
-        !is_lost || related.holding_slot.is_some() || source.snapshot == SnapshotMode::WhenNeeded;
+    let is_in_snapshot = related.holding_slot.is_some() && related.recovery_slot.is_none();
+    let is_left_to_run = !is_lost || is_in_snapshot || source.snapshot == SnapshotMode::WhenNeeded;
     is_left_to_run
         .then(|| format!("the next start of outboxd creates replication slot {name} itself"))
 }

@@ -48,13 +48,21 @@ impl Gaps {
         database: &dyn SlotSession,
         slot: &SlotName,
     ) -> Result<(), SourceError> {
+        let is_recovery_slot = *slot == self.source().slot.recovery();
+        let state = self.store().read(database).await?;
+        if state.wait().is_some() {
+            // The stored position will show the gap once it can be read.
+            self.tracker().is_held |= is_recovery_slot;
+            return Ok(());
+        }
+        // The state may have become readable only now.
+        self.check(database, Occasion::Check).await?;
+
         let mut options = self.source().clone();
         options.slot = slot.clone();
         let mut now = database.observe(&options, &self.table_ids()).await?;
-        let state = self.store().read(database).await?;
         now.timelines = self.read_timelines(database, &now, &state).await?;
 
-        let is_recovery_slot = *slot == self.source().slot.recovery();
         let Some(gap) = self.tracker_for_change().hold(&now, is_recovery_slot) else {
             return Ok(());
         };

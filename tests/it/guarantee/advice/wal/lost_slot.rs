@@ -8,7 +8,7 @@ use crate::guarantee::relay::Verdict;
 /// Loses the slot and one event, and returns the log of the start that is then refused.
 async fn lose_slot(deployment: &mut Deployment) -> String {
     deployment.start().await;
-    deployment.follow([Step::CatchUp]).await;
+    deployment.write(OUTBOX, 2, Rows::Kept).await;
     deployment.wait_for_last_event().await;
     deployment.stop().await;
 
