@@ -98,7 +98,7 @@ impl Connector {
 
         let check = self.setup.run_command("check", &[]);
         check.assert_exit(0, &[]);
-        for warning in [EXPECTED, "unclean stop", "will not be sent"] {
+        for warning in [EXPECTED, "the events from", "will not be sent"] {
             assert!(!check.stdout.contains(warning), "{check}");
         }
     }
@@ -182,7 +182,10 @@ async fn slot_recreated_after_a_kill() {
 #[tokio::test(flavor = "multi_thread")]
 async fn slot_consumed_by_another_client() {
     let consume = "SELECT pg_logical_slot_get_binary_changes('$N', NULL, NULL, 'proto_version', '1', 'publication_names', '$N')";
-    assert_foreseen(End::Stop, &[WRITE, consume]).await;
+    let connector = assert_foreseen(End::Stop, &[WRITE, consume]).await;
+
+    connector.execute(&["DELETE FROM outbox"]).await;
+    connector.assert_list(1, "keep the outbox's rows");
 }
 
 #[tokio::test(flavor = "multi_thread")]

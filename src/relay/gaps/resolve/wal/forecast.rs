@@ -30,7 +30,7 @@ pub(crate) struct GapForecast {
 #[derive(Debug, Serialize)]
 pub(crate) struct ExpectedGap {
     /// `Missing` or `Unknown` for a gap. A period with an ordinary cause is `Unverified` if no audit can
-    /// decide it, and `Checking` if the audit has failed.
+    /// decide it, and `Checking` if the audit has failed, or cannot clear an unknown reader.
     state: GapState,
     missing: u64,
     description: String,
@@ -52,7 +52,9 @@ impl GapForecast {
         let mut expected = Vec::new();
         if !gaps.is_empty() && !Box::pin(has_newer_state(database, store, stream)).await? {
             for gap in gaps {
-                expected.extend(Box::pin(ExpectedGap::examine(config, gap)).await);
+                let follows_clean_stop = detection.follows_clean_stop(&gap);
+                expected
+                    .extend(Box::pin(ExpectedGap::examine(config, gap, follows_clean_stop)).await);
             }
         }
         Ok(Self {
@@ -77,37 +79,53 @@ async fn has_newer_state(
 
 impl ExpectedGap {
     /// Returns `None` if the period is shown to have no missing event.
-    async fn examine(config: &PostgresSettings, mut gap: Gap) -> Option<Self> {
-        if was_read_by_debezium(config, &gap, Some(AuditLimits::new(config))).await {
-            gap.is_tentative = true;
-        }
-        if !gap.is_precaution() {
+    async fn examine(
+        config: &PostgresSettings,
+        mut gap: Gap,
+        follows_clean_stop: bool,
+    ) -> Option<Self> {
+        let is_precaution = gap.is_precaution();
+        gap.is_tentative &= !follows_clean_stop;
+        let is_from_debezium =
+            was_read_by_debezium(config, &gap, Some(AuditLimits::new(config))).await;
+        if !is_precaution && !is_from_debezium {
             return Some(Self::new(&gap, GapState::Unknown, "events may be missing"));
         }
 
-        let result = match audit_briefly(config, &gap).await {
+        gap.is_tentative = true;
+        let audited = Self::audit(config, &gap).await?;
+        if audited.is_routine() && follows_clean_stop && !is_from_debezium {
+            let detail =
+                "another client, or an earlier release, has read the slot since outboxd stopped";
+            return Some(Self::new(&gap, GapState::Checking, detail));
+        }
+        Some(audited)
+    }
+
+    async fn audit(config: &PostgresSettings, gap: &Gap) -> Option<Self> {
+        let result = match audit_briefly(config, gap).await {
             Ok(Some(result)) => result,
             Ok(None) => {
                 return Some(Self::new(
-                    &gap,
+                    gap,
                     GapState::Unverified,
                     "they cannot be audited automatically",
                 ));
             }
-            Err(reason) => return Some(Self::new(&gap, GapState::Checking, &reason)),
+            Err(reason) => return Some(Self::new(gap, GapState::Checking, &reason)),
         };
 
         let is_rerouted = gap.is_rerouted(routing_hash(config, &config.source.tables));
-        match GapOutcome::of_result(&gap, &result, is_rerouted) {
+        match GapOutcome::of_result(gap, &result, is_rerouted) {
             GapOutcome::Proven | GapOutcome::PublishedAtCreation(_) => None,
             GapOutcome::Unverified(result) => {
-                Some(Self::new(&gap, GapState::Unverified, &result.summary))
+                Some(Self::new(gap, GapState::Unverified, &result.summary))
             }
             GapOutcome::Open(_) => {
                 let detail = format!("no record exists for {}", result.summary());
                 Some(Self {
                     missing: result.audit.counts.missing,
-                    ..Self::new(&gap, GapState::Missing, &detail)
+                    ..Self::new(gap, GapState::Missing, &detail)
                 })
             }
         }
@@ -115,14 +133,15 @@ impl ExpectedGap {
 
     fn new(gap: &Gap, state: GapState, detail: &str) -> Self {
         let period = gap.period();
-        let events = gap.subject();
         let statement = match state {
             GapState::Missing | GapState::Unknown => {
                 format!("The next start will open a gap ({})", gap.describe())
             }
-            GapState::Checking => format!("Cannot tell whether {events} were delivered ({period})"),
+            GapState::Checking => format!("Cannot tell whether the events {period} were delivered"),
             GapState::Unverified => {
-                format!("Nothing suggests a loss, but {events} are not proven ({period})")
+                format!(
+                    "Nothing suggests a loss, but the delivery of the events {period} is not proven"
+                )
             }
         };
         Self {

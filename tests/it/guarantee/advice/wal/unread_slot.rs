@@ -4,7 +4,9 @@ use rdkafka::producer::BaseRecord;
 
 use super::{Step, administer, deployment_after, fix_below};
 use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
+use crate::guarantee::source::{Publication, Wal};
 use crate::support::missing_events::reports_gap;
+use crate::support::role::Role;
 use crate::support::services::Services;
 use crate::support::{eventually, topic};
 
@@ -59,7 +61,11 @@ async fn slot_from_before_setup_leads_to_every_row_without_a_gap() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn first_start_sends_no_older_row_but_prints_the_command() {
-    let mut deployment = deployment_with_older_rows("").await;
+    let source = Wal::with_role(Publication::OfOutboxes, Role::WithTopic).await;
+    let mut deployment = Deployment::new(Box::new(source)).await;
+    deployment.create_outbox(OUTBOX).await;
+    deployment.write(OUTBOX, 3, Rows::Kept).await;
+    administer(&deployment, CREATE_SLOT).await;
     deployment.start().await;
 
     let warning = eventually("the older rows are reported", async || {
