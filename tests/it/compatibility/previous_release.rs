@@ -113,17 +113,31 @@ async fn open_gap_survives_rollouts(role: Role) {
     deployment.assert_delivered().await;
 }
 
-/// The previous release would take a snapshot in a slot that it regards as its own, and then drop it.
-async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
-    let mut deployment = install_previous(role).await;
-    roll_to(&mut deployment, Release::Current, Rows::Kept).await;
-    deployment.stop().await;
+async fn lose_slot_while_running(deployment: &mut Deployment) {
+    let name = deployment.source.name().to_owned();
+    for sql in [
+        format!("ALTER ROLE {name} CONNECTION LIMIT 0"),
+        format!("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{name}'"),
+    ] {
+        deployment.source.execute(&sql).await;
+    }
+    deployment.source.wait_until_released().await;
 
     deployment
         .write_and_lose(OUTBOX, 2, Rows::Kept, Loss::Purged)
         .await;
-    let (code, log) = deployment.relay.setup.run_until_exit();
-    assert_eq!(code, 3, "{log}");
+    let admit = format!("ALTER ROLE {name} CONNECTION LIMIT -1");
+    deployment.source.execute(&admit).await;
+}
+
+/// The previous release would take a snapshot in a slot that it regards as its own, and then drop it.
+async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
+    let mut deployment = install_previous(role).await;
+    roll_to(&mut deployment, Release::Current, Rows::Kept).await;
+
+    lose_slot_while_running(&mut deployment).await;
+    deployment.assert_waiting(&["position_lost"]).await;
+    deployment.stop().await;
     deployment.write(OUTBOX, 3, Rows::Deleted).await;
 
     deployment.relay.setup.program = Release::Previous.program();
@@ -148,26 +162,24 @@ async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
     assert!(deployment.read_missing().is_empty());
 }
 
-macro_rules! with_roles {
-    ($($scenario:ident { $($name:ident: $role:ident),* })*) => {$(
-        mod $scenario {$(
-            #[tokio::test(flavor = "multi_thread")]
-            async fn $name() {
-                Box::pin(super::$scenario(super::Role::$role)).await;
-            }
-        )*}
+macro_rules! with_each_role {
+    ($($scenario:ident,)*) => {$(
+        mod $scenario {
+            with_each_role!(@test $scenario, owner, Owner);
+            with_each_role!(@test $scenario, topic, WithTopic);
+            with_each_role!(@test $scenario, publication, WithEmptyPublication);
+        }
     )*};
+    (@test $scenario:ident, $name:ident, $role:ident) => {
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $name() {
+            Box::pin(super::$scenario(super::Role::$role)).await;
+        }
+    };
 }
 
-with_roles! {
-    rollouts_deliver_each_event_once_without_a_page {
-        owner: Owner, topic: WithTopic, publication: WithEmptyPublication
-    }
-    open_gap_survives_rollouts {
-        owner: Owner, topic: WithTopic, publication: WithEmptyPublication
-    }
-    // With the topic, a new process replaces a missing slot without waiting.
-    rollback_keeps_the_position_that_is_held_for_a_lost_slot {
-        owner: Owner, publication: WithEmptyPublication
-    }
+with_each_role! {
+    rollouts_deliver_each_event_once_without_a_page,
+    open_gap_survives_rollouts,
+    rollback_keeps_the_position_that_is_held_for_a_lost_slot,
 }
