@@ -286,14 +286,13 @@ async fn unfinished_or_unknown_snapshot_delays_the_conversion() {
     let kafka = &migration.database.services.kafka;
     let offsets = format!("{}.offsets", migration.database.name);
     migration.setup.set("offsets.storage.topic", &offsets);
-    migration.setup.set("name", "claims");
     migration.setup.set("topic.prefix", "db");
     migration.assert_not_ready(UNKNOWN).await;
     topic::create(kafka, &offsets, 1).await;
     migration.assert_not_ready(UNKNOWN).await;
 
     let store = |offset: &str| {
-        let record = BaseRecord::to(&offsets).key(r#"["claims",{"server":"db"}]"#);
+        let record = BaseRecord::to(&offsets).key(r#"["test",{"server":"db"}]"#);
         topic::write_record(kafka, record.payload(offset));
     };
     for offset in [
