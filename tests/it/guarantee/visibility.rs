@@ -108,10 +108,13 @@ async fn invisible_mysql_outbox_with_full_metadata_is_audited() {
 
     deployment.write(SECOND, 1, Rows::Kept).await;
     deployment.wait_for_last_event().await;
-    deployment.stop().await;
 
-    let gaps = deployment.relay.list_gaps();
-    assert!(gaps.stdout.contains(SECOND), "{}", gaps.stdout);
+    let relay = &deployment.relay;
+    relay
+        .wait_until("the older rows are reported", |verdict| {
+            verdict.has_cause(&["gap_unverified"]).then_some(())
+        })
+        .await;
 }
 
 /// Passes events of a table that the role cannot see. Without a list, only its columns make it an outbox.

@@ -184,7 +184,10 @@ async fn find_excess(
 /// Returns a reason if the gap may contain events that have no row.
 fn find_doubt(gap: &Gap, tables: &[(Deletions, TableName)]) -> Option<String> {
     if tables.len() < gap.tables.len().max(1) {
-        return Some("its outbox table no longer exists under that name".to_owned());
+        return Some(
+            "its outbox table no longer exists under that name, or the role cannot see it"
+                .to_owned(),
+        );
     }
     // The server forgets deletions when it restarts.
     if let Some(result) = gap
