@@ -67,7 +67,7 @@ pub(super) async fn check_database(
     ));
     let slot = facts.stream.slot.as_ref();
     let recovery_slot = first_start.recovery_slot.as_ref();
-    let was_held = wal::has_held_position(&facts.stream, &source.slot);
+    let was_held = wal::has_held_position(&facts.stream, source);
     wal::findings::add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
     // `run` stops at a slot that has been lost, unless it is told to start again.
     let is_slot_lost = findings

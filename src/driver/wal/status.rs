@@ -452,7 +452,7 @@ fn collect_problems(
 ) -> Vec<Finding> {
     let mut findings = check_slot(&facts.stream, config, SlotUse::Unknown);
     let slot = facts.stream.slot.as_ref();
-    let was_held = has_held_position(&facts.stream, &config.source.slot);
+    let was_held = has_held_position(&facts.stream, &config.source);
     add_recovery_slot(&mut findings, slot, recovery_slot, was_held, config);
 
     findings.retain(|finding| finding.severity > Severity::Ok);

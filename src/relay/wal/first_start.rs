@@ -246,6 +246,7 @@ impl<'c> FirstStart<'c> {
         // The first snapshot is gone, so the rows that were written since are also in the stream.
         let PendingSnapshot { held, session, .. } = pending;
         if let Some(held) = held {
+            self.holding_slot.end_loss(&*session).await?;
             return Ok((held, session.begin_reading(None).await?));
         }
 
@@ -263,10 +264,7 @@ impl<'c> FirstStart<'c> {
         let writer = self.gaps.servers().connect(source, Some(&server)).await?;
         let name = &self.holding_slot.name;
         apply_failover(&*writer, source, name).await?;
-        if !source.drop_on_stop && self.gaps.has_read_system(&*writer).await? {
-            // The snapshot replaces a lost slot, whose gap must not wait for all rows to be sent.
-            self.gaps.on_position_held(&*writer, name).await?;
-        }
+        self.holding_slot.end_loss(&*writer).await?;
         self.holding_slot.on_held(&*writer, note, true).await?;
         Ok(snapshot)
     }

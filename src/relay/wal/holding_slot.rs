@@ -203,6 +203,15 @@ impl<'c> HoldingSlot<'c> {
         Ok(())
     }
 
+    /// Stores the gap of a lost slot that this one replaces, which must not wait for the whole snapshot.
+    pub(super) async fn end_loss(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
+        if self.config.source.drop_on_stop || !self.gaps.has_read_system(database).await? {
+            return Ok(());
+        }
+        self.gaps.on_position_held(database, &self.name).await?;
+        self.store(database).await
+    }
+
     /// Records that the slot has a position, which is not older than the note.
     pub(super) async fn on_held(
         &mut self,

@@ -191,24 +191,7 @@ impl WalPreflight<'_, '_> {
             ..
         } = *self;
         let options = &config.source;
-        let report_wait = |reason: &str| {
-            status.report_waiting(Problem::new(Cause::StartBlocked, reason));
-            tracing::warn!(cause = %Cause::StartBlocked, "{reason}");
-        };
-
-        // This comes first, because the slot can be replaced for as long as the recovery slot exists.
-        let is_recovering = database
-            .slot_facts(&options.slot.recovery())
-            .await?
-            .is_some();
-        let mut facts = database.inspect(options, &report_wait).await?;
-        let may_be_replaced = |slot: &SlotFacts| slot.is_lost() || (is_recovering && !slot.active);
-        let needs_claim = facts.stream.slot.as_ref().is_none_or(may_be_replaced);
-        if needs_claim {
-            database.claim_slot(&options.slot).await?;
-            // The previous holder of the claim may have created everything.
-            facts = database.facts(options).await?;
-        }
+        let (mut facts, is_claimed) = inspect_and_claim(database, config, status).await?;
 
         let store = gaps.store();
         let state = store.attach_for_start(database, &mut facts.stream).await?;
@@ -278,16 +261,16 @@ impl WalPreflight<'_, '_> {
         self.first_start.on_inspected(stream, awaited.is_some());
         gaps.check(database, Occasion::Check).await?;
 
-        if needs_claim {
-            let recovery = SlotRecovery {
-                database,
-                config,
-                status,
-                gaps,
-                stream,
-                related: &first_start,
-                slot_use,
-            };
+        let recovery = SlotRecovery {
+            database,
+            config,
+            status,
+            gaps,
+            stream,
+            related: &first_start,
+            slot_use,
+        };
+        if is_claimed {
             let outcome = Box::pin(recovery.advance(&all_findings)).await?;
             if stream.slot.as_ref().is_some_and(SlotFacts::has_position) {
                 database.release_claim().await?;
@@ -302,7 +285,7 @@ impl WalPreflight<'_, '_> {
             &mut all_findings,
             stream.slot.as_ref(),
             first_start.recovery_slot.as_ref(),
-            gaps.has_held_position(),
+            recovery.was_held(),
             config,
         );
 
@@ -410,6 +393,40 @@ async fn refuse_unconverted_slot(
         };
 
     PreflightError::from_findings(&refusals).map_or(Ok(()), |error| Err(error.into()))
+}
+
+/// Returns the server's state, and whether the session has claimed the slot because it may have to
+/// be created or replaced.
+async fn inspect_and_claim(
+    database: &dyn SlotSession,
+    config: &PostgresSettings,
+    status: &ops::ConnectorStatus,
+) -> Result<(Facts, bool), SourceError> {
+    let options = &config.source;
+    let report_wait = |reason: &str| {
+        status.report_waiting(Problem::new(Cause::StartBlocked, reason));
+        tracing::warn!(cause = %Cause::StartBlocked, "{reason}");
+    };
+
+    // Facts about the slot stay valid only if no other slot was standing in for it before they were read.
+    let has_stand_in = database
+        .slot_facts(&options.slot.holding())
+        .await?
+        .is_some()
+        || database
+            .slot_facts(&options.slot.recovery())
+            .await?
+            .is_some();
+    let facts = database.inspect(options, &report_wait).await?;
+
+    let is_settled = |slot: &SlotFacts| !slot.is_lost() && (slot.active || !has_stand_in);
+    if facts.stream.slot.as_ref().is_some_and(is_settled) {
+        return Ok((facts, false));
+    }
+
+    database.claim_slot(&options.slot).await?;
+    // The previous holder of the claim may have created everything.
+    Ok((database.facts(options).await?, true))
 }
 
 /// Waits until the slot is inactive. Earlier check results may be stale afterwards.

@@ -29,8 +29,8 @@ use crate::source::postgres::{
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns whether a recovery slot is on record as created, and the connector has not resumed since.
-pub(crate) fn has_held_position(stream: &StreamFacts, slot: &SlotName) -> bool {
-    Stored::from_facts(stream, slot).is_held()
+pub(crate) fn has_held_position(stream: &StreamFacts, source: &SourceOptions) -> bool {
+    Stored::from_facts(stream, &source.slot).is_held() && !is_copied_database(stream, source)
 }
 
 /// Makes a stream's fatal error retryable if its slot is lost. The preflight then holds a position
@@ -81,6 +81,7 @@ impl SlotRecovery<'_> {
         let intact = self.stream.slot.as_ref().filter(|slot| !slot.is_lost());
         match (intact, &self.related.recovery_slot) {
             (Some(slot), Some(recovery)) => self.finish(slot, recovery).await,
+            (Some(slot), None) => self.take_earlier_holding_slot(slot).await,
             (None, Some(recovery)) if recovery.has_position() => {
                 self.keep(recovery, findings).await
             }
@@ -96,6 +97,11 @@ impl SlotRecovery<'_> {
             (None, None) if self.must_wait(findings) && self.may_hold().await? => self.hold().await,
             _ => Ok(RecoveryOutcome::Unchanged),
         }
+    }
+
+    /// Returns whether this database has had a recovery slot, from which the connector has not resumed.
+    pub(super) fn was_held(&self) -> bool {
+        self.gaps.has_held_position() && !is_copied_database(self.stream, &self.config.source)
     }
 
     /// Returns whether the settings replace the slot without an operator.
@@ -130,9 +136,9 @@ impl SlotRecovery<'_> {
             return Ok(false);
         }
 
-        // A store that is unavailable cannot name the system, and must not delay the position.
+        // A store that is unavailable or denied cannot name the system, and must not delay the position.
         let state = self.gaps.store().read(self.database).await?;
-        Ok(state.wait().is_some() || self.gaps.has_read_system(self.database).await?)
+        Ok(!state.is_known() || self.gaps.has_read_system(self.database).await?)
     }
 
     async fn hold(&self) -> Result<RecoveryOutcome, SourceError> {
@@ -167,11 +173,32 @@ impl SlotRecovery<'_> {
         findings: &[Finding],
     ) -> Result<RecoveryOutcome, SourceError> {
         let slot = &self.config.source.slot;
-        let is_lost = self.must_wait(findings) || self.gaps.has_held_position();
+        let is_lost = self.must_wait(findings) || self.was_held();
         if !is_lost || self.starts_again() || has_unfinished_start(self.stream, slot) {
             return Ok(RecoveryOutcome::Unchanged);
         }
         self.rename(&slot.holding(), &slot.recovery()).await
+    }
+
+    /// Does the same if somebody has created the configured slot in the meantime.
+    async fn take_earlier_holding_slot(
+        &self,
+        slot: &SlotFacts,
+    ) -> Result<RecoveryOutcome, SourceError> {
+        let Self { database, gaps, .. } = *self;
+        let name = &self.config.source.slot;
+        let follows_loss =
+            gaps.slot_position().is_some() && !has_unfinished_start(self.stream, name);
+
+        if let Some(holding) = &self.related.holding_slot
+            && follows_loss
+            && holding.has_position()
+            && !holding.is_covered_by(slot)
+            && !gaps.was_read_beyond(database, holding).await?
+        {
+            return self.rename(&name.holding(), &name.recovery()).await;
+        }
+        Ok(RecoveryOutcome::Unchanged)
     }
 
     async fn rename(&self, from: &SlotName, to: &SlotName) -> Result<RecoveryOutcome, SourceError> {

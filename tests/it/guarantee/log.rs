@@ -28,6 +28,8 @@ pub async fn broker_is_away(source: Box<dyn Source>) {
 
 pub async fn purged_events_are_repaired(source: Box<dyn Source>) {
     let mut deployment = Deployment::delivering(source).await;
+    // A connector that replaces its slot by itself would repair the gap with a snapshot.
+    deployment.set("snapshot.mode", "no_data");
     lose_events(&mut deployment, 5, Rows::Kept, Loss::Purged).await;
     deployment.assert_gap_is_open().await;
 

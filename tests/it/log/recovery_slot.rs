@@ -5,7 +5,7 @@
 use super::holding_slot::{
     STRING_CONVERTER, holding_slot_of, insert_and_delete_sql, keys_until, slots,
 };
-use crate::support::database::{TestDatabase, connect, execute};
+use crate::support::database::{OUTBOX_DDL, TestDatabase, connect, execute};
 use crate::support::eventually;
 use crate::support::outboxd::{CommandOutput, Outboxd, Setup, State};
 use crate::support::proxy::{Fault, Proxy};
@@ -170,6 +170,13 @@ async fn dropped_recovery_slot_is_not_created_again() {
     // The next loss is a new incident.
     drop_slot(&database, &database.name).await;
     assert_refused(&setup, "holds every event");
+
+    for step in ["pg_drop_replication_slot", "COMMENT ON"] {
+        let output = runbook.command_with(step).output();
+        CommandOutput::from_output(output.unwrap()).assert_exit(0, &[]);
+    }
+    let comment = "SELECT obj_description(oid) FROM pg_publication";
+    assert_eq!(database.query_text(comment).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -399,21 +406,55 @@ async fn position_is_held_while_the_store_is_unavailable() {
 /// A start that cannot read its store leaves such a holding slot.
 #[tokio::test(flavor = "multi_thread")]
 async fn position_of_a_supposed_first_start_is_taken_over() {
-    let database = TestDatabase::with_outbox(Services::shared()).await;
-    let setup = lose_slot(&database).await;
-    let holding_slot = holding_slot_of(&database, &database.name).await;
-    database
-        .execute(&format!(
-            "SELECT pg_create_logical_replication_slot('{holding_slot}', 'pgoutput')"
-        ))
-        .await;
-    database
-        .execute(&insert_and_delete_sql("outbox", "held"))
-        .await;
+    for is_resumed_by_hand in [false, true] {
+        let database = TestDatabase::with_outbox(Services::shared()).await;
+        let setup = lose_slot(&database).await;
+        let holding_slot = holding_slot_of(&database, &database.name).await;
+        database
+            .execute(&format!(
+                "SELECT pg_create_logical_replication_slot('{holding_slot}', 'pgoutput')"
+            ))
+            .await;
+        database
+            .execute(&insert_and_delete_sql("outbox", "held"))
+            .await;
 
-    assert_refused(&setup, "holds every event");
-    resume(&setup).assert_exit(0, &["at the held position"]);
-    let _outboxd = setup.start().await;
-    assert_eq!(keys_until(&database, "held").await, ["held"]);
-    assert_only_failover_slot(&database, &database.name).await;
+        if is_resumed_by_hand {
+            database
+                .execute(
+                    "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')",
+                )
+                .await;
+        } else {
+            assert_refused(&setup, "holds every event");
+            resume(&setup).assert_exit(0, &["at the held position"]);
+        }
+        let _outboxd = setup.start().await;
+        assert_eq!(keys_until(&database, "held").await, ["held"]);
+        assert_only_failover_slot(&database, &database.name).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn state_in_a_topic_allows_the_command_and_a_rebuilt_database() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let name = &database.name;
+    let mut setup = without_ownership(&database).await;
+    setup.set("offsets.storage.topic", &format!("{name}-offsets"));
+    assert_eq!(setup.start().await.stop().await, 0);
+    drop_slot(&database, name).await;
+    resume(&setup).assert_exit(0, &["no position was held"]);
+
+    let mut outboxd = setup.start().await;
+    drop_slot(&database, name).await;
+    wait_for_detail(&outboxd, "position_lost", "holds every event").await;
+    assert_eq!(outboxd.stop().await, 0);
+
+    drop_slot(&database, &recovery_slot_of(&database).await).await;
+    let rebuild = format!(
+        "DROP PUBLICATION {name}; DROP TABLE outbox; {OUTBOX_DDL}
+         GRANT SELECT ON outbox TO {name}; CREATE PUBLICATION {name} FOR TABLE outbox"
+    );
+    database.execute(&rebuild).await;
+    setup.start().await;
 }

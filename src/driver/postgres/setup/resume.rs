@@ -6,7 +6,7 @@ use crate::driver::{CommandError, Output};
 use crate::model::finding::Severity;
 use crate::relay::wal::findings::conversion::check_unfinished_conversion;
 use crate::relay::wal::findings::{SlotUse, check_recovery_slot_left, check_slot};
-use crate::relay::wal::{has_held_position, release_recovery_slot, replace_lost_slot};
+use crate::relay::wal::{release_recovery_slot, replace_lost_slot};
 use crate::relay::{WalStore, check_slot_owner, find_slot_owner};
 use crate::source::postgres::{
     Database, FirstStartFacts, SlotFacts, SnapshotMode, SourceError, SourceOptions, StreamFacts,
@@ -29,7 +29,7 @@ pub(super) async fn resume(
 
     let store = WalStore::for_setup(config);
     let mut stream = database.stream_facts(options).await.map_err(failed)?;
-    store.attach(database, &mut stream).await.map_err(failed)?;
+    let state = store.attach(database, &mut stream).await.map_err(failed)?;
     let related = database.first_start_facts(options).await.map_err(failed)?;
     let owner = find_slot_owner(database, &store).await.map_err(failed)?;
     let mut conflicts = Vec::from_iter(check_slot_owner(&owner, config));
@@ -50,6 +50,9 @@ pub(super) async fn resume(
     }
 
     if let Some(reason) = find_refusal(&stream, &related, config) {
+        let reason = state
+            .wait()
+            .map_or(reason, |unavailable| unavailable.to_string());
         return Err(CommandError::Preflight(format!(
             "nothing was changed: {reason}; `outboxd check FILE` shows the next step"
         )));
@@ -86,7 +89,10 @@ fn find_refusal(
     // The slot's existence would cancel a snapshot that is due (rule R16).
     let findings = check_slot(stream, config, SlotUse::Unknown);
     let is_lost = related.recovery_slot.is_some()
-        || has_held_position(stream, name)
+        || stream
+            .publication
+            .iter()
+            .any(|publication| publication.slot_record(name).is_some())
         || findings
             .iter()
             .any(|finding| finding.severity == Severity::Error);

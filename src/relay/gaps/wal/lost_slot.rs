@@ -18,8 +18,7 @@ impl Gaps {
         database: &dyn SlotSession,
     ) -> Result<bool, SourceError> {
         let Some(known) = self.tracker().anchor().cloned() else {
-            // An unavailable store must not keep a position from being held.
-            return Ok(self.store().is_topic() && self.store().is_topic_unread());
+            return Ok(false);
         };
         let now = database.observe(self.source(), &[]).await?;
         Ok(known.reads.system == now.reads.system)
@@ -30,7 +29,7 @@ impl Gaps {
         self.tracker().is_held
     }
 
-    /// Returns whether the configured slot, which is ahead of the recovery slot, has had a reader.
+    /// Returns whether the configured slot, which is ahead of the recovery slot, may have had a reader.
     pub(in crate::relay) async fn was_read_beyond(
         &self,
         database: &dyn SlotSession,
@@ -38,7 +37,16 @@ impl Gaps {
     ) -> Result<bool, SourceError> {
         // Only the statistics show a reader that stores nothing, such as Debezium.
         let now = database.observe(self.source(), &[]).await?;
-        Ok(now.reads.transactions > 0 || self.slot_position() > recovery.confirmed_flush_lsn)
+        let tracker = self.tracker();
+        let are_reset = tracker.is_held
+            && tracker
+                .anchor()
+                .is_some_and(|held| held.reads.since != now.reads.since);
+        drop(tracker);
+
+        Ok(now.reads.transactions > 0
+            || are_reset
+            || self.slot_position() > recovery.confirmed_flush_lsn)
     }
 
     /// Opens and stores the gap up to the position of this slot, which stands in for the lost one,

@@ -235,6 +235,13 @@ impl Stored {
         }
     }
 
+    /// Forgets a recovery slot of another system. A topic outlives a database that is rebuilt.
+    pub(super) fn forget_foreign_hold(&mut self, system: &str) {
+        if let (Some(checkpoint), Some(record)) = (&mut self.gaps.checkpoint, &self.record) {
+            checkpoint.is_held &= record.reads.system == system;
+        }
+    }
+
     /// Returns whether this has a later position of the same slot.
     pub(in crate::relay) fn is_ahead_of(&self, other: &Self) -> bool {
         let records = self.record.as_ref().zip(other.record.as_ref());

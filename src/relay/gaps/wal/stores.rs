@@ -334,6 +334,7 @@ impl WalStore {
     fn state(&self, comments: &StateComments, must_be_current: bool) -> State {
         let (current, formers) = self.parts(comments, self.slot());
         let mut stored = merge(&current, &formers);
+        stored.forget_foreign_hold(&comments.system);
         if let Some(Comment {
             text: Some(text), ..
         }) = &comments.configured

@@ -153,6 +153,7 @@ impl Tracker {
     /// Takes over what other processes have written since the comment was last read.
     pub(super) fn load(&mut self, stored: Stored, can_store: bool) {
         let previous = self.ledger.load(stored, can_store);
+        self.drop_repeated_losses();
         let Some(Stored { record, gaps, .. }) = self.ledger.stored() else {
             return;
         };

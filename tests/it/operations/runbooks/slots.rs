@@ -236,6 +236,7 @@ async fn decommission_runbook_removes_slot_publication_and_role() {
     database.execute(&create).await;
     runbook.run_next("pg_drop_replication_slot");
     runbook.run_next("DROP PUBLICATION");
+    runbook.run_next("COMMENT ON");
     runbook.run_next("DROP ROLE");
     let roles = format!("SELECT count(*)::text FROM pg_roles WHERE rolname = '{role}'");
     assert_eq!(database.query_text(&roles).await.as_deref(), Some("0"));

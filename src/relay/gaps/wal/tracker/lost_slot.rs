@@ -15,7 +15,7 @@ impl Tracker {
     ) -> Option<Gap> {
         let slot = now.slot.as_ref()?;
         let known = self.anchor().map(|record| record.confirmed);
-        if known == Some(slot.confirmed) && self.is_held {
+        if known == Some(slot.confirmed) && (self.is_held || !is_recovery_slot) {
             return None;
         }
         if known.is_none() {
@@ -49,6 +49,26 @@ impl Tracker {
             reads: now.reads.clone(),
             is_last: false,
         });
-        Some(self.open(gap, now))
+
+        // An interrupted snapshot stores its gap, but not its position.
+        let is_open = !is_recovery_slot && self.gaps().any(|open| open.moved_to == gap.moved_to);
+        (!is_open).then(|| self.open(gap, now))
+    }
+
+    /// Drops this process's gap for a lost slot if another replica has stored one for the same loss.
+    pub(super) fn drop_repeated_losses(&mut self) {
+        let Some(stored) = self.ledger.stored().filter(|_| self.phase.is_idle()) else {
+            return;
+        };
+
+        let is_loss =
+            |gap: &Gap| !gap.is_tentative && gap.moved_from.is_none() && gap.moved_to.is_some();
+        let losses = Vec::from_iter(stored.gaps.open.iter().filter(|gap| is_loss(gap)).cloned());
+        self.ledger.unstored.retain(|own| {
+            let is_same = |other: &Gap| {
+                other.id != own.id && other.system == own.system && other.moved_to == own.moved_to
+            };
+            !is_loss(own) || !losses.iter().any(is_same)
+        });
     }
 }

@@ -47,7 +47,12 @@ async fn decommission_runbook_spares_what_others_use() {
         let runbook = open("decommission", &deployment);
         deployment.relay.setup.connector = file.clone();
 
-        let steps = ["pg_drop_replication_slot", "DROP PUBLICATION", "DROP ROLE"];
+        let steps = [
+            "pg_drop_replication_slot",
+            "DROP PUBLICATION",
+            "COMMENT ON",
+            "DROP ROLE",
+        ];
         deployment
             .follow(steps.map(|fragment| block(&runbook, fragment)))
             .await;
