@@ -204,6 +204,7 @@ impl LedgerRecord {
             }
             TableFact::RenamedFrom(_) => {}
             _ if is_known => {}
+            TableFact::Covered if !self.outboxes.was_certainly_awaited(table) => {}
             // This includes a hidden table that was dropped and created again.
             _ if was_hidden => self.on_passed_events(table),
             TableFact::Visible {
