@@ -220,7 +220,7 @@ impl SqlServerConnectionString {
             Some(setting) => {
                 self.settings.insert(setting, value);
             }
-            None if has_no_effect(key) => {}
+            None if has_no_effect(key) => self.may_be_in_password = false,
             None if self.may_be_in_password => {
                 self.unknown_keywords
                     .push("the word after the unquoted password".to_owned());
