@@ -89,8 +89,11 @@ async fn fetch_status(
     let recovery_slot = first_start.recovery_slot.as_ref();
     let mut status = SlotStatus::new(&facts, &state, recovery_slot, pending, oldest, config);
 
-    let forecast = Box::pin(GapForecast::of_wal(&database, &store, &facts.stream)).await?;
-    status.add_expected_gaps(forecast.expected);
+    let forecast = Box::pin(GapForecast::of_wal(&database, &store, &facts.stream)).await;
+    status.add_expected_gaps(match forecast {
+        Ok(forecast) => forecast.expected,
+        Err(error) => vec![ExpectedGap::undetermined(&error.to_string())],
+    });
 
     let is_claimed = !status.exists && database.is_slot_claimed(&source.slot).await?;
     status.add_first_start(&facts, &first_start, is_claimed, config);
@@ -150,7 +153,7 @@ struct SlotStatus {
     problems: Vec<String>,
     /// The open gaps that are stored.
     gaps: Vec<GapView>,
-    /// The periods that the next start will audit. Those that will be gaps are also in `problems`.
+    /// The periods that the next start will audit. Unless routine, they are also in `problems`.
     expected_gaps: Vec<ExpectedGap>,
     /// The period that was left to a manual audit, if any. It does not affect the exit code.
     unverified: Option<GapView>,
@@ -264,7 +267,7 @@ impl SlotStatus {
             let finding = gap.finding();
             self.causes.extend(finding.cause);
             self.problems
-                .extend(gap.is_gap().then(|| finding.to_string()));
+                .extend((!gap.is_routine()).then(|| finding.to_string()));
             self.ready_for_upgrade &= gap.is_routine();
         }
         self.expected_gaps = expected;
@@ -368,7 +371,7 @@ impl SlotStatus {
         });
         let gaps = self.gaps.iter().chain(&self.unverified);
         lines.extend(gaps.map(|gap| format!("\n{}", gap.description)));
-        let periods = self.expected_gaps.iter().filter(|gap| !gap.is_gap());
+        let periods = self.expected_gaps.iter().filter(|gap| gap.is_routine());
         lines.extend(periods.map(|gap| format!("\n{}", gap.finding())));
         let awaited = self
             .holding_slot

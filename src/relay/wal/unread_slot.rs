@@ -65,18 +65,18 @@ pub(crate) async fn check_unread_slot(
     }
 
     let session = Database::connect_to(source, database.server()).await?;
-    let (target, scope) = match limit_trial(Box::pin(session.publication_begins_at(source))).await {
-        Ok(Some(start)) => (format!("'{start}'"), "only those changes"),
-        Ok(None) | Err(_) => ("pg_current_wal_lsn()".to_owned(), "everything so far"),
+    let Some(start) = limit_trial(Box::pin(session.publication_begins_at(source))).await? else {
+        // Any later position would skip readable events, which needs a gap.
+        return Ok(None);
     };
 
     let message = format!(
         "Replication slot {} has changes from before publication {} was created, which pgoutput cannot read. \
-         Nobody has read the slot yet. Advancing it skips {scope}, including any events among them.",
+         Nobody has read the slot yet. Advancing it skips only those changes, including any events among them.",
         source.slot, source.publication
     );
     let fix = format!(
-        "SELECT pg_replication_slot_advance('{}', {target});  -- then run outboxd check again",
+        "SELECT pg_replication_slot_advance('{}', '{start}');  -- then run outboxd check again",
         source.slot
     );
     Ok(Some(

@@ -51,19 +51,6 @@ impl Gaps {
         );
         Ok(gaps)
     }
-
-    /// Returns whether the slot has moved since a clean stop. Where a rollback could explain that, the
-    /// gap is only a precaution, but it is not as ordinary as a kill.
-    pub(in crate::relay) fn follows_clean_stop(&self, gap: &Gap) -> bool {
-        let tracker = self.tracker();
-        let record = tracker
-            .ledger
-            .stored()
-            .and_then(|stored| stored.record.as_ref());
-        record.is_some_and(|record| {
-            record.is_last && gap.was_read && gap.moved_to > Some(record.confirmed.offset())
-        })
-    }
 }
 
 fn is_held_by_relay(now: &Observation) -> bool {

@@ -6,7 +6,7 @@ use postgres_protocol::escape::escape_identifier;
 
 use super::gap::{PARTITIONS, oids};
 use super::row_security::row_security;
-use crate::model::{Column, Relation, RelationId, TableName, TypeOid, Xid};
+use crate::model::{Column, Relation, RelationId, TableName, TypeOid};
 use crate::source::postgres::{Database, SourceError};
 use crate::source::table::{CapturedTable, OutboxFacts, RowSecurity};
 
@@ -127,21 +127,6 @@ impl Database {
     /// Fails if the role cannot read the table.
     pub async fn has_rows(&self, table: &CapturedTable) -> Result<bool, SourceError> {
         Ok(self.count_rows(table, 1).await? > 0)
-    }
-
-    /// Returns whether a table has a visible row that was written before this transaction.
-    pub(crate) async fn has_rows_before(
-        &self,
-        table: &CapturedTable,
-        xid: Xid,
-    ) -> Result<bool, SourceError> {
-        let sql = format!(
-            "SELECT EXISTS (SELECT FROM {} WHERE NOT {})",
-            table.sql_target(),
-            xid.written_since_condition()
-        );
-        let row = self.query_one("looking for older rows", &sql, &[]).await?;
-        Ok(row.get(0))
     }
 
     /// Returns the outboxes whose files are not empty, using one statement. The others have no rows

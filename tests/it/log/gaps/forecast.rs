@@ -8,7 +8,7 @@ use crate::support::missing_events::wait_for_open_gap;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::role::{Role, state_topic};
 use crate::support::services::Services;
-use crate::support::topic;
+use crate::support::{eventually, topic};
 
 const EXPECTED: &str = "The next start will open a gap";
 
@@ -107,6 +107,10 @@ impl Connector {
 async fn assert_foreseen(end: End, statements: &[&str]) -> Connector {
     let connector = Connector::new(Role::for_this_test()).await;
     connector.end(connector.deliver().await, end).await;
+    assert_reported_after(connector, statements).await
+}
+
+async fn assert_reported_after(connector: Connector, statements: &[&str]) -> Connector {
     connector.execute(statements).await;
     let before = connector.state_version().await;
 
@@ -129,7 +133,16 @@ async fn assert_foreseen(end: End, statements: &[&str]) -> Connector {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slot_advanced_after_a_stop_has_its_times_everywhere() {
-    let connector = assert_foreseen(End::Stop, &[WRITE, ADVANCE]).await;
+    let connector = Connector::new(Role::Owner).await;
+    let outboxd = connector.deliver().await;
+    let timed = r#"SELECT max(description) FROM pg_description WHERE description ~ '"mark":[^}]*"time":[0-9]'"#;
+    eventually("a checkpoint with a time is stored", async || {
+        connector.database.query_text(timed).await
+    })
+    .await;
+    connector.end(outboxd, End::Stop).await;
+
+    let connector = assert_reported_after(connector, &[WRITE, ADVANCE]).await;
     let Connector {
         database, setup, ..
     } = &connector;
@@ -172,6 +185,7 @@ async fn slot_advanced_after_a_kill() {
         .execute(&["REVOKE SELECT ON outbox FROM $N"])
         .await;
     connector.assert_list(1, "Cannot tell whether");
+    assert_eq!(connector.status(1)["expected_gaps"][0]["state"], "checking");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -185,7 +199,7 @@ async fn slot_consumed_by_another_client() {
     let connector = assert_foreseen(End::Stop, &[WRITE, consume]).await;
 
     connector.execute(&["DELETE FROM outbox"]).await;
-    connector.assert_list(1, "keep the outbox's rows");
+    connector.assert_list(1, EXPECTED);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,7 +30,7 @@ pub(crate) struct GapForecast {
 #[derive(Debug, Serialize)]
 pub(crate) struct ExpectedGap {
     /// `Missing` or `Unknown` for a gap. A period with an ordinary cause is `Unverified` if no audit can
-    /// decide it, and `Checking` if the audit has failed, or cannot clear an unknown reader.
+    /// decide it, and `Checking` if the audit has failed.
     state: GapState,
     missing: u64,
     description: String,
@@ -50,13 +50,16 @@ impl GapForecast {
         let gaps = Box::pin(detection.rehearse_start(database)).await?;
 
         let mut expected = Vec::new();
-        if !gaps.is_empty() && !Box::pin(has_newer_state(database, store, stream)).await? {
+        if !gaps.is_empty() && Box::pin(has_newer_state(database, store, stream)).await? {
+            expected.push(ExpectedGap::undetermined(
+                "it will first take over the state of the former slot or publication",
+            ));
+        } else {
             for gap in gaps {
-                let follows_clean_stop = detection.follows_clean_stop(&gap);
-                expected
-                    .extend(Box::pin(ExpectedGap::examine(config, gap, follows_clean_stop)).await);
+                expected.extend(Box::pin(ExpectedGap::examine(config, gap)).await);
             }
         }
+
         Ok(Self {
             expected,
             has_position: detection.slot_position().is_some(),
@@ -79,27 +82,16 @@ async fn has_newer_state(
 
 impl ExpectedGap {
     /// Returns `None` if the period is shown to have no missing event.
-    async fn examine(
-        config: &PostgresSettings,
-        mut gap: Gap,
-        follows_clean_stop: bool,
-    ) -> Option<Self> {
-        let is_precaution = gap.is_precaution();
-        gap.is_tentative &= !follows_clean_stop;
-        let is_from_debezium =
-            was_read_by_debezium(config, &gap, Some(AuditLimits::new(config))).await;
-        if !is_precaution && !is_from_debezium {
-            return Some(Self::new(&gap, GapState::Unknown, "events may be missing"));
+    async fn examine(config: &PostgresSettings, mut gap: Gap) -> Option<Self> {
+        if was_read_by_debezium(config, &gap, Some(AuditLimits::new(config))).await {
+            gap.is_tentative = true;
         }
 
-        gap.is_tentative = true;
-        let audited = Self::audit(config, &gap).await?;
-        if audited.is_routine() && follows_clean_stop && !is_from_debezium {
-            let detail =
-                "another client, or an earlier release, has read the slot since outboxd stopped";
-            return Some(Self::new(&gap, GapState::Checking, detail));
+        if gap.is_precaution() {
+            Self::audit(config, &gap).await
+        } else {
+            Some(Self::new(&gap, GapState::Unknown, "events may be missing"))
         }
-        Some(audited)
     }
 
     async fn audit(config: &PostgresSettings, gap: &Gap) -> Option<Self> {
@@ -149,6 +141,16 @@ impl ExpectedGap {
             missing: 0,
             description: format!("{statement}: {detail}."),
             period,
+        }
+    }
+
+    /// Returns the entry that stands for a forecast which could not be made.
+    pub(crate) fn undetermined(reason: &str) -> Self {
+        Self {
+            state: GapState::Checking,
+            missing: 0,
+            description: format!("Cannot tell whether the next start will open a gap: {reason}."),
+            period: GapPeriod::default(),
         }
     }
 

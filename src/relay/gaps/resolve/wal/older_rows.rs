@@ -19,6 +19,8 @@ use crate::relay::gaps::wal::Gaps;
 use crate::relay::recovery_command::command;
 use crate::source::postgres::{Database, SnapshotMode, StreamFacts};
 
+const ORDER_NOTE: &str = "after the first start, they arrive after newer events of their keys";
+
 /// Starts the task that logs the warning if the preflight finds such a slot. It reads from the broker,
 /// for which the stream must not wait. Dropping the returned set stops it.
 pub(in crate::relay) fn report_older_rows(config: &PostgresSettings, gaps: &Gaps) -> JoinSet<()> {
@@ -62,14 +64,13 @@ pub(crate) async fn check_older_rows(
         return Ok(None);
     }
 
-    // Without a publication, the slot yields none of today's rows.
+    // A snapshot leaves no trace in the slot's statistics, but the topics show it. Of a large table, the
+    // audit prefers the rows just before `until_xid`.
     let now = database.observe(&config.source, &[]).await?;
-    let slot = now.slot.filter(|_| stream.publication.is_some());
-    let first_xid = slot
+    let first_xid = now
+        .slot
         .and_then(|slot| slot.catalog_xmin)
         .unwrap_or(now.next_xid);
-
-    // A snapshot leaves no trace in the slot's statistics, but the topics show it.
     let all_rows = Gap {
         system: now.reads.system,
         until_xid: first_xid.0,
@@ -80,7 +81,8 @@ pub(crate) async fn check_older_rows(
         && let Ok(Some(result)) = audit_briefly(config, &all_rows).await
     {
         if !result.missing.is_empty() {
-            return Ok(warning(config, Vec::from_iter(result.missing.into_keys())));
+            let tables = Vec::from_iter(result.missing.into_keys());
+            return Ok(Some(missing_rows_finding(config, &tables)));
         }
         if result.audit.counts.delivered > 0 || result.is_complete() {
             return Ok(None);
@@ -89,11 +91,11 @@ pub(crate) async fn check_older_rows(
 
     let mut tables = Vec::new();
     for outbox in outboxes {
-        if database.has_rows_before(&outbox.table, first_xid).await? {
+        if database.has_rows(&outbox.table).await? {
             tables.push(outbox.table.name.to_string());
         }
     }
-    Ok(warning(config, tables))
+    Ok((!tables.is_empty()).then(|| unproven_rows_finding(config, &tables)))
 }
 
 async fn has_debezium_streamed(config: &PostgresSettings) -> bool {
@@ -102,23 +104,28 @@ async fn has_debezium_streamed(config: &PostgresSettings) -> bool {
     matches!(offset, Ok(Some(offset)) if !offset.in_snapshot)
 }
 
-fn warning(config: &PostgresSettings, tables: Vec<String>) -> Option<Finding> {
-    if tables.is_empty() {
-        return None;
-    }
+fn missing_rows_finding(config: &PostgresSettings, tables: &[String]) -> Finding {
+    let send = command(config, "audit", "--all --send --send-unmatched");
+    let fix = format!("to send them, run `{send}`; {ORDER_NOTE}");
+    Finding::warning(describe(config, tables), advice(fix))
+}
 
-    let message = format!(
-        "Rows of {} from before replication slot {} will not be sent. The slot has no reader on record, but \
-         a snapshot is taken only if outboxd creates the slot itself.",
-        list_names(&tables),
-        config.source.slot
-    );
+fn unproven_rows_finding(config: &PostgresSettings, tables: &[String]) -> Finding {
     let send = match config.sink.records() {
-        Ok(_) => command(config, "audit", "--all --send --send-unmatched"),
+        Ok(_) => command(config, "audit", "--all --send --send-unknown"),
         Err(_) => command(config, "replay", "--all --apply"),
     };
     let fix = format!(
-        "to send them, run `{send}`; after the first start, they arrive after newer events of their keys"
+        "only if there are such rows, and no other connector has sent them, run `{send}`; {ORDER_NOTE}"
     );
-    Some(Finding::warning(message, advice(fix)))
+    Finding::unknown(describe(config, tables), advice(fix))
+}
+
+fn describe(config: &PostgresSettings, tables: &[String]) -> String {
+    format!(
+        "Rows of {} from before replication slot {} will not be sent. The slot has no reader on record, but \
+         a snapshot is taken only if outboxd creates the slot itself.",
+        list_names(tables),
+        config.source.slot
+    )
 }

@@ -101,16 +101,8 @@ pub(crate) fn judge_slot(
         slot.confirmed
     };
 
-    // Such a reader may have gone on through a crash or a failover.
-    let reason = match find_reason(&expected, slot, now) {
-        SlotReason::BeyondRecovery if was_read && known.may_have_unrecorded_reader => {
-            SlotReason::AheadOfCheckpoint
-        }
-        reason => reason,
-    };
-
     SlotJudgement {
-        reason,
+        reason: find_reason(&expected, slot, now),
         expected: expected.confirmed,
         is_same_wal: expected.reads.since == now.reads.since,
         was_read,

@@ -50,8 +50,8 @@ async fn slot_from_before_setup_leads_to_every_row_without_a_gap() {
     let fix = fix_below(&report(&deployment, "check", &[], 3), unreadable);
     deployment.follow(Step::script(&fix)).await;
 
-    let fix = fix_below(&report(&deployment, "check", &[], 0), UNSENT);
-    deployment.follow([Step::command(&fix, "audit")]).await;
+    assert!(report(&deployment, "check", &[], 0).contains(UNSENT));
+    deployment.follow([Step::command(&setup, "audit")]).await;
     assert_no_warning(&deployment, &[]);
 
     deployment.start().await;
