@@ -4,7 +4,8 @@
 
 use std::path::PathBuf;
 
-use crate::guarantee::deployment::{Deployment, OUTBOX, Rows};
+use crate::guarantee::advice::Step;
+use crate::guarantee::deployment::{Deployment, OUTBOX, Rows, find_between};
 use crate::guarantee::relay::{Gap, Verdict};
 use crate::guarantee::source::{Loss, Publication, Wal};
 use crate::support::missing_events::reports_gap;
@@ -130,6 +131,23 @@ async fn lose_slot_while_running(deployment: &mut Deployment) {
     deployment.source.execute(&admit).await;
 }
 
+/// Follows the page about a slot that has been read beyond the held position.
+async fn return_to_held_position(deployment: &mut Deployment) {
+    let find_page = |verdict: &Verdict| {
+        let mut problems = verdict.problems.iter();
+        let page = problems.find(|problem| problem.cause == "holding_slot_left");
+        page.map(|page| page.detail.clone())
+    };
+    let page = deployment
+        .relay
+        .wait_until("the held slot pages", find_page)
+        .await;
+    let sql = find_between(&page, "and run: */", "/* or").expect(&page);
+
+    let steps = [Step::Stop].into_iter().chain(Step::script(sql));
+    deployment.follow(steps.chain([Step::Start])).await;
+}
+
 /// The previous release would take a snapshot in a slot that it regards as its own, and then drop it.
 async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
     let mut deployment = install_previous(role).await;
@@ -156,6 +174,9 @@ async fn rollback_keeps_the_position_that_is_held_for_a_lost_slot(role: Role) {
     deployment.relay.setup.program = Release::Current.program();
     deployment.write(OUTBOX, 1, Rows::Kept).await;
     deployment.start_with_printed_fix().await;
+    if role != Role::Owner {
+        return_to_held_position(&mut deployment).await;
+    }
 
     // No repair can send the deleted rows, so only the held position has them.
     deployment.repair_gaps().await;
