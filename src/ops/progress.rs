@@ -95,6 +95,12 @@ impl ProgressWatch {
         self.unresolved.clone()
     }
 
+    /// Returns that problem only if a retry has already been in vain. A snapshot that was interrupted
+    /// once has to repeat its rows, which is no stall.
+    pub(super) fn recurring_error(&self) -> Option<Problem> {
+        self.unresolved().filter(|_| self.is_repeating)
+    }
+
     fn recover(&mut self, stage: AttemptStage) {
         self.stage = self.stage.max(stage);
         self.unresolved = None;
@@ -116,8 +122,10 @@ mod tests {
     fn restarted_scan_progresses_only_beyond_its_earlier_rows() {
         let mut watch = ProgressWatch::default();
         for (rows, is_progress) in [(5, true), (3, false), (5, false), (6, true)] {
+            watch.on_reading();
             watch.on_scanned(rows);
             assert_eq!(fail(&mut watch) == AttemptStage::Progressed, is_progress);
+            assert_eq!(watch.recurring_error().is_none(), is_progress);
         }
 
         watch.on_scan_complete();

@@ -203,9 +203,9 @@ impl ConnectorStatus {
     fn stoppage(&self, now: Instant) -> Option<Problem> {
         let mut problem = self.health().check_ready(now).err()?;
         if problem.cause == Cause::Starting
-            && let Some(unresolved) = self.progress().unresolved()
+            && let Some(error) = self.error_before_start()
         {
-            return Some(unresolved);
+            return Some(error);
         }
 
         let age = clock::wall_time().duration_since(problem.since);
@@ -220,6 +220,16 @@ impl ConnectorStatus {
                     .to_owned();
         }
         Some(problem)
+    }
+
+    /// Returns the error from which a connector that starts again has yet to recover.
+    fn error_before_start(&self) -> Option<Problem> {
+        let progress = self.progress();
+        if self.counters().is_snapshot_running() {
+            progress.recurring_error()
+        } else {
+            progress.unresolved()
+        }
     }
 
     /// Returns the problems that follow from what the connector has measured in its source.

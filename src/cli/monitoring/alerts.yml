@@ -25,7 +25,8 @@ groups:
         expr: >-
           outboxd_ready == 0 unless outboxd_standby == 1
           unless ignoring (cause, severity, runbook) outboxd_problem{severity="info"} == 1
-          or (outboxd_ready == 0 and changes(outboxd_reconnects_total[5m]) > 0 unless on (connector) outboxd_ready == 1)
+          or (outboxd_ready == 0 and changes(outboxd_reconnects_total[5m]) > 0
+          unless on (job, namespace, connector) outboxd_ready == 1)
         for: 5m
         labels: {severity: page<<labels>>}
         annotations:
