@@ -43,8 +43,11 @@ impl Changes {
         };
         let written = |activity: &TableActivity| activity.inserted + activity.updated;
         let has_lost_count = comparable.is_none() && before.is_some_and(|it| it.deleted > 0);
+
+        // A recreated table counts from zero, so its predecessor's rows would offset deleted ones.
+        let baseline = comparable.filter(|_| !has_new_files || now.deleted == 0);
         Self {
-            written: (!has_lost_count).then(|| written(now) - comparable.map_or(0, written)),
+            written: (!has_lost_count).then(|| written(now) - baseline.map_or(0, written)),
             may_have_deleted: has_new_files || has_grown(|activity| activity.deleted),
             may_have_rewritten: has_new_files || has_grown(|activity| activity.updated),
         }
@@ -200,11 +203,11 @@ mod tests {
                 activity([14, 1, 6], 1, 1),
                 (Some(5), true, true),
             ),
-            // The table was truncated or rewritten.
+            // The table was truncated, rewritten or recreated.
             (
                 Some(&before),
                 activity([14, 0, 5], 2, 1),
-                (Some(4), true, true),
+                (Some(14), true, true),
             ),
             // The server crashed or failed over.
             (
