@@ -65,6 +65,13 @@ pub(crate) struct Skipped {
 }
 
 impl Skipped {
+    /// Returns whether both are about the same event or transaction.
+    pub(crate) fn has_subject_of(&self, other: &Self) -> bool {
+        self.event == other.event
+            && self.table == other.table
+            && self.transaction == other.transaction
+    }
+
     pub(crate) fn event(
         id: &str,
         table: &str,
@@ -141,11 +148,8 @@ impl GapLedger {
     }
 
     pub(crate) fn add_skip(&mut self, skipped: &Skipped) {
-        self.skipped.retain(|earlier| {
-            earlier.event != skipped.event
-                || earlier.table != skipped.table
-                || earlier.transaction != skipped.transaction
-        });
+        self.skipped
+            .retain(|earlier| !earlier.has_subject_of(skipped));
         self.skipped.push(skipped.clone());
         keep_last(&mut self.skipped, MAX_SKIPS);
     }

@@ -9,6 +9,7 @@
 //! The catalog comes before the settings, so that replicas and commands agree even if their files do
 //! not. A read `merge`s the other stores in, and the next write thereby moves the `state`.
 
+mod decisions;
 mod merge;
 mod records;
 mod state;

@@ -77,7 +77,8 @@ impl GapAudit {
             || WalStore::for_command(config),
             |gaps| gaps.store().clone(),
         );
-        let state = store.read(&database).await?;
+        // A command may have stored a skip since the topic was last read.
+        let state = store.refresh(&database).await?;
         if let Some(unavailable) = state.wait() {
             return Err(unavailable.into());
         }

@@ -2,8 +2,8 @@
 //!
 //! The topic cannot compare a value before it replaces it, so there are two records. The slot's reader
 //! writes the *state*. Everybody else writes an *amendment*, which counts only while the state that it
-//! was made from is the latest. A late amendment is thus ignored, and cannot erase a gap. If a late
-//! write of a former reader replaces the state, the current reader notices that and repairs it.
+//! was made from is the latest. After that, only its [`Decisions`] apply, so it cannot erase a gap.
+//! If a late write of a former reader replaces the state, the current reader notices that and repairs it.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::Writer;
+use super::decisions::Decisions;
 use crate::config::{OffsetStore, PostgresSettings};
 use crate::model::{SlotName, short_digest};
 use crate::relay::gaps::wal::Stored;
@@ -36,6 +37,9 @@ struct Entry {
     /// In an amendment, a digest of the state that it was made from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     amends: Option<u32>,
+    /// In an amendment, its [`Decisions`] as JSON.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    decisions: Option<String>,
     connector: String,
     /// See [`StateComments::since`]. It tells a server from its clones, which have the same system.
     since: i64,
@@ -57,9 +61,27 @@ impl Entry {
     }
 
     /// Returns the text that applies.
-    fn amended(&self, amendment: Option<Self>) -> String {
-        let amendment = amendment.filter(|amendment| amendment.amends == Some(self.digest()));
-        amendment.map_or_else(|| self.state.clone(), |amendment| amendment.state)
+    fn amended(&self, amendment: Option<Self>, slot: &SlotName) -> String {
+        let amendment = amendment.unwrap_or_default();
+        if amendment.amends == Some(self.digest()) {
+            return amendment.state;
+        }
+
+        let decisions = amendment.decisions.filter(|_| !self.state.is_empty());
+        let Some(Ok(decisions)) = decisions.as_deref().map(serde_json::from_str::<Decisions>)
+        else {
+            return self.state.clone();
+        };
+        let mut stored = Stored::parse(Some(&self.state), slot);
+        decisions.apply(&mut stored.gaps.ledger);
+        stored.write_into(&self.state, slot)
+    }
+
+    /// Returns the decisions that an amendment with this text makes.
+    fn decisions_in(&self, text: &str, slot: &SlotName) -> String {
+        let before = Stored::parse(Some(&self.state), slot);
+        let after = Stored::parse(Some(text), slot);
+        json!(Decisions::between(&before.gaps.ledger, &after.gaps.ledger)).to_string()
     }
 
     /// Returns the text to write again if `found` has replaced this entry without having seen it.
@@ -163,6 +185,8 @@ impl StateTopic<'_> {
         let entry = Entry {
             revision: content.entry.revision.saturating_add(u64::from(is_reader)),
             amends: (!is_reader).then(|| content.entry.digest()),
+            decisions: (!is_reader)
+                .then(|| content.entry.decisions_in(&text, &self.config.source.slot)),
             connector: self.config.name.clone(),
             since: self.server.since,
             state: text.clone(),
@@ -219,7 +243,7 @@ impl StateTopic<'_> {
 
         let parse = |text: String| Entry::parse(&text, &self.config.source.slot);
         let entry = state.map(parse).unwrap_or_default();
-        let text = entry.amended(amendment.map(parse));
+        let text = entry.amended(amendment.map(parse), &self.config.source.slot);
         Ok((entry, text))
     }
 
@@ -242,7 +266,7 @@ impl StateTopic<'_> {
             }
 
             let amendment = record_key(AMENDMENT, slot.as_str(), &partition).to_string();
-            let text = entry.amended(values.get(amendment.as_bytes()).map(parse));
+            let text = entry.amended(values.get(amendment.as_bytes()).map(parse), &slot);
             if slot == self.config.source.slot {
                 let checkpoint = Stored::parse(Some(&text), &slot).gaps.checkpoint;
                 own = own.max(Some((
@@ -324,17 +348,18 @@ mod tests {
     }
 
     #[test]
-    fn late_amendment_erases_no_gap() {
+    fn late_amendment_closes_only_its_own_gap() {
         let read = entry(5, &[1]);
         let closure = Entry {
             amends: Some(read.digest()),
+            decisions: Some(read.decisions_in("", &slot())),
             ..entry(5, &[])
         };
 
-        assert!(gaps(&read.amended(Some(closure.clone()))).is_empty());
+        assert!(gaps(&read.amended(Some(closure.clone()), &slot())).is_empty());
         for revision in [5, 6] {
             let later = entry(revision, &[1, 2]);
-            assert_eq!(gaps(&later.amended(Some(closure.clone()))), [1, 2]);
+            assert_eq!(gaps(&later.amended(Some(closure.clone()), &slot())), [2]);
         }
     }
 
@@ -373,6 +398,6 @@ mod tests {
             &json!(stored.gaps).to_string(),
         );
         assert_eq!(gaps(&state.state).len(), 1);
-        assert!(gaps(&state.amended(Some(amendment))).is_empty());
+        assert!(gaps(&state.amended(Some(amendment), &slot())).is_empty());
     }
 }
