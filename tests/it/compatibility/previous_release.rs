@@ -82,9 +82,17 @@ async fn rollouts_deliver_each_event_once_without_a_page(role: Role) {
     deployment.relay.setup.program = Release::Current.program();
     deployment.start().await;
 
+    // The previous release has recorded its position only for an owner.
+    if role == Role::Owner {
+        let log = deployment.relay.setup.combined_log();
+        assert!(!reports_gap(&log), "{log}");
+    } else {
+        assert_eq!(deployment.assert_gap_is_open().await.len(), 1);
+        deployment.repair_gaps().await;
+        assert!(deployment.read_missing().is_empty());
+        deployment.close_remaining_gaps();
+    }
     deployment.assert_delivered_without_page().await;
-    let log = deployment.relay.setup.combined_log();
-    assert!(!reports_gap(&log), "{log}");
 }
 
 async fn open_gap_survives_rollouts(role: Role) {

@@ -37,6 +37,8 @@ pub async fn skipped_id_is_used_again_and_lost(source: Box<dyn Source>) {
     deployment.relay.on_call().assert_repair_sends_nothing();
     deployment.stop().await;
 
+    // A connector that replaces its position by itself would send the row in a snapshot.
+    deployment.set("snapshot.mode", "no_data");
     let rewrite = format!(
         "DELETE FROM {OUTBOX} WHERE id = {id}; \
          INSERT INTO {OUTBOX} (id, aggregatetype, aggregateid, payload) VALUES ({id}, 'order', '{OUTBOX}', 'shorter')"

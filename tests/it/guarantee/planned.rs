@@ -68,7 +68,7 @@ pub async fn slot_is_renamed_without_a_record(source: Box<dyn Source>) {
     deployment.set("slot.name", &format!("{old}_new"));
     deployment.set("snapshot.mode", "no_data");
     deployment.relay.spawn();
-    wait_for_problem(&deployment, "state_not_stored").await;
+    wait_for_refused_comment(&deployment).await;
     let message = wait_for_problem(&deployment, "slot_abandoned").await;
     deployment.stop().await;
 
@@ -250,15 +250,17 @@ pub async fn another_connector_takes_over(source: Box<dyn Source>) {
     deliver_one_more(&mut deployment).await;
 }
 
-/// Waits for the verdict on a database that refuses comments. State in a topic is still stored.
-async fn wait_for_refused_comment(deployment: &Deployment) {
+/// Waits for the verdict of a connector that can write no comment. Returns whether it still stores its
+/// state, as it must if it has a topic.
+async fn wait_for_refused_comment(deployment: &Deployment) -> bool {
     let relay = &deployment.relay;
-    if relay.setup.connector.contains_key("offset.storage.topic") {
-        let is_stored = |verdict: &Verdict| verdict.has_audited_gaps().then_some(());
-        relay.wait_until("the state is stored", is_stored).await;
-    } else {
-        wait_for_problem(deployment, "state_not_stored").await;
-    }
+    let has_topic = relay.setup.connector.contains_key("offset.storage.topic");
+    let is_shown = |verdict: &Verdict| {
+        verdict
+            .gaps_stored
+            .filter(|is_stored| *is_stored == has_topic)
+    };
+    relay.wait_until("the store is judged", is_shown).await
 }
 
 pub async fn ddl_is_banned(source: Box<dyn Source>) {
@@ -272,7 +274,9 @@ pub async fn ddl_is_banned(source: Box<dyn Source>) {
         deployment.start().await;
         deployment.write(OUTBOX, 1, Rows::Deleted).await;
         deployment.wait_for_last_event().await;
-        wait_for_refused_comment(&deployment).await;
+        if !wait_for_refused_comment(&deployment).await {
+            wait_for_problem(&deployment, "state_not_stored").await;
+        }
         let is_quiet = |verdict: &Verdict| Some(verdict.is_quiet());
         assert!(
             deployment

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::support::connect::ConnectWorker;
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::missing_events::{reports_gap, wait_until_gaps_close};
+use crate::support::missing_events::{reports_loss, wait_until_gaps_close};
 use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic::{self, Record};
@@ -207,7 +207,7 @@ async fn cutover_and_rollback_preserve_events_order_and_partitions() {
     let outboxd = setup.start().await;
     database.wait_until_confirmed().await;
     wait_until_gaps_close(&outboxd).await;
-    assert!(!reports_gap(&outboxd.log()), "{}", outboxd.log());
+    assert!(!reports_loss(&outboxd.log()), "{}", outboxd.log());
 
     let verdict = verify_delivery(&written, &records);
     println!(
