@@ -27,7 +27,7 @@ pub(super) trait StateRecord: Send + Sync {
 
     /// Replaces the text. Returns `false`, and changes nothing, if another writer came first.
     ///
-    /// Only a comment can tell that. Any other record must have one writer at a time, or else hold
+    /// Only a comment can always tell that. Any other record must have one writer at a time, or else hold
     /// nothing whose loss would hide a gap.
     async fn write(&self, text: &str) -> Result<bool, Self::Error>;
 }

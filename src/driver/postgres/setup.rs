@@ -148,7 +148,7 @@ impl Setup<'_> {
             }
             if step.kind == StepKind::StatePublication {
                 let state = WalStore::for_setup(config).read(&database).await;
-                if !state.map_err(CommandError::failed)?.can_store() {
+                if !state.map_err(CommandError::failed)?.is_writable() {
                     output.line(&format_args!("skipped: {}", step.description));
                     output.line(&STORE_ADVICE);
                     continue;

@@ -6,7 +6,7 @@
 //! - `inspection` reports the outboxes, and `check` observes the server.
 //! - `judgement` decides what an observation means, and `tracker` applies that.
 //! - `open_gaps` holds the gaps, and `resolution` lets audits close them.
-//! - `store` is the stored form of the ledger and the last `mark`, and `stores` reads and writes it.
+//! - `stored` is the stored form of the ledger and the last `mark`, and `stores` reads and writes it.
 //! - `topic_sync` does so in the background, if the store is the offsets topic.
 //! - `first_start` covers the time before the slot exists, and `lost_slot` that after its loss.
 //! - `forecast` lets a command see the gaps that the next start would open.
@@ -21,7 +21,7 @@ mod lost_slot;
 mod mark;
 mod open_gaps;
 mod resolution;
-mod store;
+mod stored;
 mod stores;
 mod streamed;
 mod topic_sync;
@@ -37,8 +37,8 @@ use tokio::sync::{Notify, watch};
 
 pub(in crate::relay) use check::record_skip;
 pub(in crate::relay) use first_start::FirstStartNote;
-pub(in crate::relay) use store::KnownCluster;
-pub(in crate::relay) use store::Stored;
+pub(in crate::relay) use stored::KnownCluster;
+pub(in crate::relay) use stored::Stored;
 pub(crate) use stores::{Place, State, WalStore};
 pub(in crate::relay) use tracker::{Exclusion, Occasion};
 

@@ -36,6 +36,8 @@ pub(super) struct HoldingSlot<'c> {
     note: Option<FirstStartNote>,
     /// Whether the configured slot exists. The note outlasts its creation by a moment.
     has_successor: bool,
+    /// Whether this process has held a position without knowing the stored state.
+    is_provisional: bool,
 }
 
 impl<'c> HoldingSlot<'c> {
@@ -46,12 +48,13 @@ impl<'c> HoldingSlot<'c> {
             name: config.source.slot.holding(),
             note: None,
             has_successor: false,
+            is_provisional: false,
         }
     }
 
     /// Returns whether the slot was last seen in use for an unfinished first start.
     pub(super) fn is_in_use(&self) -> bool {
-        self.note.is_some() && !self.has_successor
+        (self.note.is_some() || self.is_provisional) && !self.has_successor
     }
 
     /// Returns whether the connector has had an outbox since the held position.
@@ -67,6 +70,7 @@ impl<'c> HoldingSlot<'c> {
     /// Takes over what other processes have noted.
     pub(super) fn recall(&mut self, stream: &StreamFacts) {
         self.has_successor = stream.slot.is_some();
+        self.is_provisional &= !self.has_successor;
 
         let Some(mut stored) = self.stored_note(stream) else {
             self.note.take_if(|_| self.has_successor);
@@ -182,11 +186,12 @@ impl<'c> HoldingSlot<'c> {
     /// Secures a position while the stored state is unavailable. Whether this is a first start is
     /// decided once it can be read.
     pub(super) async fn hold_provisionally(
-        &self,
+        &mut self,
         database: &dyn SlotSession,
     ) -> Result<(), SourceError> {
         let name = &self.name;
-        if database.slot_facts(name).await?.is_none() {
+        // Whoever has dropped the first one may be saving the disk.
+        if !self.is_provisional && database.slot_facts(name).await?.is_none() {
             // A comment without this record would later look as if it had been lost.
             let store = self.gaps.store();
             if !store.is_topic() {
@@ -200,6 +205,7 @@ impl<'c> HoldingSlot<'c> {
                 "Created replication slot {name}, which holds position {held} and retains WAL."
             );
         }
+        self.is_provisional = true;
         Ok(())
     }
 
@@ -288,6 +294,7 @@ impl<'c> HoldingSlot<'c> {
     /// Completes a [copy](Self::copy), and drops the holding slot.
     pub(super) async fn release(&mut self, database: &dyn SlotSession) -> Result<(), SourceError> {
         self.has_successor = true;
+        self.is_provisional = false;
 
         let source = &self.config.source;
         apply_failover(database, source, &source.slot).await?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::store::PublicationCheckpoint;
+use super::stored::PublicationCheckpoint;
 use super::stores::Access;
 use super::{Gaps, Occasion, State, Stored, Tracker, WalStore};
 use crate::clock;
@@ -18,6 +18,8 @@ use crate::source::postgres::{
 
 /// The timeout for storing the final position at shutdown.
 const FINAL_WRITE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for the offsets topic, which has to be read first, over new connections.
+const FINAL_TOPIC_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl Gaps {
     /// Observes the server, opens the gaps that this reveals, and stores what is due.
@@ -280,7 +282,12 @@ impl Gaps {
                 None => Ok(()),
             }
         };
-        let reason = match timeout(FINAL_WRITE_TIMEOUT, write).await {
+        let limit = if self.store().is_topic() {
+            FINAL_TOPIC_TIMEOUT
+        } else {
+            FINAL_WRITE_TIMEOUT
+        };
+        let reason = match timeout(limit, write).await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => ErrorChain(&error).to_string(),
             Err(_) => "its store has not responded in time".to_owned(),

@@ -1,6 +1,6 @@
 //! The open gaps of a connector, of which its store holds as many as it can.
 
-use super::store::Stored;
+use super::stored::Stored;
 use crate::relay::gaps::ledger::Gap;
 
 /// What this process can do with its store.

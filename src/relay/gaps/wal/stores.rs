@@ -7,13 +7,14 @@
 //! 3. The offsets `topic` that the settings name.
 //!
 //! The catalog comes before the settings, so that replicas and commands agree even if their files do
-//! not. A read `merge`s the other stores in, and the next write thereby moves the `state`.
+//! not. A read `merge`s the other stores in, and the next `update` thereby moves the `state`.
 
 mod decisions;
 mod merge;
 mod records;
 mod state;
 mod topic;
+mod update;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -28,19 +29,16 @@ pub(crate) use state::{Access, Place, State};
 use super::Stored;
 use crate::config::PostgresSettings;
 use crate::model::SlotName;
-use crate::relay::state::StateRecord;
-use crate::relay::state::comment::CommentRecord;
 use crate::relay::state::topic::{FORMER_TIMEOUT, TopicRecord};
 use crate::sink::TransactionSetupError;
 use crate::source::postgres::{Comment, SlotSession, SourceError, StateComments, StreamFacts};
 use merge::merge;
 use topic::{Content, Search, StateTopic};
 
-/// The number of attempts to change the state. Connectors that share a publication and start
-/// together each lose one attempt to every other.
-const MAX_ATTEMPTS: usize = 200;
 /// The time for which a start waits for the topic if it can go on without it.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The same for a process that has yet to read it. Giving up makes a first start's snapshot repeat events.
+const FIRST_READ_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Who changes the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,6 +70,8 @@ struct Shared {
     failure: Mutex<Option<TransactionSetupError>>,
     /// Whether the last preflight has given up on the topic early.
     was_hurried: AtomicBool,
+    /// Whether a preflight has found neither the publication nor the slot.
+    has_seen_new_database: AtomicBool,
 }
 
 impl WalStore {
@@ -101,6 +101,7 @@ impl WalStore {
             content: Mutex::default(),
             failure: Mutex::default(),
             was_hurried: AtomicBool::new(false),
+            has_seen_new_database: AtomicBool::new(false),
         }))
     }
 
@@ -130,8 +131,6 @@ impl WalStore {
     pub(crate) fn can_store(&self) -> bool {
         self.0.selected.lock().1
     }
-
-    // === Reading ===
 
     /// Returns the state. A running connector does not wait for the brokers here, but uses what the
     /// topic had at the last [refresh](Self::refresh) or write.
@@ -167,8 +166,18 @@ impl WalStore {
         stream: &mut StreamFacts,
     ) -> Result<State, SourceError> {
         let has_slot = stream.slot.as_ref().is_some_and(|slot| !slot.is_lost());
+        let is_new = stream.slot.is_none() && stream.publication.is_none();
+        self.0
+            .has_seen_new_database
+            .fetch_or(is_new, Ordering::Relaxed);
+
         let is_hurried = !has_slot && !self.0.was_hurried.load(Ordering::Relaxed);
-        let limit = is_hurried.then_some(PROMPT_TIMEOUT);
+        let limit = if self.has_tried_topic() {
+            PROMPT_TIMEOUT
+        } else {
+            FIRST_READ_TIMEOUT
+        };
+        let limit = is_hurried.then_some(limit);
         let state = self.refresh_within(database, limit).await?;
 
         let has_given_up = is_hurried && !state.is_known();
@@ -210,7 +219,7 @@ impl WalStore {
     fn depends_on_former_topic(&self, comments: &StateComments) -> bool {
         !self.0.is_command
             && self.has_named_topic()
-            && comments.configured.is_some()
+            && !self.0.has_seen_new_database.load(Ordering::Relaxed)
             && self.topic(comments).known().is_none()
             && self.parts(comments, self.slot()).0.is_blank()
     }
@@ -365,137 +374,15 @@ impl WalStore {
 
         let can_store = matches!(access, Access::Writable | Access::Unavailable(_));
         *self.0.selected.lock() = (place.clone(), can_store);
+
+        let mut all = comments.configured.iter().chain(&comments.own);
         State {
+            is_marked_in_database: all
+                .any(|comment| Stored::parse(comment.text.as_deref(), self.slot()).is_marked),
             stored,
             place,
             access,
         }
-    }
-
-    // === Writing ===
-
-    /// Applies a change to the stored state, and returns the result. `change` is called again if
-    /// another process changes the state in the meantime, so it must be idempotent.
-    ///
-    /// # Errors
-    /// Fails with a transient error if the brokers are unavailable, and with
-    /// [`SourceError::Unusable`] if they refuse the topic or there is no store.
-    pub(crate) async fn update(
-        &self,
-        database: &dyn SlotSession,
-        mut change: impl FnMut(&mut Stored) + Send,
-    ) -> Result<Stored, SourceError> {
-        let writer = if self.0.is_command {
-            Writer::Other
-        } else {
-            Writer::Reader
-        };
-        Box::pin(self.write(database, writer, &mut change)).await
-    }
-
-    /// Like [`Self::update`], while another process may be reading the slot. In the topic, the change
-    /// is lost if that process writes at the same time.
-    pub(super) async fn amend(
-        &self,
-        database: &dyn SlotSession,
-        mut change: impl FnMut(&mut Stored) + Send,
-    ) -> Result<Stored, SourceError> {
-        Box::pin(self.write(database, Writer::Other, &mut change)).await
-    }
-
-    async fn write(
-        &self,
-        database: &dyn SlotSession,
-        writer: Writer,
-        change: &mut (dyn FnMut(&mut Stored) + Send),
-    ) -> Result<Stored, SourceError> {
-        if self.0.is_command {
-            self.read(database).await?;
-        }
-
-        for _ in 0..MAX_ATTEMPTS {
-            let comments = self.comments(database).await?;
-            let written = if let Some(found) = writable(&comments) {
-                let source = &self.0.config.source;
-                let record = CommentRecord {
-                    database,
-                    source,
-                    found,
-                };
-                let old = record.read().await?.unwrap_or_default();
-                let (stored, is_changed) = self.apply(&comments, writer, change);
-                let is_stored =
-                    !is_changed || record.write(&stored.write_into(&old, self.slot())).await?;
-                is_stored.then_some(stored)
-            } else if self.has_named_topic() {
-                let write = self.write_topic(&comments, writer, change).await;
-                write.map_err(|error| match error {
-                    TransactionSetupError::Transient(reason) => SourceError::NotYet(reason),
-                    refusal => SourceError::Unusable(refusal.to_string()),
-                })?
-            } else {
-                return Err(SourceError::Unusable(format!(
-                    "role {} has no store for the connector's state; `outboxd setup FILE` prints the statement that creates one",
-                    self.0.config.source.user
-                )));
-            };
-
-            if let Some(stored) = written {
-                return Ok(stored);
-            }
-        }
-        Err(SourceError::NotYet(format!(
-            "{} keeps changing",
-            self.place()
-        )))
-    }
-
-    /// Returns `None` if the change has to be made again.
-    async fn write_topic(
-        &self,
-        comments: &StateComments,
-        writer: Writer,
-        change: &mut (dyn FnMut(&mut Stored) + Send),
-    ) -> Result<Option<Stored>, TransactionSetupError> {
-        let _turn = self.0.turn.lock().await;
-        let topic = self.topic(comments);
-        topic.load(Search::IfMissing).await?;
-        *self.0.failure.lock() = None;
-
-        let (stored, is_changed) = self.apply(comments, writer, change);
-        if !is_changed {
-            return Ok(Some(stored));
-        }
-        let text = stored.write_into("", self.slot());
-        topic.write(text.clone(), writer).await?;
-
-        // A command reports success only once it has seen that its amendment counts.
-        if self.0.is_command {
-            topic.load(Search::IfMissing).await?;
-        }
-        let is_stored = topic.known().is_some_and(|content| content.text == text);
-        Ok(is_stored.then_some(stored))
-    }
-
-    /// Returns the changed state, and whether it differs from what the selected store has.
-    fn apply(
-        &self,
-        comments: &StateComments,
-        writer: Writer,
-        change: &mut (dyn FnMut(&mut Stored) + Send),
-    ) -> (Stored, bool) {
-        let State {
-            mut stored, place, ..
-        } = self.state(comments, false);
-        change(&mut stored);
-
-        if writer == Writer::Reader || !stored.is_apart() {
-            let is_apart = !matches!(place, Place::Publication(_));
-            stored.origin.publication =
-                is_apart.then(|| self.0.config.source.publication.to_string());
-        }
-        let is_changed = stored != self.parts(comments, self.slot()).0;
-        (stored, is_changed)
     }
 }
 

@@ -52,7 +52,7 @@ impl Gaps {
 
     fn is_sync_due(&self, elapsed: Duration) -> bool {
         let store = self.store();
-        let is_unread = store.is_topic_unread();
+        let is_unread = store.is_topic_unread() || store.is_topic() && !store.can_store();
         let is_busy = is_unread || self.has_open() && store.has_state_in_topic();
         let has_waited = elapsed >= scale_check_interval(BUSY_INTERVAL);
         if !store.is_topic() {

@@ -16,7 +16,7 @@ use reader::{KnownSlotPosition, Phase, Reader};
 
 use super::mark::mark_at;
 use super::open_gaps::OpenGaps;
-use super::store::{PublicationCheckpoint, Stored};
+use super::stored::{PublicationCheckpoint, Stored};
 use super::streamed::Streamed;
 use crate::model::{Lsn, RelationId, TableName, Xid};
 use crate::relay::gaps::ledger::{Gap, GapBoundary, GapKind, KnownTables, MAX_GAPS, MIXED_ROUTING};
@@ -69,6 +69,8 @@ pub(super) struct Tracker {
     /// The first transaction whose events were streamed since the slot last moved.
     pub(super) first_xid: Option<Xid>,
     phase: Phase,
+    /// What this process saw when it began to read while its store was denied.
+    unjudged_start: Option<Observation>,
     anchor: KnownSlotPosition,
     /// Whether the anchor is the position of a recovery slot, from which no relay has resumed yet.
     pub(super) is_held: bool,
@@ -154,6 +156,7 @@ impl Tracker {
     pub(super) fn load(&mut self, stored: Stored, can_store: bool) {
         let previous = self.ledger.load(stored, can_store);
         self.drop_repeated_losses();
+        self.judge_earlier_start();
         let Some(Stored { record, gaps, .. }) = self.ledger.stored() else {
             return;
         };

@@ -56,6 +56,16 @@ fn missing_slot_finding(
     let has_mark = |facts: &PublicationFacts| facts.marks(name);
     let is_marked = stream.publication.as_ref().is_some_and(has_mark);
     if slot_use == SlotUse::Unknown && (!is_marked || source.drop_on_stop) {
+        if !source.drop_on_stop && Stored::from_facts(stream, name).has_checkpoint() {
+            return Finding::warning(
+                format!(
+                    "Replication slot {name} is missing, although it has been read. `run` will create it as on a first start (snapshot.mode), and open a gap."
+                ),
+                advice(
+                    "to create it without a snapshot, run `outboxd setup FILE --apply --resume` first",
+                ),
+            );
+        }
         return Finding::ok(format!(
             "Replication slot {name} does not exist; `run` will create it on the first start."
         ));

@@ -290,21 +290,29 @@ async fn denied_topic_stops_no_delivery_and_is_never_taken_for_empty() {
     ]);
     let fixture = Fixture::with_topic(Services::shared().with_kafka(&kafka)).await;
     let name = state_topic(&fixture.database);
-    topic::create(fixture.kafka(), &name, 1).await;
-    kafka.run_tool(
-        "acls",
-        &[
-            "--add",
-            "--allow-principal",
-            "User:connect",
-            "--operation",
-            "All",
-            "--topic",
-            &name,
-        ],
-    );
+    fixture.lose_event(fixture.setup.start().await).await;
+
+    let allow = |user: &str| {
+        kafka.run_tool(
+            "acls",
+            &[
+                "--add",
+                "--allow-principal",
+                user,
+                "--operation",
+                "All",
+                "--topic",
+                &name,
+            ],
+        )
+    };
+    allow("User:connect");
     eventually("the denial has taken effect", async || {
-        (fixture.list_gaps().code == 1).then_some(())
+        fixture
+            .list_gaps()
+            .stderr
+            .contains("not stored")
+            .then_some(())
     })
     .await;
 
@@ -314,7 +322,8 @@ async fn denied_topic_stops_no_delivery_and_is_never_taken_for_empty() {
         .wait_for_problem("state_not_stored", "not authorised")
         .await;
 
-    fixture.create_state_publication().await;
+    allow("User:*");
+    wait_for_open_gap(&outboxd, "unknown").await;
     eventually("the warning has ended", async || {
         outboxd
             .find_problem("state_not_stored")
@@ -323,4 +332,29 @@ async fn denied_topic_stops_no_delivery_and_is_never_taken_for_empty() {
             .then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_of_a_cloned_server_are_left_alone() {
+    let fixture = Fixture::with_topic(Services::shared()).await;
+    let name = state_topic(&fixture.database);
+    fixture.stop(fixture.setup.start().await).await;
+
+    // If this were taken for its own, the damaged list would be a gap.
+    let key = topic::read_all(fixture.kafka(), &name)[0].key_text();
+    let state = format!("outboxd gaps of {}: ?", fixture.database.name);
+    let value =
+        serde_json::json!({"revision": 99, "connector": "clone", "since": 1, "state": state})
+            .to_string();
+    topic::write_record(
+        fixture.kafka(),
+        rdkafka::producer::BaseRecord::to(&name)
+            .key(key.as_str())
+            .payload(value.as_str()),
+    );
+    fixture.assert_start_has_gap("1", false).await;
+
+    let records = topic::read_all(fixture.kafka(), &name);
+    let latest = records.iter().rfind(|record| record.key_text() == key);
+    assert_eq!(latest.unwrap().value_text(), value);
 }

@@ -46,10 +46,11 @@ pub(crate) struct State {
     pub(crate) stored: Stored,
     pub(crate) place: Place,
     pub(crate) access: Access,
+    pub(super) is_marked_in_database: bool,
 }
 
 impl State {
-    pub(crate) fn can_store(&self) -> bool {
+    pub(crate) fn is_writable(&self) -> bool {
         self.access == Access::Writable
     }
 
@@ -66,7 +67,7 @@ impl State {
         // The topic outlives a database that is rebuilt, so its marker does not hold back a new slot.
         // Its checkpoint opens a gap instead.
         let mut stored = self.stored.clone();
-        stored.is_marked &= stream.slot.is_some() || !matches!(self.place, Place::Topic(_));
+        stored.is_marked &= stream.slot.is_some() || self.is_marked_in_database;
 
         let comment = publication.comment.as_deref().unwrap_or_default();
         publication.comment = Some(stored.write_into(comment, slot));

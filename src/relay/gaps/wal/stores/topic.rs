@@ -27,7 +27,7 @@ type Result<T> = std::result::Result<T, TransactionSetupError>;
 
 const STATE: &str = "state";
 const AMENDMENT: &str = "amendment";
-/// The time for a search of topics that the settings do not name, and which may belong to others.
+/// The time for a search that delivery does not depend on.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The value of either record. Kafka Connect expects an object without nested values.
@@ -114,6 +114,8 @@ pub(super) struct Content {
     entry: Entry,
     /// Whether this process has written that.
     is_own: bool,
+    /// Whether the connector of a clone has the usual key, so that this one's includes its name.
+    has_named_key: bool,
     /// The slot's state.
     pub(super) text: String,
     /// The states of the database's other slots, if the whole topic has been read.
@@ -145,9 +147,21 @@ impl StateTopic<'_> {
 
     pub(super) async fn load(&self, search: Search) -> Result<()> {
         let known = self.known().unwrap_or_default();
-        let (entry, mut text) = self.read(self.name()).await?;
+        let (mut entry, mut text) = self.read(self.name(), false).await?;
+        let has_named_key = self.is_from_clone(&entry);
+        if has_named_key {
+            (entry, text) = self.read(self.name(), true).await?;
+        }
+
+        // A repair keeps the amendment that this process has seen.
+        let written = Entry {
+            state: known.text.clone(),
+            ..known.entry.clone()
+        };
         if known.is_own
-            && let Some(repaired) = known.entry.repair(&entry, &self.config.source.slot)
+            && known.has_named_key == has_named_key
+            && known.entry != entry
+            && let Some(repaired) = written.repair(&entry, &self.config.source.slot)
         {
             self.state_record()?.prepare().await?;
             return self.write(repaired, Writer::Reader).await;
@@ -156,21 +170,23 @@ impl StateTopic<'_> {
         // A search that has found nothing is not repeated.
         let mut others = known.others;
         let is_missing = text.is_empty() && (others.is_none() || !known.text.is_empty());
-        if search != Search::None && is_missing || search == Search::OtherSlots && others.is_none()
-        {
+        if search != Search::None && is_missing {
             let (own, rest) = self.read_all_keys().await?;
             others = Some(rest);
-            if text.is_empty() {
-                text = match own {
-                    Some(own) => own,
-                    None => self.read_former_topic().await?,
-                };
-            }
+            text = match own {
+                Some(own) => own,
+                None => self.read_former_topic().await?,
+            };
+        } else if search == Search::OtherSlots && others.is_none() {
+            // Delivery does not depend on the other partitions.
+            let all = timeout(SEARCH_TIMEOUT, self.read_all_keys()).await;
+            others = all.ok().and_then(|all| all.ok()).map(|(_, rest)| rest);
         }
 
         *self.content.lock() = Some(Content {
             system: self.server.system.clone(),
             is_own: known.is_own && known.entry == entry,
+            has_named_key,
             entry,
             text,
             others,
@@ -192,7 +208,11 @@ impl StateTopic<'_> {
             state: text.clone(),
         };
 
-        let record = self.record(self.name(), if is_reader { STATE } else { AMENDMENT })?;
+        let record = self.record(
+            self.name(),
+            if is_reader { STATE } else { AMENDMENT },
+            content.has_named_key,
+        )?;
         if content.entry.revision == 0 || is_reader && !content.is_own {
             record.prepare().await?;
         }
@@ -208,19 +228,20 @@ impl StateTopic<'_> {
     }
 
     pub(super) fn state_record(&self) -> Result<TopicRecord> {
-        self.record(self.name(), STATE)
+        self.record(self.name(), STATE, false)
     }
 
     fn name(&self) -> &str {
         self.config.offsets.position_topic()
     }
 
-    fn key(&self, kind: &str) -> Value {
+    fn key(&self, kind: &str, is_named: bool) -> Value {
         let source = &self.config.source;
-        let fields = vec![
+        let mut fields = vec![
             ("system", self.server.system.clone()),
             ("database", source.database.clone()),
         ];
+        fields.extend(is_named.then(|| ("connector", self.config.name.clone())));
         record_key(
             kind,
             source.slot.as_str(),
@@ -228,17 +249,17 @@ impl StateTopic<'_> {
         )
     }
 
-    fn record(&self, topic: &str, kind: &str) -> Result<TopicRecord> {
-        let record = TopicRecord::open(self.config, topic, &self.key(kind));
+    fn record(&self, topic: &str, kind: &str, is_named: bool) -> Result<TopicRecord> {
+        let record = TopicRecord::open(self.config, topic, &self.key(kind, is_named));
         record.ok_or_else(|| {
             TransactionSetupError::Unsupported("the sink has no offsets topic".to_owned())
         })
     }
 
     /// Returns the state's record, and the text that applies.
-    async fn read(&self, topic: &str) -> Result<(Entry, String)> {
-        let state = self.record(topic, STATE)?;
-        let amendment = self.record(topic, AMENDMENT)?;
+    async fn read(&self, topic: &str, is_named: bool) -> Result<(Entry, String)> {
+        let state = self.record(topic, STATE, is_named)?;
+        let amendment = self.record(topic, AMENDMENT, is_named)?;
         let (state, amendment) = tokio::try_join!(biased; state.read(), amendment.read())?;
 
         let parse = |text: String| Entry::parse(&text, &self.config.source.slot);
@@ -282,20 +303,27 @@ impl StateTopic<'_> {
         Ok((own.map(|(_, text)| text), others))
     }
 
+    /// Returns whether another connector has written this, on a physical copy of the server.
+    fn is_from_clone(&self, entry: &Entry) -> bool {
+        entry.revision > 0
+            && entry.connector != self.config.name
+            && entry.since != self.server.since
+    }
+
     /// Connectors for different servers often have the same names for their database and slot.
     fn is_about_this_database(&self, partition: &Value, entry: &Entry) -> bool {
         let has =
             |field: &str, value: &str| partition.get(field).and_then(Value::as_str) == Some(value);
-        let is_same_server = has("system", &self.server.system)
-            && (has("server", &self.config.topic_prefix) || entry.since == self.server.since);
+        let is_same_server = has("system", &self.server.system) && entry.since == self.server.since;
+        let is_same_connector =
+            has("server", &self.config.topic_prefix) && entry.connector == self.config.name;
 
-        has("database", &self.config.source.database)
-            && (is_same_server || entry.connector == self.config.name)
+        has("database", &self.config.source.database) && (is_same_server || is_same_connector)
     }
 
     /// Returns the state in a topic that the settings have named before, or an empty text.
     async fn read_former_topic(&self) -> Result<String> {
-        let search = offsets::search_other_topics(self.config, self.key(STATE).to_string());
+        let search = offsets::search_other_topics(self.config, self.key(STATE, false).to_string());
         let found = timeout(SEARCH_TIMEOUT, Box::pin(search)).await;
         let topic = match (&found, &self.config.worker_offsets) {
             (Ok(Ok(Some((topic, _)))), _) => topic,
@@ -303,8 +331,9 @@ impl StateTopic<'_> {
             _ => return Ok(String::new()),
         };
 
-        match self.read(topic).await {
+        match self.read(topic, false).await {
             Err(error @ TransactionSetupError::Transient(_)) => Err(error),
+            Ok((entry, _)) if self.is_from_clone(&entry) => Ok(String::new()),
             // A connector that may not read the topic cannot have used it.
             result => Ok(result.map(|(_, text)| text).unwrap_or_default()),
         }

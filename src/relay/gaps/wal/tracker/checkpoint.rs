@@ -4,7 +4,7 @@ use super::{Occasion, Tracker};
 use crate::model::{Lsn, Xid};
 use crate::relay::gaps::ledger::GapBoundary;
 use crate::relay::gaps::wal::mark::mark_at;
-use crate::relay::gaps::wal::store::{FinalPosition, PublicationCheckpoint};
+use crate::relay::gaps::wal::stored::{FinalPosition, PublicationCheckpoint};
 use crate::source::postgres::{Observation, PublicationFingerprint, SlotRecord};
 
 /// The interval between checkpoints while events flow. Each is a DDL statement, but the audit after

@@ -6,7 +6,7 @@ use crate::relay::gaps::ledger::Gap;
 use crate::relay::gaps::wal::judgement::{
     KnownSlot, SlotJudgement, SlotReason, SuspicionLevel, judge_slot,
 };
-use crate::relay::gaps::wal::store::Stored;
+use crate::relay::gaps::wal::stored::Stored;
 use crate::relay::gaps::wal::streamed::Streamed;
 use crate::source::postgres::{Observation, ObservedSlot, SlotRecord};
 
@@ -24,6 +24,11 @@ impl Tracker {
         let gap = judgement
             .as_ref()
             .and_then(|judgement| self.slot_gap(judgement, slot, is_takeover));
+
+        let is_denied = self.ledger.is_read_only() && self.ledger.write_failure.is_some();
+        if is_denied && judgement.is_none() && !self.settings.drops_slot {
+            self.unjudged_start = Some(now.clone());
+        }
 
         self.begin_reading(slot, now);
         match judgement {
@@ -53,6 +58,34 @@ impl Tracker {
         })
     }
 
+    /// Judges a start at which the store was denied, before a checkpoint replaces the evidence.
+    pub(super) fn judge_earlier_start(&mut self) {
+        let Some(stored) = self.ledger.stored() else {
+            return;
+        };
+        // An idle process judges the slot against the stored record at its next start.
+        let Some(start) = self.unjudged_start.take().filter(|_| !self.phase.is_idle()) else {
+            return;
+        };
+        let (Some(record), Some(checkpoint), Some(slot)) =
+            (&stored.record, &stored.gaps.checkpoint, &start.slot)
+        else {
+            return;
+        };
+
+        let known = KnownSlot {
+            record,
+            fork: None,
+            mark: checkpoint.mark.clone(),
+            stored_mark: None,
+            may_have_unrecorded_reader: self.may_have_unrecorded_reader(&start),
+        };
+        let judgement = judge_slot(&known, slot, &start);
+        if let Some(gap) = self.slot_gap(&judgement, slot, false) {
+            self.open(gap, &start);
+        }
+    }
+
     /// Returns what the slot is judged against, unless a new one is expected.
     fn known_slot(&self, now: &Observation) -> Option<KnownSlot<'_>> {
         let record = self.anchor().filter(|_| !self.settings.drops_slot)?;
@@ -72,8 +105,7 @@ impl Tracker {
         Some(switch.end)
     }
 
-    /// Returns whether a relay may have read the slot without storing its position: one with another
-    /// role, or, after a rollback, one that does not know the store.
+    /// Returns whether a relay may have read the slot with a role that could not store its position.
     fn may_have_unrecorded_reader(&self, now: &Observation) -> bool {
         let Some(checkpoint) = self.stored_checkpoint() else {
             return false;
@@ -88,8 +120,7 @@ impl Tracker {
         let has_new_role = checkpoint
             .role
             .is_some_and(|role| role != self.settings.role);
-        let is_apart = self.ledger.stored().is_some_and(Stored::is_apart);
-        has_new_owner || has_new_role || is_apart
+        has_new_owner || has_new_role
     }
 
     /// Returns the gap that a judgement calls for.
