@@ -22,6 +22,7 @@ pub(in crate::relay) const FORMER_TIMEOUT: Duration = Duration::from_secs(5);
 pub(in crate::relay) type TopicRequest<T> = BoxFuture<'static, Result<T, TransactionSetupError>>;
 
 /// A record of outboxd's own.
+#[derive(Clone)]
 pub(in crate::relay) struct TopicRecord {
     name: String,
     topic: Arc<dyn OffsetTopic>,

@@ -7,6 +7,7 @@ use rdkafka::error::RDKafkaErrorCode;
 use super::access::KafkaClientSettings;
 use super::config_topic::SingleRecordProducer;
 use super::inspect::wait_for_token;
+use super::read::UncommittedReader;
 use super::remedies::StoredState;
 use super::retention::TopicRetention;
 use crate::model::finding::Finding;
@@ -20,6 +21,7 @@ type Result<T> = std::result::Result<T, TransactionSetupError>;
 pub(super) struct KafkaOffsetTopic {
     kafka: KafkaOptions,
     topic: PositionTopic,
+    reader: UncommittedReader,
     /// `None` after a failure, so that the next write reloads the credentials.
     writer: Mutex<Option<SingleRecordProducer>>,
 }
@@ -30,6 +32,7 @@ impl KafkaOffsetTopic {
         Self {
             kafka,
             topic,
+            reader: UncommittedReader::default(),
             writer,
         }
     }
@@ -86,7 +89,8 @@ impl OffsetTopic for KafkaOffsetTopic {
     }
 
     async fn read_uncommitted(&self) -> Result<Option<StoredValue>> {
-        self.explain("read", self.topic.read_with(&self.kafka, false).await)
+        let reader = Some(self.reader.clone());
+        self.explain("read", self.topic.read_with(&self.kafka, reader).await)
     }
 
     async fn prepare(&self) -> Result<Option<Finding>> {

@@ -19,7 +19,7 @@ mod tests;
 use rdkafka::message::{BorrowedMessage, Headers, Message};
 
 pub(super) use error::ReadError;
-pub(super) use latest::latest_value;
+pub(super) use latest::{UncommittedReader, latest_value};
 pub(super) use reader::{Compaction, KafkaReader};
 
 impl crate::sink::StoredRecord for BorrowedMessage<'_> {

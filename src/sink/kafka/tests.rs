@@ -339,6 +339,10 @@ async fn position_is_the_latest_value_of_its_key_and_an_error_is_not_its_absence
 
     for value in ["old", "new"] {
         own.write(value.into()).await.unwrap();
+
+        // The second of these reads reuses the consumer.
+        let stored = own.read_uncommitted().await.unwrap().unwrap();
+        assert_eq!(stored.value, Some(value.into()));
     }
     // These fill the first range that is searched.
     for _ in 0..20 {
@@ -353,6 +357,7 @@ async fn position_is_the_latest_value_of_its_key_and_an_error_is_not_its_absence
     assert!(own.write("refused".into()).await.is_err());
     fixture.cluster.topic_error("t", DENIED).unwrap();
     assert!(own.read().await.is_err());
+    assert!(own.read_uncommitted().await.is_err());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,10 @@
 //! The lookup of one key's latest value, from the end of its partition backwards.
 
 use std::ops::ControlFlow;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::cursor::PartitionCursor;
 use super::error::ReadError;
@@ -16,22 +19,49 @@ use crate::sink::{BrokerError, StoredValue, partition_of};
 /// as long as the one before.
 const RANGE_FACTOR: i64 = 16;
 
-/// Returns the key's latest committed value, or `None` if the topic does not exist.
+/// How long a consumer stays connected after a lookup.
+const LINGER_TIME: Duration = Duration::from_secs(5);
+
+/// Lets lookups in quick succession share a consumer, because its logins take most of their time. A
+/// stream waits for several lookups whenever it starts.
+#[derive(Clone, Default)]
+pub(in crate::sink::kafka) struct UncommittedReader(Arc<Mutex<Weak<Consumers>>>);
+
+impl UncommittedReader {
+    fn take(&self) -> Option<Arc<Consumers>> {
+        std::mem::take(&mut *self.0.lock()).upgrade()
+    }
+
+    fn keep(&self, consumers: Arc<Consumers>) {
+        *self.0.lock() = Arc::downgrade(&consumers);
+        tokio::spawn(async move {
+            tokio::time::sleep(LINGER_TIME).await;
+            close(consumers);
+        });
+    }
+}
+
+/// Closing a consumer takes a while, so nothing waits for it.
+fn close(consumers: Arc<Consumers>) {
+    tokio::task::spawn_blocking(move || drop(consumers));
+}
+
+/// Returns the key's latest value, or `None` if the topic does not exist. Without `uncommitted`, it
+/// waits for open transactions.
 pub(in crate::sink::kafka) async fn latest_value(
     settings: KafkaClientSettings,
     topic: &str,
     key: &[u8],
-    is_transactional: bool,
+    uncommitted: Option<UncommittedReader>,
     timeout: Duration,
 ) -> Result<Result<Option<StoredValue>, ReadError>, BrokerError> {
     wait_for_token(&settings).await?;
     let (topic, key) = (topic.to_owned(), key.to_vec());
-    let runtime = tokio::runtime::Handle::current();
     run_blocking(move |is_cancelled| {
-        let consumers = if is_transactional {
-            Consumers::open(&settings)?
-        } else {
-            Consumers::open_uncommitted(&settings)?
+        let consumers = match uncommitted.as_ref().and_then(UncommittedReader::take) {
+            Some(recent) => recent,
+            None if uncommitted.is_some() => Arc::new(Consumers::open_uncommitted(&settings)?),
+            None => Arc::new(Consumers::open(&settings)?),
         };
         let operation = Operation {
             consumers: &consumers,
@@ -39,8 +69,12 @@ pub(in crate::sink::kafka) async fn latest_value(
             is_cancelled,
         };
         let outcome = search_until_stable(&operation, &topic, &key);
-        // Closing a consumer takes a while, and delivery is waiting for the result.
-        runtime.spawn_blocking(move || drop(consumers));
+
+        // After a failure, a new consumer has the current credentials and metadata.
+        match (&uncommitted, &outcome) {
+            (Some(reader), Ok(Some(_))) => reader.keep(consumers),
+            _ => close(consumers),
+        }
         outcome
     })
     .await

@@ -33,8 +33,8 @@ impl ConsumerContext for QuietContext {}
 pub(super) struct Consumers {
     /// The consumer that fetches records.
     pub(super) committed: KafkaConsumer,
-    /// The consumer whose end offsets include open transactions.
-    uncommitted: KafkaConsumer,
+    /// The consumer whose end offsets include open transactions, unless the first one's do.
+    uncommitted: Option<KafkaConsumer>,
 }
 
 impl Consumers {
@@ -46,29 +46,33 @@ impl Consumers {
         settings: &KafkaClientSettings,
         limits: Option<ReadLimits>,
     ) -> Result<Self, KafkaError> {
-        Self::from_configs(settings, consumer_configs(settings.config.clone(), limits))
-    }
-
-    /// Opens consumers that read past open transactions.
-    pub(super) fn open_uncommitted(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
-        let [uncommitted, mut fetching] = consumer_configs(settings.config.clone(), None);
-        fetching.set("isolation.level", "read_uncommitted");
-        Self::from_configs(settings, [uncommitted, fetching])
-    }
-
-    fn from_configs(
-        settings: &KafkaClientSettings,
-        [uncommitted, committed]: [ClientConfig; 2],
-    ) -> Result<Self, KafkaError> {
-        let uncommitted =
-            BaseConsumer::from_config_and_context(&uncommitted, settings.quiet_context())?;
-        let committed =
-            BaseConsumer::from_config_and_context(&committed, settings.quiet_context())?;
+        let [uncommitted, committed] = consumer_configs(settings.config.clone(), limits);
         Ok(Self {
-            committed,
-            uncommitted,
+            uncommitted: Some(open_consumer(settings, &uncommitted)?),
+            committed: open_consumer(settings, &committed)?,
         })
     }
+
+    /// Opens a single consumer, which reads past open transactions.
+    pub(super) fn open_uncommitted(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
+        let [_, mut fetching] = consumer_configs(settings.config.clone(), None);
+        fetching.set("isolation.level", "read_uncommitted");
+        Ok(Self {
+            committed: open_consumer(settings, &fetching)?,
+            uncommitted: None,
+        })
+    }
+
+    fn uncommitted(&self) -> &KafkaConsumer {
+        self.uncommitted.as_ref().unwrap_or(&self.committed)
+    }
+}
+
+fn open_consumer(
+    settings: &KafkaClientSettings,
+    config: &ClientConfig,
+) -> Result<KafkaConsumer, KafkaError> {
+    BaseConsumer::from_config_and_context(config, settings.quiet_context())
 }
 
 /// Returns the settings of the consumer that sees open transactions, and of the one that fetches.
@@ -123,10 +127,8 @@ impl Operation<'_> {
         &self,
         spans: &BTreeMap<String, RecordRange>,
     ) -> Result<Vec<PartitionCursor>, ReadError> {
-        let Consumers {
-            committed,
-            uncommitted,
-        } = self.consumers;
+        let committed = &self.consumers.committed;
+        let uncommitted = self.consumers.uncommitted();
         let partitions = self.partitions(spans.keys())?;
         let all = |offset| partitions.iter().map(move |partition| (partition, offset));
         let ends = self.list_offsets(uncommitted, all(Offset::End))?;
@@ -190,7 +192,7 @@ impl Operation<'_> {
     pub(super) fn committed_range(&self, partition: &Partition) -> Result<Range<i64>, ReadError> {
         let query =
             |consumer, offset| self.list_offsets(consumer, [(partition, offset)].into_iter());
-        let ends = query(&self.consumers.uncommitted, Offset::End)?;
+        let ends = query(self.consumers.uncommitted(), Offset::End)?;
         self.wait_until_visible(&ends)?;
         let starts = query(&self.consumers.committed, Offset::Beginning)?;
         let bounds = starts.get(partition).zip(ends.get(partition));
@@ -328,7 +330,7 @@ impl Operation<'_> {
         loop {
             self.check_cancelled()?;
             // Polling serves the token callback and discards old errors. Nothing is assigned.
-            for consumer in [&self.consumers.committed, &self.consumers.uncommitted] {
+            for consumer in [&self.consumers.committed, self.consumers.uncommitted()] {
                 while consumer.poll(Duration::from_millis(1)).is_some() {}
             }
             match request(timeouts.next_delay().min(self.timeout)) {
