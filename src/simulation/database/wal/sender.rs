@@ -133,7 +133,11 @@ impl Sender {
         }
 
         match fault {
-            ReadFault::Disconnect => self.link.on_event_read(),
+            ReadFault::Disconnect => {
+                // The client must first learn that its stream has started.
+                sleep(SESSION_TIMEOUT / 6).await;
+                self.link.on_event_read();
+            }
             ReadFault::Silence(duration) => sleep(duration).await,
         }
     }
