@@ -56,6 +56,23 @@ fn open_gap_moves_with_the_ownership_in_both_directions() {
 }
 
 #[test]
+fn new_owner_with_a_new_slot_name_continues_from_the_slot_in_the_topic() {
+    check(WITH_TOPIC, &[], async |run| {
+        run.start(0);
+        run.deliver(&[event("a")]).await;
+        run.stop().await;
+
+        run.commit(&[deleted("b")]).await;
+        run.rename_slot();
+        run.database.inject(Fault::NewOwner);
+
+        run.start(0);
+        run.finish().await;
+        assert_eq!(run.stored("claims"), [0, 1]);
+    });
+}
+
+#[test]
 fn unavailable_topic_does_not_stop_a_running_connector() {
     check(WITH_TOPIC, &[], async |run| {
         run.start(0);

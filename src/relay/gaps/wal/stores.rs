@@ -261,7 +261,9 @@ impl WalStore {
     pub(super) async fn load_topic(&self, database: &dyn SlotSession) -> Result<(), SourceError> {
         let comments = self.comments(database).await?;
         let search = match self.select(&comments) {
-            Place::Publication(_) | Place::Nowhere => Search::None,
+            Place::Nowhere => Search::None,
+            // A new owner's state may be under the key of a former slot or prefix.
+            Place::Publication(_) if !self.depends_on_former_topic(&comments) => Search::None,
             _ if database
                 .idle_slots()
                 .await?
