@@ -84,6 +84,7 @@ async fn rollouts_deliver_each_event_once_without_a_page(role: Role) {
 
     // The previous release has recorded its position only for an owner.
     if role == Role::Owner {
+        deployment.assert_delivered_without_page().await;
         let log = deployment.relay.setup.combined_log();
         assert!(!reports_gap(&log), "{log}");
     } else {
@@ -91,8 +92,8 @@ async fn rollouts_deliver_each_event_once_without_a_page(role: Role) {
         deployment.repair_gaps().await;
         assert!(deployment.read_missing().is_empty());
         deployment.close_remaining_gaps();
+        deployment.assert_delivered().await;
     }
-    deployment.assert_delivered_without_page().await;
 }
 
 async fn open_gap_survives_rollouts(role: Role) {
