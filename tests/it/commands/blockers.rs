@@ -153,7 +153,7 @@ async fn skipped_row_is_unknown_if_the_ledger_is_unreadable_or_its_id_is_shared(
     audit().assert_exit(0, &["discarded      1"]);
 
     // Without this function, the ledger cannot be read.
-    let privilege = "EXECUTE ON FUNCTION pg_postmaster_start_time";
+    let privilege = "EXECUTE ON FUNCTION pg_stat_get_archiver";
     database
         .execute(&format!("REVOKE {privilege} FROM PUBLIC"))
         .await;

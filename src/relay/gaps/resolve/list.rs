@@ -16,6 +16,8 @@ pub(crate) struct GapList {
     skipped: Vec<Skipped>,
     /// Whether the role can store gaps. If not, a running process may know of others.
     pub(crate) is_stored: bool,
+    /// Whether the store is denied, so that it may have further gaps and skips.
+    pub(super) is_unreadable: bool,
     /// The warning for a role that cannot.
     storage_warning: Option<Finding>,
     /// The [`routing_hash`](crate::relay::gaps::ledger::routing_hash) of the command's settings.
@@ -32,6 +34,7 @@ impl GapList {
             dismissed: ledger.dismissed.clone(),
             skipped: ledger.skipped.clone(),
             is_stored: storage_warning.is_none(),
+            is_unreadable: false,
             storage_warning,
             routing,
         }
@@ -46,7 +49,7 @@ impl GapList {
         LogHistory {
             is_unbroken: self.is_stored && self.all().next().is_none() && self.dismissed.is_empty(),
             has_gap: !self.open.is_empty(),
-            is_unreadable: false,
+            is_unreadable: self.is_unreadable,
             skipped: self.skipped,
         }
     }

@@ -29,11 +29,13 @@ use audit::wait_for_writers;
 impl GapList {
     pub(crate) fn from_state(config: &PostgresSettings, state: &State) -> Self {
         let source = &config.source;
-        Self::new(
+        let mut list = Self::new(
             &state.stored.gaps,
             routing_hash(config, &source.tables),
             state.finding(source),
-        )
+        );
+        list.is_unreadable = !state.is_known();
+        list
     }
 }
 
