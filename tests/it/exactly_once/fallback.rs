@@ -236,6 +236,7 @@ async fn dropped_coordinator_lookups_cause_a_fallback_only_on_event_hubs() {
 async fn unreachable_broker_causes_no_fallback() {
     let outbox = Outbox::create(Source::Wal, Services::shared()).await;
     let proxy = Proxy::with_target(outbox.kafka(), Framing::Kafka).await;
+    let mut setup = outbox.setup();
 
     // Without any stored state, the start would wait for the offsets topic before it tries a transaction.
     let mut earlier = outbox.at_least_once_setup();
@@ -243,7 +244,6 @@ async fn unreachable_broker_causes_no_fallback() {
     assert_eq!(earlier.start().await.stop().await, 0);
 
     proxy.set_fault(Fault::Cut);
-    let mut setup = outbox.setup();
     setup.use_kafka_proxy(&proxy);
     let outboxd = setup.spawn();
     let check = setup.run_command("check", &[]);

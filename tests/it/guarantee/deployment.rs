@@ -223,7 +223,12 @@ impl Deployment {
 
         let find_stop = |verdict: &Verdict| {
             let failure = verdict.failure();
-            (failure.is_some() || self.oracle.has_last_event()).then_some(failure)
+            // A connector that replaces its slot by itself has the last event in its gap.
+            let has_new_slot = verdict.is_ready
+                && verdict.gaps.iter().any(|gap| {
+                    gap.state == "missing" && gap.description.contains("was moved or recreated")
+                });
+            (failure.is_some() || has_new_slot || self.oracle.has_last_event()).then_some(failure)
         };
         let description = "outboxd delivers the last event, or stops";
         let result = self.relay.try_wait_until(description, find_stop).await;
