@@ -42,7 +42,7 @@ impl SourceDriver for WalDriver<'_> {
     }
 
     async fn check(&self, output: &dyn Output) -> (Vec<Finding>, Vec<String>) {
-        let (mut findings, routes) = check::check_database(self.0, output).await;
+        let (mut findings, routes) = Box::pin(check::check_database(self.0, output)).await;
         postgres::check_payloads(self.0, &mut findings).await;
         (findings, routes)
     }
@@ -60,7 +60,7 @@ impl SourceDriver for WalDriver<'_> {
     }
 
     async fn status(&self, _: bool, output: &dyn Output) -> Result<Summary, CommandError> {
-        status::summarize(self.0, output).await
+        Box::pin(status::summarize(self.0, output)).await
     }
 
     async fn peek(&self, visit: &mut PeekVisitor<'_>) -> Result<(), Failure> {

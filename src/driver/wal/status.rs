@@ -28,7 +28,9 @@ pub(super) async fn summarize(
     output: &dyn Output,
 ) -> Result<Summary, CommandError> {
     let describe_error = |error| CommandError::failed(diagnose_login(&error, &config.source));
-    let status = fetch_status(config, output).await.map_err(describe_error)?;
+    let status = Box::pin(fetch_status(config, output))
+        .await
+        .map_err(describe_error)?;
     let has_position = status.exists
         || status.backlog.is_in_snapshot
         || status.causes.contains(&Cause::TableAwaited);
