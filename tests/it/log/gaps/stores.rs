@@ -282,6 +282,28 @@ async fn holding_slot_that_is_replaced_while_the_topic_is_unavailable_opens_a_ga
 
 #[tokio::test(flavor = "multi_thread")]
 async fn denied_topic_stops_no_delivery_and_is_never_taken_for_empty() {
+    assert_gap_opens_after_a_denial(async |fixture, outboxd| fixture.lose_event(outboxd).await)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn denied_topic_hides_no_change_to_the_publication() {
+    assert_gap_opens_after_a_denial(async |fixture, outboxd| {
+        fixture.stop(outboxd).await;
+        let database = &fixture.database;
+        let alter = format!("ALTER PUBLICATION {}", database.name);
+
+        database
+            .execute(&format!("{alter} DROP TABLE outbox"))
+            .await;
+        fixture.write_and_delete("lost").await;
+        database.execute(&format!("{alter} ADD TABLE outbox")).await;
+    })
+    .await;
+}
+
+/// Lets `lose` stop the connector, whose next start is denied the topic for a while.
+async fn assert_gap_opens_after_a_denial(lose: impl AsyncFnOnce(&Fixture, Outboxd)) {
     let kafka = DedicatedKafka::start_with(&[
         "--prop",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -290,7 +312,7 @@ async fn denied_topic_stops_no_delivery_and_is_never_taken_for_empty() {
     ]);
     let fixture = Fixture::with_topic(Services::shared().with_kafka(&kafka)).await;
     let name = state_topic(&fixture.database);
-    fixture.lose_event(fixture.setup.start().await).await;
+    lose(&fixture, fixture.setup.start().await).await;
 
     let allow = |user: &str| {
         kafka.run_tool(
@@ -335,12 +357,12 @@ async fn denied_topic_stops_no_delivery_and_is_never_taken_for_empty() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_of_a_cloned_server_are_left_alone() {
+async fn records_that_may_be_a_clones_are_inherited_but_not_replaced() {
     let fixture = Fixture::with_topic(Services::shared()).await;
     let name = state_topic(&fixture.database);
     fixture.stop(fixture.setup.start().await).await;
 
-    // If this were taken for its own, the damaged list would be a gap.
+    // A former name before a failover leaves the same record. Its damaged list is a gap.
     let key = topic::read_all(fixture.kafka(), &name)[0].key_text();
     let state = format!("outboxd gaps of {}: ?", fixture.database.name);
     let value =
@@ -352,7 +374,7 @@ async fn records_of_a_cloned_server_are_left_alone() {
             .key(key.as_str())
             .payload(value.as_str()),
     );
-    fixture.assert_start_has_gap("1", false).await;
+    fixture.assert_start_has_gap("1", true).await;
 
     let records = topic::read_all(fixture.kafka(), &name);
     let latest = records.iter().rfind(|record| record.key_text() == key);

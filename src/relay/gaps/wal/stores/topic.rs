@@ -155,7 +155,15 @@ impl StateTopic<'_> {
         let (mut entry, mut text) = self.read(self.name(), false).await?;
         let has_named_key = self.is_from_clone(&entry);
         if has_named_key {
+            // This connector looks the same if it was renamed after a failover, so it starts from that state.
+            let slot = &self.config.source.slot;
+            let mut inherited = Stored::parse(Some(&text), slot);
+            inherited.owner = None;
+
             (entry, text) = self.read(self.name(), true).await?;
+            if text.is_empty() {
+                text = inherited.write_into("", slot);
+            }
         }
 
         // A repair keeps the amendment that this process has seen.
@@ -325,9 +333,10 @@ impl StateTopic<'_> {
     fn is_about_this_database(&self, partition: &Value, entry: &Entry) -> bool {
         let has =
             |field: &str, value: &str| partition.get(field).and_then(Value::as_str) == Some(value);
-        let is_same_server = has("system", &self.server.system) && entry.since == self.server.since;
-        let is_same_connector =
-            has("server", &self.config.topic_prefix) && entry.connector == self.config.name;
+        let has_same_name = entry.connector == self.config.name;
+        let is_same_server = has("system", &self.server.system)
+            && (has_same_name || entry.since == self.server.since);
+        let is_same_connector = has("server", &self.config.topic_prefix) && has_same_name;
 
         has("database", &self.config.source.database) && (is_same_server || is_same_connector)
     }

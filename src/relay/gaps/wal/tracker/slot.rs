@@ -81,6 +81,11 @@ impl Tracker {
             may_have_unrecorded_reader: self.may_have_unrecorded_reader(&start),
         };
         let judgement = judge_slot(&known, slot, &start);
+
+        // The next check then judges the publication from the stored mark, too.
+        self.passed = Some(judgement.since.clone());
+        self.ahead = None;
+
         if let Some(gap) = self.slot_gap(&judgement, slot, false) {
             self.open(gap, &start);
         }
