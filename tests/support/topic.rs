@@ -112,6 +112,7 @@ impl TopicReader {
             .set("bootstrap.servers", kafka)
             .set("group.id", "outboxd-tests")
             .set("enable.auto.commit", "false")
+            .set("auto.offset.reset", "earliest")
             .set("allow.auto.create.topics", "false")
             .set("fetch.wait.max.ms", "50")
             .create()
