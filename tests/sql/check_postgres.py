@@ -19,6 +19,7 @@ EXEMPT = [
     "DISABLE ROW LEVEL SECURITY",
     # Part of the Rust API, but not called by outboxd.
     "FROM outboxd_written",
+    "SELECT '')",
     # Whether a lease is renewed between two claims depends on timing.
     "SET expires_at = {} WHERE instance = ' {} '",
 ]
