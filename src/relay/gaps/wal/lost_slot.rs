@@ -29,24 +29,16 @@ impl Gaps {
         self.tracker().is_held
     }
 
-    /// Returns whether the configured slot, which is ahead of the recovery slot, may have had a reader.
+    /// Returns whether the configured slot, which is ahead of the recovery slot, is known to have had a reader.
     pub(in crate::relay) async fn was_read_beyond(
         &self,
         database: &dyn SlotSession,
         recovery: &SlotFacts,
     ) -> Result<bool, SourceError> {
-        // Only the statistics show a reader that stores nothing, such as Debezium.
+        // Only the statistics show a reader that stores nothing, such as Debezium. If a crash has reset
+        // them, its events are repeated, which is better than letting new events overtake the held ones.
         let now = database.observe(self.source(), &[]).await?;
-        let tracker = self.tracker();
-        let are_reset = tracker.is_held
-            && tracker
-                .anchor()
-                .is_some_and(|held| held.reads.since != now.reads.since);
-        drop(tracker);
-
-        Ok(now.reads.transactions > 0
-            || are_reset
-            || self.slot_position() > recovery.confirmed_flush_lsn)
+        Ok(now.reads.transactions > 0 || self.slot_position() > recovery.confirmed_flush_lsn)
     }
 
     /// Opens and stores the gap up to the position of this slot, which stands in for the lost one,
