@@ -204,7 +204,6 @@ impl LedgerRecord {
             }
             TableFact::RenamedFrom(_) => {}
             _ if is_known => {}
-            TableFact::Covered if !self.outboxes.was_certainly_awaited(table) => {}
             // This includes a hidden table that was dropped and created again.
             _ if was_hidden => self.on_passed_events(table),
             TableFact::Visible {
@@ -275,5 +274,27 @@ impl LedgerRecord {
         gap.id = self.last_id;
         self.gaps.put(&gap);
         gap
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recreated_hidden_table_opens_a_gap_beyond_the_remembered_names() {
+        let table = |number: u32| TableName {
+            schema: "shop".to_owned(),
+            name: format!("table_{number}"),
+        };
+        let mut record = LedgerRecord::default();
+        for number in 0..=2000 {
+            record.on_table(&table(number), &TableFact::Hidden, EarlierRows::LeftOut);
+        }
+
+        record.on_table(&table(2000), &TableFact::Covered, EarlierRows::LeftOut);
+
+        assert_eq!(record.gaps.open.len(), 1);
+        assert!(!record.gaps.open[0].is_tentative);
     }
 }

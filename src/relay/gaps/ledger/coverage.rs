@@ -196,11 +196,7 @@ impl KnownTables {
 
     /// Returns whether the table may have been listed before, without being streamed.
     pub(crate) fn was_awaited(&self, table: &TableName) -> bool {
-        self.awaited.len() >= MAX_DROPPED || self.was_certainly_awaited(table)
-    }
-
-    pub(crate) fn was_certainly_awaited(&self, table: &TableName) -> bool {
-        self.awaited.contains(&hash(table))
+        self.awaited.len() >= MAX_DROPPED || self.awaited.contains(&hash(table))
     }
 
     /// Returns whether the table with this OID was streamed, under any name.
