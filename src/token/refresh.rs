@@ -121,6 +121,11 @@ impl Tokens {
         self.0.provider.source_name()
     }
 
+    /// Returns whether both handles share one cache, and so always have the same token.
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     fn fetch_now(&self) {
         let inner = &self.0;
         let thread = inner.thread.get_or_init(|| {

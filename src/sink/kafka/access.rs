@@ -1,10 +1,10 @@
 //! Kafka client configuration, credentials and detection of credential changes.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use openssl::sha::sha256;
 use parking_lot::Mutex;
 use rdkafka::ClientConfig;
 use rdkafka::ClientContext;
@@ -26,8 +26,8 @@ pub(super) struct KafkaClientSettings {
     pub(super) config: ClientConfig,
     pub(super) tokens: Option<Tokens>,
     options: Arc<KafkaOptions>,
-    /// A hash of the contents of the files that the settings refer to.
-    files_hash: u64,
+    /// The digest of each file that the settings name, or `None` if it cannot be read.
+    file_digests: Vec<Option<[u8; 32]>>,
     auth: KafkaAuth,
 }
 
@@ -44,7 +44,7 @@ impl KafkaClientSettings {
         });
         let config = settings::client_config(&current);
         Self {
-            files_hash: hash_tls_files(&config),
+            file_digests: digest_files(&config),
             config,
             tokens: options.tokens.clone(),
             options: Arc::new(options.clone()),
@@ -69,8 +69,8 @@ impl KafkaClientSettings {
             && (self.auth.has_new_token()
                 || Self::reload_options(&self.options).is_ok_and(|current| {
                     let current = settings::client_config(&current);
-                    current.config_map() != self.config.config_map()
-                        || hash_tls_files(&current) != self.files_hash
+                    !properties(&current).eq(properties(&self.config))
+                        || digest_files(&current) != self.file_digests
                 }))
     }
 
@@ -93,15 +93,34 @@ impl KafkaClientSettings {
     }
 }
 
-/// Hashes the contents of the TLS files that librdkafka reads directly.
-fn hash_tls_files(config: &ClientConfig) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    for (name, file) in config.config_map() {
-        if name.starts_with("ssl.") && name.ends_with(".location") {
-            (name, std::fs::read(file).ok()).hash(&mut hasher);
-        }
+/// Snapshots are equal if their clients are interchangeable: they have the same brokers, properties,
+/// secrets, file contents and token cache.
+impl PartialEq for KafkaClientSettings {
+    fn eq(&self, other: &Self) -> bool {
+        let has_same_tokens = match (&self.tokens, &other.tokens) {
+            (Some(own), Some(other)) => own.is_clone_of(other),
+            (own, other) => own.is_none() && other.is_none(),
+        };
+        has_same_tokens
+            && self.file_digests == other.file_digests
+            && properties(&self.config).eq(properties(&other.config))
     }
-    hasher.finish()
+}
+
+/// Returns the properties in order of name. `config_map` alone replaces each password with the same
+/// placeholder.
+fn properties(config: &ClientConfig) -> impl Iterator<Item = (&str, &str)> {
+    let names = config.config_map().into_keys();
+    names.filter_map(|name| Some((name, config.get(name)?)))
+}
+
+/// Returns the digests of the files that librdkafka reads itself. The contents of a Java store are
+/// among the properties.
+fn digest_files(config: &ClientConfig) -> Vec<Option<[u8; 32]>> {
+    properties(config)
+        .filter(|(name, _)| name.starts_with("ssl.") && name.ends_with(".location"))
+        .map(|(_, file)| std::fs::read(file).ok().map(|content| sha256(&content)))
+        .collect()
 }
 
 /// A handle to the authentication state of one client. Cheap to clone.
