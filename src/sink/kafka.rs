@@ -22,6 +22,7 @@ mod offset_topic;
 mod options;
 mod partitions;
 mod pending;
+mod pool;
 mod probe;
 mod producer;
 mod ranges;
