@@ -11,7 +11,7 @@
 //!
 //! Before a stream starts:
 //!
-//! - `prepare` runs the preflight, with the checks in `findings`.
+//! - `prepare` runs the preflight, with the checks in `findings`, and `standby` waits for a slot in use.
 //! - `slot_guard` keeps a connector away from another one's slot, and `cluster` recognises the same
 //!   brokers at another address.
 //! - `first_start` creates the publication and the slot. Until the slot exists, `holding_slot` keeps
@@ -66,6 +66,7 @@ mod skip;
 mod skip_state;
 mod slot_guard;
 mod snapshot;
+mod standby;
 mod standby_lag;
 mod table_wait;
 mod unread_slot;

@@ -1,9 +1,6 @@
 //! The preflight that runs before each stream.
 
-use std::pin::pin;
 use std::time::Duration;
-
-use tokio::time::{sleep, timeout};
 
 use super::conversion::check_external_slot;
 use super::final_position::restore_position;
@@ -15,27 +12,21 @@ use super::former_publication::FormerPublication;
 use super::former_slots::FormerSlots;
 use super::recovery_slot::{RecoveryOutcome, SlotRecovery};
 use super::slot_guard::{SlotGuard, find_slot_owner, record_owner};
+use super::standby::stand_by;
 use super::unread_slot::{check_unread_slot, is_slot_unread};
 use crate::config::PostgresSettings;
 use crate::model::finding::Finding;
-use crate::model::{Cause, Lsn, Problem, SlotName};
+use crate::model::{Cause, Lsn, Problem};
 use crate::ops;
-use crate::relay::delivery::standby_check;
 use crate::relay::error::{Failure, PreflightError};
 use crate::relay::gaps::wal::{Gaps, Occasion};
 use crate::source::postgres::{
-    Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotHolder,
-    SlotOwner, SlotSession, SourceError, StreamFacts,
+    Facts, FirstStartFacts, OutboxFacts, PublicationFacts, Server, SlotFacts, SlotOwner,
+    SlotSession, SourceError, StreamFacts,
 };
 
 /// The `wal_sender_timeout` to set for the session if the server has it disabled.
 pub(crate) const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The time that a server process is given to release the slot after its client has exited.
-const SLOT_RELEASE_GRACE: Duration = Duration::from_millis(500);
-
-/// The interval between checks for a new holder of a slot that was not seen free.
-const HOLDER_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The result of the preflight: the server state that the stream needs.
 pub(crate) struct PreparedStream {
@@ -427,64 +418,4 @@ async fn inspect_and_claim(
     database.claim_slot(&options.slot).await?;
     // The previous holder of the claim may have created everything.
     Ok((database.facts(options).await?, true))
-}
-
-/// Waits until the slot is inactive. Earlier check results may be stale afterwards.
-async fn stand_by(
-    database: &dyn SlotSession,
-    config: &PostgresSettings,
-    holder: &SlotHolder,
-    last_backend_pid: Option<i32>,
-    status: &ops::ConnectorStatus,
-) -> Result<(), SourceError> {
-    let options = &config.source;
-    let (slot, pid) = (&options.slot, holder.pid);
-    let mut slot_release = pin!(database.stand_by(options));
-    if let Ok(outcome) = timeout(SLOT_RELEASE_GRACE, &mut slot_release).await {
-        return outcome;
-    }
-    let is_own = last_backend_pid == Some(pid);
-    let _broker_check = if is_own {
-        // No other instance is delivering.
-        let reason = format!(
-            "replication slot {slot} is still held by this instance's previous connection (server process \
-             {pid}); waiting for the server to detect that the connection is dead (wal_sender_timeout)"
-        );
-        status.report_waiting(Problem::new(Cause::SourceInUse, &reason));
-        tracing::warn!(cause = %Cause::SourceInUse, "Not delivering: {reason}.");
-        None
-    } else {
-        let client = holder.client.as_deref().unwrap_or("the database host");
-        let reason = format!(
-            "replication slot {slot} is in use by server process {pid} for another outboxd instance at {client}; \
-             waiting until the slot is free"
-        );
-        let broker_check = standby_check::start(&config.sink, status);
-        status.report_standby(Problem::new(Cause::Standby, &reason));
-        tracing::info!(cause = %Cause::Standby, "Standing by: {reason}.");
-        Some(broker_check)
-    };
-    tokio::select! {
-        biased;
-        outcome = slot_release => outcome?,
-        // Another instance can take the slot between two checks. This one is then its standby.
-        outcome = wait_for_other_holder(database, slot, pid), if is_own => return outcome,
-    }
-    status.set_starting();
-    tracing::info!("Replication slot {slot} is free.");
-    Ok(())
-}
-
-async fn wait_for_other_holder(
-    database: &dyn SlotSession,
-    slot: &SlotName,
-    pid: i32,
-) -> Result<(), SourceError> {
-    loop {
-        sleep(HOLDER_CHECK_INTERVAL).await;
-        let holder = database.slot_facts(slot).await?.and_then(|it| it.holder);
-        if holder.is_some_and(|holder| holder.pid != pid) {
-            return Ok(());
-        }
-    }
 }
