@@ -18,7 +18,7 @@ pub(crate) use gap::{AuditResult, Backfill, BackfillState, Gap, GapBoundary, Gap
 pub(crate) use signatures::{MIXED_ROUTING, routing_hash, selection_hash};
 
 use crate::config::Settings;
-use crate::model::{GapView, RowChecksum, TableName};
+use crate::model::{GapView, RowChecksum, TableName, Xid};
 
 /// The number of open gaps of one kind beyond which the last one is extended, to keep the ledger small.
 pub(crate) const MAX_GAPS: usize = 8;
@@ -129,6 +129,27 @@ impl GapLedger {
     pub(crate) fn put(&mut self, gap: &Gap) {
         self.open.retain(|open| open.id != gap.id);
         self.open.push(gap.clone());
+    }
+
+    /// Adds a gap from another copy of the ledger. If either copy has extended it, the result covers both.
+    pub(crate) fn include(&mut self, gap: &Gap) {
+        let mut other = gap.clone();
+        let Some(own) = self.open.iter_mut().find(|open| open.id == gap.id) else {
+            self.open.push(other);
+            return;
+        };
+        if own.until_xid == other.until_xid {
+            return;
+        }
+
+        if Xid(own.until_xid).follows(Xid(other.until_xid)) {
+            std::mem::swap(own, &mut other);
+        }
+        let cause = other.cause.clone();
+        own.is_tentative &= other.is_tentative;
+        own.ongoing = other.ongoing.take();
+        own.absorb(other);
+        own.cause = cause;
     }
 
     /// Removes a gap or the unverified period, and returns whether it was there.

@@ -27,12 +27,13 @@ pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
     merged.gaps.exactly_once = all().any(|stored| stored.gaps.exactly_once);
 
     let is_closed = |gap: &Gap| all().any(|stored| has_closed(stored, gap));
+    merged.gaps.open.retain(|gap| !is_closed(gap));
     for gap in all().flat_map(|stored| &stored.gaps.open) {
-        if !has_gap(&merged, gap) && !is_closed(gap) {
-            merged.gaps.put(gap);
+        let is_included = has_taken(latest, gap) && has_gap(&merged, gap);
+        if !is_included && !is_closed(gap) {
+            merged.gaps.include(gap);
         }
     }
-    merged.gaps.open.retain(|gap| !is_closed(gap));
 
     let taken = &mut merged.origin.taken;
     for gap in formers.iter().flat_map(|stored| &stored.gaps.open) {
@@ -60,8 +61,12 @@ fn has_gap(stored: &Stored, gap: &Gap) -> bool {
 }
 
 /// A gap that was extended since it was taken counts as another one.
+fn has_taken(stored: &Stored, gap: &Gap) -> bool {
+    stored.origin.taken.contains(&(gap.id, gap.until_xid))
+}
+
 fn has_closed(stored: &Stored, gap: &Gap) -> bool {
-    stored.origin.taken.contains(&(gap.id, gap.until_xid)) && !has_gap(stored, gap)
+    has_taken(stored, gap) && !has_gap(stored, gap)
 }
 
 #[cfg(test)]
@@ -98,6 +103,24 @@ mod tests {
         assert_eq!(ids(&comment), [2]);
         comment.gaps.close(2);
         assert!(ids(&moved(&comment, &topic)).is_empty());
+    }
+
+    #[test]
+    fn gap_that_two_stores_have_open_covers_both_versions() {
+        for (in_topic, in_comment) in [(10, 12), (11, 12), (12, 11), (u32::MAX, 12)] {
+            let (mut topic, mut comment) = (Stored::default(), Stored::default());
+            open(&mut topic, 1, in_topic);
+            open(&mut comment, 1, in_comment);
+            topic.gaps.open[0].tables = vec!["claims".to_owned()];
+            comment.gaps.open[0].tables = vec!["orders".to_owned()];
+
+            let merged = moved(&topic, &comment);
+
+            assert_eq!(ids(&merged), [1]);
+            assert_eq!(merged.gaps.open[0].until_xid, 12);
+            assert_eq!(merged.gaps.open[0].tables, ["claims", "orders"]);
+            assert_eq!(moved(&merged, &comment), merged);
+        }
     }
 
     #[test]
