@@ -97,12 +97,28 @@ impl Settings {
     /// Returns the client for an offsets topic at the sink's brokers. As in Kafka Connect, the
     /// producer's principal needs no access to the worker's topic.
     pub(crate) fn offsets_client(&self, topic: &str) -> &dyn SinkDriver {
+        // A worker's login also reads the topics that the worker had before.
+        let topics = [topic, self.offsets.position_topic()];
         match &self.worker_client {
-            Some(worker) if worker.offsets_topic == topic && self.sends_to(worker) => {
+            Some(worker)
+                if topics.contains(&worker.offsets_topic.as_str()) && self.sends_to(worker) =>
+            {
                 &*worker.driver
             }
             _ => &*self.sink,
         }
+    }
+
+    /// Returns settings for reading a former offsets topic with the login of the present one.
+    pub(crate) fn with_former_offsets_topic(&self, topic: String) -> Self {
+        let mut former = self.clone();
+        if let Some(worker) = &mut former.worker_client
+            && worker.offsets_topic == self.offsets.position_topic()
+        {
+            worker.offsets_topic.clone_from(&topic);
+        }
+        former.offsets = OffsetStore::Topic(topic);
+        former
     }
 
     /// Returns settings for reading the worker's offsets topic, if that is not at the sink's brokers.

@@ -32,6 +32,16 @@ pub(crate) trait RecordStore: Send + Sync {
         limits: Option<ReadLimits>,
     ) -> Result<TopicReader, BrokerError>;
 
+    /// Like [`open_reader`](Self::open_reader), for records that no transaction writes. The reader does
+    /// not wait for open transactions, and may visit their records.
+    async fn open_uncommitted_reader(
+        &self,
+        timeout: Duration,
+        limits: Option<ReadLimits>,
+    ) -> Result<TopicReader, BrokerError> {
+        self.open_reader(timeout, limits).await
+    }
+
     /// Returns the number of partitions of each topic.
     async fn partition_counts(
         &self,

@@ -249,6 +249,23 @@ pub fn write(kafka: &str, topic: &str, value: &str) {
     write_record(kafka, BaseRecord::<(), str>::to(topic).payload(value));
 }
 
+/// Writes a record in a transaction that outlasts any test, unless the producer ends it.
+pub fn open_transaction(kafka: &str, topic: &str, key: &str) -> BaseProducer {
+    let mut config = ClientConfig::new();
+    config.set("bootstrap.servers", kafka);
+    config.set("transactional.id", topic);
+    config.set("transaction.timeout.ms", "900000");
+    let producer: BaseProducer = config.create().expect("create a producer");
+    producer.init_transactions(WAIT_TIMEOUT).unwrap();
+
+    producer.begin_transaction().unwrap();
+    producer
+        .send(BaseRecord::to(topic).key(key).payload("{}"))
+        .unwrap();
+    producer.flush(WAIT_TIMEOUT).unwrap();
+    producer
+}
+
 /// Like [`write()`], but writes the given record.
 pub fn write_record<K: ToBytes + ?Sized>(kafka: &str, record: BaseRecord<'_, K, str>) {
     let mut config = ClientConfig::new();

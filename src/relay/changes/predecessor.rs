@@ -11,13 +11,12 @@ use tokio::time::timeout;
 
 use super::planner::ChangePlanner;
 use super::store::Positions;
-use crate::config::{OffsetStore, Settings};
-use crate::model::finding::{Finding, Severity};
+use crate::config::Settings;
+use crate::model::finding::Finding;
 use crate::model::{Cause, advice};
 use crate::relay::error::Failure;
 use crate::relay::gaps::changes::{LedgerStore, Loaded};
 use crate::relay::offsets;
-use crate::sink::BrokerErrorKind;
 use crate::source::changes::{ChangeSession, ChangeSource, SideRecord, SourcePosition};
 
 /// The time for which a start waits for the brokers to identify themselves.
@@ -122,7 +121,7 @@ async fn find_former_settings(
             && session.position_store().is_none()
             && let Some((topic, value)) = search_topics(settings, &store, record, findings).await
         {
-            former.offsets = OffsetStore::Topic(topic);
+            former = settings.with_former_offsets_topic(topic);
             text = Some(value);
         }
 
@@ -143,13 +142,7 @@ async fn search_topics(
 ) -> Option<(String, String)> {
     let search = offsets::search_other_topics(settings, store.key(record).to_string());
     search.await.unwrap_or_else(|error| {
-        // A refusal would last, and must not keep a new connector from starting.
-        let severity = match error.kind {
-            BrokerErrorKind::Refused => Severity::Unknown,
-            _ => Severity::Wait,
-        };
-        let finding = Finding::with_fix(
-            severity,
+        let finding = Finding::wait(
             format!("Cannot tell whether another offsets topic has a position of this connector: {error}."),
             advice("if the connector has run before, name the topic that it used in offset.storage.topic"),
         );

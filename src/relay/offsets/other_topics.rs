@@ -1,29 +1,41 @@
 //! Searches the offsets topics that a connector may have used before its own.
+//!
+//! Most candidates belong to others. The search therefore waits for no transaction, passes over what it
+//! may not read, and reads only a few records of a topic whose keys are not Kafka Connect's.
 
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::time::Duration;
 
+use serde_json::Value;
 use tokio::time::timeout;
 
 use super::READ_TIMEOUT;
 use crate::config::Settings;
-use crate::sink::{BrokerError, ReadLimits, RecordRange, RecordStore, TimeWindow};
+use crate::sink::{
+    BrokerError, BrokerErrorKind, PositionTopic, ReadLimits, RecordRange, RecordStore, SinkDriver,
+    TimeWindow, TransactionSetupError,
+};
 
 /// The interval at which a search checks that its topics still exist.
 const LISTING_INTERVAL: Duration = Duration::from_secs(2);
-/// The limits for a search of topics that belong to others.
+/// The number of each partition's last records that show what a topic is for.
+const SAMPLE_RECORDS: i64 = 10;
+/// The limits for reading all partitions. Beyond them, only the key's own partition is searched.
 const SEARCH_LIMITS: ReadLimits = ReadLimits {
     buffer_bytes: 4 << 20,
-    max_bytes: 256 << 20,
+    max_bytes: 32 << 20,
 };
 
-/// Searches the other topics that have "offset" in their name for a key. Returns the topic in which it
-/// was written last, and its value.
+/// The topic in which a key was written last, and its value.
+type Found = Option<(String, String)>;
+
+/// Searches the other topics that have "offset" in their name for a key that no transaction writes.
 pub(in crate::relay) async fn search_other_topics(
     config: &Settings,
     key: String,
-) -> Result<Option<(String, String)>, BrokerError> {
+) -> Result<Found, BrokerError> {
     let client = config.offsets_client(config.offsets.position_topic());
     let Ok(store) = client.records() else {
         return Ok(None);
@@ -34,19 +46,20 @@ pub(in crate::relay) async fn search_other_topics(
             && !topic.starts_with("__")
             && topic != config.offsets.position_topic()
     };
-    search_existing_topics(store, is_candidate, key).await
+    let search = |topics| search_topics(client, store, topics, key.clone());
+    search_existing_topics(store, is_candidate, search).await
 }
 
 /// Repeats the search whenever one of its topics is deleted, which stalls a read and then fails it.
-async fn search_existing_topics(
+async fn search_existing_topics<T, F: Future<Output = Result<T, BrokerError>>>(
     store: &dyn RecordStore,
     is_candidate: impl Fn(&String) -> bool,
-    key: String,
-) -> Result<Option<(String, String)>, BrokerError> {
+    search: impl Fn(Vec<String>) -> F,
+) -> Result<T, BrokerError> {
     loop {
         let listing = store.partition_counts(READ_TIMEOUT).await?;
         let topics = Vec::from_iter(listing.into_keys().filter(&is_candidate));
-        let mut search = pin!(find_latest_value(store, &topics, key.clone()));
+        let mut search = pin!(search(topics.clone()));
 
         loop {
             let outcome = timeout(LISTING_INTERVAL, &mut search).await;
@@ -65,38 +78,128 @@ async fn search_existing_topics(
     }
 }
 
-async fn find_latest_value(
+async fn search_topics(
+    client: &dyn SinkDriver,
     store: &dyn RecordStore,
-    topics: &[String],
+    candidates: Vec<String>,
     key: String,
-) -> Result<Option<(String, String)>, BrokerError> {
-    let spans = topics
-        .iter()
-        .map(|topic| (topic.clone(), RecordRange::Time(TimeWindow::default())));
-    let reader = store.open_reader(READ_TIMEOUT, Some(SEARCH_LIMITS)).await?;
-
-    let read = reader.read(spans.collect(), (key, None), |(key, latest), record| {
-        if let Some(value) = record
-            .value()
-            .filter(|_| record.key() == Some(key.as_bytes()))
-        {
-            let value = String::from_utf8_lossy(value).into_owned();
-            let found = (record.timestamp(), record.topic().to_owned(), value);
-            *latest = latest.take().max(Some(found));
-        }
-        ControlFlow::Continue(())
-    });
-    let ((_, latest), _) = read.await?;
-
-    if latest.is_none() && reader.is_exhausted() {
-        return Err(BrokerError::refusal("the topics are too large to search"));
+) -> Result<Found, BrokerError> {
+    let topics = select_offsets_topics(store, candidates).await?;
+    if topics.is_empty() {
+        return Ok(None);
     }
-    Ok(latest.map(|(_, topic, value)| (topic, value)))
+
+    // A key stays in its former partition when partitions are added.
+    let reader = store
+        .open_uncommitted_reader(READ_TIMEOUT, Some(SEARCH_LIMITS))
+        .await?;
+    let read = reader.read(
+        spans(&topics, None),
+        (key, None),
+        |(key, latest), record| {
+            if let Some(value) = record
+                .value()
+                .filter(|_| record.key() == Some(key.as_bytes()))
+            {
+                let value = String::from_utf8_lossy(value).into_owned();
+                let found = (record.timestamp(), record.topic().to_owned(), value);
+                *latest = latest.take().max(Some(found));
+            }
+            ControlFlow::Continue(())
+        },
+    );
+    let ((key, latest), _) = read.await?;
+    let found = latest.map(|(_, topic, value)| (topic, value));
+
+    if reader.is_exhausted() {
+        return Ok(look_up(client, topics, &key).await?.or(found));
+    }
+    Ok(found)
+}
+
+/// Leaves out the topics that may not be read, and those whose last records are all something else.
+async fn select_offsets_topics(
+    store: &dyn RecordStore,
+    candidates: Vec<String>,
+) -> Result<Vec<String>, BrokerError> {
+    if candidates.is_empty() {
+        return Ok(candidates);
+    }
+
+    let reader = store.open_uncommitted_reader(READ_TIMEOUT, None).await?;
+    let mut groups = vec![candidates];
+    let mut selected = Vec::new();
+    while let Some(mut topics) = groups.pop() {
+        let has_offsets = BTreeMap::<String, bool>::new();
+        let read = reader.read(
+            spans(&topics, Some(SAMPLE_RECORDS)),
+            has_offsets,
+            |has_offsets, record| {
+                *has_offsets.entry(record.topic().to_owned()).or_default() |=
+                    record.key().is_some_and(is_offset_key);
+                ControlFlow::Continue(())
+            },
+        );
+
+        match read.await {
+            Ok((has_offsets, _)) => {
+                topics.retain(|topic| has_offsets.get(topic) != Some(&false));
+                selected.extend(topics);
+            }
+            Err(error) if error.kind != BrokerErrorKind::Refused => return Err(error),
+            Err(_) if topics.len() > 1 => {
+                groups.extend(topics.into_iter().map(|topic| vec![topic]))
+            }
+            // A login that may not read the topic cannot have used it.
+            Err(error) => tracing::debug!("A topic is not searched for a former position: {error}"),
+        }
+    }
+    Ok(selected)
+}
+
+/// Returns whether this is a connector's name with a source partition.
+fn is_offset_key(key: &[u8]) -> bool {
+    serde_json::from_slice::<(String, Value)>(key).is_ok()
+}
+
+fn spans(topics: &[String], last: Option<i64>) -> Vec<(String, RecordRange)> {
+    let range = RecordRange::Time(TimeWindow {
+        last,
+        ..TimeWindow::default()
+    });
+    topics
+        .iter()
+        .map(|topic| (topic.clone(), range.clone()))
+        .collect()
+}
+
+/// Returns the first topic that has the key in the key's own partition.
+async fn look_up(
+    client: &dyn SinkDriver,
+    topics: Vec<String>,
+    key: &str,
+) -> Result<Found, BrokerError> {
+    for name in topics {
+        let Some(topic) = client.offset_topic(PositionTopic {
+            name: name.clone(),
+            key: key.into(),
+        }) else {
+            break;
+        };
+        let stored = match topic.read_uncommitted().await {
+            // An empty topic shows a denial only now.
+            Err(TransactionSetupError::Denied(_)) => continue,
+            result => result.map_err(BrokerError::unavailable)?,
+        };
+        if let Some(value) = stored.and_then(|stored| stored.value) {
+            return Ok(Some((name, String::from_utf8_lossy(&value).into_owned())));
+        }
+    }
+    Ok(None)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -160,7 +263,8 @@ mod tests {
                     deletes_on_read,
                     time_to_fail,
                 };
-                let found = search_existing_topics(&broker, |_| true, "key".to_owned()).await;
+                let search = |topics| select_offsets_topics(&broker, topics);
+                let found = search_existing_topics(&broker, |_| true, search).await;
                 assert_eq!(found.is_ok(), deletes_on_read, "{found:?}");
             }
         }

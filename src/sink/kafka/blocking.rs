@@ -53,7 +53,7 @@ pub(super) async fn run_blocking<T: Send + 'static>(
     call: impl FnOnce(&AtomicBool) -> T + Send + 'static,
 ) -> Result<T, BrokerError> {
     let failure = |error: &dyn std::fmt::Display| BrokerError {
-        kind: BrokerErrorKind::Refused,
+        kind: BrokerErrorKind::Unreachable,
         reasons: format!("a thread of the Kafka client has failed: {error}"),
     };
     let ((sender, result), (alive, running)) = (oneshot::channel(), mpsc::channel());

@@ -5,6 +5,7 @@ use super::deployment::{Deployment, OUTBOX, Rows, find_between};
 use super::relay::Verdict;
 use super::source::{Loss, Source};
 use crate::support::missing_events::run_as_printed;
+use crate::support::topic;
 
 /// Returns a stopped deployment with waiting events.
 async fn stopped_with_backlog(source: Box<dyn Source>) -> Deployment {
@@ -192,8 +193,14 @@ pub async fn offsets_topic_is_renamed(source: Box<dyn Source>) {
     let topic = format!("{}-other", deployment.source.name());
     deployment.set("offset.storage.topic", &topic);
     deployment.set("snapshot.mode", "no_data");
+
+    let foreign = format!("{}-carbon-offset.orders", deployment.source.name());
+    topic::create(&deployment.kafka, &foreign, 1).await;
+    let _producer = topic::open_transaction(&deployment.kafka, &foreign, "order-1");
+
     deployment.start().await;
     deliver_one_more(&mut deployment).await;
+    topic::delete(&deployment.kafka, &foreign).await;
 }
 
 pub async fn position_table_is_renamed(source: Box<dyn Source>) {

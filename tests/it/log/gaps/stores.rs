@@ -2,6 +2,7 @@
 //!
 //! The application deletes its rows at once, so only the stored state can reveal a loss.
 
+use rdkafka::producer::BaseRecord;
 use serde_json::{Map, Value};
 
 use super::fixture::{Fixture, Role};
@@ -302,33 +303,39 @@ async fn denied_topic_hides_no_change_to_the_publication() {
     .await;
 }
 
-/// Lets `lose` stop the connector, whose next start is denied the topic for a while.
-async fn assert_gap_opens_after_a_denial(lose: impl AsyncFnOnce(&Fixture, Outboxd)) {
-    let kafka = DedicatedKafka::start_with(&[
+/// Starts a broker on which only the topics with an ACL are restricted.
+fn start_kafka_with_acls() -> DedicatedKafka {
+    DedicatedKafka::start_with(&[
         "--prop",
         "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "--prop",
         "allow.everyone.if.no.acl.found=true",
-    ]);
+    ])
+}
+
+fn allow(kafka: &DedicatedKafka, user: &str, operation: &str, topic: &str) {
+    kafka.run_tool(
+        "acls",
+        &[
+            "--add",
+            "--allow-principal",
+            user,
+            "--operation",
+            operation,
+            "--topic",
+            topic,
+        ],
+    );
+}
+
+/// Lets `lose` stop the connector, whose next start is denied the topic for a while.
+async fn assert_gap_opens_after_a_denial(lose: impl AsyncFnOnce(&Fixture, Outboxd)) {
+    let kafka = start_kafka_with_acls();
     let fixture = Fixture::with_topic(Services::shared().with_kafka(&kafka)).await;
     let name = state_topic(&fixture.database);
     lose(&fixture, fixture.setup.start().await).await;
 
-    let allow = |user: &str| {
-        kafka.run_tool(
-            "acls",
-            &[
-                "--add",
-                "--allow-principal",
-                user,
-                "--operation",
-                "All",
-                "--topic",
-                &name,
-            ],
-        )
-    };
-    allow("User:connect");
+    allow(&kafka, "User:connect", "All", &name);
     eventually("the denial has taken effect", async || {
         fixture
             .list_gaps()
@@ -344,7 +351,7 @@ async fn assert_gap_opens_after_a_denial(lose: impl AsyncFnOnce(&Fixture, Outbox
         .wait_for_problem("state_not_stored", "not authorised")
         .await;
 
-    allow("User:*");
+    allow(&kafka, "User:*", "All", &name);
     wait_for_open_gap(&outboxd, "unknown").await;
     eventually("the warning has ended", async || {
         outboxd
@@ -357,26 +364,66 @@ async fn assert_gap_opens_after_a_denial(lose: impl AsyncFnOnce(&Fixture, Outbox
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn large_former_topic_is_found_among_those_of_other_teams() {
+    const OTHER_KEY: &str = r#"["billing",{"server":"billing"}]"#;
+    let kafka = start_kafka_with_acls();
+    let mut fixture = Fixture::with_topic(Services::shared().with_kafka(&kafka)).await;
+    let address = &fixture.kafka().to_owned();
+
+    for name in [
+        "carbon-offset.orders",
+        "carbon-offset.secrets",
+        "billing-offsets",
+        "our-offsets",
+    ] {
+        topic::create(address, name, 1).await;
+        topic::write(address, name, "first");
+    }
+    allow(&kafka, "User:*", "Describe", "carbon-offset.secrets");
+    let _orders = topic::open_transaction(address, "carbon-offset.orders", "order-1");
+    let _billing = topic::open_transaction(address, "billing-offsets", OTHER_KEY);
+
+    // The state follows more bytes than a search reads from the start.
+    let filler = "x".repeat(900_000);
+    for _ in 0..40 {
+        let record = BaseRecord::to("our-offsets").key(OTHER_KEY);
+        topic::write_record(address, record.payload(filler.as_str()));
+    }
+    fixture.setup.set("offset.storage.topic", "our-offsets");
+    fixture.lose_event(fixture.setup.start().await).await;
+    let outboxd = fixture.setup.start().await;
+    let id = wait_for_open_gap(&outboxd, "unknown").await.id;
+    fixture.stop(outboxd).await;
+
+    fixture.setup.set("offset.storage.topic", "new-offsets");
+    fixture.assert_start_has_gap(&id, true).await;
+    assert!(!fixture.setup.combined_log().contains("carbon-offset"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn records_that_may_be_a_clones_are_inherited_but_not_replaced() {
-    let fixture = Fixture::with_topic(Services::shared()).await;
-    let name = state_topic(&fixture.database);
-    fixture.stop(fixture.setup.start().await).await;
+    for changed in ["name", "topic.prefix", "offset.storage.topic"] {
+        let mut fixture = Fixture::with_topic(Services::shared()).await;
+        let name = format!("{}-offsets", fixture.database.name);
+        fixture.setup.set("offset.storage.topic", &name);
+        fixture.stop(fixture.setup.start().await).await;
 
-    // A former name before a failover leaves the same record. Its damaged list is a gap.
-    let key = topic::read_all(fixture.kafka(), &name)[0].key_text();
-    let state = format!("outboxd gaps of {}: ?", fixture.database.name);
-    let value =
-        serde_json::json!({"revision": 99, "connector": "clone", "since": 1, "state": state})
-            .to_string();
-    topic::write_record(
-        fixture.kafka(),
-        rdkafka::producer::BaseRecord::to(&name)
-            .key(key.as_str())
-            .payload(value.as_str()),
-    );
-    fixture.assert_start_has_gap("1", true).await;
+        // A former name before a failover leaves the same record. Its damaged list is a gap.
+        let key = topic::read_all(fixture.kafka(), &name)[0].key_text();
+        let state = format!("outboxd gaps of {}: ?", fixture.database.name);
+        let value =
+            serde_json::json!({"revision": 99, "connector": "clone", "since": 1, "state": state})
+                .to_string();
+        let record = BaseRecord::to(&name).key(key.as_str());
+        topic::write_record(fixture.kafka(), record.payload(value.as_str()));
 
-    let records = topic::read_all(fixture.kafka(), &name);
-    let latest = records.iter().rfind(|record| record.key_text() == key);
-    assert_eq!(latest.unwrap().value_text(), value);
+        fixture
+            .setup
+            .set(changed, &format!("{}-new", fixture.database.name));
+        fixture.assert_start_has_gap("1", true).await;
+
+        let records = topic::read_all(fixture.kafka(), &name);
+        let latest = records.iter().rfind(|record| record.key_text() == key);
+        assert_eq!(latest.unwrap().value_text(), value, "{changed}");
+    }
 }

@@ -99,9 +99,7 @@ impl Entry {
             (other, own)
         };
         for gap in &older.gaps.open {
-            if repaired.gaps.open.iter().all(|open| open.id != gap.id) {
-                repaired.gaps.put(gap);
-            }
+            repaired.gaps.include(gap);
         }
         Some(repaired.write_into("", slot))
     }
@@ -133,6 +131,14 @@ pub(super) enum Search {
     OtherSlots,
 }
 
+/// What a record with another key is about.
+enum Subject {
+    ThisDatabase,
+    /// A physical copy, or this database before a failover.
+    PossibleClone,
+    OtherDatabase,
+}
+
 /// The records that have been read, by topic and key. Reading one again can reuse its connections.
 pub(super) type ReadRecords = Mutex<BTreeMap<(String, String), TopicRecord>>;
 
@@ -152,19 +158,12 @@ impl StateTopic<'_> {
 
     pub(super) async fn load(&self, search: Search) -> Result<()> {
         let known = self.known().unwrap_or_default();
-        let (mut entry, mut text) = self.read(self.name(), false).await?;
-        let has_named_key = self.is_from_clone(&entry);
-        if has_named_key {
-            // This connector looks the same if it was renamed after a failover, so it starts from that state.
-            let slot = &self.config.source.slot;
-            let mut inherited = Stored::parse(Some(&text), slot);
-            inherited.owner = None;
-
-            (entry, text) = self.read(self.name(), true).await?;
-            if text.is_empty() {
-                text = inherited.write_into("", slot);
-            }
-        }
+        let Content {
+            entry,
+            mut text,
+            has_named_key,
+            ..
+        } = self.read_own(self.name()).await?;
 
         // A repair keeps the amendment that this process has seen.
         let written = Entry {
@@ -287,13 +286,41 @@ impl StateTopic<'_> {
         Ok((entry, text))
     }
 
+    /// Reads the records with the usual key or, if a clone's connector has those, with the named one.
+    async fn read_own(&self, topic: &str) -> Result<Content> {
+        let (mut entry, mut text) = self.read(topic, false).await?;
+        let has_named_key = self.is_from_clone(&entry);
+        if has_named_key {
+            let inherited = self.inherit(&text);
+            (entry, text) = self.read(topic, true).await?;
+            if text.is_empty() {
+                text = inherited;
+            }
+        }
+
+        Ok(Content {
+            entry,
+            text,
+            has_named_key,
+            ..Content::default()
+        })
+    }
+
+    /// Returns a clone's state as this connector's, which looks the same if it was renamed after a failover.
+    fn inherit(&self, text: &str) -> String {
+        let slot = &self.config.source.slot;
+        let mut inherited = Stored::parse(Some(text), slot);
+        inherited.owner = None;
+        inherited.write_into("", slot)
+    }
+
     /// Returns this slot's state under any key and in any partition, and those of the other slots. A
     /// key moves when partitions are added, and changes with `topic.prefix` or an upgrade of the server.
     async fn read_all_keys(&self) -> Result<(Option<String>, Vec<String>)> {
         let values = offsets::all_values(self.config, self.name()).await;
         let values = values.map_err(TransactionSetupError::Transient)?;
 
-        let mut own = None;
+        let (mut own, mut inherited) = (None, None);
         let mut others = Vec::new();
         for (key, value) in &values {
             let Some((slot, partition)) = parse_state_key(key) else {
@@ -301,25 +328,29 @@ impl StateTopic<'_> {
             };
             let parse = |value: &Vec<u8>| Entry::parse(&String::from_utf8_lossy(value), &slot);
             let entry = parse(value);
-            if !self.is_about_this_database(&partition, &entry) {
-                continue;
-            }
-
             let amendment = record_key(AMENDMENT, slot.as_str(), &partition).to_string();
             let text = entry.amended(values.get(amendment.as_bytes()).map(parse), &slot);
-            if slot == self.config.source.slot {
-                let checkpoint = Stored::parse(Some(&text), &slot).gaps.checkpoint;
-                own = own.max(Some((
-                    checkpoint.map(|checkpoint| checkpoint.mark.time),
-                    text,
-                )));
-            } else {
-                others.push(text);
+
+            let gaps = Stored::parse(Some(&text), &slot).gaps;
+            let time = gaps
+                .checkpoint
+                .as_ref()
+                .map(|checkpoint| checkpoint.mark.time);
+            let is_own_slot = slot == self.config.source.slot;
+            match self.subject_of(&partition, &entry) {
+                Subject::ThisDatabase if is_own_slot => own = own.max(Some((time, text))),
+                Subject::ThisDatabase => others.push(text),
+                Subject::PossibleClone
+                    if is_own_slot && gaps.open.iter().any(|gap| !gap.is_tentative) =>
+                {
+                    inherited = inherited.max(Some((time, self.inherit(&text))));
+                }
+                Subject::PossibleClone | Subject::OtherDatabase => {}
             }
         }
 
         others.sort_unstable();
-        Ok((own.map(|(_, text)| text), others))
+        Ok((own.or(inherited).map(|(_, text)| text), others))
     }
 
     /// Returns whether another connector has written this, on a physical copy of the server.
@@ -330,32 +361,40 @@ impl StateTopic<'_> {
     }
 
     /// Connectors for different servers often have the same names for their database and slot.
-    fn is_about_this_database(&self, partition: &Value, entry: &Entry) -> bool {
+    fn subject_of(&self, partition: &Value, entry: &Entry) -> Subject {
         let has =
             |field: &str, value: &str| partition.get(field).and_then(Value::as_str) == Some(value);
         let has_same_name = entry.connector == self.config.name;
-        let is_same_server = has("system", &self.server.system)
-            && (has_same_name || entry.since == self.server.since);
+        let has_same_system = has("system", &self.server.system);
+        let is_same_server = has_same_system && (has_same_name || entry.since == self.server.since);
         let is_same_connector = has("server", &self.config.topic_prefix) && has_same_name;
 
-        has("database", &self.config.source.database) && (is_same_server || is_same_connector)
+        if !has("database", &self.config.source.database) {
+            Subject::OtherDatabase
+        } else if is_same_server || is_same_connector {
+            Subject::ThisDatabase
+        } else if has_same_system {
+            Subject::PossibleClone
+        } else {
+            Subject::OtherDatabase
+        }
     }
 
     /// Returns the state in a topic that the settings have named before, or an empty text.
     async fn read_former_topic(&self) -> Result<String> {
         let search = offsets::search_other_topics(self.config, self.key(STATE, false).to_string());
-        let found = timeout(SEARCH_TIMEOUT, Box::pin(search)).await;
-        let topic = match (&found, &self.config.worker_offsets) {
-            (Ok(Ok(Some((topic, _)))), _) => topic,
-            (_, OffsetStore::Topic(topic)) if topic != self.name() => topic,
+        if let Some((topic, _)) = Box::pin(search).await? {
+            return Ok(self.read_own(&topic).await?.text);
+        }
+
+        let topic = match &self.config.worker_offsets {
+            OffsetStore::Topic(topic) if topic != self.name() => topic,
             _ => return Ok(String::new()),
         };
-
-        match self.read(topic, false).await {
+        match self.read_own(topic).await {
             Err(error @ TransactionSetupError::Transient(_)) => Err(error),
-            Ok((entry, _)) if self.is_from_clone(&entry) => Ok(String::new()),
             // A connector that may not read the topic cannot have used it.
-            result => Ok(result.map(|(_, text)| text).unwrap_or_default()),
+            result => Ok(result.unwrap_or_default().text),
         }
     }
 }
