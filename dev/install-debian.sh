@@ -56,7 +56,7 @@ list_missing_packages() {
       need psql postgresql-client
       need pg_recvlogical postgresql-client
       ;;
-    kafka | connect | converter | sqlserver | debezium-server) need_maven ;;
+    kafka | kafka-[0-9]* | connect | converter | sqlserver | debezium-server) need_maven ;;
     artemis) need_maven && need unzip ;;
     registry) need_maven && need_pip && need_http_client ;;
     mysql-*) need_conda && need openssl ;;

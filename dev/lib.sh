@@ -44,6 +44,7 @@ MUTANTS_VERSION=27.1.0
 DEFAULT_POSTGRES=17
 ALL_POSTGRES=(14 15 16 17 18)
 DEFAULT_MYSQL=8.4
+OLDER_KAFKA=(2.8 3.9)
 
 DEV="$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)"
 
@@ -116,6 +117,15 @@ mysql_home() {
     9) echo "$CACHE/mysql-9.6.0" ;;
     mariadb) echo "$CACHE/mariadb" ;;
     *) die "unsupported MySQL version '$1'; supported versions: 8.0 8.4 9 mariadb" ;;
+  esac
+}
+
+# older_kafka_home 2.8|3.9: the folder of that broker's jars.
+older_kafka_home() {
+  case "$1" in
+    2.8) echo "$CACHE/kafka-2.8.2" ;;
+    3.9) echo "$CACHE/kafka-3.9.1" ;;
+    *) die "unsupported Kafka version '$1'; besides the default, $KAFKA_VERSION, there are: ${OLDER_KAFKA[*]}" ;;
   esac
 }
 
