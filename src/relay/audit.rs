@@ -83,6 +83,8 @@ pub struct Audit {
     doubts: BTreeMap<Doubt, u64>,
     /// The reason that the topics could not be read, if the audit continued without them.
     read_failure: Option<String>,
+    /// Whether that reason is a missing permission.
+    pub(super) is_read_denied: bool,
     /// The number of selected rows, not counting unmarked rows of polled tables.
     pub(super) row_count: u64,
     /// The limit that has left the delivery of some rows unknown, if any.
@@ -210,6 +212,7 @@ impl Audit {
             topics: searched.map(exists).collect(),
             doubts: BTreeMap::new(),
             read_failure: search.read_failure.clone(),
+            is_read_denied: search.is_read_denied,
             row_count: search.survey.rows,
             omission: search.omission,
             topic_bytes: 0,

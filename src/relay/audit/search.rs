@@ -16,7 +16,9 @@ use crate::model::ErrorChain;
 use crate::relay::error::Failure;
 use crate::relay::event::{RecordComparison, RecordDecoder};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
-use crate::sink::{ConsumedRecord, RecordRange, TimeWindow, TopicReader, TopicState};
+use crate::sink::{
+    BrokerErrorKind, ConsumedRecord, RecordRange, TimeWindow, TopicReader, TopicState,
+};
 
 /// The result of a search.
 #[derive(Default)]
@@ -33,6 +35,8 @@ pub(super) struct Search {
     pub(super) reader: Option<TopicReader>,
     /// The reason that the topics could not be read.
     pub(super) read_failure: Option<String>,
+    /// Whether that reason is a missing permission.
+    pub(super) is_read_denied: bool,
     pub(super) omission: Option<Omission>,
     pub(super) is_pending_unknown: bool,
     /// Whether a row's record turned out to be older than its time column allows.
@@ -206,7 +210,10 @@ impl Search {
             let spans = self.names.iter();
             let spans = spans.map(|topic| (topic.clone(), last_record.clone()));
             let read = reader.read(spans.collect(), (), |(), _| Continue(()));
-            read.await.map_err(read_error)?;
+            if let Err(error) = read.await {
+                self.is_read_denied = error.kind == BrokerErrorKind::Refused;
+                return Err(read_error(error));
+            }
         }
         Ok(())
     }

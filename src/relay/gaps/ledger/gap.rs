@@ -185,6 +185,12 @@ impl Gap {
         self.kind() == GapKind::Precaution
     }
 
+    /// Returns whether the only cause is a slot that is ahead of its last checkpoint on the same server,
+    /// as after any kill. A gap that has absorbed another cause has no `moved_from`.
+    pub(crate) fn is_only_unclean_stop(&self) -> bool {
+        self.is_precaution() && self.moved_from.is_some() && self.skipped.is_none()
+    }
+
     /// Returns whether the gap's events may have been sent with settings that have another hash.
     pub(crate) fn is_rerouted(&self, routing: u32) -> bool {
         self.routing.is_some_and(|old| old != routing)
@@ -328,7 +334,7 @@ impl Gap {
         self.audit_command(config, is_stored, " --send")
     }
 
-    fn audit_command(&self, config: &Settings, is_stored: bool, flags: &str) -> String {
+    pub(crate) fn audit_command(&self, config: &Settings, is_stored: bool, flags: &str) -> String {
         let argument = match is_stored {
             true => self.id.to_string(),
             false => self.encode(),

@@ -10,6 +10,9 @@ pub(super) enum GapOutcome {
     /// The tables were published by the transactions that created them. No audit can verify the
     /// rows of those transactions, for this reason.
     PublishedAtCreation(String),
+    /// A process has stopped uncleanly, nothing suggests a loss, and the login may not read the topics.
+    /// Kafka Connect's connectors may not either, so a warning would follow every kill.
+    ReadDenied,
     /// No bypass was observed, but delivery is not proven.
     Unverified(AuditResult),
     Open(Box<Gap>),
@@ -26,6 +29,9 @@ impl GapOutcome {
 
         match result.omission() {
             _ if result.is_complete() => Self::Proven,
+            _ if gap.is_only_unclean_stop() && result.audit.is_read_denied && !has_loss => {
+                Self::ReadDenied
+            }
             _ if gap.is_precaution() && has_loss && is_rerouted => Self::without_result(
                 gap,
                 format!("there are no records for {}", result.summary()),
@@ -98,6 +104,40 @@ mod tests {
         GapAudit::compare(&events, rows, &assumptions, &mut drop)
             .await
             .unwrap()
+    }
+
+    #[tokio::test]
+    async fn denied_read_excuses_only_a_kill_without_a_sign_of_loss() {
+        let other_cause = Gap {
+            is_tentative: true,
+            ..Gap::default()
+        };
+        let kill = Gap {
+            moved_from: Some(1),
+            moved_to: Some(2),
+            ..other_cause.clone()
+        };
+        let moved_slot = Gap {
+            is_tentative: false,
+            ..kill.clone()
+        };
+        let mut both_causes = kill.clone();
+        both_causes.absorb(other_cause.clone());
+
+        let mut result = complete_audit().await;
+        result.audit.counts.removed = 1;
+        let judge = |gap: &Gap, result: &GapAudit| GapOutcome::of_result(gap, result, false);
+        assert!(matches!(judge(&kill, &result), GapOutcome::Unverified(_)));
+
+        result.audit.is_read_denied = true;
+        assert_eq!(judge(&kill, &result), GapOutcome::ReadDenied);
+        assert!(matches!(judge(&moved_slot, &result), GapOutcome::Open(_)));
+        for gap in [&other_cause, &both_causes] {
+            assert!(matches!(judge(gap, &result), GapOutcome::Unverified(_)));
+        }
+
+        result.audit.counts.missing = 1;
+        assert!(matches!(judge(&kill, &result), GapOutcome::Open(_)));
     }
 
     #[tokio::test]
