@@ -7,6 +7,7 @@ mod client;
 mod files;
 mod pinned;
 mod proxy;
+mod roots;
 
 use openssl::x509::X509;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
@@ -15,6 +16,7 @@ pub(crate) use client::{ClientTlsOptions, Handshake, Pem};
 pub(crate) use files::http_config_from_files;
 pub(crate) use pinned::{PinnedCertificate, is_untrusted};
 pub(crate) use proxy::proxy_for;
+pub(crate) use roots::{describe_missing_roots, has_root};
 
 /// Loads the system's CA certificates in DER encoding.
 fn load_system_roots() -> Vec<impl AsRef<[u8]>> {
@@ -32,10 +34,18 @@ pub(crate) fn system_roots() -> Vec<X509> {
 /// Returns the TLS settings for an HTTP agent. Every agent must use them, because ureq's default
 /// provider is not compiled in and an agent that selects it panics on an `https` URL.
 pub(crate) fn http_config() -> TlsConfig {
-    let roots = load_system_roots();
-    let roots = roots
-        .iter()
-        .map(|der| Certificate::from_der(der.as_ref()).to_owned());
+    http_config_trusting("")
+}
+
+/// Like [`http_config`], but also trusts the CAs in the PEM text `authorities`.
+pub(crate) fn http_config_trusting(authorities: &str) -> TlsConfig {
+    let system = load_system_roots()
+        .into_iter()
+        .map(|der| der.as_ref().to_vec());
+    let others = roots::parse(authorities).filter_map(|certificate| certificate.to_der().ok());
+    let roots = system
+        .chain(others)
+        .map(|der| Certificate::from_der(&der).to_owned());
     TlsConfig::builder()
         .provider(TlsProvider::NativeTls)
         .root_certs(RootCerts::from(roots))

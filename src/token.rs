@@ -98,15 +98,16 @@ impl Provider {
     /// The lifetime assumed for a token from a file or command that has no expiry time.
     const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 
-    /// Fetches a token. May block for several seconds.
+    /// Fetches a token. May block for several seconds. `authorities` has further CAs for an OAuth
+    /// server, in PEM format.
     ///
     /// # Errors
     /// Fails if no token can be obtained. The error never contains a secret.
-    fn fetch(&self) -> Result<Token, TokenError> {
+    fn fetch(&self, authorities: &str) -> Result<Token, TokenError> {
         match self {
             Self::Azure(azure) => azure.fetch(),
             Self::Aws(aws) => aws.fetch(),
-            Self::ClientCredentials(client) => client.fetch(),
+            Self::ClientCredentials(client) => client.fetch(authorities),
             Self::Command(command) => command.fetch(),
             Self::File(path) => {
                 let text = std::fs::read_to_string(path).map_err(|error| TokenError::Missing {

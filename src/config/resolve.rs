@@ -28,6 +28,7 @@ mod sink_type;
 mod sinks;
 mod source;
 pub(super) mod sqlserver;
+mod stores;
 mod tokens;
 mod topics;
 mod tracing;

@@ -36,6 +36,11 @@ pub(super) fn agent(url: &str) -> Agent {
     build_agent(url, REQUEST_TIMEOUT, 1)
 }
 
+/// Like [`agent`], but also trusts the CAs in the PEM text `authorities`.
+pub(super) fn agent_trusting(url: &str, authorities: &str) -> Agent {
+    build_config(url, REQUEST_TIMEOUT, 1, authorities).into()
+}
+
 /// Creates an agent with the given timeout and idle connection limit. It honours the proxy settings
 /// (`HTTPS_PROXY`, `NO_PROXY`) and trusts the system's CAs (`SSL_CERT_FILE`).
 pub(crate) fn build_agent(url: &str, timeout: Duration, connections: usize) -> Agent {
@@ -44,6 +49,10 @@ pub(crate) fn build_agent(url: &str, timeout: Duration, connections: usize) -> A
 
 /// Returns the settings of the agent that [`build_agent`] creates.
 pub(crate) fn agent_config(url: &str, timeout: Duration, connections: usize) -> Config {
+    build_config(url, timeout, connections, "")
+}
+
+fn build_config(url: &str, timeout: Duration, connections: usize, authorities: &str) -> Config {
     // Installations may rely on `HTTP_PROXY` for https URLs, which ureq's default applies to them.
     let proxy = match url.starts_with("https:") {
         true => ureq::Proxy::try_from_env(),
@@ -56,7 +65,7 @@ pub(crate) fn agent_config(url: &str, timeout: Duration, connections: usize) -> 
         .max_idle_connections_per_host(connections)
         .http_status_as_error(false)
         .max_redirects(0)
-        .tls_config(tls::http_config())
+        .tls_config(tls::http_config_trusting(authorities))
         .build()
 }
 

@@ -20,7 +20,7 @@ pub struct ClientCredentials {
 }
 
 impl ClientCredentials {
-    pub(super) fn fetch(&self) -> Result<Token, TokenError> {
+    pub(super) fn fetch(&self, authorities: &str) -> Result<Token, TokenError> {
         let secret = self.client_secret.expose_secret();
         let credentials = format!("{}:{secret}", self.client_id);
         let authorization = format!("Basic {}", STANDARD.encode(credentials));
@@ -29,7 +29,7 @@ impl ClientCredentials {
             form.push(("scope", scope));
         }
         let url = self.endpoint.as_str();
-        let agent = http::agent(url);
+        let agent = http::agent_trusting(url, authorities);
         let response = http::post_form(&agent, url, url, Some(&authorization), &form)?;
         response::parse_response(url, &response, &[])
     }

@@ -171,12 +171,12 @@ impl TokenState {
 impl TokensInner {
     fn fetch(&self) -> Result<Token, TokenError> {
         let Some(renewal) = &self.renewal else {
-            return self.provider.fetch();
+            return self.provider.fetch("");
         };
         let provider = renewal.read(&self.provider);
         provider
             .map_err(|reason| TokenError::Missing { what: reason })?
-            .fetch()
+            .fetch(&renewal.read_authorities().unwrap_or_default())
     }
 }
 

@@ -41,9 +41,9 @@ const OTHER_SNAPSHOTS: &[SourceOverride] = &[
 pub(super) const ROWS: &[OptionRow] = &[
     // The connection.
     connector("database.ssl.mode", "preferred", MYSQL, Honoured, "Determines whether connections to MySQL use TLS: disabled, preferred, required, verify_ca (which verifies the certificate's chain) or verify_identity (which also verifies the host name).").with_exceptions(OTHER_TLS_MODE),
-    connector("database.ssl.truststore", "", MYSQL, Honoured, "PEM or PKCS#12 file with the CAs to trust instead of the system's, for verify_ca and verify_identity. A JKS file must be converted."),
+    connector("database.ssl.truststore", "", MYSQL, Honoured, "JKS, PKCS#12 or PEM file with the CAs to trust instead of the system's, for verify_ca and verify_identity."),
     connector("database.ssl.truststore.password", "", MYSQL, Honoured, "Password of the trust store."),
-    connector("database.ssl.keystore", "", MYSQL, Honoured, "PEM or PKCS#12 file with the client's certificate and key. A key in a PEM file must not be encrypted, and a JKS file must be converted."),
+    connector("database.ssl.keystore", "", MYSQL, Honoured, "JKS, PKCS#12 or PEM file with the client's certificate and key. A key in a PEM file must not be encrypted."),
     connector("database.ssl.keystore.password", "", MYSQL, Honoured, "Password of the key store."),
     connector("connect.timeout.ms", "30000", MYSQL, Honoured, "Timeout for connecting and authenticating to MySQL."),
     connector("connect.keep.alive", "true", MYSQL, Better(OWN_HEARTBEATS), "Whether a thread keeps the binlog connection alive."),

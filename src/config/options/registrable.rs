@@ -45,7 +45,8 @@ const ALLOWED: [(Section, &str); 6] = [
          database.failoverPartner database.loginTimeout driver.encrypt
          driver.trustServerCertificate driver.hostNameInCertificate driver.applicationIntent
          driver.applicationName driver.authentication driver.integratedSecurity driver.loginTimeout
-         driver.queryTimeout driver.failoverPartner",
+         driver.queryTimeout driver.failoverPartner database.trustStorePassword
+         driver.trustStorePassword",
     ),
     (Section::Router, "*"),
     (

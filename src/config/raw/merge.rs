@@ -117,6 +117,8 @@ impl RawConfig {
 /// Removes the entries that describe Debezium's container, and returns their names and values.
 fn take_facts(entries: &mut Entries) -> impl Iterator<Item = (String, String)> {
     let facts = entries.extract_if(.., |(key, _)| key.starts_with(FACT_PREFIX));
+    // They can name files and credentials, so a registration cannot supply them.
+    let facts = facts.filter(|(_, entry)| !entry.is_submitted);
     facts.map(|(key, entry)| (key.replacen(FACT_PREFIX, "", 1), entry.text().to_owned()))
 }
 

@@ -2,19 +2,19 @@
 //!
 //! - `settings` collects the client settings.
 //! - `values`, `java` and `ciphers` translate Java client settings for librdkafka.
-//! - `stores`, `jaas`, `auth` and `oauth` handle authentication.
+//! - `jaas`, `jaas_file`, `auth` and `oauth` handle authentication.
 //! - `partitioner` selects the algorithm that maps keys to partitions.
 //! - `namespace` applies the Event Hubs defaults and limits.
 
 mod auth;
 mod ciphers;
 mod jaas;
+mod jaas_file;
 mod java;
 mod namespace;
 mod oauth;
 mod partitioner;
 mod settings;
-pub(super) mod stores;
 #[cfg(test)]
 mod tests;
 mod values;
@@ -61,25 +61,39 @@ pub(super) fn options(
         })
     };
     let tokens = client.tokens.map(|provider| {
+        let reload_trust = reload.clone();
+        let authorities = move || reload_trust().ok()?.endpoint_authorities;
         let reload = reload.clone();
         let renewal = Renewal::new(move |_| {
             let tokens = reload()?.tokens;
             tokens.ok_or_else(|| "a token source is no longer configured".to_owned())
         });
-        Tokens::new(provider, Some(renewal))
+        Tokens::new(provider, Some(renewal.with_authorities(authorities)))
     });
     Some(KafkaOptions {
         creation: creation.map(Arc::new),
         tokens,
         renewal: Some(Renewal::new(move |previous| {
-            Ok(with_credentials_from(previous, reload()?.options))
+            with_credentials_from(previous, reload()?.options)
         })),
         ..client.options
     })
 }
 
 /// Returns the existing options with the brokers and security settings replaced.
-fn with_credentials_from(previous: &KafkaOptions, current: KafkaOptions) -> KafkaOptions {
+fn with_credentials_from(
+    previous: &KafkaOptions,
+    current: KafkaOptions,
+) -> Result<KafkaOptions, String> {
+    // A JAAS file is briefly missing or incomplete while it is being rewritten.
+    let has_password = |options: &KafkaOptions| {
+        let mut properties = options.properties.iter();
+        properties.any(|(name, _)| name == "sasl.password")
+    };
+    if has_password(previous) && !has_password(&current) {
+        return Err("the JAAS configuration is unreadable or no longer has a password".to_owned());
+    }
+
     let is_security_property = |(name, _): &(String, String)| {
         let prefixes = ["security.", "sasl.", "ssl."];
         prefixes.iter().any(|prefix| name.starts_with(prefix))
@@ -92,7 +106,7 @@ fn with_credentials_from(previous: &KafkaOptions, current: KafkaOptions) -> Kafk
     options
         .properties
         .extend(current.properties.into_iter().filter(is_security_property));
-    options
+    Ok(options)
 }
 
 /// The resolved client settings.
@@ -100,6 +114,8 @@ struct ResolvedClient {
     options: KafkaOptions,
     /// The access token provider, if the client authenticates with tokens.
     tokens: Option<Provider>,
+    /// Further CAs for the token endpoint, in PEM format.
+    endpoint_authorities: Option<String>,
     is_event_hubs: bool,
 }
 
@@ -130,6 +146,11 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
         Some(true) => namespace::check(reader, &settings, is_emulator),
         _ => true,
     };
+    let file_login = match base {
+        // The Event Hubs sink has its own login.
+        Some(_) => Some(Vec::new()),
+        None => jaas_file::properties(reader, &settings),
+    };
     let translated = java::properties(reader, settings);
     let login = TokenTarget {
         key: "outboxd.kafka.login",
@@ -157,8 +178,10 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
         properties.extend(preset.map(|(name, value)| (name.to_owned(), value.to_owned())));
     }
     properties.extend(base);
+    properties.extend(file_login?);
     properties.extend(translated?);
     properties.extend(partitioner?);
+    let endpoint_authorities = oauth::endpoint_authorities(reader, &properties);
     let tokens = oauth::provider(reader, &mut properties, tokens?)?;
     if tokens.is_none() && !is_event_hubs {
         auth::check(reader, &properties)?;
@@ -174,6 +197,7 @@ fn client(reader: &mut ConfigReader<'_>, base: Option<KafkaOptions>) -> Option<R
     is_valid.then_some(ResolvedClient {
         options,
         tokens,
+        endpoint_authorities,
         is_event_hubs,
     })
 }

@@ -13,6 +13,34 @@ pub(super) fn variable<'a>(reader: &ConfigReader<'a>, name: &str) -> Option<&'a 
     (reader.variable(name)).or(container.filter(|it| !it.is_empty()))
 }
 
+/// Returns the system property that a `-D` option sets. As in Java, the last one applies.
+pub(super) fn java_property<'a>(reader: &ConfigReader<'a>, name: &str) -> Option<&'a str> {
+    /// The variables with options for the JVM, in the order in which it receives them.
+    const VARIABLES: [&str; 8] = [
+        "JAVA_TOOL_OPTIONS",
+        "JDK_JAVA_OPTIONS",
+        "JAVA_OPTS",
+        "KAFKA_JVM_PERFORMANCE_OPTS",
+        "KAFKA_JMX_OPTS",
+        "KAFKA_OPTS",
+        "EXTRA_ARGS",
+        "_JAVA_OPTIONS",
+    ];
+    const QUOTES: [char; 2] = ['"', '\''];
+
+    let prefix = format!("-D{name}=");
+    let value = (VARIABLES.iter())
+        .filter_map(|options| variable(reader, options))
+        .flat_map(str::split_whitespace)
+        .rev()
+        .find_map(|option| {
+            option
+                .trim_start_matches(QUOTES)
+                .strip_prefix(prefix.as_str())
+        })?;
+    Some(value.trim_matches(QUOTES))
+}
+
 fn flag(text: Option<&str>) -> Option<bool> {
     text?.to_ascii_lowercase().parse().ok()
 }

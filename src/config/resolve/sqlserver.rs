@@ -15,7 +15,7 @@ use crate::source::sqlserver::{SqlServerLogin, SqlServerOptions};
 use crate::token::Tokens;
 use login::{SqlServerAuth, login, resolve_auth};
 use properties::{ConnectionProperties, DRIVER};
-use server::{FailoverPartner, server};
+use server::{FailoverPartner, read_java_store, server, uses_java_store};
 
 /// Resolves the connection settings, credentials and captured tables.
 pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<SqlServerOptions> {
@@ -44,12 +44,27 @@ pub(super) fn options(reader: &mut ConfigReader<'_>) -> Option<SqlServerOptions>
     let mut options = server.into_options(login.into_login(tokens), tables);
     let topics = SourceTopics::with_database(&options.database);
     options.tables.set_source_topics(topics);
-    let renewal = match can_change {
-        true => Some(Renewal::new(move |previous| reload(&snapshot, previous))),
-        false if partner.is_some() => Some(Renewal::new(|it: &SqlServerOptions| Ok(it.clone()))),
-        false => None,
+
+    let has_store = uses_java_store(&options);
+    let is_renewed = can_change || has_store || partner.is_some();
+    let store_snapshot = snapshot.clone();
+    let mut renewal = if can_change {
+        Renewal::new(move |previous| reload(&snapshot, previous))
+    } else {
+        Renewal::new(|previous: &SqlServerOptions| Ok(previous.clone()))
     };
-    options.renewal = renewal.map(|renewal| renewal.with_fallback(partner));
+    if has_store {
+        let initial = read_java_store(reader, &properties)?;
+        renewal = renewal.with_authorities(move || {
+            let current = store_snapshot.read(|reader| {
+                let properties = ConnectionProperties::read(reader)?;
+                read_java_store(reader, &properties)
+            });
+            // The file is briefly unreadable while it is being replaced.
+            Some(current.unwrap_or_else(|_| initial.clone()))
+        });
+    }
+    options.renewal = is_renewed.then(|| renewal.with_fallback(partner));
     Some(options)
 }
 

@@ -251,7 +251,7 @@ fn debezium_tls_verifies_what_the_java_client_would_and_warns_of_the_rest() {
         assert_eq!(fixture.warnings().len(), usize::from(!expected.1));
     }
     std::fs::write(&store, b"\xfe\xed\xfe\xed").unwrap();
-    assert_only(&tls("~trust.store=FILE").problems(), "keytool");
+    assert_only(&tls("~trust.store=FILE").problems(), "damaged");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use secrecy::{ExposeSecret, SecretString};
 use ureq::http::{HeaderName, HeaderValue, Uri};
 
 use super::reader::ConverterReader;
-use crate::config::resolve::kafka::stores::{self, PemStore, StoreError};
+use crate::config::resolve::stores::{self, PemStore, StoreError, StorePurpose, pem};
 use crate::model::ClientIdentity;
 
 pub(super) const AUTHORIZATION: &str = "Authorization";
@@ -112,15 +112,16 @@ impl ConverterReader<'_, '_> {
         &mut self,
         options: &TlsOptionNames,
     ) -> Option<(Option<String>, Option<ClientIdentity>)> {
-        let trusted = self.stores(options, "truststore", &[options.trusted]);
-        let own = self.stores(options, "keystore", &[options.certificates, options.key]);
         let mut prefixes = options.stores.iter();
-        let password = prefixes.find_map(|prefix| self.get(&format!("{prefix}.key.password")));
-        let password = password.unwrap_or_default();
+        let key_password = prefixes.find_map(|prefix| self.get(&format!("{prefix}.key.password")));
+        let purpose = StorePurpose::Identity { key_password };
+        let trusted = self.stores(options, StorePurpose::Trust, &[options.trusted]);
+        let own = self.stores(options, purpose, &[options.certificates, options.key]);
+
         let identity = match own? {
             None => None,
             Some((name, store)) => {
-                let identity = to_identity(store, password);
+                let identity = to_identity(store, key_password.unwrap_or_default());
                 if identity.is_none() {
                     let message =
                         "the client's certificate or private key is missing or cannot be read";
@@ -141,9 +142,13 @@ impl ConverterReader<'_, '_> {
     fn stores(
         &mut self,
         options: &TlsOptionNames,
-        kind: &str,
+        purpose: StorePurpose<'_>,
         pem_options: &[&str],
     ) -> Option<Option<(String, PemStore)>> {
+        let kind = match purpose {
+            StorePurpose::Trust => "truststore",
+            StorePurpose::Identity { .. } => "keystore",
+        };
         let stores = options.stores.iter().map(|prefix| {
             let password = self.get(&format!("{prefix}.{kind}.password"));
             (format!("{prefix}.{kind}.location"), password)
@@ -155,9 +160,11 @@ impl ConverterReader<'_, '_> {
                 continue;
             };
             let parts = match value.contains("-----BEGIN ") {
-                true => vec![stores::parse_pem(&restore_line_breaks(value))],
+                true => vec![pem::parse(value)],
                 false => (value.split(',').map(str::trim))
-                    .map(|file| stores::read_any(Path::new(file), password.unwrap_or_default()))
+                    .map(|file| {
+                        stores::read_any(Path::new(file), password.unwrap_or_default(), purpose)
+                    })
                     .collect(),
             };
             let mut store = merged.map(|(_, store)| store).unwrap_or_default();
@@ -165,16 +172,18 @@ impl ConverterReader<'_, '_> {
                 let part = part
                     .map_err(|error| self.report_store(&name, &error))
                     .ok()?;
-                store.certificates.push_str(&part.certificates);
-                store.key = part.key.or(store.key);
+                store.append(part);
             }
             merged = Some((name, store));
         }
-        if let Some((name, store)) = &merged
-            && store.certificates.is_empty()
-        {
-            self.report_store(name, &StoreError::Empty);
-            return None;
+
+        if let Some((name, store)) = &merged {
+            if store.certificates.is_empty() {
+                self.report_store(name, &StoreError::Empty);
+                return None;
+            }
+            let key = self.key(name);
+            store.warn_of_limits(self.reader, &key, purpose);
         }
         Some(merged)
     }
@@ -200,18 +209,6 @@ fn parse_url(text: &str) -> Option<RegistryUrl> {
         base: format!("{scheme}://{server}{}", uri.path().trim_end_matches('/')),
         credentials,
     })
-}
-
-/// Puts each word of PEM text on a line. In a properties file, the text is usually a single line.
-fn restore_line_breaks(text: &str) -> String {
-    let parts = text
-        .split("-----")
-        .enumerate()
-        .map(|(index, part)| match index % 2 {
-            0 => part.split_whitespace().flat_map(|it| [it, "\n"]).collect(),
-            _ => format!("-----{part}-----\n"),
-        });
-    parts.collect()
 }
 
 /// Converts the key to unencrypted PKCS#8, the only form that the TLS library takes.

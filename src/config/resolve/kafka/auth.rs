@@ -2,15 +2,17 @@
 
 use super::ConfigReader;
 use super::jaas::JaasConfig;
+use super::oauth::{TRUST_STORE, TRUST_STORE_PASSWORD};
 use super::settings::{ClientSettingMap, configured_key};
 
 /// A list of librdkafka properties.
-type Properties = Vec<(String, String)>;
+pub(super) type Properties = Vec<(String, String)>;
 
 /// The MSK mechanism for IAM authentication. MSK brokers also accept a token in its place.
 pub(super) const MSK_IAM_MECHANISM: &str = "AWS_MSK_IAM";
 const STRIMZI_ENDPOINT: &str = "oauth.token.endpoint.uri";
-const MECHANISMS: [&str; 2] = ["sasl.mechanism", "sasl.mechanisms"];
+pub(super) const JAAS: &str = "sasl.jaas.config";
+pub(super) const MECHANISMS: [&str; 2] = ["sasl.mechanism", "sasl.mechanisms"];
 
 /// Callback handler classes that outboxd implements natively.
 const SUPPORTED_HANDLERS: [&str; 5] = [
@@ -65,7 +67,7 @@ pub(super) fn jaas(
     reader: &mut ConfigReader<'_>,
     settings: &mut ClientSettingMap<'_>,
 ) -> Option<Properties> {
-    let Some(setting) = settings.remove("sasl.jaas.config") else {
+    let Some(setting) = settings.remove(JAAS) else {
         return Some(Vec::new());
     };
     if setting.text.trim().is_empty() {
@@ -79,6 +81,32 @@ pub(super) fn jaas(
             return None;
         }
     };
+
+    if login.option(STRIMZI_ENDPOINT).is_some() && reader.raw().is_submitted(setting.key) {
+        let message = format!("a registered connector cannot set {STRIMZI_ENDPOINT}");
+        let fix = "remove it, and set sasl.oauthbearer.token.endpoint.url in the worker";
+        reader.problem(setting.key, message, fix);
+        return None;
+    }
+
+    let mut properties = translate(&login)
+        .map_err(|(message, fix)| reader.problem(setting.key, message, fix))
+        .ok()?;
+
+    // A registration may neither name the worker's files here, nor decide whom the worker trusts.
+    if reader.raw().is_submitted(setting.key)
+        && properties.iter().any(|(name, _)| name == TRUST_STORE)
+    {
+        properties.retain(|(name, _)| name != TRUST_STORE);
+        let message = "a registered connector's trust store for the token endpoint is not used";
+        let fix = "remove it, and add the endpoint's CA to the worker's SSL_CERT_FILE";
+        reader.warning(setting.key, message, fix);
+    }
+    Some(properties)
+}
+
+/// Returns the properties for a login module, or why it is not supported and the fix.
+pub(super) fn translate(login: &JaasConfig) -> Result<Properties, (String, &'static str)> {
     let names: &[(&str, &str)] = match login.module.as_str() {
         "PlainLoginModule" | "ScramLoginModule" => {
             &[("username", "sasl.username"), ("password", "sasl.password")]
@@ -87,7 +115,11 @@ pub(super) fn jaas(
             ("clientId", "sasl.oauthbearer.client.id"),
             ("clientSecret", "sasl.oauthbearer.client.secret"),
             ("scope", "sasl.oauthbearer.scope"),
+            ("ssl.truststore.location", TRUST_STORE),
+            ("ssl.truststore.password", TRUST_STORE_PASSWORD),
             // Strimzi's option names.
+            ("oauth.ssl.truststore.location", TRUST_STORE),
+            ("oauth.ssl.truststore.password", TRUST_STORE_PASSWORD),
             ("oauth.client.id", "sasl.oauthbearer.client.id"),
             ("oauth.client.secret", "sasl.oauthbearer.client.secret"),
             ("oauth.scope", "sasl.oauthbearer.scope"),
@@ -101,10 +133,9 @@ pub(super) fn jaas(
                 );
                 let fix = "run outboxd with that role, or set outboxd.kafka.login=command with a \
                     program that prints a token";
-                reader.problem(setting.key, message, fix);
-                return None;
+                return Err((message, fix));
             }
-            return Some(vec![(
+            return Ok(vec![(
                 MECHANISMS[0].to_owned(),
                 MSK_IAM_MECHANISM.to_owned(),
             )]);
@@ -116,23 +147,17 @@ pub(super) fn jaas(
                 "Krb5LoginModule" => "use one of these modules, because Kerberos is not built in",
                 _ => "use one of these modules",
             };
-            reader.problem(setting.key, message, fix);
-            return None;
+            return Err((message.to_owned(), fix));
         }
     };
+
     let mut options = login.options.iter();
     if options.any(|(name, _)| name.starts_with("extension_")) {
         let message = "SASL extensions cannot be sent with a token";
         let fix = "remove the extension_* options if the brokers do not require them";
-        reader.problem(setting.key, message, fix);
-        return None;
+        return Err((message.to_owned(), fix));
     }
-    if login.option(STRIMZI_ENDPOINT).is_some() && reader.raw().is_submitted(setting.key) {
-        let message = format!("a registered connector cannot set {STRIMZI_ENDPOINT}");
-        let fix = "remove it, and set sasl.oauthbearer.token.endpoint.url in the worker";
-        reader.problem(setting.key, message, fix);
-        return None;
-    }
+
     let properties = names
         .iter()
         .filter_map(|(option, name)| Some(((*name).to_owned(), login.option(option)?.to_owned())));
@@ -140,7 +165,7 @@ pub(super) fn jaas(
     if login.module == "OAuthBearerLoginModule" && !properties.is_empty() {
         properties.push(("sasl.oauthbearer.method".to_owned(), "oidc".to_owned()));
     }
-    Some(properties)
+    Ok(properties)
 }
 
 /// Checks that a supported mechanism is configured if the protocol requires SASL. As in Java, the

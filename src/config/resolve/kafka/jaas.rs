@@ -1,4 +1,6 @@
-//! Parses `sasl.jaas.config`.
+//! Parses `sasl.jaas.config` and JAAS files.
+
+use JaasToken::{Symbol, Text};
 
 /// A JAAS login module and its options.
 #[derive(PartialEq, Eq)]
@@ -25,76 +27,123 @@ impl JaasConfig {
     /// Parses a `sasl.jaas.config` value: a class, a control flag and options, terminated by a
     /// semicolon (Kafka's `JaasConfig`, which uses a `StreamTokenizer`).
     pub(super) fn parse(text: &str) -> Result<Self, MalformedJaasConfig> {
-        let mut tokens = tokens(text)?.into_iter();
-        let class = tokens.next().ok_or(MalformedJaasConfig)?;
-        let flag = tokens.next().ok_or(MalformedJaasConfig)?;
+        let tokens = tokenise(text, "=;")?;
+        match Self::split_first(&tokens)? {
+            (login, []) => Ok(login),
+            _ => Err(MalformedJaasConfig),
+        }
+    }
+
+    /// Returns the modules in one section of a JAAS file, or none if it has no such section.
+    pub(super) fn parse_section(
+        text: &str,
+        section: &str,
+    ) -> Result<Vec<Self>, MalformedJaasConfig> {
+        let tokens = tokenise(text, "=;{}/")?;
+        let mut rest = tokens.as_slice();
+        let mut logins = Vec::new();
+
+        while let [Text(name), Symbol('{'), body @ ..] = rest {
+            rest = body;
+            while let [Text(_), ..] = rest {
+                let (login, after) = Self::split_first(rest)?;
+                if name == section {
+                    logins.push(login);
+                }
+                rest = after;
+            }
+            let [Symbol('}'), Symbol(';'), after @ ..] = rest else {
+                return Err(MalformedJaasConfig);
+            };
+            rest = after;
+        }
+
+        rest.is_empty().then_some(logins).ok_or(MalformedJaasConfig)
+    }
+
+    /// Parses one module, and returns it with the tokens that follow it.
+    fn split_first(tokens: &[JaasToken]) -> Result<(Self, &[JaasToken]), MalformedJaasConfig> {
+        let [Text(class), Text(flag), rest @ ..] = tokens else {
+            return Err(MalformedJaasConfig);
+        };
         let flags = ["required", "requisite", "sufficient", "optional"];
         if !flags.contains(&flag.to_ascii_lowercase().as_str()) {
             return Err(MalformedJaasConfig);
         }
+
+        let mut rest = rest;
         let mut options = Vec::new();
-        loop {
-            let name = tokens.next().ok_or(MalformedJaasConfig)?;
-            if name == ";" {
-                break;
-            }
-            let (equals, value) = (tokens.next(), tokens.next());
-            match (equals.as_deref(), value) {
-                (Some("="), Some(value)) if value != ";" => options.push((name, value)),
-                _ => return Err(MalformedJaasConfig),
-            }
+        while let [Text(name), Symbol('='), Text(value), after @ ..] = rest {
+            options.push((name.clone(), value.clone()));
+            rest = after;
         }
+
         let module = class.rsplit('.').next().unwrap_or_default().to_owned();
-        match tokens.next() {
-            None => Ok(Self { module, options }),
-            Some(_) => Err(MalformedJaasConfig),
+        match rest {
+            [Symbol(';'), after @ ..] => Ok((Self { module, options }, after)),
+            _ => Err(MalformedJaasConfig),
         }
     }
 
+    /// Returns an option's value. As in Java, the last of several applies.
     pub(super) fn option(&self, name: &str) -> Option<&str> {
-        let entry = self
-            .options
-            .iter()
-            .find(|(option_name, _)| option_name == name);
+        let entry = self.options.iter().rfind(|(option, _)| option == name);
         entry.map(|(_, value)| value.as_str())
     }
 }
 
-/// Splits the text into words, quoted strings, `=` and `;`.
-fn tokens(text: &str) -> Result<Vec<String>, MalformedJaasConfig> {
+enum JaasToken {
+    /// A word or a quoted string.
+    Text(String),
+    Symbol(char),
+}
+
+/// Splits the text into words, quoted strings and the given symbols, and drops comments.
+fn tokenise(text: &str, symbols: &str) -> Result<Vec<JaasToken>, MalformedJaasConfig> {
+    let is_quote = |character: char| matches!(character, '"' | '\'');
+    let ends_word = |next: char| next.is_whitespace() || is_quote(next) || symbols.contains(next);
     let mut tokens = Vec::new();
-    let mut chars = text.chars().peekable();
-    while let Some(&c) = chars.peek() {
-        if c.is_whitespace() {
-            chars.next();
-        } else if c == '=' || c == ';' {
-            chars.next();
-            tokens.push(c.to_string());
-        } else if c == '"' || c == '\'' {
-            chars.next();
-            let mut quoted = String::new();
-            loop {
-                match chars.next().ok_or(MalformedJaasConfig)? {
-                    end if end == c => break,
-                    '\\' => quoted.push(match chars.next().ok_or(MalformedJaasConfig)? {
-                        'n' => '\n',
-                        't' => '\t',
-                        'r' => '\r',
-                        other => other,
-                    }),
-                    other => quoted.push(other),
-                }
-            }
-            tokens.push(quoted);
+    let mut rest = text.trim_start();
+
+    while let Some(first) = rest.chars().next() {
+        let after_first = rest.strip_prefix(first).unwrap_or_default();
+        let after = if rest.starts_with("//") {
+            rest.split_once('\n').map_or("", |(_, after)| after)
+        } else if let Some(comment) = rest.strip_prefix("/*") {
+            comment.split_once("*/").map_or("", |(_, after)| after)
+        } else if symbols.contains(first) {
+            tokens.push(Symbol(first));
+            after_first
+        } else if is_quote(first) {
+            let (quoted, after) = split_quoted(after_first, first).ok_or(MalformedJaasConfig)?;
+            tokens.push(Text(quoted));
+            after
         } else {
-            let mut word = String::new();
-            while let Some(c) = chars.next_if(|c| !c.is_whitespace() && !"=;\"'".contains(*c)) {
-                word.push(c);
-            }
-            tokens.push(word);
-        }
+            let (word, after) = rest.split_at(rest.find(ends_word).unwrap_or(rest.len()));
+            tokens.push(Text(word.to_owned()));
+            after
+        };
+        rest = after.trim_start();
     }
     Ok(tokens)
+}
+
+/// Returns the unescaped text before the closing quote, and the text after it.
+fn split_quoted(text: &str, quote: char) -> Option<(String, &str)> {
+    let mut chars = text.chars();
+    let mut quoted = String::new();
+    loop {
+        match chars.next()? {
+            end if end == quote => return Some((quoted, chars.as_str())),
+            '\\' => quoted.push(match chars.next()? {
+                'n' => '\n',
+                't' => '\t',
+                'r' => '\r',
+                other => other,
+            }),
+            other => quoted.push(other),
+        }
+    }
 }
 
 #[cfg(test)]

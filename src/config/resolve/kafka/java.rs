@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use super::settings::{ClientSetting, ClientSettingMap};
-use super::stores::{self, PemStore, StoreError};
 use super::{ConfigReader, auth, oauth, values};
+use crate::config::resolve::stores::{self, PemStore, StoreError, StorePurpose, pem};
 use crate::sink::{self, SettingValidity};
 
 /// Returns the librdkafka properties for all settings, or `None` if a problem was reported.
@@ -88,10 +88,15 @@ fn trust(
     settings: &mut ClientSettingMap<'_>,
 ) -> Option<Vec<(String, String)>> {
     let text = settings.remove("ssl.truststore.certificates");
-    let store = store(reader, settings, "ssl.truststore")?;
+    let store = store(reader, settings, "ssl.truststore", StorePurpose::Trust)?;
     let certificates = match (store, text) {
         (Some(store), _) => store.certificates,
-        (None, Some(text)) => text.text.to_owned(),
+        (None, Some(text)) => {
+            if let Ok(store) = pem::parse(text.text) {
+                store.warn_of_limits(reader, text.key, StorePurpose::Trust);
+            }
+            pem::normalise(text.text)
+        }
         (None, None) => return Some(Vec::new()),
     };
     Some(vec![("ssl.ca.pem".to_owned(), certificates)])
@@ -108,19 +113,24 @@ fn key(
         ("ssl.keystore.key", "ssl.key.pem"),
     ] {
         if let Some(setting) = settings.remove(java) {
-            properties.push((name.to_owned(), setting.text.to_owned()));
+            properties.push((name.to_owned(), pem::normalise(setting.text)));
         }
     }
+
     let location = settings
         .get("ssl.keystore.location")
         .map(|setting| setting.key);
-    if let (Some(store), Some(location)) = (store(reader, settings, "ssl.keystore")?, location) {
+    let key_password = settings.get("ssl.key.password").map(|setting| setting.text);
+    let store = store(
+        reader,
+        settings,
+        "ssl.keystore",
+        StorePurpose::Identity { key_password },
+    )?;
+    if let (Some(store), Some(location)) = (store, location) {
         let Some(key) = store.key else {
-            reader.problem(
-                location,
-                "the key store contains no private key",
-                "specify the client's key store",
-            );
+            let error = StoreError::NoKey;
+            reader.problem(location, error.to_string(), error.fix());
             return None;
         };
         properties.push(("ssl.certificate.pem".to_owned(), store.certificates));
@@ -134,6 +144,7 @@ fn store(
     reader: &mut ConfigReader<'_>,
     settings: &mut ClientSettingMap<'_>,
     prefix: &str,
+    purpose: StorePurpose<'_>,
 ) -> Option<Option<PemStore>> {
     let mut take = |name: &str| settings.remove(format!("{prefix}.{name}").as_str());
     let (location, password) = (take("location"), take("password"));
@@ -141,19 +152,17 @@ fn store(
         return Some(None);
     };
     let password = password.map_or("", |password| password.text);
-    match stores::read(Path::new(location.text), password) {
-        Ok(store) => Some(Some(store)),
+
+    match stores::read(Path::new(location.text), password, purpose) {
+        Ok(store) => {
+            store.warn_of_limits(reader, location.key, purpose);
+            Some(Some(store))
+        }
         Err(error) => {
             let fix = match error {
-                StoreError::Jks => format!(
-                    "convert it with: keytool -importkeystore -srckeystore {0} -destkeystore {0}.p12 -deststoretype PKCS12",
-                    match reader.is_hidden(location.key) {
-                        true => "FILE",
-                        false => location.text,
-                    }
-                ),
                 StoreError::Undecryptable => format!("correct {prefix}.password"),
-                _ => "specify a PEM or PKCS#12 file that outboxd can read".to_owned(),
+                StoreError::KeyPassword => "set ssl.key.password to the key's password".to_owned(),
+                _ => error.fix().to_owned(),
             };
             reader.problem(location.key, error.to_string(), fix);
             None

@@ -2,10 +2,11 @@
 //!
 //! outboxd fetches the tokens itself.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::super::ConfigReader;
 use super::settings::configured_key;
+use crate::config::resolve::stores::{self, StorePurpose};
 use crate::token::{ClientCredentials, Provider};
 
 const PREFIX: &str = "sasl.oauthbearer.";
@@ -17,6 +18,9 @@ const SCOPE: &str = "sasl.oauthbearer.scope";
 const CONFIG: &str = "sasl.oauthbearer.config";
 const RETRIEVER: &str = "sasl.oauthbearer.jwt.retriever.class";
 const ENCODED: &str = "sasl.oauthbearer.header.urlencode";
+/// The properties that carry a login module's trust store. They are not options.
+pub(super) const TRUST_STORE: &str = "sasl.oauthbearer.truststore.location";
+pub(super) const TRUST_STORE_PASSWORD: &str = "sasl.oauthbearer.truststore.password";
 /// Kafka's token retriever classes that outboxd implements natively.
 const RETRIEVERS: [&str; 3] = [
     "DefaultJwtRetriever",
@@ -27,6 +31,30 @@ const RETRIEVERS: [&str; 3] = [
 /// Returns whether a setting configures the token source rather than the connection.
 pub(super) fn is_setting(name: &str) -> bool {
     name.starts_with(PREFIX) || name == UNSECURED
+}
+
+/// Returns the CAs in the login module's trust store, if it has one. An unreadable store is only a
+/// warning, because the system's CAs may verify the token endpoint too.
+pub(super) fn endpoint_authorities(
+    reader: &mut ConfigReader<'_>,
+    properties: &[(String, String)],
+) -> Option<String> {
+    let value = |key: &str| {
+        let entry = properties.iter().find(|(name, _)| name == key);
+        entry.map(|(_, value)| value.as_str())
+    };
+    let path = Path::new(value(TRUST_STORE)?);
+    let password = value(TRUST_STORE_PASSWORD).unwrap_or_default();
+
+    match stores::read(path, password, StorePurpose::Trust) {
+        Ok(store) => Some(store.certificates),
+        Err(error) => {
+            let message = format!("the token endpoint's trust store is not used: {error}");
+            let key = configured_key(reader, "sasl.jaas.config");
+            reader.warning(&key, message, error.fix());
+            None
+        }
+    }
 }
 
 /// Removes the token settings from `properties` and builds a provider from them, unless

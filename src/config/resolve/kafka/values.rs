@@ -1,6 +1,7 @@
 //! Translates values that the Java client and librdkafka interpret differently.
 
 use super::ciphers;
+use crate::config::resolve::stores::pem;
 
 /// Returns the librdkafka name and value for a setting, or `None` if the setting has no effect.
 pub(super) fn translate<'n>(name: &'n str, text: &str, codec: &str) -> Option<(&'n str, String)> {
@@ -28,6 +29,7 @@ pub(super) fn translate<'n>(name: &'n str, text: &str, codec: &str) -> Option<(&
         "connections.max.idle.ms" if text.starts_with('-') => (name, "0".to_owned()),
         // The value used by clients before 2.6.
         "client.dns.lookup" if text == "default" => return None,
+        "ssl.ca.pem" | "ssl.certificate.pem" | "ssl.key.pem" => (name, pem::normalise(text)),
         "ssl.cipher.suites" => (name, ciphers::to_openssl(text)),
         "security.protocol"
         | "metadata.recovery.strategy"

@@ -1,9 +1,7 @@
 //! Resolves the TLS options for MySQL.
 
-use std::path::Path;
-
 use crate::config::reader::ConfigReader;
-use crate::config::resolve::kafka::stores::{self, PemStore};
+use crate::config::resolve::stores::{self, PemStore, StorePurpose};
 use crate::source::mysql::options::{MySqlTlsOptions, Pem, TlsMode};
 
 pub(super) const MODE: &str = "database.ssl.mode";
@@ -28,8 +26,9 @@ pub(super) fn options(
         None => reader.choice(MODE, &MODES.map(|(name, mode)| (name, Ok(mode))))?,
     };
     let verifies = matches!(mode, TlsMode::VerifyCa | TlsMode::VerifyIdentity);
-    let trust_store = store(reader, TRUST_STORE, verifies);
-    let key_store = store(reader, KEY_STORE, mode != TlsMode::Disabled);
+    let trust_store = store(reader, TRUST_STORE, StorePurpose::Trust, verifies);
+    let purpose = StorePurpose::Identity { key_password: None };
+    let key_store = store(reader, KEY_STORE, purpose, mode != TlsMode::Disabled);
     let (trust_store, key_store) = (trust_store?, key_store?);
     if mode == TlsMode::VerifyCa && trust_store.is_none() {
         let message = "without a trust store, verify_ca accepts any certificate of a public CA";
@@ -47,7 +46,8 @@ pub(super) fn options(
 fn identity(reader: &mut ConfigReader<'_>, store: PemStore) -> Option<(Pem, Pem)> {
     let Some(key) = store.key.filter(|key| !key.contains("ENCRYPTED")) else {
         let message = "the store contains no private key, or an encrypted one in PEM format";
-        let fix = "specify a PKCS#12 file, or a PEM file with the certificate and its plain key";
+        let fix =
+            "specify a JKS or PKCS#12 file, or a PEM file with the certificate and its plain key";
         reader.problem(KEY_STORE, message, fix);
         return None;
     };
@@ -55,7 +55,12 @@ fn identity(reader: &mut ConfigReader<'_>, store: PemStore) -> Option<(Pem, Pem)
 }
 
 /// Reads the store that `key` names. Returns `None` on error and `Some(None)` if there is none.
-fn store(reader: &mut ConfigReader<'_>, key: &str, is_used: bool) -> Option<Option<PemStore>> {
+fn store(
+    reader: &mut ConfigReader<'_>,
+    key: &str,
+    purpose: StorePurpose<'_>,
+    is_used: bool,
+) -> Option<Option<PemStore>> {
     let password = reader.untrimmed(&format!("{key}.password"));
     let Some(path) = reader.text(key) else {
         return reader.has_no_error(key).then_some(None);
@@ -66,7 +71,5 @@ fn store(reader: &mut ConfigReader<'_>, key: &str, is_used: bool) -> Option<Opti
         reader.warning(key, message, fix);
         return Some(None);
     }
-    let store = stores::read(Path::new(path), password.unwrap_or_default());
-    let store = store.inspect_err(|error| reader.problem(key, error.to_string(), error.fix()));
-    store.ok().map(Some)
+    stores::open(reader, key, path, password, purpose).map(Some)
 }

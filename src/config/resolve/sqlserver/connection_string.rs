@@ -15,6 +15,7 @@ pub(crate) enum ConnectionProperty {
     TrustServerCertificate,
     HostNameInCertificate,
     ServerCertificate,
+    TrustStorePassword,
     ApplicationIntent,
     ConnectTimeout,
     CommandTimeout,
@@ -57,6 +58,7 @@ const KEYWORDS: &[(&str, ConnectionProperty)] = &[
     ),
     ("servercertificate", ConnectionProperty::ServerCertificate),
     ("truststore", ConnectionProperty::ServerCertificate),
+    ("truststorepassword", ConnectionProperty::TrustStorePassword),
     ("applicationintent", ConnectionProperty::ApplicationIntent),
     ("connecttimeout", ConnectionProperty::ConnectTimeout),
     ("connectiontimeout", ConnectionProperty::ConnectTimeout),
@@ -105,7 +107,6 @@ const IGNORED_KEYWORDS: &[&str] = &[
     "locktimeout",
     "lastupdatecount",
     "xopenstates",
-    "truststorepassword",
     "truststoretype",
 ];
 

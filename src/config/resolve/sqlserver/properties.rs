@@ -19,6 +19,10 @@ const KEYS: &[(&str, ConnectionProperty)] = &[
     ("database.instance", ConnectionProperty::Instance),
     ("database.instanceName", ConnectionProperty::Instance),
     ("database.trustStore", ConnectionProperty::ServerCertificate),
+    (
+        "database.trustStorePassword",
+        ConnectionProperty::TrustStorePassword,
+    ),
     ("database.loginTimeout", ConnectionProperty::ConnectTimeout),
     (
         "database.failoverPartner",
@@ -115,7 +119,9 @@ impl ConnectionProperties {
     fn merge_key(&mut self, reader: &ConfigReader<'_>, key: &str, setting: ConnectionProperty) {
         // A password may have leading or trailing spaces.
         let text = match setting {
-            ConnectionProperty::Password => reader.untrimmed(key),
+            ConnectionProperty::Password | ConnectionProperty::TrustStorePassword => {
+                reader.untrimmed(key)
+            }
             _ => reader.configured_value(key),
         };
         let Some(text) = text.filter(|text| !text.is_empty()) else {

@@ -1,12 +1,13 @@
 //! Resolves the SQL Server address and connection options.
 
 use std::num::NonZeroU16;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use super::ConfigReader;
 use super::connection_string::{ConnectionProperty, SqlServerConnectionString};
 use super::properties::{CONNECTION, ConnectionProperties, DATABASE_NAMES, PropertyValue};
+use crate::config::resolve::stores::{self, StorePurpose};
 use crate::model::TableSelection;
 use crate::source::sqlserver::{
     ApplicationIntent, Encryption, ServerTrust, SqlServerLogin, SqlServerOptions,
@@ -211,14 +212,27 @@ fn trust(reader: &mut ConfigReader<'_>, properties: &ConnectionProperties) -> Op
     let Some(file) = properties.get(ConnectionProperty::ServerCertificate) else {
         return Some(ServerTrust::System);
     };
-    let path = Path::new(&file.text);
-    let extension = path.extension().map(|ext| ext.to_ascii_lowercase());
-    let is_java_key_store =
-        extension.is_none_or(|ext| ext == "jks" || ext == "p12" || ext == "pfx");
-    if is_java_key_store {
-        let fix = "specify a PEM file, which you can export with: keytool -exportcert -rfc -keystore STORE -alias NAME";
-        file.reject(reader, "the certificate file format", fix);
-        return None;
-    }
-    Some(ServerTrust::File(PathBuf::from(path)))
+    Some(ServerTrust::File(PathBuf::from(&file.text)))
+}
+
+/// Returns whether the server is verified against a file that the client library cannot read itself.
+pub(super) fn uses_java_store(options: &SqlServerOptions) -> bool {
+    let ServerTrust::File(path) = &options.trust else {
+        return false;
+    };
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    options.encryption != Encryption::Optional
+        && !matches!(extension.to_str(), Some("pem" | "crt" | "der"))
+}
+
+/// Returns the certificates of the trust store in PEM format.
+pub(super) fn read_java_store(
+    reader: &mut ConfigReader<'_>,
+    properties: &ConnectionProperties,
+) -> Option<String> {
+    let file = properties.get(ConnectionProperty::ServerCertificate)?;
+    let password = properties.get(ConnectionProperty::TrustStorePassword);
+    let password = password.map(|password| password.text.as_str());
+    let store = stores::open(reader, &file.key, &file.text, password, StorePurpose::Trust)?;
+    Some(store.certificates)
 }

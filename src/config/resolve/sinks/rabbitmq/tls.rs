@@ -1,9 +1,7 @@
 //! Resolves RabbitMQ's TLS options.
 
-use std::path::Path;
-
 use crate::config::reader::ConfigReader;
-use crate::config::resolve::kafka::stores::{self, PemStore};
+use crate::config::resolve::stores::{self, PemStore, StorePurpose};
 use crate::sink::rabbitmq::{ClientTlsOptions, Pem};
 
 /// The prefix of the options that Debezium Server passes to the Java client.
@@ -56,8 +54,13 @@ pub(super) fn from_java_options(
     let key = |name: &str| format!("{JAVA_PREFIX}ssl.{name}");
     let (validate, verify) = (key("validate.server.certificate"), key("verify.hostname"));
     let (is_validated, is_verified) = (reader.boolean(&validate), reader.boolean(&verify));
-    let trust_store = store(reader, &key("trust.store"));
-    let key_store = store(reader, &key("key.store"));
+    let trust_store = store(reader, &key("trust.store"), StorePurpose::Trust);
+    let key_password = reader.untrimmed(KEY_PASSWORD);
+    let key_store = store(
+        reader,
+        &key("key.store"),
+        StorePurpose::Identity { key_password },
+    );
     let (trust_store, key_store) = (trust_store?, key_store?);
     if tls.ca.is_none() {
         // With a store, the client checks the chain whatever the option says.
@@ -68,6 +71,7 @@ pub(super) fn from_java_options(
     if let Some(PemStore {
         certificates,
         key: Some(key),
+        ..
     }) = key_store
     {
         let identity = (Pem::Text(certificates.into()), Pem::Text(key.into()));
@@ -92,15 +96,14 @@ pub(super) fn from_java_options(
 }
 
 /// Reads the store that `key` names. Returns `None` on error and `Some(None)` if it is not set.
-fn store(reader: &mut ConfigReader<'_>, key: &str) -> Option<Option<PemStore>> {
+fn store(
+    reader: &mut ConfigReader<'_>,
+    key: &str,
+    purpose: StorePurpose<'_>,
+) -> Option<Option<PemStore>> {
     let password = reader.untrimmed(&format!("{key}.password"));
     let Some(path) = reader.text(key) else {
         return Some(None);
     };
-    let error = match stores::read(Path::new(path), password.unwrap_or_default()) {
-        Ok(store) => return Some(Some(store)),
-        Err(error) => error,
-    };
-    reader.problem(key, error.to_string(), error.fix());
-    None
+    stores::open(reader, key, path, password, purpose).map(Some)
 }
