@@ -98,8 +98,8 @@ impl Replica {
         }
     }
 
-    /// Starts the process, and returns whether it serves requests instead of exiting.
-    pub async fn try_start(&mut self) -> bool {
+    /// Starts the process, and waits until it serves requests.
+    pub async fn start(&mut self) {
         let mut command = self.product.command(&self.worker_file);
         let log = || self.log.try_clone().expect("share the log");
         command.stdin(Stdio::null()).stdout(log()).stderr(log());
@@ -118,17 +118,8 @@ impl Replica {
         })
         .await;
 
-        if is_serving {
-            tokio::spawn(supervise(Arc::downgrade(&process), command));
-        }
-        is_serving
-    }
-
-    pub async fn start(&mut self) {
-        assert!(
-            self.try_start().await,
-            "a replica has refused to start; see its log"
-        );
+        assert!(is_serving, "a replica has refused to start; see its log");
+        tokio::spawn(supervise(Arc::downgrade(&process), command));
     }
 
     /// Sends a signal, and waits until the supervisor's new process serves requests.

@@ -49,7 +49,7 @@ impl Site {
         let workers = Workers::new(product, &brokers.secured_addresses(), database.port, logs);
         workers.write_password(DATABASE_SECRET, FIRST_PASSWORD);
         workers.write_password(KAFKA_SECRET, FIRST_PASSWORD);
-        workers.write_trust_store("JKS");
+        workers.write_trust_store();
 
         Self {
             application: Application::default(),

@@ -117,13 +117,9 @@ async fn start_replicas(site: &mut Site) {
         site.brokers.create_topic(&topic_of(aggregate_type)).await;
     }
 
-    // If the refusal has another reason, the second attempt fails too.
-    if !site.workers.replicas[0].try_start().await {
-        site.count_intervention("converted the trust store");
-        site.workers.write_trust_store("PKCS12");
-        site.workers.replicas[0].start().await;
+    for replica in &mut site.workers.replicas {
+        replica.start().await;
     }
-    site.workers.replicas[1].start().await;
     site.start_monitoring().await;
 
     site.application

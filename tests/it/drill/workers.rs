@@ -43,12 +43,11 @@ impl Workers {
         std::fs::rename(draft, self.secrets.join(secret)).expect("replace the secret");
     }
 
-    /// Writes the trust store as `JKS` or `PKCS12`.
-    pub fn write_trust_store(&self, format: &str) {
+    pub fn write_trust_store(&self) {
         let draft = self.secrets.join("draft");
         let output = Command::new("keytool")
             .args(["-importcert", "-noprompt", "-storepass", "changeit"])
-            .args(["-storetype", format])
+            .args(["-storetype", "JKS"])
             .arg("-file")
             .arg(certificates().join("root.pem"))
             .arg("-keystore")
