@@ -6,8 +6,8 @@ use crate::support::database::TestDatabase;
 use crate::support::role::state_topic;
 use crate::support::{eventually, topic};
 
-/// Returns the text of the latest revision in the offsets topic.
-fn read_topic(database: &TestDatabase) -> Option<String> {
+/// Returns the latest revision in the offsets topic.
+fn read_topic(database: &TestDatabase) -> Option<Value> {
     let kafka = &database.services.kafka;
     let name = state_topic(database);
     if !topic::exists(kafka, &name) {
@@ -18,17 +18,33 @@ fn read_topic(database: &TestDatabase) -> Option<String> {
     let values = records
         .iter()
         .filter_map(|record| serde_json::from_slice::<Value>(record.value.as_ref()?).ok());
-    let latest = values.max_by_key(|value| value["revision"].as_u64())?;
-    latest["state"].as_str().map(str::to_owned)
+    let latest = values
+        .clone()
+        .max_by_key(|value| value["revision"].as_u64())?;
+    let mut stored = parse(latest["state"].as_str()?, database)?;
+
+    // A command's decisions also apply to a revision that was written at the same time.
+    let mut amendments =
+        values.filter_map(|value| value["decisions"].as_str()?.parse::<Value>().ok());
+    let decisions = amendments.next_back().unwrap_or_default();
+    for closed in decisions["closed"].as_array().into_iter().flatten() {
+        let open = stored["open"].as_array_mut()?;
+        open.retain(|gap| gap["id"] != closed[0] || gap["until_xid"] != closed[1]);
+    }
+    Some(stored)
 }
 
 /// Returns the stored checkpoint and gaps, or `None` if nothing has been stored yet.
 pub(crate) async fn read(database: &TestDatabase) -> Option<Value> {
     let sql = "SELECT string_agg(description, ';') FROM pg_description
                WHERE classoid = 'pg_publication'::regclass AND description LIKE '%outboxd gaps of %'";
-    let comment = database.query_text(sql).await;
-    let comment = comment.or_else(|| read_topic(database))?;
+    match database.query_text(sql).await {
+        Some(comment) => parse(&comment, database),
+        None => read_topic(database),
+    }
+}
 
+fn parse(comment: &str, database: &TestDatabase) -> Option<Value> {
     let prefix = format!("outboxd gaps of {}: ", database.name);
     let mut parts = comment.split(';');
     let json = parts.find_map(|part| part.trim().strip_prefix(&prefix))?;
