@@ -4,6 +4,7 @@
 //! simulation. `context` receives the client's callbacks.
 
 mod access;
+mod admin;
 mod auto_create;
 mod blocking;
 mod client;
@@ -18,6 +19,7 @@ pub(crate) mod findings;
 mod group;
 mod inspect;
 mod librdkafka;
+mod new_topic;
 mod offset_topic;
 mod options;
 mod partitions;

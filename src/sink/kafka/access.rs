@@ -8,10 +8,11 @@ use openssl::sha::sha256;
 use parking_lot::Mutex;
 use rdkafka::ClientConfig;
 use rdkafka::ClientContext;
-use rdkafka::admin::AdminClient;
 use rdkafka::client::OAuthToken;
-use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
+use rdkafka::message::DeliveryResult;
+use rdkafka::producer::ProducerContext;
 use secrecy::ExposeSecret;
 
 use super::settings;
@@ -81,9 +82,10 @@ impl KafkaClientSettings {
         }
     }
 
-    /// Creates an admin client.
-    pub(super) fn admin_client(&self) -> KafkaResult<AdminClient<QuietContext>> {
-        AdminClient::from_config_and_context(&self.config, self.quiet_context())
+    /// Takes a snapshot for the login that creates topics (`admin.*`), if that is another.
+    pub(super) fn load_admin(&self) -> Option<Self> {
+        let admin = Self::load(&self.options.admin_login()?);
+        (admin != *self).then_some(admin)
     }
 
     /// Returns a client context that only logs at debug level. Errors surface as failed or
@@ -156,7 +158,7 @@ impl KafkaAuth {
     /// The maximum backoff between token requests after a token was rejected.
     const MAX_TOKEN_BACKOFF: Duration = Duration::from_secs(30);
 
-    fn new(tokens: Option<Tokens>) -> Self {
+    pub(super) fn new(tokens: Option<Tokens>) -> Self {
         Self(Arc::new(AuthState {
             tokens,
             ..AuthState::default()
@@ -257,6 +259,12 @@ impl KafkaAuth {
 /// A client context that only logs at debug level. See [`KafkaClientSettings::quiet_context`].
 pub(super) struct QuietContext {
     auth: KafkaAuth,
+}
+
+impl ProducerContext for QuietContext {
+    type DeliveryOpaque = ();
+
+    fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
 }
 
 impl ClientContext for QuietContext {

@@ -1,74 +1,92 @@
-//! Automatic creation of a topic by the broker, requested only while a record waits for the topic.
+//! The creation of a missing topic, requested only while a record waits for it in the producer.
 //!
-//! A client that allows automatic creation does so in every metadata request, and it refreshes all
-//! topics that it has ever used: periodically, and whenever a connection opens or closes. That would
-//! recreate deleted topics. The producer therefore never allows it, and a temporary client asks for
-//! the missing topics instead.
+//! With `topic.creation.*`, a topic gets those settings or is not created. Otherwise the brokers are
+//! asked to create it with theirs.
+//!
+//! A client that allows the latter does so in every metadata request, and it refreshes all topics that
+//! it has ever used: periodically, and whenever a connection opens or closes. That would recreate
+//! deleted topics. Neither the producer nor a shared client therefore allows it, but a temporary one.
 
 use std::collections::HashMap;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rdkafka::config::FromClientConfigAndContext;
-use rdkafka::error::{KafkaResult, RDKafkaErrorCode};
-use rdkafka::message::DeliveryResult;
+use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::metadata::Metadata;
-use rdkafka::producer::{BaseProducer, Producer, ProducerContext};
+use rdkafka::producer::Producer;
 
-use super::KafkaProducer;
-use super::access::{KafkaClientSettings, QuietContext};
-use crate::model::ExponentialBackoff;
+use super::access::KafkaClientSettings;
+use super::admin::AdminConnection;
+use super::new_topic::NewTopic;
+use super::{KafkaOptions, KafkaProducer, TopicCreation, TopicSettings, settings};
+use crate::model::{ExponentialBackoff, quantity, scale_interval};
+use crate::sink::DeliveryFailure;
 
 /// The delay before the first check, by which the producer has usually found an existing topic.
 const FIRST_DELAY: Duration = Duration::from_millis(20);
 const MAX_DELAY: Duration = Duration::from_millis(500);
-/// The timeout for a request. It is short because closing the sink waits for it. A request for
-/// creation takes effect even if its response is late.
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout for a metadata request. It is short because closing the sink waits for it. A request
+/// for creation takes effect even if its response is late.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout for a creation with `topic.creation.*`, and the time until it is repeated.
+const CREATION_TIMEOUT: Duration = Duration::from_secs(15);
+const CREATION_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The errors with which the brokers refused to create topics.
+/// The reason that each topic's latest creation has failed.
 #[derive(Default)]
-pub(super) struct CreationErrors(Mutex<HashMap<String, RDKafkaErrorCode>>);
+pub(super) struct CreationErrors(Mutex<HashMap<String, DeliveryFailure>>);
 
 impl CreationErrors {
-    pub(super) fn get(&self, topic: &str) -> Option<RDKafkaErrorCode> {
-        self.0.lock().get(topic).copied()
+    pub(super) fn get(&self, topic: &str) -> Option<DeliveryFailure> {
+        self.0.lock().get(topic).cloned()
     }
 
-    fn set(&self, topic: &str, code: RDKafkaErrorCode) {
+    fn set(&self, topic: &str, failure: Option<DeliveryFailure>) {
         let mut errors = self.0.lock();
-        errors.insert(topic.to_owned(), code);
+        errors.remove(topic);
+        errors.extend(failure.map(|failure| (topic.to_owned(), failure)));
     }
 }
 
 /// The owner of a thread that runs while records wait for topics that the producer has not found.
-#[derive(Default)]
 pub(super) struct AutoCreator {
-    /// The thread, and a channel whose closing stops it.
-    worker: Option<(JoinHandle<()>, Sender<()>)>,
+    rules: Option<Arc<TopicCreation>>,
+    thread: Option<JoinHandle<()>>,
+    is_stopped: Arc<AtomicBool>,
 }
 
 impl AutoCreator {
+    /// Returns `None` if the options allow no topic to be created.
+    pub(super) fn new(options: &KafkaOptions) -> Option<Self> {
+        (options.creation.is_some() || settings::allows_auto_creation(options)).then(|| Self {
+            rules: options.creation.clone(),
+            thread: None,
+            is_stopped: Arc::default(),
+        })
+    }
+
     /// Starts the thread if it is needed. Never blocks.
     pub(super) fn poll(&mut self, producer: &Arc<KafkaProducer>, settings: &KafkaClientSettings) {
-        self.worker.take_if(|(thread, _)| thread.is_finished());
-        if self.worker.is_some() || !producer.context().partitions.has_unresolved_topics() {
+        self.thread.take_if(|thread| thread.is_finished());
+        if self.thread.is_some() || !producer.context().partitions.has_unresolved_topics() {
             return;
         }
-        let (stop_sender, stop) = mpsc::channel();
+
         let worker = Worker {
             producer: Arc::downgrade(producer),
             settings: settings.clone(),
-            client: None,
-            stop,
+            rules: self.rules.clone(),
+            attempted_at: HashMap::new(),
+            clients: Vec::new(),
+            is_stopped: Arc::clone(&self.is_stopped),
         };
         let span = tracing::Span::current();
         let builder = std::thread::Builder::new().name("topic-creation".to_owned());
         match builder.spawn(move || span.in_scope(|| worker.run())) {
-            Ok(thread) => self.worker = Some((thread, stop_sender)),
+            Ok(thread) => self.thread = Some(thread),
             // The next poll tries again.
             Err(error) => tracing::debug!("Cannot start the thread that creates topics: {error}."),
         }
@@ -77,8 +95,9 @@ impl AutoCreator {
 
 impl Drop for AutoCreator {
     fn drop(&mut self) {
-        if let Some((thread, stop_sender)) = self.worker.take() {
-            drop(stop_sender);
+        self.is_stopped.store(true, Ordering::Relaxed);
+        if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
             if thread.join().is_err() {
                 tracing::error!("The thread that creates topics has failed.");
             }
@@ -89,60 +108,117 @@ impl Drop for AutoCreator {
 struct Worker {
     producer: Weak<KafkaProducer>,
     settings: KafkaClientSettings,
-    /// The client that allows automatic creation, opened when a topic turns out to be missing.
-    client: Option<BaseProducer<QuietContext>>,
-    stop: Receiver<()>,
+    rules: Option<Arc<TopicCreation>>,
+    /// The time of each topic's latest creation by the rules.
+    attempted_at: HashMap<String, Instant>,
+    /// The clients that allow automatic creation, opened when a topic turns out to be missing.
+    clients: Vec<AdminConnection>,
+    is_stopped: Arc<AtomicBool>,
 }
 
 impl Worker {
     fn run(mut self) {
         let mut delays = ExponentialBackoff::new(FIRST_DELAY, MAX_DELAY);
-        while self.stop.recv_timeout(delays.next_delay()) == Err(RecvTimeoutError::Timeout)
-            && let Some(producer) = self.producer.upgrade()
-        {
-            let partitions = &producer.context().partitions;
-            let topics = partitions.unresolved_topics();
-            if topics.is_empty() || producer.context().has_failed() {
+        while !self.is_stopped() {
+            std::thread::park_timeout(delays.next_delay());
+            let Some(producer) = self.producer.upgrade() else {
+                return;
+            };
+            let context = producer.context();
+            let topics = context.partitions.unresolved_topics();
+            if topics.is_empty() || context.has_failed() {
                 return;
             }
+
             for topic in topics {
-                if self.is_stopped() {
-                    return;
+                let is_needed = || !self.is_stopped() && context.partitions.is_unresolved(&topic);
+                if !(is_needed() && may_be_missing(&producer, &topic) && is_needed()) {
+                    continue;
                 }
-                if partitions.is_unresolved(&topic)
-                    && may_be_missing(&producer, &topic)
-                    && !self.is_stopped()
-                    && let Some(code) = self.request_creation(&topic)
-                {
-                    producer.context().creation_errors.set(&topic, code);
+                match self.rules.clone() {
+                    Some(rules) => {
+                        self.create(&topic, rules.settings(&topic), &context.creation_errors)
+                    }
+                    None => self.ask_brokers(&topic, &context.creation_errors),
                 }
             }
         }
     }
 
     fn is_stopped(&self) -> bool {
-        self.stop.try_recv() == Err(TryRecvError::Disconnected)
+        self.is_stopped.load(Ordering::Relaxed)
     }
 
-    /// Asks the brokers to create the topic, and returns the error in their response.
-    fn request_creation(&mut self, topic: &str) -> Option<RDKafkaErrorCode> {
-        if self.client.is_none() {
-            self.client = open_client(&self.settings)
-                .inspect_err(|error| tracing::debug!("Cannot create a Kafka client: {error}."))
-                .ok();
+    fn create(&mut self, name: &str, settings: &TopicSettings, errors: &CreationErrors) {
+        let latest = self.attempted_at.get(name);
+        if latest.is_some_and(|time| time.elapsed() < scale_interval(CREATION_INTERVAL)) {
+            return;
         }
-        let client = self.client.as_ref()?;
-        // The client obtains its access token only when it is polled.
-        client.poll(Duration::from_millis(1));
-        let metadata = client.client().fetch_metadata(Some(topic), REQUEST_TIMEOUT);
-        topic_error(&metadata.ok()?)
+
+        let topic = NewTopic {
+            name,
+            settings,
+            is_dry_run: false,
+        };
+        let outcome = topic.create(&self.settings, CREATION_TIMEOUT, &self.is_stopped);
+        self.attempted_at.insert(name.to_owned(), Instant::now());
+        if matches!(outcome, Ok(true)) {
+            let partitions = match settings.partitions {
+                -1 => "the broker's default number of partitions".to_owned(),
+                count => quantity(count, "partition", "partitions"),
+            };
+            tracing::info!("Created topic {name} ({partitions}).");
+        }
+
+        let failure = outcome.err().map(|error| {
+            let reason = format!(
+                "it does not exist and cannot be created ({error}); {}",
+                error.fix()
+            );
+            DeliveryFailure {
+                hint: "",
+                ..DeliveryFailure::from_topic_error(RDKafkaErrorCode::UnknownTopic, name, reason)
+            }
+        });
+        errors.set(name, failure);
     }
+
+    /// Asks the brokers to create the topic with their own settings.
+    fn ask_brokers(&mut self, topic: &str, errors: &CreationErrors) {
+        if self.clients.is_empty() {
+            // During a rotation, either the files or the brokers have the new credentials first.
+            let mut logins = vec![self.settings.reload(), self.settings.clone()];
+            logins.dedup();
+            self.clients = logins.into_iter().filter_map(open_client).collect();
+        }
+
+        let ask = |client: &AdminConnection| {
+            client
+                .metadata(Some(topic), Duration::ZERO, &self.is_stopped)
+                .ok()
+        };
+        let Some((metadata, _)) = self.clients.iter().find_map(ask) else {
+            return;
+        };
+
+        let refusal = topic_error(&metadata)
+            .filter(|code| *code != RDKafkaErrorCode::UnknownTopicOrPartition);
+        errors.set(topic, refusal.map(|code| explain_refusal(code, topic)));
+    }
+}
+
+fn explain_refusal(code: RDKafkaErrorCode, topic: &str) -> DeliveryFailure {
+    let mut failure = DeliveryFailure::from_topic_error(code, topic, code.to_string());
+    if code == RDKafkaErrorCode::TopicAuthorizationFailed {
+        failure.hint = "; the topic does not exist: create it, or grant the client Create on it";
+    }
+    failure
 }
 
 /// Looks up the topic. The response also tells the producer about a topic that has appeared.
 fn may_be_missing(producer: &KafkaProducer, topic: &str) -> bool {
     let client = producer.client();
-    match client.fetch_metadata(Some(topic), REQUEST_TIMEOUT) {
+    match client.fetch_metadata(Some(topic), LOOKUP_TIMEOUT) {
         Ok(metadata) => topic_error(&metadata) == Some(RDKafkaErrorCode::UnknownTopicOrPartition),
         // A slow or throttled connection must not prevent the creation.
         Err(error) => error.rdkafka_error_code() == Some(RDKafkaErrorCode::OperationTimedOut),
@@ -153,19 +229,9 @@ fn topic_error(metadata: &Metadata) -> Option<RDKafkaErrorCode> {
     metadata.topics().first()?.error().map(Into::into)
 }
 
-fn open_client(settings: &KafkaClientSettings) -> KafkaResult<BaseProducer<QuietContext>> {
-    let mut config = settings.config.clone();
-    config
-        .set("allow.auto.create.topics", "true")
-        // This client sends no records, so it needs no producer ID.
-        .set("enable.idempotence", "false")
-        .set("enable.gapless.guarantee", "false")
-        .set("statistics.interval.ms", "0");
-    BaseProducer::from_config_and_context(&config, settings.quiet_context())
-}
-
-impl ProducerContext for QuietContext {
-    type DeliveryOpaque = ();
-
-    fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
+fn open_client(mut settings: KafkaClientSettings) -> Option<AdminConnection> {
+    settings.config.set("allow.auto.create.topics", "true");
+    AdminConnection::open(&settings)
+        .inspect_err(|error| tracing::debug!("Cannot create a Kafka client: {error}."))
+        .ok()
 }

@@ -42,7 +42,7 @@ pub(crate) trait KafkaClient: Send + Sync + 'static {
     /// Returns the size above which [`Self::produce`] rejects a record.
     fn max_message_bytes(&self) -> usize;
 
-    /// Looks up or creates a topic, if the options require that before its first record. Returns its
+    /// Looks up a topic, if the options require that before its first record. Returns its
     /// partition count, 0 if that is unknown, or `None` while the record must wait.
     fn prepare_topic(&mut self, topic: &str) -> Option<i32>;
 

@@ -2,26 +2,15 @@
 
 use std::time::Duration;
 
-use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
-use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-
 use super::access::KafkaClientSettings;
+use super::blocking::run_blocking;
+use super::creation::TopicSettings;
+use super::new_topic::{CreationError, NewTopic};
 
 /// The replication factor of a new topic, if there are enough brokers. It is Kafka Connect's.
 const REPLICATION_FACTOR: usize = 3;
 /// The segment size of a new topic. Only full segments are compacted.
 pub(super) const SEGMENT_BYTES: u64 = 50 << 20;
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum CreationError {
-    /// rdkafka's admin client never serves the token callback.
-    #[error("outboxd cannot create topics with an access token")]
-    UsesTokens,
-    #[error(transparent)]
-    Client(#[from] KafkaError),
-    #[error("{0}")]
-    Refused(RDKafkaErrorCode),
-}
 
 pub(super) fn default_replication_factor(brokers: usize) -> i32 {
     i32::try_from(brokers.clamp(1, REPLICATION_FACTOR)).unwrap_or(1)
@@ -29,44 +18,77 @@ pub(super) fn default_replication_factor(brokers: usize) -> i32 {
 
 /// Creates the topic, or only tests that. Returns `false` if it exists already.
 pub(super) async fn create(
-    settings: &KafkaClientSettings,
+    client: &KafkaClientSettings,
     name: &str,
     replication_factor: i32,
     timeout: Duration,
     is_dry_run: bool,
 ) -> Result<bool, CreationError> {
-    if settings.tokens.is_some() {
-        return Err(CreationError::UsesTokens);
-    }
-    let segment_bytes = SEGMENT_BYTES.to_string();
-    let topic = define(name, replication_factor, &segment_bytes);
-    let options = AdminOptions::new()
-        .request_timeout(Some(timeout))
-        .validate_only(is_dry_run);
-    let admin = settings.admin_client()?;
-    let results = admin.create_topics(&[topic], &options).await?;
-    match results.into_iter().find_map(Result::err) {
-        None => Ok(true),
-        Some((_, RDKafkaErrorCode::TopicAlreadyExists)) => Ok(false),
-        Some((_, code)) => Err(CreationError::Refused(code)),
-    }
+    let client = client.clone();
+    let name = name.to_owned();
+    run_blocking(move |is_cancelled| {
+        create_with(replication_factor, |settings| {
+            let topic = NewTopic {
+                name: &name,
+                settings,
+                is_dry_run,
+            };
+            topic.create(&client, timeout, is_cancelled)
+        })
+    })
+    .await?
 }
 
-fn define<'t>(name: &'t str, replication_factor: i32, segment_bytes: &'t str) -> NewTopic<'t> {
-    NewTopic::new(name, 1, TopicReplication::Fixed(replication_factor))
-        .set("cleanup.policy", "compact")
-        .set("segment.bytes", segment_bytes)
+fn create_with(
+    replication_factor: i32,
+    mut create: impl FnMut(&TopicSettings) -> Result<bool, CreationError>,
+) -> Result<bool, CreationError> {
+    let required = TopicSettings {
+        partitions: 1,
+        replication_factor,
+        config: vec![("cleanup.policy".to_owned(), "compact".to_owned())],
+    };
+    let mut preferred = required.clone();
+    preferred
+        .config
+        .push(("segment.bytes".to_owned(), SEGMENT_BYTES.to_string()));
+
+    match create(&preferred) {
+        // A managed service, such as MSK Serverless, may choose the segment size itself.
+        Err(error) if error.is_lasting() => create(&required),
+        outcome => outcome,
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use rdkafka::error::RDKafkaErrorCode::{
+        InvalidConfig, InvalidReplicationFactor, PolicyViolation,
+    };
+
     use super::*;
 
     #[test]
-    fn state_topic_is_ordered_replicated_and_never_expires() {
-        let topic = define("positions", default_replication_factor(5), "1");
-        assert_eq!(topic.num_partitions, 1);
-        assert!(matches!(topic.replication, TopicReplication::Fixed(3)));
-        assert!(topic.config.contains(&("cleanup.policy", "compact")));
+    fn only_the_segment_size_is_given_up_after_a_refusal() {
+        for (code, expected) in [
+            (PolicyViolation, &[true, false][..]),
+            (InvalidConfig, &[true, false]),
+            (InvalidReplicationFactor, &[true]),
+        ] {
+            let mut has_segment_size = Vec::new();
+            let outcome = create_with(default_replication_factor(5), |topic| {
+                assert_eq!((topic.partitions, topic.replication_factor), (1, 3));
+                assert!(
+                    topic
+                        .config
+                        .contains(&("cleanup.policy".into(), "compact".into()))
+                );
+                has_segment_size.push(topic.config.iter().any(|(key, _)| key == "segment.bytes"));
+                Err(CreationError::Refused(code.into()))
+            });
+
+            assert!(outcome.is_err());
+            assert_eq!(has_segment_size, expected, "{code}");
+        }
     }
 }

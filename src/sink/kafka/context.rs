@@ -189,7 +189,16 @@ impl DeliveryContext {
         {
             return DeliveryFailure::from_deleted_topic(topic);
         }
-        DeliveryFailure::from_record_error(error, topic)
+
+        let mut failure = DeliveryFailure::from_record_error(error, topic);
+        if is_missing
+            && self.partitions.is_unresolved(topic)
+            && let Some(refusal) = self.creation_errors.get(topic)
+        {
+            failure.reason = refusal.reason;
+            failure.hint = refusal.hint;
+        }
+        failure
     }
 
     /// Returns the latest error for `broker` (`host:port/id`), unless it is older than `since`.

@@ -53,15 +53,17 @@ fn inspect_topic(
         return Diagnosis::Unknown;
     };
     if let Some(error) = topic_metadata.error() {
-        let mut code = error.into();
+        let code = error.into();
+        let mut refusal = None;
         if code == RDKafkaErrorCode::UnknownTopicOrPartition {
             client.context().on_missing_topic(topic);
-            code = client.context().creation_errors.get(topic).unwrap_or(code);
+            refusal = client.context().creation_errors.get(topic);
         }
         let all = client.fetch_metadata(None, timeout);
         let all = all.as_ref().map_or(&[][..], Metadata::topics);
         let names = all.iter().map(MetadataTopic::name);
-        return Diagnosis::Cause(topic_failure(code, topic, names));
+        let plain = || DeliveryFailure::from_topic_error(code, topic, code.to_string());
+        return Diagnosis::Cause(collision(topic, names).or(refusal).unwrap_or_else(plain));
     }
     let partitions = topic_metadata.partitions();
     let is_throttling = |broker| client.context().throttles().of_broker(broker).is_some();
@@ -88,24 +90,20 @@ fn inspect_topic(
     })
 }
 
-/// Builds the failure for a topic-level metadata error.
-fn topic_failure<'t>(
-    code: RDKafkaErrorCode,
+/// Returns the failure of a topic that cannot exist beside one of `topics`.
+fn collision<'t>(
     topic: &str,
     mut topics: impl Iterator<Item = &'t str>,
-) -> DeliveryFailure {
+) -> Option<DeliveryFailure> {
     // Names that differ only in `.` and `_` collide in the broker's metrics
     // (`Topic.hasCollisionChars`). The broker then only reports that the topic does not exist.
     let collides =
         |other: &&str| *other != topic && normalize_name(other).eq(normalize_name(topic));
-    match topics.find(collides) {
-        Some(other) => {
-            let code = RDKafkaErrorCode::InvalidTopic;
-            let reason = format!("{code}: the name collides with topic {other}");
-            DeliveryFailure::from_topic_error(code, topic, reason)
-        }
-        None => DeliveryFailure::from_topic_error(code, topic, code.to_string()),
-    }
+    let other = topics.find(collides)?;
+
+    let code = RDKafkaErrorCode::InvalidTopic;
+    let reason = format!("{code}: the name collides with topic {other}");
+    Some(DeliveryFailure::from_topic_error(code, topic, reason))
 }
 
 fn normalize_name(topic: &str) -> impl Iterator<Item = u8> {

@@ -127,7 +127,7 @@ impl RecordStore for KafkaOptions {
         &self,
         timeout: Duration,
     ) -> Result<BTreeMap<String, usize>, BrokerError> {
-        Ok(inspect(self, timeout).await?.topics)
+        inspect::partition_counts(&super::KafkaClientSettings::load(self), timeout).await
     }
 
     fn partitioner(&self) -> Partitioner {

@@ -20,9 +20,9 @@ use crate::sink::{DeliveryFailure, Reports, SinkError, SinkProbe, TransactionOpt
 pub(crate) struct Librdkafka {
     pub(super) producer: Arc<KafkaProducer>,
     pub(super) settings: KafkaClientSettings,
-    /// The topic cache, present if topics must be looked up or created before their first record.
+    /// The topic cache, present if topics must be looked up before their first record.
     topics: Option<Box<TopicCache>>,
-    /// Present unless `allow.auto.create.topics` is off.
+    /// Present if missing topics may be created.
     auto_creator: Option<AutoCreator>,
     options: KafkaOptions,
 }
@@ -45,15 +45,15 @@ impl OrderedProducer<Librdkafka> {
             settings::enable_transactions(&mut config, transactions);
         }
 
-        let auto_creator = settings::allows_auto_creation(options).then(AutoCreator::default);
+        let auto_creator = AutoCreator::new(options);
         let mut context = DeliveryContext::new(Arc::clone(&reports), settings.auth());
         context.partitions = OrderedPartitioner::new(options.key_partitioner());
-        context.can_create_topics = auto_creator.is_some() || options.creation.is_some();
+        context.can_create_topics = auto_creator.is_some();
         let producer = KafkaProducer::from_config_and_context(&config, context)
             .map_err(|error| SinkError::Settings(error.to_string()))?;
 
         let is_partitioned_by_key = matches!(options.placement, Some(FixedPartition::Key(_)));
-        let topics = (is_partitioned_by_key || options.creation.is_some()).then(|| {
+        let topics = is_partitioned_by_key.then(|| {
             let creation = options.creation.clone();
             Box::new(TopicCache::new(settings.clone(), creation, reports))
         });

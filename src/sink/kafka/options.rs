@@ -26,6 +26,11 @@ pub struct KafkaOptions {
 }
 
 impl KafkaOptions {
+    /// Returns the options of the client that creates topics, if `admin.*` gives it a login.
+    pub(crate) fn admin_login(&self) -> Option<Self> {
+        self.renewal.as_ref()?.fallback(self)
+    }
+
     /// Returns the algorithm that librdkafka's property selects, or else the Java client's.
     pub(crate) fn key_partitioner(&self) -> Partitioner {
         let mut properties = self.properties.iter();

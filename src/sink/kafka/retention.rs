@@ -87,11 +87,6 @@ impl TopicRetention {
 /// Returns whether the topic's `cleanup.policy` deletes old records, if it can be read.
 pub(super) async fn deletes_old_records(kafka: &KafkaOptions, topic: &str) -> Option<bool> {
     let settings = KafkaClientSettings::load(kafka);
-    // rdkafka's admin client never serves the token callback.
-    if settings.tokens.is_some() {
-        return None;
-    }
-
     let policy: String =
         fetch_topic_setting(&settings, topic, "cleanup.policy", CHECK_TIMEOUT).await?;
     Some(policy.contains("delete"))

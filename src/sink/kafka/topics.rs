@@ -1,27 +1,22 @@
-//! Background lookup and creation of topics before their first record is sent.
+//! Background lookup of partition counts, for a producer whose partition depends on a fixed key.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rdkafka::admin::{AdminOptions, NewTopic, TopicReplication};
-use rdkafka::error::RDKafkaErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::access::KafkaClientSettings;
-use super::inspect::metadata;
-use crate::model::quantity;
+use super::inspect::partition_counts;
 use crate::sink::{Reports, TopicCreation};
 
-/// The timeout for metadata and topic creation requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay before retrying a failed request.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A cache of partition counts that also creates missing topics if configured. Lookups run in the
-/// background, and the first record of a topic waits for the result.
+/// A cache of partition counts. The first record of a topic waits for its lookup.
 pub(super) struct TopicCache {
     client_settings: KafkaClientSettings,
     creation: Option<Arc<TopicCreation>>,
@@ -65,14 +60,12 @@ impl TopicCache {
             return Some(*count);
         }
         if self.requested_topics.insert(topic.to_owned()) {
-            let lookup = TopicLookup {
-                topic: topic.to_owned(),
-                client_settings: self.client_settings.clone(),
-                creation: self.creation.clone(),
-            };
+            let rules = self.creation.as_ref();
+            let planned = rules.map_or(0, |rules| rules.settings(topic).partitions);
+            let lookup = look_up(self.client_settings.clone(), topic.to_owned(), planned);
             let (results, reports) = (Arc::clone(&self.results), Arc::clone(&self.reports));
             self.tasks.spawn(async move {
-                let counts = lookup.run().await;
+                let counts = lookup.await;
                 let mut results = results.lock();
                 results.extend(counts);
                 reports.wake();
@@ -82,78 +75,22 @@ impl TopicCache {
     }
 }
 
-struct TopicLookup {
-    topic: String,
-    client_settings: KafkaClientSettings,
-    creation: Option<Arc<TopicCreation>>,
-}
-
-impl TopicLookup {
-    /// Returns the partition counts of all topics. The result always includes the requested topic.
-    async fn run(self) -> HashMap<String, i32> {
-        loop {
-            let client_settings = self.client_settings.clone();
-            // One request for all topics also serves later lookups.
-            let result =
-                tokio::task::spawn_blocking(move || metadata(&client_settings, REQUEST_TIMEOUT))
-                    .await;
+/// Returns the partition counts of all topics, which also serve later lookups. If `topic` is missing,
+/// it has the count that is `planned` for its creation.
+async fn look_up(settings: KafkaClientSettings, topic: String, planned: i32) -> Vec<(String, i32)> {
+    let mut counts = loop {
+        match partition_counts(&settings, REQUEST_TIMEOUT).await {
+            Ok(counts) => break counts,
             // The broker health check reports the error.
-            let Ok(Ok((metadata, _))) = result else {
-                sleep(RETRY_INTERVAL).await;
-                continue;
-            };
-            let topics = metadata.topics().iter();
-            let mut counts: HashMap<String, i32> = topics
-                .map(|topic| {
-                    let count = i32::try_from(topic.partitions().len()).unwrap_or(i32::MAX);
-                    (topic.name().to_owned(), count)
-                })
-                .collect();
-            drop(metadata);
-            if counts.get(&self.topic).is_none_or(|count| *count == 0) {
-                let partition_count = match &self.creation {
-                    Some(creation) => self.create_topic(creation).await,
-                    None => Some(0),
-                };
-                let Some(partition_count) = partition_count else {
-                    sleep(RETRY_INTERVAL).await;
-                    continue;
-                };
-                counts.insert(self.topic, partition_count);
-            }
-            return counts;
+            Err(_) => sleep(RETRY_INTERVAL).await,
         }
-    }
+    };
 
-    /// Creates the topic and returns its partition count, or `None` if no broker responded.
-    async fn create_topic(&self, creation: &TopicCreation) -> Option<i32> {
-        let settings = creation.settings(&self.topic);
-        let replication = TopicReplication::Fixed(settings.replication_factor);
-        let mut topic = NewTopic::new(&self.topic, settings.partitions, replication);
-        for (name, value) in &settings.config {
-            topic = topic.set(name, value);
-        }
-        let client = self.client_settings.admin_client().ok()?;
-        let options = AdminOptions::new().request_timeout(Some(REQUEST_TIMEOUT));
-        let results = client.create_topics(&[topic], &options).await.ok()?;
-        match results.into_iter().next()? {
-            Ok(_) => tracing::info!(
-                "Created topic {} ({}).",
-                self.topic,
-                match settings.partitions {
-                    -1 => "the broker's default number of partitions".to_owned(),
-                    count => quantity(count, "partition", "partitions"),
-                }
-            ),
-            // Another client created the topic first.
-            Err((_, RDKafkaErrorCode::TopicAlreadyExists)) => {}
-            Err((_, code)) => tracing::warn!(
-                "Topic {} does not exist and could not be created with the topic.creation.* settings: {code}. \
-                 Events for this topic will be blocked unless the broker creates it automatically; create it \
-                 manually, or grant the client permission to create it.",
-                self.topic
-            ),
-        }
-        Some(settings.partitions.max(0))
-    }
+    counts
+        .entry(topic)
+        .or_insert(usize::try_from(planned).unwrap_or_default());
+    counts
+        .into_iter()
+        .map(|(name, count)| (name, i32::try_from(count).unwrap_or(i32::MAX)))
+        .collect()
 }

@@ -161,10 +161,7 @@ impl Checker<'_> {
             )),
             Some(Compaction::Withheld) | None => self.evidence.findings.push(Finding::warning(
                 format!("Cannot tell whether topic {name} is compacted."),
-                match self.kafka.tokens {
-                    Some(_) => advice("make sure that the topic's cleanup.policy is compact"),
-                    None => grant_topic(self.kafka, name, false),
-                },
+                grant_topic(self.kafka, name, false),
             )),
         }
     }

@@ -7,15 +7,14 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use rdkafka::admin::{AdminClient, AdminOptions, ConfigResource};
-use rdkafka::admin::{OwnedResourceSpecifier, ResourceSpecifier};
 use rdkafka::consumer::Consumer;
 
 use super::cursor::PartitionCursor;
 use super::error::{ReadError, grant_command};
 use super::fetch::fetch;
 use super::lookup::{Consumers, Operation};
-use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
+use crate::sink::kafka::access::KafkaClientSettings;
+use crate::sink::kafka::admin::{self, ResourceSettings};
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::{cancellable_metadata, wait_for_token};
 use crate::sink::{
@@ -33,9 +32,6 @@ struct Clients {
     /// `None` before the first read and after a failed one: a consumer reports some errors only
     /// once, so it is not used again.
     consumers: Mutex<Option<Consumers>>,
-    /// `None` with access tokens: rdkafka's admin client never serves the token callback, so its
-    /// requests could only time out.
-    admin: Option<AdminClient<QuietContext>>,
 }
 
 /// A topic's compaction setting.
@@ -70,9 +66,7 @@ impl KafkaReader {
                 BrokerErrorKind::Unreachable if started_at.elapsed() < timeout => connect(),
                 _ => Err(error),
             })?;
-            let admin = settings.tokens.is_none().then(|| settings.admin_client());
             Ok(Self(Arc::new(Clients {
-                admin: admin.and_then(Result::ok),
                 consumers: Mutex::new(None),
                 settings,
                 timeout,
@@ -151,22 +145,15 @@ impl KafkaReader {
 
     /// Returns the compaction setting of each topic, or of none if the request fails.
     pub(crate) async fn compaction(&self, topics: &[String]) -> BTreeMap<String, Compaction> {
-        let Some(admin) = self.0.admin.as_ref().filter(|_| !topics.is_empty()) else {
-            return BTreeMap::new();
-        };
-        let resources = topics.iter().map(|topic| ResourceSpecifier::Topic(topic));
-        let resources: Vec<_> = resources.collect();
-        let options = AdminOptions::new().request_timeout(Some(self.0.timeout));
-        let results = admin.describe_configs(&resources, &options).await;
+        let results =
+            admin::topic_settings(&self.0.settings.reload(), topics, self.0.timeout).await;
         let results = results.inspect_err(|error| {
             tracing::debug!("Cannot read the settings of the topics: {error}");
         });
-        let configs = results.into_iter().flatten().flatten();
-        let settings = configs.filter_map(|config| match &config.specifier {
-            OwnedResourceSpecifier::Topic(topic) => Some((topic.clone(), compaction_of(&config))),
-            _ => None,
-        });
-        settings.collect()
+        let configs = results.into_iter().flatten();
+        configs
+            .map(|(topic, config)| (topic, compaction_of(&config)))
+            .collect()
     }
 
     /// Returns the `kafka-acls` command that allows this client to read these topics.
@@ -234,10 +221,9 @@ impl RecordSource for KafkaReader {
     }
 }
 
-fn compaction_of(config: &ConfigResource) -> Compaction {
-    let setting = |name| config.get(name).and_then(|entry| entry.value.as_deref());
+fn compaction_of(config: &ResourceSettings) -> Compaction {
+    let setting = |name: &str| config.get(name);
     match setting("cleanup.policy") {
-        // rdkafka reports a denied resource as one without settings.
         None => Compaction::Withheld,
         Some(policy) if policy.contains("compact") => {
             let number = |name| setting(name).and_then(|text| text.parse::<u64>().ok());
@@ -256,9 +242,8 @@ impl Drop for Clients {
     fn drop(&mut self) {
         // Closing a client blocks, which would delay delivery on the connector's thread.
         let consumers = self.consumers.get_mut().take();
-        let clients = (consumers, self.admin.take());
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn_blocking(move || drop(clients));
+            runtime.spawn_blocking(move || drop(consumers));
         }
     }
 }
@@ -269,10 +254,7 @@ mod tests {
 
     #[test]
     fn compaction_is_unknown_if_the_settings_are_denied() {
-        let denied = ConfigResource {
-            specifier: rdkafka::admin::OwnedResourceSpecifier::Topic("claims".to_owned()),
-            entries: Vec::new(),
-        };
+        let denied = ResourceSettings::new();
         assert_eq!(compaction_of(&denied), Compaction::Withheld);
     }
 }

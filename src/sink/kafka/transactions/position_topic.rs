@@ -9,9 +9,10 @@ use super::setup::{LISTING_TIMEOUT, SETUP_TIMEOUT};
 use super::{CALL_TIMEOUT, KafkaTransactions, is_retriable};
 use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::blocking::run_blocking;
-use crate::sink::kafka::compacted_topic::{self, CreationError};
+use crate::sink::kafka::compacted_topic;
 use crate::sink::kafka::errors::transaction_error_parts;
 use crate::sink::kafka::inspect::cancellable_metadata;
+use crate::sink::kafka::new_topic::CreationError;
 use crate::sink::kafka::read::{ReadError, UncommittedReader, latest_value};
 use crate::sink::{KafkaOptions, PositionTopic, StoredValue, TransactionSetupError};
 
@@ -72,7 +73,6 @@ impl PositionTopic {
         brokers: usize,
         is_dry_run: bool,
     ) -> Result<(), TransactionSetupError> {
-        use RDKafkaErrorCode::*;
         use TransactionSetupError::{Denied, Transient, Unsupported};
         let (name, settings) = (&self.name, KafkaClientSettings::load(kafka));
         let factor = compacted_topic::default_replication_factor(brokers);
@@ -91,14 +91,8 @@ impl PositionTopic {
              create it with cleanup.policy=compact"
         );
         Err(match error {
-            CreationError::Refused(TopicAuthorizationFailed | ClusterAuthorizationFailed) => {
-                Denied(message)
-            }
-            CreationError::UsesTokens
-            | CreationError::Refused(
-                PolicyViolation | InvalidConfig | InvalidTopic | InvalidRequest
-                | UnsupportedVersion,
-            ) => Unsupported(message),
+            CreationError::Denied { .. } => Denied(message),
+            error if error.is_lasting() => Unsupported(message),
             _ => Transient(message),
         })
     }

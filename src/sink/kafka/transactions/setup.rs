@@ -11,11 +11,12 @@ use rdkafka::producer::Producer;
 
 use super::{CALL_TIMEOUT, KafkaTransactions, is_retriable};
 use crate::sink::kafka::KafkaProducer;
+use crate::sink::kafka::admin::AdminConnection;
 use crate::sink::kafka::blocking::{
     CONNECTING_TIMEOUT, is_unanswered, retry_timeout, run_blocking,
 };
 use crate::sink::kafka::errors::transaction_error_parts;
-use crate::sink::kafka::inspect::{cancellable_metadata, fetch_broker_setting, wait_for_token};
+use crate::sink::kafka::inspect::{fetch_broker_setting, wait_for_token};
 use crate::sink::{BrokerError, KafkaOptions, TransactionOptions, TransactionSetupError};
 
 /// The timeout for each step of the start.
@@ -125,7 +126,11 @@ impl KafkaTransactions {
         loop {
             let settings = self.client_settings.clone();
             let listing = run_blocking(move |is_cancelled| {
-                cancellable_metadata(&settings, WITNESS_TIMEOUT, is_cancelled)
+                AdminConnection::open(&settings.reload())?.metadata(
+                    None,
+                    WITNESS_TIMEOUT,
+                    is_cancelled,
+                )
             });
             if !matches!(listing.await, Ok(Ok((_, errors))) if errors.is_empty()) {
                 return;
@@ -160,8 +165,8 @@ impl KafkaTransactions {
     /// Fails if the cluster has too few brokers ever to create its transaction log. It then only
     /// reports that no coordinator is available, as it does during a restart.
     async fn check_cluster_size(&self, cluster: &Cluster) -> Result<(), TransactionSetupError> {
-        // Event Hubs has no such setting, and rdkafka's admin client cannot use an access token.
-        let is_readable = !self.options.is_event_hubs && self.client_settings.tokens.is_none();
+        // Event Hubs has no such setting.
+        let is_readable = !self.options.is_event_hubs;
         let is_conclusive =
             is_readable && !cluster.has_offline_broker && !cluster.topics.contains(STATE_TOPIC);
         let Some(broker) = cluster.brokers.first().filter(|_| is_conclusive) else {

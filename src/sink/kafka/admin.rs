@@ -1,0 +1,203 @@
+//! Requests about the cluster and its topics, on a client that callers with equal settings share.
+//!
+//! A function that takes `is_cancelled` blocks, and gives up early once that is set.
+
+mod connection;
+mod errors;
+mod native;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_util::FutureExt;
+use parking_lot::Mutex;
+use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::types::RDKafkaResourceType;
+
+pub(super) use connection::AdminConnection;
+pub(super) use native::{AdminError, ResourceSettings, TopicAccess};
+
+use super::access::KafkaClientSettings;
+use super::blocking::run_blocking;
+use super::creation::TopicSettings;
+use super::pool::Pool;
+use crate::model::RateLimit;
+use crate::sink::{BrokerError, BrokerErrorKind};
+use crate::token::Tokens;
+use connection::POLL_INTERVAL;
+use native::Request;
+
+/// Requests come in bursts, such as at a start, so a running connector keeps no admin connection.
+static CONNECTIONS: Pool<AdminConnection> = Pool::new(Duration::from_secs(30));
+
+/// Runs `request` with the shared client and a timeout. Only a new client's error is returned.
+pub(super) fn with_shared<T>(
+    settings: &KafkaClientSettings,
+    timeout: Duration,
+    is_cancelled: &AtomicBool,
+    request: impl Fn(&AdminConnection, Duration) -> Result<T, BrokerError>,
+) -> Result<T, BrokerError> {
+    block_for_token(settings, timeout, is_cancelled)?;
+    let shared = CONNECTIONS.lease(settings, || AdminConnection::open(settings))?;
+
+    // An idle connection can be half open, and must then not take all of the caller's time.
+    let is_reused = shared.is_reused();
+    let mut outcome = request(&shared, if is_reused { timeout / 4 } else { timeout });
+    if outcome.is_ok() {
+        shared.give_back();
+    } else if is_reused && !is_cancelled.load(Ordering::Relaxed) {
+        drop(shared);
+        outcome = request(&AdminConnection::open(settings)?, timeout);
+    }
+
+    if let (Err(error), Some(tokens)) = (&outcome, &settings.tokens)
+        && error.kind == BrokerErrorKind::Sasl
+    {
+        replace_rejected_token(tokens);
+    }
+    outcome
+}
+
+/// Waits for the access token, if one is used, because the client's callback must not block.
+pub(super) async fn wait_for_token(settings: &KafkaClientSettings) -> Result<(), BrokerError> {
+    let Some(tokens) = &settings.tokens else {
+        return Ok(());
+    };
+    tokens.get().await.map(drop).map_err(token_error)
+}
+
+fn block_for_token(
+    settings: &KafkaClientSettings,
+    timeout: Duration,
+    is_cancelled: &AtomicBool,
+) -> Result<(), BrokerError> {
+    let deadline = Instant::now() + timeout;
+    let mut wait = std::pin::pin!(wait_for_token(settings));
+    loop {
+        if let Some(outcome) = wait.as_mut().now_or_never() {
+            return outcome;
+        }
+        if Instant::now() >= deadline || is_cancelled.load(Ordering::Relaxed) {
+            return Err(token_error("no token has arrived yet"));
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+fn token_error(reason: impl std::fmt::Display) -> BrokerError {
+    BrokerError {
+        kind: BrokerErrorKind::Sasl,
+        reasons: format!("outboxd.kafka.login: {reason}"),
+    }
+}
+
+/// Asks for another token, at most once a minute. A worker has no producer that would do so.
+fn replace_rejected_token(tokens: &Tokens) {
+    static LIMIT: LazyLock<Mutex<RateLimit>> = LazyLock::new(Mutex::default);
+
+    if LIMIT.lock().check(Instant::now()).is_some()
+        && let Ok(token) = tokens.try_get()
+    {
+        tokens.replace(&token);
+    }
+}
+
+/// Creates a topic, or only has the brokers test that. Returns their refusal, if any.
+pub(super) fn create_topic(
+    settings: &KafkaClientSettings,
+    (name, topic): (&str, &TopicSettings),
+    is_dry_run: bool,
+    timeout: Duration,
+    is_cancelled: &AtomicBool,
+) -> Result<Option<AdminError>, BrokerError> {
+    use RDKafkaErrorCode::{InvalidArgument, UnsupportedFeature};
+
+    with_shared(settings, timeout, is_cancelled, |connection, timeout| {
+        connection.request(timeout, is_cancelled, |request| {
+            match request.create_topic(name, topic, is_dry_run) {
+                // The client itself refuses what the brokers could not take.
+                Err(error) if matches!(error.code, InvalidArgument | UnsupportedFeature) => {
+                    Ok(Some(error))
+                }
+                outcome => outcome,
+            }
+        })
+    })
+}
+
+/// Returns each topic's settings. It does not ask where that would be denied, which the brokers log.
+pub(super) async fn topic_settings(
+    settings: &KafkaClientSettings,
+    topics: &[String],
+    timeout: Duration,
+) -> Result<BTreeMap<String, ResourceSettings>, BrokerError> {
+    let mut withheld = BTreeMap::new();
+    let mut readable = Vec::new();
+    for (topic, access) in allowed_operations(settings, topics, timeout).await? {
+        match access {
+            TopicAccess::Unknown
+            | TopicAccess::Allowed {
+                describe_configs: true,
+                ..
+            } => readable.push(topic),
+            _ => {
+                withheld.insert(topic, ResourceSettings::new());
+            }
+        }
+    }
+
+    let described = describe(settings, &readable, timeout, |request, names| {
+        request.describe_configs(RDKafkaResourceType::RD_KAFKA_RESOURCE_TOPIC, names)
+    });
+    Ok(described.await?.into_iter().chain(withheld).collect())
+}
+
+pub(super) async fn broker_settings(
+    settings: &KafkaClientSettings,
+    broker: i32,
+    timeout: Duration,
+) -> Result<ResourceSettings, BrokerError> {
+    let names = [broker.to_string()];
+    let brokers = describe(settings, &names, timeout, |request, names| {
+        request.describe_configs(RDKafkaResourceType::RD_KAFKA_RESOURCE_BROKER, names)
+    });
+    Ok(brokers.await?.into_values().next().unwrap_or_default())
+}
+
+/// Returns what the client may do with each topic, without trying it.
+pub(super) async fn allowed_operations(
+    settings: &KafkaClientSettings,
+    topics: &[String],
+    timeout: Duration,
+) -> Result<BTreeMap<String, TopicAccess>, BrokerError> {
+    describe(settings, topics, timeout, |request, names| {
+        request.describe_topics(names)
+    })
+    .await
+}
+
+/// A request that has an answer for each name.
+type Query<T> = fn(Request<'_>, &[String]) -> Result<BTreeMap<String, T>, AdminError>;
+
+async fn describe<T: Send + 'static>(
+    settings: &KafkaClientSettings,
+    names: &[String],
+    timeout: Duration,
+    query: Query<T>,
+) -> Result<BTreeMap<String, T>, BrokerError> {
+    // The client rejects an empty list, and a repeated name.
+    let names = Vec::from_iter(BTreeSet::from_iter(names.to_vec()));
+    if names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+
+    let settings = settings.clone();
+    run_blocking(move |is_cancelled| {
+        with_shared(&settings, timeout, is_cancelled, |connection, timeout| {
+            connection.request(timeout, is_cancelled, |request| query(request, &names))
+        })
+    })
+    .await?
+}
