@@ -89,6 +89,11 @@ fn search_until_stable(
 ) -> Result<Option<StoredValue>, ReadError> {
     const MAX_SEARCHES: usize = 4;
     let mut latest = search(operation, topic.to_owned(), key)?;
+    if latest.is_none() {
+        // A further request would wait behind the client's own for the missing topic.
+        return Ok(None);
+    }
+
     // A running instance changes the value all the time, but then any value will do.
     for _ in 1..MAX_SEARCHES {
         let previous = std::mem::replace(&mut latest, search(operation, topic.to_owned(), key)?);

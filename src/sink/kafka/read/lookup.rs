@@ -242,8 +242,10 @@ impl Operation<'_> {
             let numbers = match listed.get(topic.as_str()) {
                 Some(entry) if entry.error().is_none() => partition_numbers(entry),
                 // The listing omits the topics that the client may not describe.
-                _ => self.retry(|timeout| {
-                    let metadata = consumer.fetch_metadata(Some(topic), timeout)?;
+                _ => self.retry(|_| {
+                    // From now on, the client itself asks for a missing topic twice a second. On a
+                    // slow broker, a second attempt would wait behind ever more of those requests.
+                    let metadata = consumer.fetch_metadata(Some(topic), self.timeout)?;
                     let entry = metadata.topics().first();
                     partition_numbers(entry.ok_or_else(|| ReadError::Timeout(topic.clone()))?)
                 }),
