@@ -31,7 +31,6 @@ mod transactions;
 pub(crate) use config_topic::{ConfigRecord, ConfigTail, ConfigTopic};
 pub(crate) use driver::{
     Capabilities, CheckScope, DestinationLimit, Endpoint, NoTransactions, SinkDriver,
-    SmallerBatches,
 };
 pub use error::{BrokerError, BrokerErrorKind, SinkError};
 pub use failure::{DeliveryFailure, RetryDelay};

@@ -12,8 +12,7 @@ use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
 use super::{
-    DeliveryFailure, OffsetTopic, PositionTopic, RecordStore, Reports, SinkError, SinkProducer,
-    TransactionalSink,
+    OffsetTopic, PositionTopic, RecordStore, Reports, SinkError, SinkProducer, TransactionalSink,
 };
 use crate::model::finding::Finding;
 use crate::model::{Naming, Record, TopicName, advice};
@@ -93,9 +92,9 @@ pub(crate) trait SinkDriver: Any + fmt::Debug + Send + Sync {
         Vec::new()
     }
 
-    /// Returns a replacement for this driver if `failure` reports a batch that exceeded its topic's
-    /// limit, and smaller batches can help. Takes at most a few seconds.
-    async fn with_smaller_batches(&self, _failure: &DeliveryFailure) -> Option<SmallerBatches> {
+    /// Returns a replacement for this driver whose batches have at most `max_bytes`, unless they
+    /// are that small already. A larger record is sent alone.
+    fn with_smaller_batches(&self, _max_bytes: usize) -> Option<Arc<dyn SinkDriver>> {
         None
     }
 
@@ -231,13 +230,6 @@ pub(crate) enum DestinationLimit {
     Untested(Option<usize>),
     /// The record was rejected because of its size.
     Exceeded(Option<usize>),
-}
-
-/// A driver whose batches fit a topic's size limit.
-pub(crate) struct SmallerBatches {
-    pub(crate) driver: Arc<dyn SinkDriver>,
-    pub(crate) topic: String,
-    pub(crate) max_bytes: usize,
 }
 
 /// The reason that a sink cannot deliver exactly once, and the alternative.

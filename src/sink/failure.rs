@@ -19,6 +19,8 @@ pub struct DeliveryFailure {
     pub(super) pause: RetryDelay,
     pub(super) rank: FailureRank,
     pub(super) is_too_large: bool,
+    /// The batch size with which the next producer may succeed, if a batch was too large.
+    pub(crate) next_batch_bytes: Option<u32>,
     /// Known for a size limit, and once the failure has been traced to one record.
     pub(crate) destination: Option<String>,
 }
@@ -62,6 +64,7 @@ impl DeliveryFailure {
             rank: FailureRank::Cause,
             destination: None,
             is_too_large: false,
+            next_batch_bytes: None,
         }
     }
 
@@ -70,7 +73,7 @@ impl DeliveryFailure {
         self.is_too_large
     }
 
-    /// Returns the topic whose size limit the record's batch exceeded.
+    /// Returns the topic whose size limit the record exceeded.
     pub(super) fn size_limited_topic(&self) -> Option<&str> {
         self.destination.as_deref().filter(|_| self.is_too_large)
     }

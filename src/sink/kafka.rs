@@ -22,6 +22,7 @@ mod librdkafka;
 mod new_topic;
 mod offset_topic;
 mod options;
+mod oversized_batch;
 mod partitions;
 mod pending;
 mod pool;
@@ -70,13 +71,10 @@ async fn fetch_record_size_limit(options: &KafkaOptions, topic: &str) -> Option<
     let is_compressed = options.properties.iter().any(|(name, value)| {
         matches!(name.as_str(), "compression.type" | "compression.codec") && value.trim() != "none"
     });
-    match is_compressed {
-        true => None,
-        false => fetch_size_limit(options, topic).await,
+    if is_compressed {
+        return None;
     }
-}
 
-async fn fetch_size_limit(options: &KafkaOptions, topic: &str) -> Option<usize> {
     let client_settings = KafkaClientSettings::load(options);
     inspect::fetch_topic_setting(
         &client_settings,

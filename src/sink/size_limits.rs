@@ -102,6 +102,7 @@ mod tests {
             pause: RetryDelay::Long,
             rank: FailureRank::Cause,
             is_too_large: true,
+            next_batch_bytes: None,
             destination: Some("small".to_owned()),
         };
         let is_rejected = |limits: &SizeLimits, topic, value: &[u8]| {

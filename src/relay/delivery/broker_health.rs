@@ -127,7 +127,11 @@ impl BrokerHealth {
         if state.oldest.as_ref() != Some(event) {
             return;
         }
-        let reason = reason.or_else(|| state.reason.clone()).unwrap_or_else(|| {
+
+        // The routine replacement of the last producer does not explain why this one has stalled.
+        let previous = state.reason.clone();
+        let previous = previous.filter(|problem| problem.cause != Cause::Starting);
+        let reason = reason.or(previous).unwrap_or_else(|| {
             let detail = format!(
                 "an event for destination {} was not acknowledged within {} ms \
                  (outboxd.ready.max.unacknowledged.ms), and the broker has not reported an error",

@@ -129,7 +129,7 @@ impl SinkConnection {
 
     /// Learns the size limits that caused a failure, so that a replacement stays within them.
     pub(super) async fn learn_limits(&mut self, failure: &DeliveryFailure) {
-        limit_batch_size(&mut self.driver, failure).await;
+        limit_batch_size(&mut self.driver, failure);
         self.size_limits.learn(&*self.producer, failure).await;
     }
 
@@ -166,16 +166,11 @@ impl SinkConnection {
     }
 }
 
-/// Limits the batch size of subsequent producers to the topic's maximum if a batch was rejected as
-/// too large.
-pub(super) async fn limit_batch_size(driver: &mut Arc<dyn SinkDriver>, failure: &DeliveryFailure) {
-    if let Some(smaller) = driver.with_smaller_batches(failure).await {
-        *driver = smaller.driver;
-        tracing::warn!(
-            "Topic {} accepts batches of at most {} bytes (max.message.bytes); subsequent batches \
-             will be kept below this limit.",
-            smaller.topic,
-            smaller.max_bytes
-        );
+/// Gives subsequent producers smaller batches, if the failure asks for them.
+pub(super) fn limit_batch_size(driver: &mut Arc<dyn SinkDriver>, failure: &DeliveryFailure) {
+    if let Some(bytes) = failure.next_batch_bytes
+        && let Some(smaller) = driver.with_smaller_batches(bytes as usize)
+    {
+        *driver = smaller;
     }
 }

@@ -249,7 +249,7 @@ impl Producer {
 
         self.retire(delivery, suspects).await;
         if let Failure::Sink(SinkError::Refused(failure)) = error {
-            limit_batch_size(&mut self.driver, failure).await;
+            limit_batch_size(&mut self.driver, failure);
         }
         Some(outcome)
     }

@@ -20,6 +20,7 @@ use tracing::Span;
 
 use super::access::KafkaAuth;
 use super::auto_create::CreationErrors;
+use super::oversized_batch::OversizedBatch;
 use super::partitions::OrderedPartitioner;
 use super::throttle::Throttles;
 use super::transactions::lookups;
@@ -45,6 +46,7 @@ pub(crate) struct DeliveryContext {
     /// Whether a missing topic may be created, by the brokers or with `topic.creation.*`.
     pub(super) can_create_topics: bool,
     pub(super) creation_errors: CreationErrors,
+    pub(super) oversized_batch: OversizedBatch,
     throttles: Mutex<Throttles>,
     throttle_log_limit: Mutex<RateLimit>,
     /// Whether a record was delivered since the latest statistics, which may thus miss a throttle.
@@ -92,6 +94,7 @@ impl DeliveryContext {
             partitions: OrderedPartitioner::default(),
             can_create_topics: false,
             creation_errors: CreationErrors::default(),
+            oversized_batch: OversizedBatch::default(),
             throttles: Mutex::default(),
             throttle_log_limit: Mutex::default(),
             are_statistics_outdated: AtomicBool::default(),
@@ -295,7 +298,12 @@ impl ProducerContext<OrderedPartitioner> for DeliveryContext {
     fn delivery(&self, result: &DeliveryResult<'_>, opaque: usize) {
         let (message, offset) = match result {
             Ok(message) => (message, Ok(message.offset())),
-            Err((error, message)) => (message, Err(error)),
+            Err((error, message)) => {
+                if error.rdkafka_error_code() == Some(RDKafkaErrorCode::MessageSizeTooLarge) {
+                    self.oversized_batch.on_rejected(message);
+                }
+                (message, Err(error))
+            }
         };
         self.on_report(opaque, message.topic(), message.partition(), offset);
     }

@@ -14,10 +14,10 @@ use super::{FixedPartition, KafkaOptions, OrderedProducer, findings, inspect, se
 use crate::model::finding::Finding;
 use crate::model::{HostPort, Partitioner, Record};
 use crate::sink::{
-    BrokerError, Capabilities, CheckScope, DeliveryFailure, DestinationLimit, Endpoint,
-    NoTransactions, OffsetTopic, PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver,
-    SinkError, SinkProducer, SmallerBatches, StoredValue, TopicReader, TransactionEvidence,
-    TransactionOptions, TransactionSetupError, TransactionalProducer, TransactionalSink,
+    BrokerError, Capabilities, CheckScope, DestinationLimit, Endpoint, NoTransactions, OffsetTopic,
+    PositionTopic, ReadLimits, RecordStore, Reports, SinkDriver, SinkError, SinkProducer,
+    StoredValue, TopicReader, TransactionEvidence, TransactionOptions, TransactionSetupError,
+    TransactionalProducer, TransactionalSink,
 };
 use crate::token::Tokens;
 
@@ -80,15 +80,15 @@ impl SinkDriver for KafkaOptions {
         findings::check(self, scope).await
     }
 
-    async fn with_smaller_batches(&self, failure: &DeliveryFailure) -> Option<SmallerBatches> {
-        let topic = failure.size_limited_topic()?;
-        let max_bytes = super::fetch_size_limit(self, topic).await?;
+    fn with_smaller_batches(&self, max_bytes: usize) -> Option<Arc<dyn SinkDriver>> {
+        if settings::batch_size(self) <= max_bytes {
+            return None;
+        }
+
         let mut options = self.clone();
-        settings::limit_batch_size(&mut options, max_bytes).then(|| SmallerBatches {
-            driver: Arc::new(options),
-            topic: topic.to_owned(),
-            max_bytes,
-        })
+        let property = ("batch.size".to_owned(), max_bytes.max(1).to_string());
+        options.properties.push(property);
+        Some(Arc::new(options))
     }
 
     async fn size_limit(&self, topic: &str) -> Option<usize> {

@@ -87,6 +87,7 @@ impl DeliveryFailure {
             rank: rank(code),
             destination: None,
             is_too_large: false,
+            next_batch_bytes: None,
         }
     }
 }

@@ -10,6 +10,7 @@ use super::access::KafkaClientSettings;
 use super::auto_create::AutoCreator;
 use super::client::{KafkaClient, KafkaRecord, Rejection};
 use super::context::DeliveryContext;
+use super::oversized_batch::OversizedBatch;
 use super::partitions::OrderedPartitioner;
 use super::producer::OrderedProducer;
 use super::topics::TopicCache;
@@ -47,6 +48,7 @@ impl OrderedProducer<Librdkafka> {
 
         let auto_creator = AutoCreator::new(options);
         let mut context = DeliveryContext::new(Arc::clone(&reports), settings.auth());
+        context.oversized_batch = OversizedBatch::new(settings::batch_size(options));
         context.partitions = OrderedPartitioner::new(options.key_partitioner());
         context.can_create_topics = auto_creator.is_some();
         let producer = KafkaProducer::from_config_and_context(&config, context)

@@ -156,7 +156,8 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
             self.reports.fail_producer(failure);
         }
 
-        self.reports.terminal_failure()
+        let failure = self.reports.terminal_failure()?;
+        Some(self.client.context().oversized_batch.reinterpret(failure))
     }
 
     fn is_topic_unavailable(&self, topic: &str) -> bool {

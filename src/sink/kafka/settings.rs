@@ -55,25 +55,13 @@ const REQUIRED_SETTINGS: [(&str, &str); 8] = [
 
 /// librdkafka's default for `batch.size`.
 const DEFAULT_BATCH_SIZE: usize = 1_000_000;
-/// The bytes reserved for batch overhead in addition to the records.
-const BATCH_OVERHEAD: usize = 128;
 
-/// Reduces `batch.size` to fit a topic's size limit. Returns `true` if the setting changed.
-///
-/// The broker applies `max.message.bytes` to the entire batch, not to each record. Unlike the Java
-/// client, librdkafka does not split and resend a rejected batch.
-pub(super) fn limit_batch_size(options: &mut KafkaOptions, max_message_bytes: usize) -> bool {
-    let parse_batch_size = |(name, value): &(String, String)| {
-        (name == "batch.size").then(|| value.trim().parse::<usize>().ok())?
-    };
-    let batch_size = options.properties.iter().rev().find_map(parse_batch_size);
-    let max_batch_size = max_message_bytes.saturating_sub(BATCH_OVERHEAD).max(1);
-    let exceeds_limit = batch_size.unwrap_or(DEFAULT_BATCH_SIZE) > max_batch_size;
-    if exceeds_limit {
-        let property = ("batch.size".to_owned(), max_batch_size.to_string());
-        options.properties.push(property);
-    }
-    exceeds_limit
+/// Returns the size in bytes up to which the client combines a partition's records.
+pub(super) fn batch_size(options: &KafkaOptions) -> usize {
+    let mut properties = options.properties.iter();
+    let setting = properties.rfind(|(name, _)| name == "batch.size");
+    let bytes = setting.and_then(|(_, value)| value.trim().parse().ok());
+    bytes.unwrap_or(DEFAULT_BATCH_SIZE)
 }
 
 /// Returns whether the brokers may create a record's topic (`allow.auto.create.topics`).
@@ -175,23 +163,6 @@ mod tests {
             let config = config_with(&[("statistics.interval.ms", configured)]);
             assert_eq!(config.get("statistics.interval.ms"), Some(used));
         }
-    }
-
-    #[test]
-    fn batch_size_is_reduced_to_the_topic_limit() {
-        let mut options = KafkaOptions {
-            bootstrap_servers: "localhost:9092".to_owned(),
-            properties: Vec::new(),
-            creation: None,
-            tokens: None,
-            placement: None,
-            renewal: None,
-        };
-        assert!(!limit_batch_size(&mut options, 1_048_588));
-        assert!(limit_batch_size(&mut options, 3000));
-        assert!(!limit_batch_size(&mut options, 3000));
-        assert!(!limit_batch_size(&mut options, 5000));
-        assert_eq!(client_config(&options).get("batch.size"), Some("2872"));
     }
 
     #[test]

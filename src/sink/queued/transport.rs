@@ -114,6 +114,7 @@ pub(crate) trait Transport: Send + Sync + 'static {
             pause: RetryDelay::Long,
             rank: FailureRank::Cause,
             is_too_large,
+            next_batch_bytes: None,
             destination: is_too_large.then(|| destination.to_owned()),
         }
     }

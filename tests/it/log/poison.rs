@@ -157,18 +157,14 @@ async fn oversized_batch_is_resent_in_smaller_batches() {
         database.execute(&write).await;
         database.wait_until_confirmed().await;
     }
+
     let log = outboxd.log();
-    assert!(
-        log.contains(&format!(
-            "Topic {topic} accepts batches of at most {SIZE_LIMIT} bytes"
-        )),
-        "{log}"
-    );
-    assert_eq!(
-        log.matches("in-flight records was rejected").count(),
-        1,
-        "{log}"
-    );
+    assert!(!log.contains("event_rejected"), "{log}");
+    outboxd
+        .wait_for_error("starting", "max.message.bytes")
+        .await;
+    // Nine halvings take the default batch size below the limit.
+    assert!(outboxd.reconnects().await <= 9, "{log}");
     let first = deduplicate(numbers(&topic::read_all(kafka, &topic)));
     assert_eq!(first, (1..=1000).collect::<Vec<_>>());
     assert_eq!(
