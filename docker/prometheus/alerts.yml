@@ -422,7 +422,9 @@ groups:
             connector is retired, follow outboxd runbook decommission.
 
       - alert: OutboxdTokenExpiring
-        expr: outboxd_token_expiry_timestamp_seconds - time() < 120
+        expr: >-
+          outboxd_token_expiry_timestamp_seconds - time() < 120
+          unless outboxd_token_renewal_overdue == 0
         for: 1m
         labels: {severity: page}
         annotations:

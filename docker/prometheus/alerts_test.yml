@@ -687,17 +687,21 @@ tests:
     input_series:
       - series: 'outboxd_token_expiry_timestamp_seconds{connector="claims",for="kafka"}'
         values: '1200x30'
+      - series: 'outboxd_token_renewal_overdue{connector="claims",for="kafka"}'
+        values: '0x16 1x13'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdTokenExpiring",alertstate="firing"}
         eval_time: 22m
         exp_samples:
           - labels: 'ALERTS{alertname="OutboxdTokenExpiring",alertstate="firing",severity="page",connector="claims",for="kafka"}'
             value: 1
-  - name: "OutboxdTokenExpiring does not fire: renewed"
+  - name: "OutboxdTokenExpiring does not fire: one-minute tokens are renewed"
     interval: 1m
     input_series:
       - series: 'outboxd_token_expiry_timestamp_seconds{connector="claims",for="kafka"}'
-        values: '1200x10 3600x20'
+        values: '30+60x30'
+      - series: 'outboxd_token_renewal_overdue{connector="claims",for="kafka"}'
+        values: '0x30'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdTokenExpiring",alertstate="firing"}
         eval_time: 22m

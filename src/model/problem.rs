@@ -163,7 +163,7 @@ causes! {
     ChangesExpiring: "changes_expiring", Page, Some("change-tables");
     /// The unread part of MySQL's binlog is older than a day, or than half of its retention period.
     BinlogExpiring: "binlog_expiring", Page, Some("binlog-expiring");
-    /// A token expires within two minutes, and has not been renewed.
+    /// A token expires within two minutes, and its renewal is overdue.
     TokenExpiring: "token_expiring", Page, Some("credentials");
     /// An event in a log has been pending for a minute since its commit.
     EventsLate: "events_late", Page, Some("behind");

@@ -428,11 +428,12 @@ impl ConnectorStatus {
         *self.shared.client.lock() = Some(statistics);
     }
 
-    /// Records the expiry time of the token used for `purpose`.
+    /// Records the expiry time of the token used for `purpose`. Repeated calls show whether it is
+    /// renewed in time.
     pub fn record_token_expiry(&self, purpose: &'static str, expiry: SystemTime) {
         let StatusInner { info, registry, .. } = &*self.shared;
-        ConnectorMetrics::record_token_expiry(registry, &info.name, purpose, expiry);
-        self.verdict_state().token_expiries.insert(purpose, expiry);
+        let is_overdue = self.verdict_state().tokens.observe(purpose, expiry);
+        ConnectorMetrics::record_token_expiry(registry, &info.name, purpose, expiry, is_overdue);
     }
 
     /// Records events that are confirmed, marked or left out without being sent (rule R18).

@@ -29,7 +29,7 @@ use debezium::DebeziumMetrics;
 pub(super) use merge::merge;
 use names::{
     BUILD_INFO, ERRORS, EVENTS_DELIVERED, INTERRUPTED_SECONDS, INTERRUPTIONS, PROBLEM,
-    TOKEN_EXPIRY, UNSENT_EVENTS,
+    TOKEN_EXPIRY, TOKEN_OVERDUE, UNSENT_EVENTS,
 };
 pub use polling::QueueMetrics;
 pub(super) use polling::TableBacklog;
@@ -328,15 +328,18 @@ slot: SlotMetrics::register(name),
         with_local_recorder(&registry.recorder, || client.update(statistics));
     }
 
-    /// Records the expiry time of the token used for `purpose`.
+    /// Records the expiry time of the token used for `purpose`, and whether its renewal is overdue.
     pub(super) fn record_token_expiry(
         registry: &Metrics,
         connector: &str,
         purpose: &'static str,
         expiry: SystemTime,
+        is_overdue: bool,
     ) {
         let connector = connector.to_owned();
         with_local_recorder(&registry.recorder, || {
+            gauge!(TOKEN_OVERDUE, "connector" => connector.clone(), "for" => purpose)
+                .set(f64::from(is_overdue));
             gauge!(TOKEN_EXPIRY, "connector" => connector, "for" => purpose)
                 .set(unix_seconds(expiry));
         });

@@ -6,9 +6,10 @@
 mod history;
 mod risks;
 mod slot;
+mod tokens;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,7 @@ use crate::clock;
 use crate::model::{Cause, MAX_LISTED_NAMES, Problem, ProblemSeverity};
 use history::ProblemHistory;
 pub(super) use slot::describe_retention;
+use tokens::TokenWatch;
 
 /// The time after which a start without a snapshot is no longer expected to complete by itself.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -45,8 +47,7 @@ pub(super) struct VerdictState {
     replica_difference: RolloutProblem,
     /// The reason why the database server receives no events.
     standstill: Option<Problem>,
-    /// The expiry time of each token, by purpose.
-    pub(super) token_expiries: BTreeMap<&'static str, SystemTime>,
+    pub(super) tokens: TokenWatch,
     history: ProblemHistory,
 }
 
@@ -171,7 +172,7 @@ impl ConnectorStatus {
         let mut others = self.measured_problems(now);
         let mut stoppage = self.stoppage(now);
         let mut state = self.verdict_state();
-        others.extend(risks::expiring_tokens(&state.token_expiries));
+        others.extend(state.tokens.problems());
         others.extend(state.rollout_problems(now).into_iter().flatten());
         others.extend(state.standstill.clone());
         for (cause, details) in &state.standing {

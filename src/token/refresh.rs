@@ -208,7 +208,8 @@ fn refresh_loop(inner: &Weak<TokensInner>, requests: &mpsc::Receiver<()>) {
                     );
                 }
                 failures = 0;
-                delay = Some(refresh_delay(&token));
+                let previous = inner.state.borrow().token.clone();
+                delay = Some(refresh_delay(&token, previous.as_deref()));
                 let token = Arc::new(token);
                 inner.state.send_modify(|state| {
                     state.token = Some(token);
@@ -241,12 +242,20 @@ fn retry_backoff(failures: u32) -> Duration {
 /// Returns the refresh delay: 60% to 75% of the token's lifetime, with jitter so that processes do
 /// not all refresh together. The new token must be ready when the Kafka client requests it at 80%
 /// (librdkafka, `rd_kafka_oauthbearer_set_token`).
-fn refresh_delay(token: &Token) -> Duration {
+///
+/// A file or a cache can return the `previous` token again. It is then read more often, so that its
+/// next token is found before the renewal is overdue.
+fn refresh_delay(token: &Token, previous: Option<&Token>) -> Duration {
+    let is_unchanged = previous.is_some_and(|previous| previous.expires == token.expires);
+    let share = if is_unchanged {
+        0.2
+    } else {
+        0.6 + fastrand::f64() * 0.15
+    };
+
     let remaining = token.expires.duration_since(SystemTime::now());
-    remaining
-        .unwrap_or_default()
-        .mul_f64(0.6 + fastrand::f64() * 0.15)
-        .max(INITIAL_BACKOFF)
+    let delay = remaining.unwrap_or_default().mul_f64(share);
+    delay.max(INITIAL_BACKOFF)
 }
 
 #[cfg(test)]
@@ -298,10 +307,11 @@ mod tests {
     fn token_is_refreshed_before_expiry_with_jitter() {
         let hour = Duration::from_secs(3600);
         let token = Token::new("x", &[SystemTime::now() + hour], hour);
-        let delays: Vec<Duration> = (0..100).map(|_| refresh_delay(&token)).collect();
+        let delays: Vec<Duration> = (0..100).map(|_| refresh_delay(&token, None)).collect();
         let (min, max) = (delays.iter().min(), delays.iter().max());
         assert!(min.is_some_and(|min| *min > hour.mul_f64(0.59)));
         assert!(max.is_some_and(|max| *max < hour.mul_f64(0.76)));
         assert!(min.zip(max).is_some_and(|(min, max)| *max > *min * 11 / 10));
+        assert!(refresh_delay(&token, Some(&token)) < hour / 4);
     }
 }

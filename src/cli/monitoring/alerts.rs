@@ -61,7 +61,11 @@ const LIMITS: [Limit; 16] = [
         "500000000",
         "age of the slot's catalog_xmin, in transactions",
     ),
-    limit("token", "120", "remaining token lifetime, in seconds"),
+    limit(
+        "token",
+        "120",
+        "time left to a token whose renewal is overdue, in seconds",
+    ),
     limit(
         "table-lag",
         "60",

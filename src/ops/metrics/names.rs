@@ -318,6 +318,8 @@ metrics! {
         names {
             /// The label is `for`. Exported only with token authentication.
             TOKEN_EXPIRY = gauge("outboxd_token_expiry_timestamp_seconds", Unit::Seconds, "Unix time at which the current token expires, by purpose: kafka, database");
+            /// The label is `for`. Exported only with token authentication.
+            TOKEN_OVERDUE = gauge("outboxd_token_renewal_overdue", Unit::Count, "1 if the current token has less than 15% of its lifetime left, and should have been renewed");
             /// They are `version`, `commit` and `librdkafka` (the library's version).
             BUILD_INFO = gauge("outboxd_build_info", Unit::Count, "Always 1; the labels contain the version and build information");
         }

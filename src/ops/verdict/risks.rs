@@ -1,16 +1,12 @@
-//! The problems of polled tables, change logs and tokens. The limits are the defaults of
-//! `outboxd alerts`.
+//! The problems of polled tables and change logs. The limits are the defaults of `outboxd alerts`.
 
-use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use crate::clock;
 use crate::model::{CaptureView, Cause, MAX_LISTED_NAMES, Problem, format_age};
 use crate::ops::metrics::TableBacklog;
 
 const MAX_CAPTURE_AGE_SECONDS: u64 = 900;
 const MAX_CHANGES_LAG_SECONDS: u64 = 86_400;
-const MIN_TOKEN_LIFETIME: Duration = Duration::from_secs(120);
 
 /// Returns the most urgent problems of the tables.
 pub(super) fn of_tables(tables: &[(String, TableBacklog)]) -> Vec<Problem> {
@@ -79,17 +75,4 @@ pub(super) fn of_binlog(binlog: CaptureView) -> Option<Problem> {
 fn is_expiring(log: CaptureView) -> bool {
     let limit = log.retention.map_or(u64::MAX, |seconds| seconds / 2);
     log.lag > limit.min(MAX_CHANGES_LAG_SECONDS)
-}
-
-pub(super) fn expiring_tokens(
-    expiries: &BTreeMap<&'static str, SystemTime>,
-) -> impl Iterator<Item = Problem> {
-    let deadline = clock::wall_time() + MIN_TOKEN_LIFETIME;
-    let expiring = expiries.iter().filter(move |(_, at)| **at < deadline);
-    expiring.map(|(purpose, _)| {
-        let detail = format!(
-            "The {purpose} token is about to expire, or has expired, and has not been renewed; look for token errors in the log."
-        );
-        Problem::new(Cause::TokenExpiring, detail)
-    })
 }

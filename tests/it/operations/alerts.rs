@@ -296,7 +296,7 @@ async fn unmonitored_slot_and_expiring_token_fire_alerts() {
     let postgres = DedicatedPostgres::start();
     let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
     let token = scratch_dir("token").join("file");
-    let content = r#"{"token": "postgres", "expires_in": 3600}"#;
+    let content = r#"{"token": "postgres", "expires_in": 3}"#;
     std::fs::write(&token, content).expect("write the token");
     database
         .execute("CREATE ROLE relay SUPERUSER LOGIN PASSWORD 'postgres'")
@@ -310,10 +310,11 @@ async fn unmonitored_slot_and_expiring_token_fire_alerts() {
         token.to_str().expect("a UTF-8 path"),
     );
     let outboxd = setup.start().await;
-    // Equivalent to a token that expires in two minutes under the default limit.
-    let rules = shortened_rules(&["token=3600"]);
+    std::fs::remove_file(&token).expect("remove the token");
+    let rules = shortened_rules(&[]);
     let prometheus = Prometheus::start(&outboxd.wait_for_http_address().await, &rules).await;
     wait_for_alerts(&prometheus, &["OutboxdTokenExpiring"]).await;
+    std::fs::write(&token, content).expect("restore the token");
 
     postgres.set_hba_rules(&["host all relay all reject"]).await;
     let terminate_sessions = "SELECT count(pg_terminate_backend(pid))::text FROM pg_stat_activity

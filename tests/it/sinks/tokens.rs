@@ -135,8 +135,14 @@ async fn tokens_renew_under_load_and_delivery_resumes_after_expiry() {
     assert_eq!(warnings[startup_warnings..], [""; 0]);
     let expiry = r#"outboxd_token_expiry_timestamp_seconds,for="kafka""#;
     assert!(outboxd.metric(expiry).await > Some(1e9));
+    eventually("a short-lived token is no problem", async || {
+        let problem = outboxd.find_problem("token_expiring").await;
+        problem.is_none().then_some(())
+    })
+    .await;
 
     tokens.set_down(true);
+    outboxd.wait_for_cause("token_expiring").await;
     // The broker closes connections whose token has expired.
     let output = outboxd.wait_for_ready_status(503).await;
     println!("no token: {output}");
