@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::Duration;
 
 use secrecy::SecretString;
+
+use super::Renewal;
 
 /// The Avro converters of a connector.
 #[derive(Debug, Clone, Default)]
@@ -108,7 +111,13 @@ pub(crate) struct RegistryOptions {
     pub(crate) identity: Option<ClientIdentity>,
     /// The URL of an HTTP proxy. `None` follows the environment.
     pub(crate) proxy: Option<String>,
+    /// Reloads the headers and certificates from their files.
+    pub(crate) renewal: Option<Renewal<RegistryOptions>>,
 }
+
+// Released types that contain a converter have these traits. A reload changes no state.
+impl UnwindSafe for RegistryOptions {}
+impl RefUnwindSafe for RegistryOptions {}
 
 impl fmt::Display for RegistryOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -28,8 +28,11 @@ pub(super) struct HttpClient {
 type Body<'b> = (&'b [(&'b str, &'b str)], &'b str);
 
 impl HttpClient {
+    /// Creates a client with the credentials and certificates that their files have now.
     pub(super) fn new(options: &RegistryOptions) -> Self {
-        let tls_config = tls_config(options);
+        let options = reload(options).unwrap_or_else(|| options.clone());
+
+        let tls_config = tls_config(&options);
         let agent = |url: &String| {
             let proxy = match &options.proxy {
                 Some(proxy) => Proxy::new(proxy).ok(),
@@ -46,7 +49,7 @@ impl HttpClient {
         };
         Self {
             agents: options.urls.iter().map(agent).collect(),
-            options: options.clone(),
+            options,
         }
     }
 
@@ -117,6 +120,17 @@ impl HttpClient {
         let body = response.body_mut().with_config().limit(MAX_RESPONSE_BYTES);
         Ok((status, body.lossy_utf8(true).read_to_string()?))
     }
+}
+
+/// Returns `None` if a file cannot be read, because the first credentials may still be valid.
+fn reload(options: &RegistryOptions) -> Option<RegistryOptions> {
+    let current = options.renewal.as_ref()?.read(options);
+    let current = current.inspect_err(|reason| {
+        tracing::warn!(
+            "Cannot reload the credentials for {options}: {reason}. Using those loaded at startup."
+        );
+    });
+    current.ok()
 }
 
 fn tls_config(options: &RegistryOptions) -> TlsConfig {

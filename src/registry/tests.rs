@@ -48,6 +48,7 @@ fn request((api, urls): (RegistryApi, &[&str]), selection: SchemaSelection) -> S
             trusted: None,
             identity: None,
             proxy: None,
+            renewal: None,
         },
         subjects: SubjectNaming {
             strategy: SubjectStrategy::TopicAndPart,

@@ -13,9 +13,10 @@ use std::sync::Arc;
 use super::ConfigReader;
 use crate::config::options::avro::{DELEGATE, Vendor};
 use crate::config::raw::effect::avro_vendor;
+use crate::config::reload::ReloadableConfig;
 use crate::convert::ConverterError;
 use crate::convert::avro::AvroEncodingOptions;
-use crate::model::{AvroConverter, AvroConverters};
+use crate::model::{AvroConverter, AvroConverters, RegistryOptions, Renewal};
 use reader::ConverterReader;
 
 /// Resolves the Avro converters, if there are any.
@@ -27,9 +28,28 @@ pub(super) fn converters(reader: &mut ConfigReader<'_>) -> Option<AvroConverters
         reader.warning("key.converter", message, "use StringConverter for keys");
     }
     Some(AvroConverters {
-        key: key?,
-        value: value?,
+        key: key?.map(|converter| with_renewal(reader, converter)),
+        value: value?.map(|converter| with_renewal(reader, converter)),
     })
+}
+
+/// Lets a converter reload its credentials and certificates.
+fn with_renewal(reader: &ConfigReader<'_>, mut resolved: AvroConverter) -> Arc<AvroConverter> {
+    let snapshot = ReloadableConfig::new(reader.raw(), |key| key.contains(".converter."));
+    let role = resolved.part();
+
+    resolved.registry.renewal = Some(Renewal::new(move |previous: &RegistryOptions| {
+        let current = snapshot.read(|reader| converter(reader, role)?)?.registry;
+        // The cached schema IDs belong to one registry, and the new credentials to another.
+        if current.urls != previous.urls {
+            return Err("its URL has changed, which needs a restart".to_owned());
+        }
+        Ok(RegistryOptions {
+            current: Arc::clone(&previous.current),
+            ..current
+        })
+    }));
+    Arc::new(resolved)
 }
 
 /// Returns the key that names the converter for values other than bytes: the delegate's, if
@@ -46,7 +66,7 @@ pub(super) fn effective_key(reader: &ConfigReader<'_>, key: &str) -> String {
 }
 
 /// Returns `Some(None)` if the role does not use Avro.
-fn converter(reader: &mut ConfigReader<'_>, role: &str) -> Option<Option<Arc<AvroConverter>>> {
+fn converter(reader: &mut ConfigReader<'_>, role: &str) -> Option<Option<AvroConverter>> {
     let prefix = effective_key(reader, &format!("{role}.converter"));
     let Some(vendor) = avro_vendor(reader.raw(), &prefix) else {
         return Some(None);
@@ -61,7 +81,7 @@ fn converter(reader: &mut ConfigReader<'_>, role: &str) -> Option<Option<Arc<Avr
         Vendor::Apicurio => apicurio::converter(reader),
     }?;
     match AvroEncodingOptions::of(&converter) {
-        Ok(_) => Some(Some(Arc::new(converter))),
+        Ok(_) => Some(Some(converter)),
         Err(error) => {
             let key = match error {
                 ConverterError::Property { property, .. } => reader.key(property),

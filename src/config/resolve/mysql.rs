@@ -56,7 +56,8 @@ pub(super) fn options(reader: &mut ConfigReader<'_>, is_polled: bool) -> Option<
     let snapshot = ReloadableConfig::new(reader.raw(), |key| {
         key.starts_with("database.") || key.starts_with("outboxd.database.")
     });
-    let can_change = snapshot.can_change();
+    let has_stores = login.tls.ca.is_some() || login.tls.identity.is_some();
+    let can_change = has_stores || snapshot.can_change();
     Some(MySqlOptions {
         host: login.address.host,
         port: login.address.port,

@@ -295,6 +295,29 @@ fn key_stores_are_read_and_need_a_key() {
 }
 
 #[test]
+fn replaced_store_is_reloaded() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, CERTIFICATE).unwrap();
+    let fixture = binlog(&[
+        ("database.password", "constant"),
+        ("database.ssl.mode", "verify_ca"),
+        ("database.ssl.truststore", file.path().to_str().unwrap()),
+    ]);
+    let options = settings(&fixture).source;
+
+    std::fs::write(
+        &file,
+        include_str!("../../../tests/config/stores/authorities.pem"),
+    )
+    .unwrap();
+    let renewed = options.renewal.as_ref().unwrap().read(&options).unwrap();
+    let Some(crate::tls::Pem::Text(trusted)) = renewed.tls.ca else {
+        panic!("there is no trust store");
+    };
+    assert!(trusted.expose_secret().matches("BEGIN").count() > 1);
+}
+
+#[test]
 fn password_from_a_file_is_reloaded() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "password=old").unwrap();

@@ -79,6 +79,7 @@ fn avro_record_and_its_subject_take_the_new_name() {
                 trusted: None,
                 identity: None,
                 proxy: None,
+                renewal: None,
             },
             subjects: SubjectNaming {
                 strategy: SubjectStrategy::Record,

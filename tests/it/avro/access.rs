@@ -1,8 +1,5 @@
 //! Basic authentication and TLS, which a gateway adds to the real registry.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_openssl::SslStream;
@@ -11,30 +8,26 @@ use super::{claim_records, use_avro};
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::registry::{APICURIO_CONVERTER, APICURIO_PATH, CONFLUENT_PATH, SchemaRegistry};
-use crate::support::services::Services;
+use crate::support::services::{Services, scratch_dir};
 use crate::support::tls_gateway::{self, certificate_file};
 
 const PASSWORD: &str = "s3cr:et";
 /// `relay:s3cr:et` in base64.
 const AUTHORIZATION: &str = "Basic cmVsYXk6czNjcjpldA==";
 
-/// Starts a gateway that requires a client certificate and a user, once that user exists.
-async fn start_gateway(has_user: Arc<AtomicBool>) -> String {
+/// Starts a gateway that requires a client certificate and a user.
+async fn start_gateway() -> String {
     let target = SchemaRegistry::shared().address().to_owned();
-    let serve = move |client| forward(client, target.clone(), has_user.load(Ordering::Relaxed));
+    let serve = move |client| forward(client, target.clone());
     tls_gateway::start(serve).await
 }
 
-async fn forward(
-    mut client: SslStream<TcpStream>,
-    target: String,
-    has_user: bool,
-) -> std::io::Result<()> {
+async fn forward(mut client: SslStream<TcpStream>, target: String) -> std::io::Result<()> {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(client.read_u8().await?);
     }
-    if !has_user || !String::from_utf8_lossy(&head).contains(AUTHORIZATION) {
+    if !String::from_utf8_lossy(&head).contains(AUTHORIZATION) {
         client
             .write_all(b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n")
             .await?;
@@ -48,9 +41,14 @@ async fn forward(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_are_verified_and_denied_access_is_not_poison() {
-    let has_user = Arc::new(AtomicBool::new(false));
-    let url = start_gateway(Arc::clone(&has_user)).await;
+async fn denied_access_is_not_poison_and_ends_with_rotated_files() {
+    let url = start_gateway().await;
+    let secrets = scratch_dir("secrets");
+    std::fs::write(secrets.join("password"), "outdated").unwrap();
+    let password = format!("${{dir:{}:password}}", secrets.display());
+    let trust_store = secrets.join("trusted.pem");
+    std::fs::copy(certificate_file("other-ca.pem"), &trust_store).unwrap();
+
     let database = TestDatabase::with_outbox(Services::shared()).await;
     let mut setup = Setup::new(&database);
     setup.set("outboxd.poison.policy", "dead-letter");
@@ -62,7 +60,7 @@ async fn certificates_are_verified_and_denied_access_is_not_poison() {
         ("url", format!("{url}{APICURIO_PATH}")),
         ("auto-register", "true".to_owned()),
         ("auth.username", "relay".to_owned()),
-        ("auth.password", PASSWORD.to_owned()),
+        ("auth.password", password.clone()),
         ("tls.truststore.location", certificate_file("ca.pem")),
         ("tls.client-certificate", certificate_file("client.pem")),
         ("tls.client-key", certificate_file("client.key")),
@@ -71,10 +69,10 @@ async fn certificates_are_verified_and_denied_access_is_not_poison() {
     }
     for (name, value) in [
         ("basic.auth.credentials.source", "USER_INFO".to_owned()),
-        ("basic.auth.user.info", format!("relay:{PASSWORD}")),
+        ("basic.auth.user.info", format!("relay:{password}")),
         (
             "schema.registry.ssl.truststore.location",
-            certificate_file("other-ca.pem"),
+            trust_store.display().to_string(),
         ),
         (
             "schema.registry.ssl.keystore.certificate.chain",
@@ -93,16 +91,16 @@ async fn certificates_are_verified_and_denied_access_is_not_poison() {
     ];
     setup.run_command("check", &[]).assert_exit(1, &findings);
 
-    setup.set(
-        "value.converter.schema.registry.ssl.truststore.location",
-        &certificate_file("ca.pem"),
-    );
     let outboxd = setup.start().await;
     database.insert_event("CLM-1", r#"{"n":1}"#).await;
     outboxd
         .wait_for_problem("registry_unavailable", "denied access (HTTP 401)")
         .await;
-    has_user.store(true, Ordering::Relaxed);
+    std::fs::write(secrets.join("password"), PASSWORD).unwrap();
+    outboxd
+        .wait_for_problem("registry_unavailable", "TLS with")
+        .await;
+    std::fs::copy(certificate_file("ca.pem"), &trust_store).unwrap();
     database.wait_until_confirmed().await;
     assert_eq!(claim_records(&database).len(), 1);
     assert_eq!(

@@ -233,6 +233,7 @@ fn registry(reader: &mut ConverterReader<'_, '_>, is_version_3: bool) -> Option<
         trusted,
         identity,
         proxy: proxy?,
+        renewal: None,
     })
 }
 

@@ -132,6 +132,7 @@ fn registry(reader: &mut ConverterReader<'_, '_>) -> Option<RegistryOptions> {
         trusted,
         identity,
         proxy: proxy?,
+        renewal: None,
     })
 }
 
