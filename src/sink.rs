@@ -41,7 +41,7 @@ pub use kafka::{
 };
 pub(crate) use offset_topic::OffsetTopic;
 pub(crate) use preview::MessagePreview;
-pub(crate) use probe::{Silence, SinkProbe};
+pub(crate) use probe::{Credentials, Silence, SinkProbe};
 pub(crate) use probe_schedule::ProbeSchedule;
 pub(crate) use producer::SinkProducer;
 pub use records::{ConsumedRecord, TimeWindow};

@@ -19,6 +19,7 @@
 //! - `blockers` names the event that others wait for, and skips it on request.
 //! - `schemas` requests and remembers schema IDs.
 //! - `broker_watch` probes the brokers, and `broker_health` holds the result.
+//! - `replacement` decides when a producer that has not failed is replaced.
 //! - `monitoring` publishes the progress, with `batches`, `spans` and `unroutable`.
 //!
 //! Around a delivery:
@@ -48,6 +49,7 @@ mod lifecycle;
 mod limits;
 mod monitoring;
 mod producer;
+mod replacement;
 mod report_wait;
 pub(super) mod resume;
 pub(super) mod schemas;
@@ -78,6 +80,7 @@ use gather::Gathering;
 use high_water::HighWaterMark;
 use isolation::{Isolation, RowPosition};
 use monitoring::Monitoring;
+use replacement::ReplacementRule;
 use report_wait::ReportWait;
 use resume::ResumeHistory;
 use schemas::Schemas;
@@ -115,6 +118,7 @@ pub(super) struct Delivery {
     blockers: Blockers,
     pub(super) schemas: Schemas,
     broker_health: BrokerHealth,
+    replacement: ReplacementRule,
 
     pub(super) monitoring: Monitoring,
     /// The connector's shared state, through which new limits and orders to skip arrive.

@@ -58,8 +58,29 @@ enum Refusal {
 
 type DelayedRequest = Box<dyn Fn(&mut Broker) + Send>;
 
+/// The versions of the Kafka clients' password.
+#[derive(Default)]
+pub(super) struct Passwords {
+    pub(super) in_file: u32,
+    pub(super) oldest_accepted: u32,
+    pub(super) newest_accepted: u32,
+}
+
+impl Passwords {
+    fn accepts(&self, version: u32) -> bool {
+        (self.oldest_accepted..=self.newest_accepted).contains(&version)
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Broker {
+    pub(super) passwords: Passwords,
+    /// The number of Kafka clients that have been opened.
+    pub(super) clients: usize,
+    /// The clients up to this number send nothing to partition 0.
+    pub(super) last_stuck_client: usize,
+    /// The time that each request with Kafka's records takes, for no reason that a client can see.
+    pub(super) hidden_delay: Option<Duration>,
     pub(super) down_until: Option<Instant>,
     pub(super) offsets_down_until: Option<Instant>,
     pub(super) throttled_until: Option<Instant>,
@@ -90,6 +111,11 @@ fn is_before(end: Option<Instant>) -> bool {
 }
 
 impl Broker {
+    /// Makes all existing Kafka clients stuck for good.
+    pub(super) const fn strand_clients(&mut self) {
+        self.last_stuck_client = self.clients;
+    }
+
     fn new_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id

@@ -67,6 +67,10 @@ faults! {
     /// Only the offsets topic is unavailable.
     StoreOutage: Incident,
     Throttling: Incident,
+    /// The Kafka clients that exist never again send to one partition, although a new one can.
+    StuckProducer: Incident,
+    /// The password changes in its file, and the broker accepts both the old and the new one.
+    NewCredentials: Incident,
     MissingTopic: Incident,
     /// An exchange returns the events of one key.
     MissingBinding: Incident,

@@ -32,6 +32,12 @@ impl Scenario {
             Fault::BrokerOutage => self.broker.lock().down_until = Some(end),
             Fault::StoreOutage => self.broker.lock().offsets_down_until = Some(end),
             Fault::Throttling => self.broker.lock().throttled_until = Some(end),
+            Fault::StuckProducer => return self.broker.lock().strand_clients(),
+            Fault::NewCredentials => {
+                let passwords = &mut self.broker.lock().passwords;
+                passwords.in_file += 1;
+                passwords.newest_accepted += 1;
+            }
             Fault::MissingTopic => {
                 let topic = ROUTES[fastrand::usize(..ROUTES.len())].to_owned();
                 self.broker.lock().missing_until.insert(topic, end);

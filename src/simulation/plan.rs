@@ -118,6 +118,7 @@ fn can_occur(fault: Fault, options: Options) -> bool {
             options.is_polled()
         }
         Fault::StalePosition | Fault::LostPosition => !options.is_polled(),
+        Fault::StuckProducer | Fault::NewCredentials => options.sink != Sink::Queued,
         Fault::StoreOutage => options.has_offsets_topic,
         Fault::NewOwner => options.has_second_store(),
         Fault::MissingBinding => options.sink == Sink::Queued && options.has_exchanges,
@@ -150,6 +151,8 @@ fn choose_faults(rng: &mut Rng, options: Options) -> BTreeSet<Fault> {
             _ if is_favoured => 0.6,
             // A new slot ends whatever the old one was in the middle of.
             Fault::NewSlotName | Fault::LostSlot => share / 4.0,
+            // These two take long to have an effect.
+            Fault::StuckProducer | Fault::NewCredentials => share / 4.0,
             _ => share,
         };
         can_occur(*fault, options) && rng.f32() < probability
@@ -255,7 +258,7 @@ impl Plan {
                 Kind::Incident => {
                     let max_count = match fault {
                         Fault::RowUpdate | Fault::RowReset | Fault::RefusedWrite => 8,
-                        Fault::NewSlotName => 1,
+                        Fault::NewSlotName | Fault::StuckProducer => 1,
                         _ => 3,
                     };
                     for _ in 0..rng.usize(1..=max_count) {

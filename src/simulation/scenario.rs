@@ -114,6 +114,7 @@ pub(super) fn harmless_faults(options: Options) -> Vec<Vec<Fault>> {
             delayed,
             BrokerOutage,
             Throttling,
+            NewCredentials,
         ]);
     }
     if options.source == Source::Wal && options.replicas == 1 {

@@ -15,6 +15,7 @@ mod pacing;
 mod poison;
 mod progress;
 mod renames;
+mod replacement;
 mod restarts;
 mod row_failures;
 mod script;

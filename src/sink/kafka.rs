@@ -41,6 +41,7 @@ mod tests;
 mod throttle;
 mod topics;
 mod transactions;
+mod trial;
 
 use std::time::Duration;
 

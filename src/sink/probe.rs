@@ -41,14 +41,44 @@ pub(crate) trait SinkProbe: Send + Sync {
         false
     }
 
-    /// Checks whether a new client can reach the brokers, if an existing one can lose track of them
-    /// permanently. May take slightly longer than `timeout`.
+    /// Checks whether a new client can reach the brokers, which tells a throttled connection from an
+    /// outage. May take slightly longer than `timeout`.
     async fn is_reachable_with_new_client(&self, _timeout: Duration) -> bool {
         false
     }
 
-    /// Fails the producer so that it is replaced. Used when only a new client can reach the brokers.
-    fn abandon_producer(&self) {}
+    /// Returns whether a broker throttles the producer, or has yet to answer a request that the
+    /// producer will retry by itself. Such a producer is not replaced. Must answer from memory.
+    fn is_broker_busy(&self) -> bool {
+        matches!(self.explain_silence(), Silence::Throttled(_))
+    }
+
+    /// Checks that a new client logs in, and that nothing known would keep it from writing to `topic`.
+    /// `true` can cause records to be sent again, so an outage or a doubt is `false`. Takes at most a
+    /// small multiple of `timeout`.
+    async fn could_new_producer_deliver(&self, _topic: Option<&str>, _timeout: Duration) -> bool {
+        false
+    }
+
+    /// Reads the credentials again, and tests them with a new client if they are not the producer's.
+    /// `topic` is that of the oldest record in flight. A producer that reads them for each of its
+    /// connections needs no such check.
+    async fn check_credentials(&self, _topic: Option<&str>, _timeout: Duration) -> Credentials {
+        Credentials::Unchanged
+    }
+}
+
+/// The credentials that a new producer would use, compared with those of the current one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Credentials {
+    Unchanged,
+    /// They differ, and do not work for this reason.
+    Unproved(String),
+    /// They differ, and work.
+    Proved {
+        /// Whether a broker has refused the producer's, so that it may never finish its records.
+        are_old_rejected: bool,
+    },
 }
 
 /// What the producer knows about a check that no broker responded to.

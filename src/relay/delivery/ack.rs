@@ -236,6 +236,11 @@ impl<P: Copy + Default + Ord> AckWindow<P> {
         self.first - self.unconfirmed_from
     }
 
+    /// Returns the number of events that are no longer in flight.
+    pub(super) const fn acknowledged(&self) -> u64 {
+        self.first
+    }
+
     /// Returns the total size of the events in flight, in bytes.
     pub const fn in_flight_bytes(&self) -> usize {
         self.bytes

@@ -28,23 +28,14 @@ const FIRST_INTERVAL: Duration = Duration::from_millis(30);
 const COSTLY_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for a probe.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The time after which a producer is abandoned if it cannot reach brokers that a new client can
-/// reach: three times the client's maximum reconnect backoff.
-const STUCK_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Probes the brokers every few seconds, so that an outage is detected even with no records to
 /// send, and determines why an event is stalled (rule R10). Runs until dropped.
-///
-/// A client can lose its brokers permanently: if a broker that has just restarted or was briefly
-/// fenced returns an empty broker list, the client discards all known brokers (librdkafka 2.10 to
-/// 2.13, issue 5301).
 pub(crate) async fn watch_brokers(probe: Arc<dyn SinkProbe>, health: BrokerHealth) {
     let mut schedule = ProbeSchedule::new(health.ack_timeout());
     loop {
         let started = Instant::now();
-        let observation = observe(&*probe).await;
-        let is_lost = matches!(observation, Observation::Lost(_));
-        match observation {
+        match observe(&*probe).await {
             Observation::Responsive => diagnose_stall(&*probe, &health).await,
             // Throttling is a problem only once it makes an event overdue.
             Observation::Throttled(reason) => match health.overdue() {
@@ -54,13 +45,7 @@ pub(crate) async fn watch_brokers(probe: Arc<dyn SinkProbe>, health: BrokerHealt
                 None => health.on_reachable(),
             },
             Observation::Undetermined => {}
-            Observation::Unresponsive(reason) | Observation::Lost(reason) => {
-                health.set_reason(reason);
-            }
-        }
-        if schedule.is_stuck(is_lost) {
-            probe.abandon_producer();
-            return;
+            Observation::Unresponsive(reason) => health.set_reason(reason),
         }
         schedule.wait(started, probe.is_costly()).await;
     }
@@ -73,10 +58,7 @@ enum Observation {
     Throttled(String),
     /// The brokers are running, and a later probe will tell why they did not respond.
     Undetermined,
-    /// No broker responded, and a new producer would not help or would cause duplicates.
     Unresponsive(Problem),
-    /// Only a new client can reach the brokers.
-    Lost(Problem),
 }
 
 async fn observe(probe: &dyn SinkProbe) -> Observation {
@@ -84,9 +66,9 @@ async fn observe(probe: &dyn SinkProbe) -> Observation {
         return Observation::Responsive;
     };
     let silence = probe.explain_silence();
-    // A broker that has announced a throttle is running, so no new client is needed.
-    let is_reachable = matches!(silence, Silence::Throttled(_))
-        || probe.is_reachable_with_new_client(PROBE_TIMEOUT).await;
+    // In these two cases, a new client would not change the result.
+    let is_reachable = !matches!(silence, Silence::Throttled(_) | Silence::Unexplained)
+        && probe.is_reachable_with_new_client(PROBE_TIMEOUT).await;
     interpret_silence(reason, silence, is_reachable)
 }
 
@@ -108,14 +90,13 @@ fn interpret_silence(
             ),
             ..reason
         }),
-        Silence::Unexplained => Observation::Lost(reason),
+        Silence::Unexplained => Observation::Unresponsive(reason),
     }
 }
 
 /// The timers of [`watch_brokers`].
 struct ProbeSchedule {
     intervals: ExponentialBackoff,
-    lost_since: Option<Instant>,
 }
 
 impl ProbeSchedule {
@@ -124,18 +105,7 @@ impl ProbeSchedule {
         let max_interval = ack_timeout.min(scale_interval(INTERVAL)).max(MIN_INTERVAL);
         Self {
             intervals: ExponentialBackoff::new(FIRST_INTERVAL, max_interval),
-            lost_since: None,
         }
-    }
-
-    /// Records whether only a new client can reach the brokers. Returns true once this has lasted
-    /// too long.
-    fn is_stuck(&mut self, is_lost: bool) -> bool {
-        if !is_lost {
-            self.lost_since = None;
-            return false;
-        }
-        self.lost_since.get_or_insert_with(Instant::now).elapsed() >= STUCK_TIMEOUT
     }
 
     /// Waits until the next probe is due, counted from the start of the last one.
@@ -164,8 +134,6 @@ async fn diagnose_stall(probe: &dyn SinkProbe, health: &BrokerHealth) {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::advance;
-
     use super::*;
 
     /// Returns the first ten delays between probes, in milliseconds.
@@ -197,22 +165,9 @@ mod tests {
         assert_eq!(probe_delays(1000, true).await, [10_000; 10]);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn producer_is_stuck_after_thirty_seconds_without_brokers() {
-        let mut schedule = ProbeSchedule::new(INTERVAL);
-        assert!(!schedule.is_stuck(true));
-        advance(Duration::from_secs(20)).await;
-        assert!(!schedule.is_stuck(false));
-        assert!(!schedule.is_stuck(true));
-        advance(Duration::from_millis(29_999)).await;
-        assert!(!schedule.is_stuck(true));
-        advance(Duration::from_millis(1)).await;
-        assert!(schedule.is_stuck(true));
-    }
-
     #[test]
-    fn producer_is_lost_only_if_its_silence_is_unexplained() {
-        use Observation::{Lost, Throttled, Undetermined, Unresponsive};
+    fn silence_is_throttling_only_if_the_brokers_are_running() {
+        use Observation::{Throttled, Undetermined, Unresponsive};
         let silent = || Problem::new(Cause::BrokerUnavailable, "silent");
         let quota = || "quota".to_owned();
         let interpret = |silence, is_reachable| interpret_silence(silent(), silence, is_reachable);
@@ -230,7 +185,6 @@ mod tests {
             ),
             (Silence::Undetermined, true, Undetermined),
             (Silence::Undetermined, false, Unresponsive(silent())),
-            (Silence::Unexplained, true, Lost(silent())),
             (Silence::Unexplained, false, Unresponsive(silent())),
         ] {
             assert_eq!(interpret(silence, is_reachable), expected);

@@ -26,6 +26,7 @@ impl Delivery {
         let has_progressed = self.track_progress();
         self.forget_acknowledged();
         self.publish_status(has_progressed);
+        self.apply_replacement_rule(now);
 
         // This comes last, so that what was acknowledged before a failure is not sent again.
         self.connection.check()
@@ -35,6 +36,7 @@ impl Delivery {
     fn take_reports(&mut self) {
         if self.connection.take_reports() {
             self.report_wait.reset();
+            self.replacement.on_reports(&self.connection.taken_reports);
             self.account_for_unsent();
         }
 

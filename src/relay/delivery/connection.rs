@@ -1,6 +1,6 @@
 //! The connection to the sink: one producer, and the reports that it sends back.
 
-use std::mem::take;
+use std::mem::{replace, take};
 use std::sync::Arc;
 
 use tokio::task::JoinSet;
@@ -16,7 +16,7 @@ use crate::sink::{
     SizeLimits,
 };
 
-/// An open producer and its reports. Every producer numbers its records from 0, so each has its own
+/// An open producer and its reports. Sequence numbers can repeat, so each producer has its own
 /// [`Reports`], and a late report cannot acknowledge a record of its successor.
 pub(super) struct SinkConnection {
     /// The driver, which opens a replacement.
@@ -150,8 +150,24 @@ impl SinkConnection {
         Ok(replacement)
     }
 
+    /// Replaces a producer that holds no record and uses no transactions. It has nothing to send, so
+    /// its successor need not wait until it is closed.
+    pub(super) fn swap_producer(&mut self, health: &BrokerHealth) -> Result<(), SinkError> {
+        let reports = Arc::new(Reports::default());
+        let previous = replace(&mut self.producer, self.driver.open(reports.clone())?);
+        self.reports = reports;
+
+        self.broker_watch = JoinSet::new();
+        self.start(self.probe_schedule.clone(), health);
+        tokio::spawn(previous.close());
+        Ok(())
+    }
+
     /// Aborts the open transaction, if any, and closes the producer.
     pub(super) async fn close(self) {
+        // A probe would keep the client open.
+        drop(self.broker_watch);
+
         if let Some(exactly_once) = self.exactly_once {
             exactly_once.abort().await;
         }

@@ -2,16 +2,18 @@
 
 use std::mem::{replace, take};
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::ack::AckWindow;
 use super::blockers::Blockers;
 use super::broker_health::BrokerHealth;
 use super::connection::SinkConnection;
 use super::limits::window_limits;
+use super::replacement::{Facts, Reason, ReplacementRule};
 use super::resume::ResumeHistory;
 use super::{Delivery, HighWaterMark, Isolation, Monitoring, ReportWait, RowPosition, Schemas};
 use crate::config::DeliveryOptions;
-use crate::model::{Blocker, Problem};
+use crate::model::{Blocker, Cause, ErrorClass, Problem};
 use crate::ops::ConnectorStatus;
 use crate::relay::error::Failure;
 use crate::sink::{DeliveryFailure, ProbeSchedule, SinkDriver, SinkError};
@@ -31,6 +33,8 @@ pub(super) struct Inheritance {
     /// The events that an operator has skipped, and that the source can send again.
     skipped: Vec<(RowPosition, Blocker)>,
     probe_schedule: ProbeSchedule,
+    /// See [`ReplacementRule::stalls`].
+    stalls: u32,
 }
 
 impl Delivery {
@@ -65,6 +69,7 @@ impl Delivery {
             deferred: None,
             gathering: None,
             report_wait: ReportWait::new(connection.reports.clone(), broker_health.clone()),
+            replacement: ReplacementRule::new(connection.producer.probe(), inherited.stalls),
             connection,
             resume: inherited
                 .history
@@ -83,6 +88,59 @@ impl Delivery {
         };
         delivery.update_limits();
         delivery
+    }
+
+    /// Replaces the producer if [the rule](super::replacement) demands that. Never blocks.
+    pub(super) fn apply_replacement_rule(&mut self, now: Instant) {
+        let Some(reason) = self.find_reason_to_replace(now) else {
+            return;
+        };
+
+        // Records must be read again, and a transactional successor must first read the position.
+        // The loops do both after any failure.
+        if self.in_sink() > 0 || self.is_transactional() {
+            let cause = match reason {
+                Reason::NewCredentials => Cause::Starting,
+                Reason::Stalled(_) => Cause::ProducerFailed,
+            };
+            let failure = DeliveryFailure::unrelated_to_events(
+                "the producer is being replaced",
+                reason.to_string(),
+                ErrorClass::Rewind,
+                cause,
+            );
+            return self.connection.reports.fail_producer(failure);
+        }
+
+        self.send_gathered();
+        match self.connection.swap_producer(&self.broker_health) {
+            Ok(()) => tracing::info!("Replaced the producer, because {reason}."),
+            Err(error) => tracing::warn!("Cannot replace the producer: {error}. Retrying later."),
+        }
+        self.replacement.restart(self.connection.producer.probe());
+        self.report_wait =
+            ReportWait::new(self.connection.reports.clone(), self.broker_health.clone());
+    }
+
+    fn find_reason_to_replace(&mut self, now: Instant) -> Option<Reason> {
+        if self.is_finished() {
+            return None;
+        }
+        if self.replacement.is_draining() && self.in_sink() == 0 {
+            return Some(Reason::NewCredentials);
+        }
+        if !self.replacement.is_due(now) {
+            return None;
+        }
+
+        let oldest = self.monitoring.batches.oldest().map(|(topic, _)| &**topic);
+        let facts = Facts {
+            acknowledged: self.window.acknowledged(),
+            in_flight: self.window.in_flight(),
+            topic: oldest.or(self.deferred.as_ref().map(|record| &*record.topic)),
+            is_unhealthy: self.broker_health.reason().is_some(),
+        };
+        self.replacement.evaluate(&facts, now)
     }
 
     /// Replaces a failed producer. The history of sent records is kept, including those of the open
@@ -123,6 +181,7 @@ impl Delivery {
             schemas: take(&mut self.schemas.cache),
             skipped: take(&mut self.blockers.skipped),
             probe_schedule: self.connection.probe_schedule.clone(),
+            stalls: self.replacement.stalls,
         }
     }
 

@@ -102,7 +102,13 @@ impl Delivery {
         };
 
         let is_isolated = self.is_isolating();
-        match self.connection.enqueue(sequence, record, is_isolated) {
+        let outcome = if self.replacement.is_draining() {
+            Err(SinkError::Full)
+        } else {
+            self.connection.enqueue(sequence, record, is_isolated)
+        };
+
+        match outcome {
             Ok(()) => {
                 self.on_enqueued(sequence, record.topic)?;
                 Ok(true)

@@ -15,7 +15,7 @@ use crate::sink::{SinkDriver, SinkProducer};
 /// The interval at which the client is polled during a probe.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The probes before a client is replaced. Connecting can take longer than one probe, and a client
-/// can lose its brokers permanently (see `broker_watch`).
+/// can lose its brokers permanently (see `replacement`).
 const PROBES_PER_CLIENT: usize = 8;
 
 /// Probes the brokers until they have responded once, or until the returned guard is dropped. The

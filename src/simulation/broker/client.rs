@@ -105,11 +105,19 @@ pub(super) struct Client {
     context: DeliveryContext,
     /// Whether the client has the topics' size limit, and so rejects a larger record itself.
     checks_size: bool,
+    /// The number of clients up to and including this one.
+    number: usize,
+    password: u32,
 }
 
 impl Client {
     pub(super) fn new(access: &BrokerAccess, reports: Arc<Reports>) -> Arc<Self> {
+        let mut broker = access.broker();
+        broker.clients += 1;
+
         Arc::new(Self {
+            number: broker.clients,
+            password: broker.passwords.in_file,
             access: access.clone(),
             state: Mutex::default(),
             meter: Meter::default(),
@@ -178,6 +186,10 @@ impl Client {
     /// Sends a partition's records until none is left, or one is refused.
     async fn send_lane(self: Arc<Self>, partition: Partition) {
         while let Some(batches) = self.next_batches(&partition) {
+            if self.is_stuck(&partition) {
+                return;
+            }
+
             let sent = batches.clone();
             let request = move |broker: &mut Broker, world: &World| {
                 Vec::from_iter(sent.iter().map(|batch| broker.produce(world, batch)))
@@ -186,6 +198,11 @@ impl Client {
                 return;
             };
 
+            let hidden_delay = self.access.broker().hidden_delay;
+            if let Some(delay) = hidden_delay {
+                sleep(delay).await;
+            }
+
             for (batch, response) in batches.iter().zip(responses) {
                 self.on_response(&partition, batch, response.map_err(SampleError::from));
                 if response.is_err() {
@@ -193,6 +210,17 @@ impl Client {
                 }
             }
         }
+    }
+
+    fn is_stuck(&self, (_, partition): &Partition) -> bool {
+        let broker = self.access.broker();
+        let is_stuck = (*partition == 0 && self.number <= broker.last_stuck_client)
+            || !broker.passwords.accepts(self.password);
+        if is_stuck {
+            let world = self.access.world();
+            world.on_effect(&self.access.process, Fault::StuckProducer);
+        }
+        is_stuck
     }
 
     fn next_batches(&self, partition: &Partition) -> Option<Vec<Batch>> {
@@ -364,10 +392,6 @@ impl KafkaClient for Arc<Client> {
         error.map(SampleError::to_producer_failure)
     }
 
-    fn has_new_credentials(&self) -> bool {
-        false
-    }
-
     async fn size_limit(&self, _: &str) -> Option<usize> {
         let limit = self.access.exchange(|broker, _| broker.size_limit()).await;
         limit.filter(|_| self.access.world().options.reveals_size_limit)
@@ -377,6 +401,7 @@ impl KafkaClient for Arc<Client> {
         Arc::new(Probe {
             access: self.access.clone(),
             reports: Arc::clone(&self.reports),
+            password: self.password,
         })
     }
 }

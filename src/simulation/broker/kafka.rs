@@ -8,13 +8,13 @@ use async_trait::async_trait;
 use tokio::time::sleep;
 
 use super::transactions::Ticket;
-use super::{Broker, BrokerAccess, Refusal};
+use super::{Broker, BrokerAccess, Refusal, is_before};
 use crate::model::{Cause, Problem};
 use crate::simulation::fault::Fault;
 use crate::simulation::oracle::Record;
 use crate::simulation::world::World;
 use crate::sink::kafka::simulated::SampleError;
-use crate::sink::{Reports, Silence, SinkProbe};
+use crate::sink::{Credentials, Reports, Silence, SinkProbe};
 
 #[derive(Clone)]
 pub(super) struct Batch {
@@ -80,6 +80,16 @@ impl From<Refusal> for SampleError {
 pub(super) struct Probe {
     pub(super) access: BrokerAccess,
     pub(super) reports: Arc<Reports>,
+    /// The version of the producer's password.
+    pub(super) password: u32,
+}
+
+impl Probe {
+    fn can_log_in(&self) -> bool {
+        let is_down = self.access.is_down();
+        let passwords = &self.access.broker().passwords;
+        !is_down && passwords.accepts(passwords.in_file)
+    }
 }
 
 #[async_trait]
@@ -101,6 +111,29 @@ impl SinkProbe for Probe {
     fn explain_silence(&self) -> Silence {
         let throttle = self.access.throttle().filter(|_| !self.access.is_down());
         throttle.map_or(Silence::Unexplained, Silence::Throttled)
+    }
+
+    fn is_broker_busy(&self) -> bool {
+        let broker = self.access.broker();
+        is_before(broker.throttled_until) || is_before(broker.quota.map(|(_, until)| until))
+    }
+
+    async fn could_new_producer_deliver(&self, topic: Option<&str>, _: Duration) -> bool {
+        self.can_log_in() && !topic.is_some_and(|topic| self.access.broker().is_missing(topic))
+    }
+
+    async fn check_credentials(&self, _: Option<&str>, _: Duration) -> Credentials {
+        if self.access.broker().passwords.in_file == self.password {
+            return Credentials::Unchanged;
+        }
+        if !self.can_log_in() {
+            return Credentials::Unproved("the login has failed".to_owned());
+        }
+
+        let world = self.access.world();
+        world.on_effect(&self.access.process, Fault::NewCredentials);
+        let are_old_rejected = !self.access.broker().passwords.accepts(self.password);
+        Credentials::Proved { are_old_rejected }
     }
 
     async fn diagnose_delay(&self, topic: &str, _: Instant, _: Duration) -> Option<Problem> {

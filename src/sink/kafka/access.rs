@@ -1,7 +1,6 @@
 //! Kafka client configuration, credentials and detection of credential changes.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use openssl::sha::sha256;
@@ -16,7 +15,6 @@ use rdkafka::producer::ProducerContext;
 use secrecy::ExposeSecret;
 
 use super::settings;
-use crate::model::ExponentialBackoff;
 use crate::sink::KafkaOptions;
 use crate::token::{Token, Tokens};
 
@@ -29,7 +27,6 @@ pub(super) struct KafkaClientSettings {
     options: Arc<KafkaOptions>,
     /// The digest of each file that the settings name, or `None` if it cannot be read.
     file_digests: Vec<Option<[u8; 32]>>,
-    auth: KafkaAuth,
 }
 
 impl KafkaClientSettings {
@@ -43,13 +40,16 @@ impl KafkaClientSettings {
             );
             options.clone()
         });
-        let config = settings::client_config(&current);
+        Self::new(options, &current)
+    }
+
+    fn new(options: &KafkaOptions, current: &KafkaOptions) -> Self {
+        let config = settings::client_config(current);
         Self {
             file_digests: digest_files(&config),
             config,
             tokens: options.tokens.clone(),
             options: Arc::new(options.clone()),
-            auth: KafkaAuth::new(options.tokens.clone()),
         }
     }
 
@@ -58,21 +58,21 @@ impl KafkaClientSettings {
         Self::load(&self.options)
     }
 
-    /// Returns the authentication state for use in client callbacks.
+    /// Creates the authentication state for the callbacks of one client.
     pub(super) fn auth(&self) -> KafkaAuth {
-        self.auth.clone()
+        KafkaAuth::new(self.tokens.clone())
     }
 
-    /// Returns `true` if the brokers reject the current credentials and new ones are available.
-    /// Intended to be polled frequently.
-    pub(super) fn has_new_credentials(&self) -> bool {
-        self.auth.is_check_due()
-            && (self.auth.has_new_token()
-                || Self::reload_options(&self.options).is_ok_and(|current| {
-                    let current = settings::client_config(&current);
-                    !properties(&current).eq(properties(&self.config))
-                        || digest_files(&current) != self.file_digests
-                }))
+    /// Like [`Self::reload`], but fails if a file cannot be read.
+    pub(super) fn try_reload(&self) -> Result<Self, String> {
+        let current = Self::reload_options(&self.options)?;
+        Ok(Self::new(&self.options, &current))
+    }
+
+    /// Returns whether the client uses TLS or logs in.
+    pub(super) fn has_credentials(&self) -> bool {
+        let protocol = self.config.get("security.protocol");
+        protocol.is_some_and(|protocol| !protocol.eq_ignore_ascii_case("plaintext"))
     }
 
     fn reload_options(options: &KafkaOptions) -> Result<KafkaOptions, String> {
@@ -134,29 +134,14 @@ struct AuthState {
     tokens: Option<Tokens>,
     /// The token that the client currently uses.
     token: Mutex<Option<Arc<Token>>>,
-    /// Whether authentication failed recently. Atomic so that frequent checks avoid the lock.
-    is_rejected: AtomicBool,
-    failure: Mutex<Option<AuthFailure>>,
-}
-
-#[derive(Clone)]
-struct AuthFailure {
-    last_failed_at: Instant,
-    /// The time of the next check for new credentials.
-    next_check: Instant,
-    /// The time of the next token request. `backoff` has the delay after that request.
-    next_token_request: Instant,
-    backoff: ExponentialBackoff,
+    /// The time at which a login last failed.
+    rejected_at: Mutex<Option<Instant>>,
 }
 
 impl KafkaAuth {
     /// The time without errors after which authentication is assumed to have succeeded. librdkafka
     /// reports a recurring error every 30 s.
     const FAILURE_EXPIRY: Duration = Duration::from_secs(70);
-    /// The interval between checks for new credentials.
-    const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-    /// The maximum backoff between token requests after a token was rejected.
-    const MAX_TOKEN_BACKOFF: Duration = Duration::from_secs(30);
 
     pub(super) fn new(tokens: Option<Tokens>) -> Self {
         Self(Arc::new(AuthState {
@@ -165,78 +150,44 @@ impl KafkaAuth {
         }))
     }
 
-    /// Records a client error if it indicates an authentication failure. A broker that rejects a
-    /// certificate may close the connection without an error response.
+    /// Records a client error if it indicates a failed login. A broker may only close the connection,
+    /// and with TLS 1.3 its alert follows the handshake. Missing one merely delays a replacement.
     pub(super) fn record_error(&self, code: RDKafkaErrorCode, reason: &str) {
         let is_auth_failure = match code {
             RDKafkaErrorCode::Authentication
             | RDKafkaErrorCode::SaslAuthenticationFailed
             | RDKafkaErrorCode::SSL => true,
             RDKafkaErrorCode::BrokerTransportFailure => {
-                reason.contains("in state SSL_HANDSHAKE") || reason.contains("in state AUTH")
+                reason.contains("in state AUTH") || reason.contains("SSL alert number")
             }
             _ => false,
         };
-        if !is_auth_failure {
-            return;
-        }
-        let now = Instant::now();
-        let initial_state = AuthFailure {
-            last_failed_at: now,
-            next_check: now,
-            next_token_request: now,
-            backoff: ExponentialBackoff::new(Self::CHECK_INTERVAL, Self::MAX_TOKEN_BACKOFF)
-                .after(1),
-        };
-        self.0
-            .failure
-            .lock()
-            .get_or_insert(initial_state)
-            .last_failed_at = now;
-        self.0.is_rejected.store(true, Ordering::Relaxed);
-    }
-
-    /// Returns `true` if authentication is failing and a check for new credentials is due.
-    fn is_check_due(&self) -> bool {
-        if !self.0.is_rejected.load(Ordering::Relaxed) {
-            return false;
-        }
-        let now = Instant::now();
-        let mut failure = self.0.failure.lock();
-        match failure.as_mut() {
-            Some(state) if now.duration_since(state.last_failed_at) <= Self::FAILURE_EXPIRY => {
-                let is_due = now >= state.next_check;
-                if is_due {
-                    state.next_check = now + Self::CHECK_INTERVAL;
-                }
-                is_due
-            }
-            _ => {
-                *failure = None;
-                self.0.is_rejected.store(false, Ordering::Relaxed);
-                false
-            }
+        if is_auth_failure {
+            *self.0.rejected_at.lock() = Some(Instant::now());
         }
     }
 
-    /// Returns `true` if a new token is available. Otherwise requests one, with exponential
-    /// backoff.
-    fn has_new_token(&self) -> bool {
-        let current = self.0.token.lock().clone();
-        let (Some(tokens), Some(current)) = (&self.0.tokens, current) else {
+    /// Returns whether a login has failed recently.
+    pub(super) fn is_rejected(&self) -> bool {
+        let rejected_at = *self.0.rejected_at.lock();
+        rejected_at.is_some_and(|time| time.elapsed() <= Self::FAILURE_EXPIRY)
+    }
+
+    /// Fetches a token in place of a rejected one. Returns whether it differs from the client's,
+    /// which the client would keep until shortly before it expires.
+    pub(super) async fn fetch_other_token(&self) -> bool {
+        let own = self.0.token.lock().clone();
+        let (Some(tokens), Some(own)) = (&self.0.tokens, own) else {
             return false;
         };
-        if tokens.try_get().is_ok_and(|now| !now.is_same_as(&current)) {
-            return true;
+
+        if let Ok(cached) = tokens.try_get() {
+            tokens.replace(&cached);
         }
-        let now = Instant::now();
-        if let Some(state) = self.0.failure.lock().as_mut()
-            && now >= state.next_token_request
-        {
-            tokens.replace(&current);
-            state.next_token_request = now + state.backoff.next_delay();
-        }
-        false
+        tokens
+            .get()
+            .await
+            .is_ok_and(|token| !token.is_same_as(&own))
     }
 
     /// Returns the token for the brokers. The client requests a token at startup and shortly
@@ -247,7 +198,12 @@ impl KafkaAuth {
         )?;
         let token = tokens.try_get()?;
         let lifetime = token.expires.duration_since(std::time::UNIX_EPOCH)?;
-        *self.0.token.lock() = Some(Arc::clone(&token));
+
+        let previous = self.0.token.lock().replace(Arc::clone(&token));
+        if previous.is_none_or(|previous| !previous.is_same_as(&token)) {
+            *self.0.rejected_at.lock() = None;
+        }
+
         Ok(OAuthToken {
             token: token.secret.expose_secret().to_owned(),
             principal_name: token.principal.clone(),

@@ -31,7 +31,8 @@ pub(crate) type Rejection = (KafkaError, Option<OwnedHeaders>);
 /// - **The context's partitioner chooses every partition** that a record does not name. That is how
 ///   the producer learns which partitions have a first record in flight.
 /// - **Transient errors are retried** for as long as the client exists.
-/// - **No method blocks,** because they run on the thread that also reads from the database.
+/// - **Only [`Self::wait_until_unused`] blocks,** because the other methods run on the thread that
+///   also reads from the database.
 pub(crate) trait KafkaClient: Send + Sync + 'static {
     /// Whether dropping the client waits for its threads.
     const HAS_THREADS: bool;
@@ -59,11 +60,11 @@ pub(crate) trait KafkaClient: Send + Sync + 'static {
     /// Gives up every record. One that is in flight may still be stored.
     fn purge(&self);
 
+    /// Blocks until no other thread uses the client, so that dropping it closes its connections.
+    fn wait_until_unused(&mut self) {}
+
     /// Returns the error after which the client sends nothing, if it has had one.
     fn fatal_error(&self) -> Option<DeliveryFailure>;
-
-    /// Returns whether the brokers reject the client's credentials, and new ones are available.
-    fn has_new_credentials(&self) -> bool;
 
     /// See [`SinkProducer::size_limit`](crate::sink::SinkProducer::size_limit).
     fn size_limit(&self, topic: &str) -> impl Future<Output = Option<usize>> + Send;

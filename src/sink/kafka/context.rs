@@ -59,7 +59,7 @@ pub(crate) struct DeliveryContext {
     errors: Mutex<ClientErrors>,
     /// The first topic to which a record was delivered.
     topic: OnceLock<String>,
-    auth: KafkaAuth,
+    pub(super) auth: KafkaAuth,
     /// The connector's span, which attributes log lines to the connector.
     span: Span,
 }
@@ -168,15 +168,6 @@ impl DeliveryContext {
     /// Returns whether the producer has stopped accepting records.
     pub(super) fn has_failed(&self) -> bool {
         self.reports.is_finished()
-    }
-
-    /// Fails the producer if this missing topic was deleted and can be created again.
-    pub(super) fn on_missing_topic(&self, topic: &str) {
-        if self.can_create_topics && self.partitions.has_existed(topic, None) {
-            self.reports
-                .fail_producer(DeliveryFailure::from_deleted_topic(topic));
-            self.reports.wake();
-        }
     }
 
     /// Builds the failure for a record that the client has given up.

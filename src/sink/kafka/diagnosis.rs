@@ -56,7 +56,6 @@ fn inspect_topic(
         let code = error.into();
         let mut refusal = None;
         if code == RDKafkaErrorCode::UnknownTopicOrPartition {
-            client.context().on_missing_topic(topic);
             refusal = client.context().creation_errors.get(topic);
         }
         let all = client.fetch_metadata(None, timeout);
@@ -77,17 +76,39 @@ fn inspect_topic(
         Some((partition.id(), reason))
     });
     if let Some((id, reason)) = unreachable_leader {
-        let code = RDKafkaErrorCode::LeaderNotAvailable;
+        let code = if client.context().auth.is_rejected() {
+            RDKafkaErrorCode::Authentication
+        } else {
+            RDKafkaErrorCode::LeaderNotAvailable
+        };
         let reason = format!("the leader of partition {id} is unreachable: {reason}");
         return Diagnosis::Cause(DeliveryFailure::from_topic_error(code, topic, reason));
     }
+    least_replicated(partitions).map_or(Diagnosis::Unknown, |(in_sync, all)| {
+        Diagnosis::UnderReplicated(in_sync, all)
+    })
+}
+
+/// Returns the numbers of in-sync replicas and of all replicas for the worst of the under-replicated
+/// partitions.
+pub(super) fn least_replicated(partitions: &[MetadataPartition]) -> Option<(usize, usize)> {
     let replicas = partitions
         .iter()
         .map(|partition| (partition.isr().len(), partition.replicas().len()));
-    let under_replicated = replicas.filter(|(in_sync, all)| in_sync < all).min();
-    under_replicated.map_or(Diagnosis::Unknown, |(in_sync, all)| {
-        Diagnosis::UnderReplicated(in_sync, all)
-    })
+    replicas.filter(|(in_sync, all)| in_sync < all).min()
+}
+
+/// Returns whether an under-replicated topic refuses records. If its minimum is unavailable, that
+/// is assumed.
+pub(super) async fn lacks_replicas(
+    settings: &KafkaClientSettings,
+    topic: &str,
+    in_sync: usize,
+    timeout: Duration,
+) -> bool {
+    let minimum: Option<usize> =
+        inspect::fetch_topic_setting(settings, topic, "min.insync.replicas", timeout).await;
+    minimum.is_none_or(|minimum| in_sync < minimum)
 }
 
 /// Returns the failure of a topic that cannot exist beside one of `topics`.
@@ -137,11 +158,8 @@ pub(super) async fn diagnose(
     match task.await {
         Ok(Diagnosis::Cause(failure)) => Some(failure),
         Ok(Diagnosis::UnderReplicated(in_sync, total)) => {
-            let min_in_sync =
-                inspect::fetch_topic_setting(settings, topic, "min.insync.replicas", timeout).await;
-            // If the setting is unavailable, assume that under-replication is the cause.
-            min_in_sync
-                .is_none_or(|min_in_sync| in_sync < min_in_sync)
+            lacks_replicas(settings, topic, in_sync, timeout)
+                .await
                 .then(|| {
                     let code = RDKafkaErrorCode::NotEnoughReplicas;
                     let reason = format!("{code}: {in_sync} of {total} replicas are in sync");

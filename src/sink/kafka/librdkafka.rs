@@ -1,7 +1,7 @@
 //! librdkafka's producer, with the helpers that look up and create its topics.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::producer::{Producer, PurgeConfig};
@@ -120,13 +120,20 @@ impl KafkaClient for Librdkafka {
             .purge(PurgeConfig::default().queue().inflight());
     }
 
+    fn wait_until_unused(&mut self) {
+        /// Longer than the requests of any probe.
+        const TIMEOUT: Duration = Duration::from_secs(10);
+
+        self.auto_creator = None;
+        let deadline = Instant::now() + TIMEOUT;
+        while Arc::strong_count(&self.producer) > 1 && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
     fn fatal_error(&self) -> Option<DeliveryFailure> {
         let (code, reason) = self.producer.client().fatal_error()?;
         Some(DeliveryFailure::from_producer_error(code, &reason))
-    }
-
-    fn has_new_credentials(&self) -> bool {
-        self.settings.has_new_credentials()
     }
 
     async fn size_limit(&self, topic: &str) -> Option<usize> {

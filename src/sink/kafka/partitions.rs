@@ -103,6 +103,13 @@ impl OrderedPartitioner {
         })
     }
 
+    /// Returns the topics for which a record has been acknowledged.
+    pub(super) fn written_topics(&self) -> Vec<String> {
+        let topics = self.topics();
+        let written = topics.iter().filter(|(_, state)| state.has_delivered);
+        written.map(|(name, _)| name.clone()).collect()
+    }
+
     /// Cancels the admission of a record that was not sent.
     pub(super) fn withdraw(&self, topic: &str, partition: Option<i32>, key: Option<&[u8]>) {
         if let Some(state) = self.topics().get_mut(topic) {

@@ -11,9 +11,11 @@ use rdkafka::producer::Producer;
 use tokio::task::spawn_blocking;
 
 use super::access::KafkaClientSettings;
+use super::context::DeliveryContext;
+use super::trial::{self, TopicState};
 use super::{KafkaProducer, diagnosis, inspect};
 use crate::model::{Cause, Problem};
-use crate::sink::{DeliveryFailure, Reports, Silence, SinkProbe};
+use crate::sink::{Credentials, DeliveryFailure, Reports, Silence, SinkProbe};
 
 /// The number of topics and partitions above which the probe avoids requesting all metadata. At
 /// this size, the response is about 50 KB.
@@ -166,8 +168,20 @@ impl KafkaProbe {
                 .is_ok_and(|(metadata, _)| !metadata.brokers().is_empty())
     }
 
-    /// Fails the producer so that it is replaced. Used when only a new client can reach the
-    /// brokers.
+    /// Reads the producer's state, unless it has been closed.
+    fn with_context<T>(&self, read: impl FnOnce(&DeliveryContext) -> T) -> Option<T> {
+        let producer = self.producer.upgrade()?;
+        Some(read(producer.context()))
+    }
+
+    /// Returns the settings that a new producer would have. Decrypting a key store takes a while.
+    async fn reload_settings(&self) -> Result<KafkaClientSettings, String> {
+        let settings = self.settings.clone();
+        let outcome = spawn_blocking(move || settings.try_reload()).await;
+        outcome.map_err(|error| error.to_string())?
+    }
+
+    /// Fails the producer, for a caller that has found that only a new client can reach the brokers.
     pub fn abandon_producer(&self) {
         self.reports
             .fail_producer(DeliveryFailure::from_producer_error(
@@ -225,8 +239,66 @@ impl SinkProbe for KafkaProbe {
         outcome.unwrap_or(false)
     }
 
-    fn abandon_producer(&self) {
-        Self::abandon_producer(self);
+    fn is_broker_busy(&self) -> bool {
+        self.with_context(|context| context.throttles().is_broker_busy()) == Some(true)
+    }
+
+    async fn could_new_producer_deliver(&self, topic: Option<&str>, timeout: Duration) -> bool {
+        // The brokers would refuse a new producer its ID too.
+        if self.with_context(|context| context.producer_id_error().is_none()) != Some(true) {
+            return false;
+        }
+        let Ok(settings) = self.reload_settings().await else {
+            return false;
+        };
+
+        let name = topic.unwrap_or_default();
+        match trial::run(&settings, topic, timeout).await {
+            Ok(TopicState::Reachable) => true,
+            Ok(TopicState::UnderReplicated(in_sync)) => {
+                !diagnosis::lacks_replicas(&settings, name, in_sync, timeout).await
+            }
+            // A producer has a topic created only before its first record.
+            Ok(TopicState::Missing) => {
+                let would_create = |context: &DeliveryContext| {
+                    context.can_create_topics && context.partitions.has_existed(name, None)
+                };
+                self.with_context(would_create) == Some(true)
+            }
+            Err(reason) => {
+                tracing::debug!("A new producer would fail too: {reason}.");
+                false
+            }
+        }
+    }
+
+    async fn check_credentials(&self, topic: Option<&str>, timeout: Duration) -> Credentials {
+        let auth = self.with_context(|context| context.auth.clone());
+        let Some(auth) = auth.filter(|_| self.settings.has_credentials()) else {
+            return Credentials::Unchanged;
+        };
+
+        let has_new_token = auth.is_rejected() && auth.fetch_other_token().await;
+        let settings = match self.reload_settings().await {
+            Ok(settings) if has_new_token || settings != self.settings => settings,
+            Ok(_) => return Credentials::Unchanged,
+            Err(reason) => return Credentials::Unproved(reason),
+        };
+
+        let topic = self.with_context(|context| topic.or(context.topic()).map(str::to_owned));
+        let topic = topic.flatten();
+        if let Err(reason) = trial::run(&settings, topic.as_deref(), timeout).await {
+            return Credentials::Unproved(reason);
+        }
+
+        // A login that works is not given up for one with fewer permissions.
+        let are_old_rejected = auth.is_rejected();
+        let written = self.with_context(|context| context.partitions.written_topics());
+        let written = written.filter(|_| !are_old_rejected).unwrap_or_default();
+        match trial::find_forbidden(&settings, &written, timeout).await {
+            Some(topic) => Credentials::Unproved(format!("they lack Write on topic {topic}")),
+            None => Credentials::Proved { are_old_rejected },
+        }
     }
 }
 

@@ -15,7 +15,6 @@ use super::context::{from_opaque, to_opaque};
 use super::pending::PendingRecords;
 use super::{FixedPartition, partition_of};
 use crate::model::{Record, Sequence};
-use crate::sink::producer::drop_in_background;
 use crate::sink::{DeliveryFailure, DeliveryReport, Reports, SinkError, SinkProbe, SinkProducer};
 
 /// One generation of the Kafka producer. When a record fails permanently, the producer is dropped
@@ -141,15 +140,6 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
     }
 
     fn terminal_failure(&self) -> Option<DeliveryFailure> {
-        // Failing makes the relay open another producer, which loads the new credentials.
-        if self.client.has_new_credentials() {
-            self.reports
-                .fail_producer(DeliveryFailure::from_producer_error(
-                    RDKafkaErrorCode::Inconsistent,
-                    "the brokers rejected the current credentials, and new credentials are available",
-                ));
-        }
-
         if self.reports.take_fatal_error_check()
             && let Some(failure) = self.client.fatal_error()
         {
@@ -175,9 +165,20 @@ impl<C: KafkaClient> SinkProducer for OrderedProducer<C> {
         Some(self.client.probe())
     }
 
-    async fn close(self: Box<Self>) {
-        if C::HAS_THREADS {
-            drop_in_background(self).await;
+    /// Returns once the connections are closed. Until then, the client would complete a request that
+    /// it has begun to send, even after a purge.
+    async fn close(mut self: Box<Self>) {
+        if !C::HAS_THREADS {
+            return;
+        }
+
+        let task = tokio::task::spawn_blocking(move || {
+            self.client.purge();
+            self.client.wait_until_unused();
+            drop(self);
+        });
+        if task.await.is_err_and(|error| error.is_panic()) {
+            tracing::error!("Could not close the Kafka producer.");
         }
     }
 }
@@ -295,10 +296,6 @@ mod tests {
 
         fn fatal_error(&self) -> Option<DeliveryFailure> {
             None
-        }
-
-        fn has_new_credentials(&self) -> bool {
-            false
         }
 
         async fn size_limit(&self, _: &str) -> Option<usize> {

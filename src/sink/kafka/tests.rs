@@ -551,6 +551,44 @@ async fn delivery_during_a_failing_probe_satisfies_only_that_probe() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_producer_could_deliver_only_if_every_leader_responds() {
+    let cluster = MockCluster::new(2).unwrap();
+    cluster.create_topic("t", 2, 2).unwrap();
+    cluster.partition_leader("t", 0, Some(1)).unwrap();
+    let options = KafkaOptions {
+        bootstrap_servers: cluster.bootstrap_servers(),
+        ..Fixture::new(|_| {}).options.clone()
+    };
+    let settings = KafkaClientSettings::load(&options);
+    let run = async |timeout| trial::run(&settings, Some("t"), timeout).await;
+
+    cluster.partition_leader("t", 1, Some(2)).unwrap();
+    assert_eq!(run(TEST_TIMEOUT).await, Ok(trial::TopicState::Reachable));
+
+    cluster.partition_leader("t", 1, None).unwrap();
+    assert!(run(TEST_TIMEOUT).await.unwrap_err().contains("no leader"));
+
+    cluster.partition_leader("t", 1, Some(2)).unwrap();
+    cluster.broker_down(2).unwrap();
+    assert!(run(Duration::from_secs(2)).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_waits_for_a_probe_that_uses_the_client() {
+    let fixture = Fixture::new(|_| {});
+    let in_use = Arc::clone(&fixture.sink.client().producer);
+    let client = Arc::downgrade(&in_use);
+
+    let mut closing = Box::new(fixture.sink).close();
+    let early = tokio::time::timeout(Duration::from_millis(100), &mut closing).await;
+    assert!(early.is_err());
+
+    drop(in_use);
+    closing.await;
+    assert_eq!(client.strong_count(), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn probe_fails_after_producer_is_dropped() {
     let fixture = Fixture::new(|_| {});
     let probe = fixture.sink.blocking_probe();

@@ -42,6 +42,8 @@ pub(super) struct Throttles {
     by_broker_id: BTreeMap<i32, Throttle>,
     /// Whether records are in flight while an open connection waits for a response.
     is_awaiting_response: bool,
+    /// Whether such a connection has had no response since the statistics before.
+    is_response_delayed: bool,
     /// The last throttle of any broker, even if it has ended, and when it was last in effect.
     latest: Option<(Throttle, Instant)>,
 }
@@ -50,6 +52,7 @@ impl Throttles {
     pub(super) fn update(&mut self, statistics: &Statistics, now: Instant) {
         let mut previous = std::mem::take(&mut self.by_broker_id);
         self.is_awaiting_response = false;
+        self.is_response_delayed = false;
         for broker in statistics.brokers.values() {
             let is_up = broker.state == "UP";
             let is_waiting =
@@ -57,6 +60,7 @@ impl Throttles {
             self.is_awaiting_response |= is_waiting;
             // A delayed response announces its throttle time only when it arrives.
             let is_delayed = is_waiting && broker.rtt.as_ref().is_none_or(|rtt| rtt.cnt == 0);
+            self.is_response_delayed |= is_delayed;
             let ongoing = previous
                 .remove(&broker.nodeid)
                 .filter(|throttle| is_up && (now < throttle.until || is_delayed));
@@ -84,6 +88,11 @@ impl Throttles {
     pub(super) fn longest(&self) -> Option<&Throttle> {
         let throttles = self.by_broker_id.values();
         throttles.max_by_key(|throttle| throttle.until)
+    }
+
+    /// Returns whether a broker throttles the client or delays a response.
+    pub(super) fn is_broker_busy(&self) -> bool {
+        self.is_response_delayed || self.longest().is_some()
     }
 
     /// Explains why a request went unanswered. `is_outdated` is whether a broker has responded
@@ -178,6 +187,21 @@ mod tests {
         assert!(matches!(silence, Silence::ProbablyThrottled(_)));
         throttles.update(&statistics("UP", 1, Some(0)), later);
         assert_eq!(throttles.longest(), None);
+    }
+
+    #[test]
+    fn broker_is_busy_only_while_it_throttles_or_withholds_a_response() {
+        for (state, records, response, is_busy) in [
+            ("UP", 1, Some(2000), true),
+            ("UP", 1, None, true),
+            ("UP", 1, Some(0), false),
+            ("UP", 0, None, false),
+            ("CONNECT", 1, None, false),
+        ] {
+            let mut throttles = Throttles::default();
+            throttles.update(&statistics(state, records, response), Instant::now());
+            assert_eq!(throttles.is_broker_busy(), is_busy, "{state} {response:?}");
+        }
     }
 
     #[test]

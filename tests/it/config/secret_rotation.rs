@@ -4,9 +4,12 @@ use std::path::{Path, PathBuf};
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
-use crate::support::secured_kafka::{Listener, PLAIN_MODULE};
+use crate::support::secured_kafka::{Listener, PLAIN_MODULE, SCRAM_MODULE, certificates};
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::{eventually, http, topic};
+
+/// Part of the line that is logged when new credentials replace a producer.
+const ACCEPTED: &str = "the brokers accept the new ones";
 
 /// A credentials file with a user name and a password, which is replaced atomically.
 struct CredentialsFile(PathBuf);
@@ -94,7 +97,7 @@ async fn rotated_database_role_is_used_on_reconnect() {
 async fn kafka_credentials_reload_on_auth_failure_and_connector_restart() {
     let kafka = DedicatedKafka::shared_secured();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let secrets = CredentialsFile::new("v-1", "S3cr3t-1");
+    let secrets = CredentialsFile::new("v-2", "S3cr3t-1");
     let (user, password) = (
         secrets.placeholder("username"),
         secrets.placeholder("password"),
@@ -123,6 +126,7 @@ async fn kafka_credentials_reload_on_auth_failure_and_connector_restart() {
     auth_fails(&outboxd).await;
     secrets.rotate("v-2", "S3cr3t-2");
     database.wait_until_confirmed().await;
+    assert!(outboxd.log().contains(ACCEPTED), "{}", outboxd.log());
     outboxd.wait_for_ready_status(200).await;
 
     secrets.rotate("v-3", "S3cr3t-3");
@@ -143,6 +147,71 @@ async fn kafka_credentials_reload_on_auth_failure_and_connector_restart() {
     let log = outboxd.log();
     assert!(!log.contains("S3cr3t"), "{log}");
     assert_eq!(outboxd.stop().await, 0);
+}
+
+/// The producer's connection outlives its password, so nothing but the files shows the change.
+#[tokio::test(flavor = "multi_thread")]
+async fn working_producer_takes_a_new_password_and_trust_store_once_they_work() {
+    let kafka = DedicatedKafka::shared_secured();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let user = database.name.as_str();
+    let set_password = |password: &str| {
+        let credential = format!("SCRAM-SHA-512=[password={password}]");
+        let arguments = ["--alter", "--user", user, "--add-config", &credential];
+        kafka.run_tool("configs", &arguments);
+    };
+    let store = scratch_dir("trust").join("trusted.pem");
+    let trust = |names: &[&str]| {
+        let read = |name| std::fs::read(certificates().join(name)).expect("read a certificate");
+        let temp_file = store.with_extension("new");
+        std::fs::write(&temp_file, Vec::from_iter(names.iter().flat_map(read))).expect("write");
+        std::fs::rename(&temp_file, &store).expect("replace the trust store");
+    };
+    set_password("S3cr3t-1");
+    trust(&["root.pem"]);
+
+    let secrets = CredentialsFile::new(user, "S3cr3t-1");
+    let password = secrets.placeholder("password");
+    let jaas = format!("{SCRAM_MODULE} username=\"{user}\" password=\"{password}\";");
+    let mut setup = Setup::new(&database);
+    setup.set_kafka_address(&kafka.secured_address(Listener::SaslOverTls));
+    for (name, value) in [
+        ("security.protocol", "SASL_SSL"),
+        ("sasl.mechanism", "SCRAM-SHA-512"),
+        ("sasl.jaas.config", &jaas),
+        ("ssl.truststore.location", path_str(&store)),
+    ] {
+        setup.set(&format!("producer.override.{name}"), value);
+    }
+    let outboxd = setup.start().await;
+
+    let mut written = Vec::new();
+    let mut write_until_logged = async |text: &str, count: usize| {
+        eventually(text, async || {
+            let is_logged = outboxd.log().matches(text).count() == count;
+            written.push(database.insert_event("CLM-1", "{}").await.to_string());
+            is_logged.then_some(())
+        })
+        .await;
+        database.wait_until_confirmed().await;
+    };
+    write_until_logged(ACCEPTED, 0).await;
+
+    secrets.rotate(user, "S3cr3t-2");
+    write_until_logged("the new ones do not work", 1).await;
+    set_password("S3cr3t-2");
+    write_until_logged(ACCEPTED, 1).await;
+
+    trust(&["root.pem", "other.pem"]);
+    write_until_logged(ACCEPTED, 2).await;
+
+    let records = topic::read_all(&kafka.address(), &format!("{user}.claim.events"));
+    assert_eq!(
+        Vec::from_iter(records.iter().map(topic::Record::id)),
+        written
+    );
+    assert_eq!(outboxd.reconnects().await, 0);
+    assert!(!outboxd.log().contains("S3cr3t"), "{}", outboxd.log());
 }
 
 /// Kubernetes updates all files of a mounted secret, such as a user name and a password, atomically

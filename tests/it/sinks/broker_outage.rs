@@ -177,10 +177,7 @@ async fn client_rediscovers_brokers_after_fencing() {
         .collect();
     println!(
         "broker fenced {ROUNDS} times: all events delivered within {max_recovery:.1?} of resuming, producers replaced: {}; {} events written, {} records delivered",
-        outboxd
-            .log()
-            .matches("the brokers are reachable only from a new client")
-            .count(),
+        outboxd.log().matches("although a new client works").count(),
         written.len(),
         records.len()
     );

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use rdkafka::ClientConfig;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::metadata::Metadata;
 use rdkafka::producer::{Producer, ThreadedProducer};
 
@@ -62,6 +63,26 @@ impl AdminConnection {
                 return Err(self.explain(&error));
             }
             request_timeout = retry_timeout(&error, deadline);
+        }
+    }
+
+    /// Logs in to a partition's leader, by asking it for the offsets. `Write` permits that, and a
+    /// service that refuses it has responded too.
+    pub(in crate::sink::kafka) fn reach_leader(
+        &self,
+        topic: &str,
+        partition: i32,
+        timeout: Duration,
+    ) -> Result<(), BrokerError> {
+        match self
+            .client
+            .client()
+            .fetch_watermarks(topic, partition, timeout)
+        {
+            Ok(_) | Err(KafkaError::MetadataFetch(RDKafkaErrorCode::TopicAuthorizationFailed)) => {
+                Ok(())
+            }
+            Err(error) => Err(self.explain(&error)),
         }
     }
 
