@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::config_args::{ConfigArgs, LoadError};
 use super::verdict::{CommandVerdict, InstanceArgs, describe};
 use super::{Exit, Terminal, block_on, print_data, print_error, print_line, traces};
-use crate::config::{ConfigFinding, WorkerConfig};
+use crate::config::ConfigFinding;
 use crate::driver::check_connector;
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Cause, Fix, ProblemSeverity};
@@ -102,28 +102,31 @@ impl CheckArgs {
         }
     }
 
-    /// Reports a worker's config topic that can lose its connectors. Listing them reports any failure.
+    /// Reports a worker's config topic that cannot store or keep its connectors. Listing them reports any failure.
     fn check_config_topic(&self) -> Severity {
         let worker = self
             .sources
             .sole_worker()
             .filter(|_| self.connectors.is_empty());
-        let check = |worker: WorkerConfig| {
-            block_on(worker.settings.topic.check_retention())
-                .ok()?
-                .ok()?
+        let check = async {
+            let topic = worker?.settings.topic;
+            let mut findings = Vec::from_iter(topic.check_retention().await.ok()?);
+            findings.extend(topic.check_write().await);
+            Some(findings)
         };
-        let Some(finding) = worker.and_then(check) else {
-            return Severity::Ok;
-        };
+        let findings = block_on(check).ok().flatten().unwrap_or_default();
 
-        if self.json {
-            let findings = std::slice::from_ref(&finding);
-            print_unchecked("the config topic", findings, "this is not a connector");
-        } else {
-            print_line(&format_finding(&finding));
+        if !self.json {
+            for finding in &findings {
+                print_line(&format_finding(finding));
+            }
+        } else if !findings.is_empty() {
+            print_unchecked("the config topic", &findings, "this is not a connector");
         }
-        finding.cause.map_or(finding.severity, |_| Severity::Wait)
+
+        let severity =
+            |finding: &Finding| finding.cause.map_or(finding.severity, |_| Severity::Wait);
+        findings.iter().map(severity).max().unwrap_or(Severity::Ok)
     }
 }
 

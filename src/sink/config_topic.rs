@@ -64,6 +64,11 @@ pub(crate) trait ConfigTopic: Send + Sync {
     /// that has already happened.
     async fn check_retention(&self) -> Result<Option<Finding>, BrokerError>;
 
+    /// Returns a finding unless the client is known to have the permission to write. Stores nothing.
+    async fn check_write(&self) -> Option<Finding> {
+        None
+    }
+
     /// Returns whether a Kafka Connect worker is a member of the group. Fails if that is unknown.
     async fn is_connect_active(&self) -> Result<bool, BrokerError>;
 }

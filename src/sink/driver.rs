@@ -219,6 +219,7 @@ pub(crate) struct CheckScope {
     /// The routed topics that are known so far.
     pub(crate) topics: Vec<TopicName>,
     pub(crate) dead_letter_topic: Option<TopicName>,
+    pub(crate) heartbeat_topic: Option<TopicName>,
     /// The age at which cleanup reads records back, if it is enabled.
     pub(crate) cleanup_after: Option<Duration>,
 }

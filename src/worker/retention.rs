@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::model::finding::Finding;
+use crate::model::finding::{Finding, Severity};
 use crate::model::{Problem, scale_interval};
 use crate::sink::ConfigTopic;
 
@@ -26,6 +26,8 @@ impl RetentionWatch {
             return;
         };
 
+        // Kafka Connect's ACLs hide the topic's settings, so only `check` says that they are unknown.
+        let finding = finding.filter(|finding| finding.severity != Severity::Unknown);
         if let Some(new) = finding.as_ref().filter(|_| finding != self.finding) {
             tracing::warn!("{new}");
         }

@@ -28,6 +28,7 @@ pub mod rabbitmq;
 pub mod reconnect_loop;
 pub mod registry;
 pub mod request_proxy;
+pub mod restricted_kafka;
 pub mod role;
 pub mod runbook;
 pub mod second_slot;

@@ -30,6 +30,10 @@ pub(crate) async fn check_with_sink(
                 PoisonPolicy::DeadLetter(topic) => Some(topic.clone()),
                 PoisonPolicy::Stop => None,
             },
+            heartbeat_topic: config
+                .heartbeat
+                .as_ref()
+                .map(|heartbeat| heartbeat.topic.clone()),
             cleanup_after,
         });
         findings.extend(check_registries(config, &topics).await);

@@ -24,7 +24,8 @@ use super::blocking::run_blocking;
 use super::creation::TopicSettings;
 use super::pool::Pool;
 use crate::model::RateLimit;
-use crate::sink::{BrokerError, BrokerErrorKind};
+use crate::sink::driver::CHECK_TIMEOUT;
+use crate::sink::{BrokerError, BrokerErrorKind, KafkaOptions};
 use crate::token::Tokens;
 use connection::POLL_INTERVAL;
 use native::Request;
@@ -176,6 +177,23 @@ pub(super) async fn allowed_operations(
         request.describe_topics(names)
     })
     .await
+}
+
+/// Returns whether the client may write to an existing topic, if the brokers tell.
+pub(super) async fn can_write(kafka: &KafkaOptions, topic: &str) -> Option<bool> {
+    let settings = KafkaClientSettings::load(kafka);
+    let topics = allowed_operations(&settings, &[topic.to_owned()], CHECK_TIMEOUT).await;
+    topics.ok()?.get(topic)?.can_write()
+}
+
+impl TopicAccess {
+    pub(super) const fn can_write(self) -> Option<bool> {
+        match self {
+            Self::Allowed { write, .. } => Some(write),
+            Self::Denied => Some(false),
+            Self::Missing | Self::Unknown => None,
+        }
+    }
 }
 
 /// A request that has an answer for each name.

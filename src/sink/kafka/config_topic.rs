@@ -17,7 +17,8 @@ use super::inspect::{cancellable_metadata, wait_for_token};
 use super::read::KafkaReader;
 use super::remedies::StoredState;
 use super::retention::{TopicRetention, deletes_old_records};
-use super::{KafkaOptions, compacted_topic, group};
+use super::{KafkaOptions, admin, compacted_topic, findings, group};
+use crate::model::advice;
 use crate::model::finding::Finding;
 use crate::sink::{BrokerError, ConfigRecord, ConfigTail, ConfigTopic};
 
@@ -223,6 +224,20 @@ impl ConfigTopic for KafkaConfigTopic {
     async fn check_retention(&self) -> Result<Option<Finding>, BrokerError> {
         let retention = TopicRetention::inspect(&self.client, &self.name).await?;
         Ok(retention.to_finding(&self.client, &self.name, StoredState::Connectors))
+    }
+
+    async fn check_write(&self) -> Option<Finding> {
+        let name = &self.name;
+        match admin::can_write(&self.client, name).await {
+            Some(true) => None,
+            Some(false) => Some(Finding::warning(
+                format!(
+                    "The Kafka client may not write to {name}, so no connector can be registered or changed."
+                ),
+                advice(self.client.grant_command(&["Write"], "topic", &[name])),
+            )),
+            None => Some(findings::untested_write(name)),
+        }
     }
 
     async fn is_connect_active(&self) -> Result<bool, BrokerError> {

@@ -186,8 +186,8 @@ fn classify(code: RDKafkaErrorCode) -> Classification {
         ),
         ClusterAuthorizationFailed | DelegationTokenAuthorizationFailed => retry_later(
             Cause::DestinationUnavailable,
-            "; grant the client IdempotentWrite on the cluster, which brokers older than Kafka 2.8 require; \
-             retrying",
+            "; grant the client Write on the connector's topics; brokers older than Kafka 2.8 also require \
+             IdempotentWrite on the cluster, and MSK requires WriteDataIdempotently; retrying",
         ),
         Authentication
         | SaslAuthenticationFailed

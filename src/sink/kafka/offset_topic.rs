@@ -5,7 +5,9 @@ use parking_lot::Mutex;
 use rdkafka::error::RDKafkaErrorCode;
 
 use super::access::KafkaClientSettings;
+use super::admin;
 use super::config_topic::SingleRecordProducer;
+use super::findings::untested_write;
 use super::inspect::wait_for_token;
 use super::read::UncommittedReader;
 use super::remedies::StoredState;
@@ -62,23 +64,24 @@ impl KafkaOffsetTopic {
         })
     }
 
-    async fn probe(&self) -> Result<Finding> {
+    async fn probe(&self) -> Result<Vec<Finding>> {
         let name = &self.topic.name;
-        let Some(stored) = self.read().await? else {
+        if self.read().await?.is_none() {
             let creation = self.topic.create_on_cluster(&self.kafka, true).await;
             self.explain("create", creation)?;
-            return Ok(Finding::ok(format!(
-                "Topic {name} will be created to store the position."
-            )));
-        };
-        let retention = TopicRetention::inspect(&self.kafka, name).await?;
-        // Only a compacted topic rejects the record with which the permission is tested.
-        if let Some(warning) = self.describe(retention) {
-            return Ok(warning);
+            let message = format!("Topic {name} will be created to store the position.");
+            return Ok(vec![Finding::ok(message), untested_write(name)]);
         }
-        let write = self.topic.probe_write(&self.kafka, stored.partition).await;
-        self.explain("write to", write)?;
-        Ok(Finding::ok(format!("Topic {name} stores the position.")))
+
+        let mut findings = vec![match admin::can_write(&self.kafka, name).await {
+            Some(true) => Finding::ok(format!("Topic {name} stores the position.")),
+            Some(false) => return Err(self.denial("write to")),
+            None => untested_write(name),
+        }];
+
+        let retention = TopicRetention::inspect(&self.kafka, name).await?;
+        findings.extend(self.describe(retention));
+        Ok(findings)
     }
 }
 
@@ -99,7 +102,11 @@ impl OffsetTopic for KafkaOffsetTopic {
             let creation = self.topic.create_on_cluster(&self.kafka, false).await;
             self.explain("create", creation)?;
         }
-        Ok(self.describe(retention))
+
+        // Kafka Connect's ACLs hide the topic's settings, so only `check` says that they are unknown.
+        Ok(self
+            .describe(retention)
+            .filter(|_| retention != TopicRetention::Unknown))
     }
 
     async fn write(&self, value: Vec<u8>) -> Result<()> {
@@ -133,10 +140,7 @@ impl OffsetTopic for KafkaOffsetTopic {
     }
 
     async fn check(&self) -> Vec<Finding> {
-        vec![
-            self.probe()
-                .await
-                .unwrap_or_else(|error| error.to_finding()),
-        ]
+        let findings = self.probe().await;
+        findings.unwrap_or_else(|error| vec![error.to_finding()])
     }
 }

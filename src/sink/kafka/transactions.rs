@@ -4,13 +4,11 @@
 //! - `lookups` recognises brokers that refuse transactions by closing the connection.
 //! - `pause` chooses the time between a commit and the next transaction.
 //! - `position_topic` reads, creates and tests the topic that stores the position.
-//! - `write_probe` tests the permission to write to it, for `outboxd check`.
 
 pub(super) mod lookups;
 mod pause;
 mod position_topic;
 mod setup;
-mod write_probe;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

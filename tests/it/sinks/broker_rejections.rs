@@ -6,6 +6,7 @@ use crate::support::database::TestDatabase;
 use crate::support::eventually;
 use crate::support::outboxd::{Outboxd, Setup};
 use crate::support::proxy::Fault;
+use crate::support::restricted_kafka::login_options;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::topic;
 
@@ -128,35 +129,23 @@ async fn wrong_advertised_address_is_reported_until_fixed() {
 /// A client without Write permission on any topic cannot obtain a producer id.
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_write_permission_is_reported_until_fixed() {
-    let kafka = DedicatedKafka::start_with(&[
-        "--prop",
-        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "--prop",
-        "allow.everyone.if.no.acl.found=true",
-    ]);
+    let kafka = DedicatedKafka::shared_restricted();
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     topic::create(&kafka.address(), &topic_name(&database), 1).await;
-    let deny_write = [
-        "--deny-principal",
-        "User:*",
-        "--operation",
-        "Write",
-        "--topic",
-        "*",
-    ];
-    let acls = |verb, rest: &[&str]| kafka.run_tool("acls", &[&[verb, "--force"], rest].concat());
-    for rest in [
-        "--allow-principal User:* --operation All --cluster --topic *",
-        "--deny-principal User:* --operation IdempotentWrite --cluster",
-    ] {
-        acls("--add", &rest.split(' ').collect::<Vec<_>>());
+    let resource = format!("--topic {}", topic_name(&database));
+    kafka.allow("reader", "Read", &resource);
+
+    let mut setup = setup(&database);
+    setup.set_kafka_address(&kafka.restricted_address());
+    for (key, value) in login_options("producer.override.", "reader") {
+        setup.set(&key, &value);
     }
-    acls("--add", &deny_write);
-    let mut outboxd = setup(&database).start().await;
+    let mut outboxd = setup.start().await;
     database.insert_event("CLM-1", "{}").await;
-    let expected = ["IdempotentWrite"];
+
+    let expected = ["grant the client Write on"];
     assert_reported_until_delivered(&mut outboxd, &database, &expected, async || {
-        acls("--remove", &deny_write);
+        kafka.allow("reader", "Write", &resource);
     })
     .await;
 }

@@ -199,6 +199,10 @@ impl DedicatedKafka {
         send_signal(&self.pid(), "CONT");
     }
 
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.join("log")).expect("read the broker's log")
+    }
+
     /// Returns the broker's process ID.
     pub fn process_id(&self) -> u32 {
         self.pid().parse().expect("parse the PID")

@@ -146,7 +146,7 @@ fn broker_error_finding(error: &BrokerError) -> Finding {
         ),
         BrokerErrorKind::Refused => wait_finding(
             "Kafka rejected the request",
-            "check the client's permissions (Write and Describe on the topics, IdempotentWrite on the cluster)",
+            "check the client's permissions (Write on the topics, and before Kafka 2.8, IdempotentWrite on the cluster)",
         ),
     }
 }

@@ -9,10 +9,10 @@ use crate::model::{Fix, advice};
 use crate::sink::TransactionSetupError::Denied;
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::kafka::compacted_topic::SEGMENT_BYTES;
-use crate::sink::kafka::inspect;
 use crate::sink::kafka::read::{Compaction, KafkaReader};
 use crate::sink::kafka::remedies::StoredState;
 use crate::sink::kafka::transactions::probe_transactions;
+use crate::sink::kafka::{admin, inspect};
 use crate::sink::{
     KafkaOptions, PositionTopic, StoredValue, TopicReader, TransactionEvidence, TransactionOptions,
 };
@@ -131,23 +131,18 @@ impl Checker<'_> {
             .await
             .remove(name);
         self.evidence.position_reader = Some(TopicReader::new(reader, None));
-        if !matches!(compaction, Some(Compaction::Enabled { .. })) {
-            self.evidence.untested_topic = Some(name.clone());
+
+        match admin::can_write(self.kafka, name).await {
+            Some(true) => {}
+            Some(false) => self.add_denial(name, "write to", false),
+            None => self.evidence.untested_topic = Some(name.clone()),
         }
-        if let Some(Compaction::Enabled {
-            segment: Some(segment),
-            ..
-        }) = compaction
-        {
-            let warning = check_segments(self.kafka, name, segment);
-            self.evidence.findings.extend(warning);
-        }
+
         match compaction {
-            Some(Compaction::Enabled { .. }) => match topic.probe_write(self.kafka, stored.partition).await {
-                Ok(()) => {}
-                Err(Denied(_)) => self.add_denial(name, "write to", false),
-                Err(error) => self.evidence.add_error(&error),
-            },
+            Some(Compaction::Enabled { segment, .. }) => {
+                let warning = segment.and_then(|segment| check_segments(self.kafka, name, segment));
+                self.evidence.findings.extend(warning);
+            }
             Some(Compaction::Disabled) => self.evidence.findings.push(Finding::warning(
                 format!(
                     "Topic {name} is not compacted, so it grows with every transaction, and its retention can \
