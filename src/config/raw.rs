@@ -1,5 +1,6 @@
 //! The layered configuration: every key with its unparsed value and origin.
 
+mod admin;
 mod admission;
 pub(super) mod credentials;
 pub(super) mod effect;

@@ -13,7 +13,7 @@ pub struct Renewal<T> {
 /// The function that reads a trust store, for the released settings that have no field for one.
 type AuthoritiesFn = dyn Fn() -> Option<String> + Send + Sync;
 
-/// The function that derives the settings for an alternative server.
+/// The function that derives the settings for an alternative server or login.
 type FallbackFn<T> = dyn Fn(&T) -> T + Send + Sync;
 
 /// The reload function. Its error names the unreadable file and the fix, and contains no secrets.
@@ -29,7 +29,7 @@ impl<T> Renewal<T> {
         }
     }
 
-    /// Sets or removes the function that derives the settings for an alternative server.
+    /// Sets or removes the function that derives the settings for an alternative server or login.
     pub(crate) fn with_fallback(
         self,
         derive: Option<impl Fn(&T) -> T + Send + Sync + 'static>,
@@ -38,7 +38,7 @@ impl<T> Renewal<T> {
         Self { fallback, ..self }
     }
 
-    /// Returns the settings to try if the server in `current` is unavailable.
+    /// Returns the alternative to `current`: SQL Server's failover partner, or Kafka's admin login.
     pub(crate) fn fallback(&self, current: &T) -> Option<T> {
         self.fallback.as_ref().map(|derive| derive(current))
     }

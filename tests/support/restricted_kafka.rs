@@ -3,7 +3,14 @@
 use super::secured_kafka::PLAIN_MODULE;
 use super::services::DedicatedKafka;
 
-const LOGINS: [&str; 4] = ["worker", "connector", "checked", "reader"];
+const LOGINS: [&str; 6] = [
+    "writer",
+    "creator",
+    "worker",
+    "connector",
+    "checked",
+    "reader",
+];
 
 impl DedicatedKafka {
     /// Returns the shared broker with [`LOGINS`]. Its usual listener has every permission.

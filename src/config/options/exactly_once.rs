@@ -26,7 +26,10 @@ pub(in crate::config) fn is_dependent(key: &str, layer: Layer) -> bool {
 }
 
 /// Returns whether the connector cannot start unless the key's value can be determined. It can
-/// deliver at least once without these options.
+/// deliver at least once without these options, and create topics with the producer's login.
 pub(in crate::config) fn is_essential(key: &str, layer: Layer) -> bool {
-    has_effect(key, layer) && !is_switch(key) && !is_dependent(key, layer)
+    has_effect(key, layer)
+        && !is_switch(key)
+        && !is_dependent(key, layer)
+        && !key.starts_with("admin.")
 }

@@ -73,6 +73,23 @@ pub(in crate::config) fn client_name(key: &str, layer: Layer) -> Option<&str> {
     }
 }
 
+/// Returns whether the key is one of the Kafka client's TLS and SASL options.
+pub(in crate::config) fn is_login_key(key: &str, layer: Layer) -> bool {
+    client_name(key, layer).is_some_and(is_login_name)
+}
+
+/// Returns the producer's key that corresponds to a TLS or SASL option of `admin.*`.
+pub(in crate::config) fn admin_login_key(key: &str, layer: Layer) -> Option<String> {
+    let key = format!("producer.{}", key.strip_prefix("admin.")?);
+    is_login_key(&key, layer).then_some(key)
+}
+
+fn is_login_name(name: &str) -> bool {
+    ["security.", "sasl.", "ssl."]
+        .iter()
+        .any(|prefix| name.starts_with(prefix))
+}
+
 /// Splits a key into the section that its prefix selects, if any, and the remainder.
 fn split_prefix<'a>(key: &'a str, layer: Layer, alias: Option<&str>) -> (Option<Section>, &'a str) {
     let router_key = key
@@ -101,10 +118,7 @@ fn split_prefix<'a>(key: &'a str, layer: Layer, alias: Option<&str>) -> (Option<
         if let Some(rest) = key.strip_prefix("producer.") {
             return (Some(Section::Client), rest);
         }
-        if ["security.", "sasl.", "ssl."]
-            .iter()
-            .any(|prefix| key.starts_with(prefix))
-        {
+        if is_login_name(key) {
             return (Some(Section::Client), key);
         }
     }
@@ -173,11 +187,13 @@ mod tests {
             );
             assert!(option.meaning.ends_with('.'), "{}", option.key);
             // A misspelt key would count as honoured if it matched a wildcard. The exceptions are
-            // topic settings, which only the broker can validate, and names that the user chooses.
+            // topic settings, which only the broker can validate, the admin client's options, and names
+            // that the user chooses.
             assert!(
                 !option.key.ends_with(".*")
                     || option.status != Status::Honoured
                     || ["topic.creation.*", "config.providers.*"].contains(&option.key)
+                    || option.key.starts_with("admin.")
                     || option.key.contains(".request.header")
                     || option.key == "outboxd.message.header.*",
                 "{}",

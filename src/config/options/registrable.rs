@@ -21,6 +21,7 @@ pub(in crate::config) enum Admission {
 }
 
 /// The allowed options of each section, separated by white space. A final `*` matches any suffix.
+/// `raw/admin.rs` holds `admin.override.*` to the limits of the client's options.
 const ALLOWED: [(Section, &str); 6] = [
     (
         Section::Connector,
@@ -35,7 +36,7 @@ const ALLOWED: [(Section, &str); 6] = [
          database.server.id database.ssl.mode database.ssl.truststore.password
          database.ssl.keystore.password
          database.query.timeout.ms connect.timeout.ms bigint.unsigned.handling.mode
-         enable.time.adjuster",
+         enable.time.adjuster admin.override.*",
     ),
     (
         Section::SqlServer,

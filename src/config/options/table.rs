@@ -542,7 +542,10 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     connector("notification.*", "", ALL, NoEffect("this version does not send notifications"), "Other notification settings."),
     connector("openlineage.*", "", ALL, NoEffect(UNRELATED_FEATURE), "OpenLineage integration settings."),
     connector("consumer.override.*", "", ALL, NoEffect("outboxd does not consume records"), "Overrides for consumer settings."),
-    connector("admin.override.*", "", ALL, NoEffect("topics must already exist or be auto-created by the broker"), "Overrides for admin client settings."),
+    connector("admin.override.security.*", "", ALL, Honoured, "Security protocol of the client that creates topics."),
+    connector("admin.override.sasl.*", "", ALL, Honoured, "SASL settings of the client that creates topics."),
+    connector("admin.override.ssl.*", "", ALL, Honoured, "TLS settings of the client that creates topics."),
+    connector("admin.override.*", "", ALL, NoEffect("apart from its login, the client that creates topics has the producer's settings"), "Overrides for admin client settings."),
 
     // The outbox event router.
     router("type", "", ALL, Honoured, "Class of the transform: io.debezium.transforms.outbox.EventRouter."),
@@ -756,7 +759,10 @@ pub(super) const GENERAL_ROWS: &[OptionRow] = &[
     worker("listeners", NoEffect(WORKER_MODE), "Listen addresses of the Kafka Connect REST API."),
     worker("listeners.*", NoEffect(CONNECT_RUNTIME), "TLS settings of the Kafka Connect REST API."),
     worker("rest.*", NoEffect(WORKER_MODE), "Settings for the Kafka Connect REST API."),
-    worker("admin.*", NoEffect("topics must already exist or be auto-created by the broker"), "Settings for the worker's admin client."),
+    worker("admin.security.*", Honoured, "Security protocol of the client that creates topics."),
+    worker("admin.sasl.*", Honoured, "SASL settings of the client that creates topics."),
+    worker("admin.ssl.*", Honoured, "TLS settings of the client that creates topics."),
+    worker("admin.*", NoEffect("apart from its login, the client that creates topics has the producer's settings"), "Settings for the worker's admin client."),
     worker("consumer.*", NoEffect("outboxd does not consume records"), "Settings for the worker's consumers."),
     worker("internal.key.converter", NoEffect(CONNECT_RUNTIME), "Key converter that older Kafka Connect versions used to store offsets."),
     worker("internal.value.converter", NoEffect(CONNECT_RUNTIME), "Value converter that older Kafka Connect versions used to store offsets."),

@@ -57,7 +57,7 @@ pub(super) fn admit(
 }
 
 /// Applies Kafka Connect's policy for client options. An unknown policy allows none.
-fn is_allowed_by_policy(key: &str, worker: &Entries) -> bool {
+pub(super) fn is_allowed_by_policy(key: &str, worker: &Entries) -> bool {
     let Some(name) = key.strip_prefix("producer.override.") else {
         return true;
     };

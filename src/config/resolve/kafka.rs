@@ -25,6 +25,7 @@ use super::tokens::{self, TokenTarget};
 use super::{ConfigReader, eventhubs, topics};
 use crate::config::options;
 use crate::config::reload::ReloadableConfig;
+use crate::config::report::ConfigReport;
 use crate::model::{HostPort, Renewal, split_scheme};
 use crate::sink::{KafkaOptions, SinkDriver};
 use crate::token::{AwsService, Provider, Tokens};
@@ -70,14 +71,46 @@ pub(super) fn options(
         });
         Tokens::new(provider, Some(renewal.with_authorities(authorities)))
     });
+
+    let admin = if client.is_event_hubs {
+        None
+    } else {
+        admin_login(reader)
+    };
+    let renewal = Renewal::new(move |previous| with_credentials_from(previous, reload()?.options))
+        .with_fallback(admin.map(|admin| move |_: &KafkaOptions| admin.clone()));
     Some(KafkaOptions {
         creation: creation.map(Arc::new),
         tokens,
-        renewal: Some(Renewal::new(move |previous| {
-            with_credentials_from(previous, reload()?.options)
-        })),
+        renewal: Some(renewal),
         ..client.options
     })
+}
+
+/// Resolves the client that creates topics, if `admin.*` gives it a usable login.
+fn admin_login(reader: &mut ConfigReader<'_>) -> Option<KafkaOptions> {
+    let mut report = ConfigReport::default();
+    let raw = reader.raw().with_admin_login(&mut report)?;
+
+    // A file that a registration may not name must not be opened.
+    let mut admin = None;
+    if report.problems().is_empty() {
+        admin = options(&mut ConfigReader::new(&raw, &mut report), None);
+    }
+    let Some(problem) = report.problems().first() else {
+        return admin;
+    };
+
+    let message = format!(
+        "{}; topics will be created with the producer's login, not that of admin.*",
+        problem.what
+    );
+    reader.warning(
+        &raw.display_key(&problem.key),
+        message,
+        problem.remedy.clone(),
+    );
+    None
 }
 
 /// Returns the existing options with the brokers and security settings replaced.

@@ -235,6 +235,8 @@ fn honoured_keys_are_read_and_keys_of_other_sources_have_no_effect() {
             let alias = COSMOS_V1_KEYS.iter().find(|(old, _)| *old == key);
             let is_read = reads.contains(alias.map_or(key.as_str(), |(_, new)| new))
                 || row.key == "config.providers.*"
+// These are read under the producer's keys.
+|| row.key.starts_with("admin.")
                 // Only the headers that a file names are read.
                 || row.key == "outboxd.message.header.*";
             if matches!(row.effect(source), Effect::Status(Status::Honoured)) && !is_read {

@@ -1,7 +1,9 @@
 //! Tests of a worker's settings, and of what a registration may and may not do.
 
+use super::sink_options;
 use crate::config::{ConfigErrors, Connector, Environment, WorkerConfig, mask_secrets};
 use crate::model::{HIDDEN_VALUE, SubmittedConfig};
+use crate::sink::KafkaOptions;
 
 const SECRET: &str = "hush-hush";
 const CONNECTOR: &str = "connector.class=PostgresConnector outboxd.source.mode=log database.hostname=db \
@@ -77,6 +79,48 @@ fn rabbitmq_registration_gets_neither_files_nor_the_login_of_the_worker() {
     }
     for credential in ["password", "ssl.certificate.location"] {
         assert_refused(&format!("outboxd.rabbitmq.{credential}={SECRET}"), own);
+    }
+}
+
+#[test]
+fn admin_login_has_the_limits_of_the_producer_and_never_prevents_a_start() {
+    let admin = SASL_WORKER.replace("CONNECT_", "CONNECT_ADMIN_");
+    let strict = format!("{admin} CONNECT_CONNECTOR_CLIENT_CONFIG_OVERRIDE_POLICY=None");
+    let own = "admin.override.sasl.username=own admin.override.sasl.password=p";
+
+    for (settings, options, expected) in [
+        ("", "", None),
+        (admin.as_str(), "", Some("worker")),
+        (admin.as_str(), own, Some("own")),
+        (strict.as_str(), own, None),
+        (
+            admin.as_str(),
+            "producer.override.bootstrap.servers=other:9092",
+            None,
+        ),
+        (
+            admin.as_str(),
+            "admin.override.security.protocol=SASL_PLAINTEXT",
+            None,
+        ),
+        ("", "admin.override.ssl.ca.location=Cargo.toml", None),
+        (
+            "",
+            "admin.override.sasl.oauthbearer.token.endpoint.url=file://token",
+            None,
+        ),
+        ("CONNECT_ADMIN_SECURITY_PROTOCOL=nonsense", "", None),
+    ] {
+        let connector = assert_accepted(settings, options);
+        let kafka: &KafkaOptions = sink_options(&connector);
+        let user = kafka.admin_login().map(|admin| {
+            let mut properties = admin.properties.into_iter();
+            properties
+                .rfind(|(name, _)| name == "sasl.username")
+                .unwrap_or_default()
+                .1
+        });
+        assert_eq!(user.as_deref(), expected, "{settings} {options}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod advertised;
 pub(crate) mod broker;
+mod creation;
 mod producer_id;
 mod read_permissions;
 mod transactions;
@@ -38,7 +39,11 @@ pub(super) async fn check(kafka: &KafkaOptions, scope: BoxFuture<'_, CheckScope>
     let mut topics = scope.topics.clone();
     topics.retain(|topic| !write.is_hidden(topic));
 
-    let mut findings = broker::check_broker(&inspection, &topics);
+    let mut findings = broker::check_connection(cluster, &topics);
+    match &kafka.creation {
+        Some(rules) => findings.extend(creation::check(kafka, rules, cluster, &topics).await),
+        None => findings.extend(broker::check_automatic_creation(cluster, &topics)),
+    }
     findings.extend(write.to_findings(kafka));
     if scope.topics.is_empty() {
         findings.push(untested_write(

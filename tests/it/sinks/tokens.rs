@@ -8,7 +8,8 @@ use crate::support::outboxd::Setup;
 use crate::support::secured_kafka::Listener;
 use crate::support::services::{DedicatedKafka, DedicatedPostgres, Services, scratch_dir};
 use crate::support::token_server::{AUDIENCE, SECRET, TokenServer};
-use crate::support::{deduplicate, eventually, http, topic};
+use crate::support::worker::{WorkerSetup, example_connector};
+use crate::support::{deduplicate, eventually, exactly_once, http, topic};
 
 /// Returns a connector that authenticates with Azure tokens.
 fn setup(database: &TestDatabase, kafka: &DedicatedKafka) -> Setup {
@@ -85,6 +86,69 @@ async fn broker_accepts_every_identity_type() {
     secret.run_command("check", &[]).assert_exit(0, &[]);
     let events = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&kafka.address(), &events), 5);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn token_login_creates_topics_and_delivers_exactly_once() {
+    let tokens = TokenServer::start(Duration::from_secs(3600)).await;
+    let kafka = DedicatedKafka::shared_secured();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let events = format!("{}.claim.events", database.name);
+    let mut setup = setup_with_secret(&database, &kafka, &tokens);
+    setup.set("topic.creation.default.partitions", "3");
+    setup.set("topic.creation.default.replication.factor", "1");
+    exactly_once::enable(&mut setup, &database);
+
+    for key in ["CLM-1", "CLM-2"] {
+        let mut outboxd = setup.start().await;
+        database.insert_event(key, "{}").await;
+        database.wait_until_confirmed().await;
+        assert_eq!(exactly_once::find_fallback(&outboxd.log()), None);
+        outboxd.kill();
+    }
+    assert_eq!(topic::partitions(&kafka.address(), &events), 3);
+    assert_eq!(
+        topic::isolation::read_committed(&kafka.address(), &events).len(),
+        2
+    );
+
+    // `check` reads the position topic's settings, and only tests a creation.
+    let row = "INSERT INTO outbox VALUES (gen_random_uuid(), 'policy', 'k', 't', '{}')";
+    database.execute(row).await;
+    let missing = format!("{}.policy.events", database.name);
+    let check = setup.run_command("check", &[]);
+    let creation = format!("Topic {missing} will be created");
+    check.assert_exit(0, &["will be delivered exactly once", &creation]);
+    assert!(!check.stdout.contains("Cannot tell"), "{}", check.stdout);
+    assert!(!topic::exists(&kafka.address(), &missing));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_worker_with_a_token_login_creates_its_topics() {
+    let tokens = TokenServer::start(Duration::from_secs(3600)).await;
+    let kafka = DedicatedKafka::shared_secured();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let mut setup = WorkerSetup::in_group(&kafka.secured_address(Listener::Token), &database.name);
+    let endpoint = format!("{}/oauth", tokens.address);
+    for (name, value) in [
+        ("SECURITY_PROTOCOL", "SASL_PLAINTEXT"),
+        ("SASL_MECHANISM", "OAUTHBEARER"),
+        ("SASL_OAUTHBEARER_CLIENT_ID", "client"),
+        ("SASL_OAUTHBEARER_CLIENT_SECRET", SECRET),
+        ("SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL", &endpoint),
+    ] {
+        setup.set(&format!("CONNECT_{name}"), value);
+    }
+
+    let mut worker = setup.start().await;
+    let connector = example_connector(&database);
+    let (code, response) = worker.api.register("test", &connector).await;
+    assert_eq!(code, 201, "{response}");
+    worker.api.wait_for_state("test", "RUNNING").await;
+
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    assert_eq!(worker.process.stop().await, 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,9 +1,10 @@
-//! Missing topics are created before their first record is sent, as in Kafka Connect.
+//! Missing topics are created for their first record, as in Kafka Connect.
 
 use crate::support::database::TestDatabase;
-use crate::support::outboxd::{Setup, State};
-use crate::support::services::{DedicatedKafka, Services};
-use crate::support::topic;
+use crate::support::outboxd::{Outboxd, Setup, State};
+use crate::support::restricted_kafka::login_options;
+use crate::support::services::{DedicatedKafka, Services, scratch_dir};
+use crate::support::{eventually, topic};
 
 fn insert_event_sql(aggregate: &str) -> String {
     format!("INSERT INTO outbox VALUES (gen_random_uuid(), '{aggregate}', 'k', 't', '{{}}');")
@@ -56,21 +57,78 @@ async fn creation_uses_group_settings_and_leaves_existing_topics_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn failed_creation_blocks_events_until_topic_exists() {
-    let kafka = DedicatedKafka::shared_without_topic_creation();
-    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
-    let topic = format!("{}.claim.events", database.name);
+async fn refused_creation_is_explained_and_not_left_to_the_brokers() {
+    let database = TestDatabase::with_outbox(Services::shared()).await;
+    let kafka = &database.services.kafka;
+    let [missing, existing] =
+        ["claim", "there"].map(|kind| format!("{}.{kind}.events", database.name));
+    topic::create(kafka, &existing, 1).await;
     let mut setup = Setup::new(&database);
+    setup.set("topic.creation.default.partitions", "12");
+    setup.set("topic.creation.default.replication.factor", "3");
+    let mut outboxd = setup.start().await;
+
+    // The broker's words, which differ between versions.
+    let reason = "eplication factor";
+    database
+        .execute(&["claim", "there"].map(insert_event_sql).concat())
+        .await;
+    wait_for_refusal(&outboxd, reason).await;
+    eventually("the other topic has its event", async || {
+        (topic::count(kafka, &existing) > 0).then_some(())
+    })
+    .await;
+    setup
+        .run_command("check", &[])
+        .assert_exit(1, &["cannot be created", reason]);
+    assert!(!topic::exists(kafka, &missing));
+
+    topic::create(kafka, &missing, 1).await;
+    database.wait_until_confirmed().await;
+    assert_eq!(topic::count(kafka, &missing), 1);
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn admin_login_creates_topics_with_its_current_password_and_the_printed_grant() {
+    let kafka = DedicatedKafka::shared_restricted();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let events = format!("{}.claim.events", database.name);
+    kafka.allow("writer", "Write", &format!("--topic {events}"));
+
+    let mut setup = Setup::new(&database);
+    setup.set_kafka_address(&kafka.restricted_address());
     setup.set("topic.creation.default.partitions", "3");
-    setup.set("topic.creation.default.replication.factor", "2");
+    setup.set("topic.creation.default.replication.factor", "1");
+    for (key, value) in login_options("producer.override.", "writer") {
+        setup.set(&key, &value);
+    }
+    let file = scratch_dir("admin").join("login");
+    std::fs::write(&file, "password=outdated").unwrap();
+    let reference = format!("${{file:{}:password}}", file.display());
+    for (key, value) in login_options("admin.override.", "creator") {
+        setup.set(&key, &value.replace("secret", &reference));
+    }
+
     let mut outboxd = setup.start().await;
     database.insert_event("CLM-1", "{}").await;
-    outboxd
-        .wait_for_log("does not exist and could not be created with the topic.creation.* settings")
-        .await;
-    outboxd.wait_for_state(State::Failed).await;
-    topic::create(&kafka.address(), &topic, 1).await;
+    wait_for_refusal(&outboxd, "with the login of admin.*").await;
+
+    std::fs::write(&file, "password=secret").unwrap();
+    let detail = wait_for_refusal(&outboxd, "admin.* lacks the permission Create").await;
+    let grant = detail[detail.find("--add ").unwrap()..].replace("YOUR_PRINCIPAL", "creator");
+    let grant = grant.split_inclusive(&events).next().unwrap();
+    kafka.run_tool("acls", &Vec::from_iter(grant.split(' ')));
+
     database.wait_until_confirmed().await;
-    assert_eq!(topic::count(&kafka.address(), &topic), 1);
+    assert_eq!(topic::partitions(&kafka.address(), &events), 3);
     assert_eq!(outboxd.stop().await, 0);
+}
+
+async fn wait_for_refusal(outboxd: &Outboxd, reason: &str) -> String {
+    eventually(&format!("the creation fails with '{reason}'"), async || {
+        let detail = outboxd.find_problem("destination_unavailable").await;
+        detail.filter(|detail| detail.contains(reason))
+    })
+    .await
 }

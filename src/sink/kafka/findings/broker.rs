@@ -10,12 +10,17 @@ pub(crate) fn check_broker(
     topics: &[TopicName],
 ) -> Vec<Finding> {
     match result {
-        Ok(facts) => check_reachable_broker(facts, topics),
+        Ok(facts) => {
+            let mut findings = check_connection(facts, topics);
+            findings.extend(check_automatic_creation(facts, topics));
+            findings
+        }
         Err(error) => vec![broker_error_finding(error)],
     }
 }
 
-fn check_reachable_broker(facts: &ClusterInfo, topics: &[TopicName]) -> Vec<Finding> {
+/// Reports the brokers that have responded, and the topics that exist.
+pub(super) fn check_connection(facts: &ClusterInfo, topics: &[TopicName]) -> Vec<Finding> {
     let mut findings = vec![Finding::ok(format!(
         "Kafka is reachable: {}.",
         facts.brokers.join(", ")
@@ -31,25 +36,31 @@ fn check_reachable_broker(facts: &ClusterInfo, topics: &[TopicName]) -> Vec<Find
             ),
         ));
     }
-    let (existing_topics, missing_topics): (Vec<&TopicName>, Vec<&TopicName>) = topics
-        .iter()
-        .partition(|topic| facts.topics.contains_key(topic.as_str()));
+
+    let exists = |topic: &&TopicName| facts.topics.contains_key(topic.as_str());
+    let existing_topics = Vec::from_iter(topics.iter().filter(exists));
     if !existing_topics.is_empty() {
         findings.push(Finding::ok(format!(
             "Existing topics: {}.",
             join_topics(&existing_topics)
         )));
     }
-    if !missing_topics.is_empty() {
-        findings.push(missing_topics_finding(
-            &join_topics(&missing_topics),
-            facts.creates_topics,
-        ));
-    }
-    if topics.is_empty() {
-        findings.push(unknown_topics_finding(facts.creates_topics).omit_after_failure());
-    }
     findings
+}
+
+/// Reports whether the brokers will create the topics that are missing.
+pub(super) fn check_automatic_creation(
+    facts: &ClusterInfo,
+    topics: &[TopicName],
+) -> Option<Finding> {
+    if topics.is_empty() {
+        return Some(unknown_topics_finding(facts.creates_topics).omit_after_failure());
+    }
+
+    let is_missing = |topic: &&TopicName| !facts.topics.contains_key(topic.as_str());
+    let missing = Vec::from_iter(topics.iter().filter(is_missing));
+    (!missing.is_empty())
+        .then(|| missing_topics_finding(&join_topics(&missing), facts.creates_topics))
 }
 
 fn missing_topics_finding(topics: &str, auto_creates: Option<bool>) -> Finding {
