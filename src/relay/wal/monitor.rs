@@ -285,6 +285,13 @@ impl MonitorTask {
             self.status.record_slot_query_failure(started_at);
         }
 
+        // A session outlives a role that a rotation has dropped, or left without its privileges.
+        if let Ok(Err(error)) = &result
+            && matches!(error.sqlstate(), Some("42501" | "42704"))
+        {
+            self.on_session_ended(false).await;
+        }
+
         if let Ok(Err(error)) = &result
             && error.is_cannot_connect_now()
         {

@@ -71,13 +71,23 @@ async fn rotated_database_role_is_used_on_reconnect() {
         Some(0.0),
         "the open session should survive the rotation"
     );
-    let old_role = role(1);
-    database
-        .execute(&format!(
-            "ALTER ROLE \"{old_role}\" NOLOGIN;
-             SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{old_role}'"
-        ))
-        .await;
+
+    let drop_role = async |number: u32| {
+        let role = role(number);
+        let sql = format!("REASSIGN OWNED BY \"{role}\" TO postgres; DROP ROLE \"{role}\"");
+        database.execute(&sql).await;
+    };
+    drop_role(1).await;
+    let orphans = "FROM pg_stat_activity WHERE datname = current_database() AND usename IS NULL";
+    eventually("the monitor leaves the dropped role", async || {
+        let sql = format!("SELECT count(*)::text {orphans} AND backend_type = 'client backend'");
+        (database.query_text(&sql).await? == "0").then_some(())
+    })
+    .await;
+
+    let end_stream =
+        format!("SELECT pg_terminate_backend(pid) {orphans} AND backend_type = 'walsender'");
+    database.execute(&end_stream).await;
     database.insert_event("CLM-2", "{}").await;
     database.wait_until_confirmed().await;
     let log = outboxd.log();
@@ -86,11 +96,7 @@ async fn rotated_database_role_is_used_on_reconnect() {
         "{log}"
     );
     assert_eq!(outboxd.stop().await, 0);
-    for number in [1, 2] {
-        let role = role(number);
-        let drop_role = format!("REASSIGN OWNED BY \"{role}\" TO postgres; DROP ROLE \"{role}\"");
-        database.execute(&drop_role).await;
-    }
+    drop_role(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
