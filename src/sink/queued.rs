@@ -37,7 +37,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::mpsc::channel;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::JoinSet;
 
 pub(crate) use transport::{
@@ -80,6 +80,7 @@ struct Queue<M> {
     destination: Arc<Destination<M>>,
     /// The maximum message size, or `usize::MAX` until it is known.
     max_message_bytes: Arc<AtomicUsize>,
+    size_exceeded: Arc<Notify>,
 }
 
 impl<T: Transport> QueuedProducer<T> {
@@ -128,6 +129,7 @@ impl<T: Transport> QueuedProducer<T> {
     fn spawn_sender(&mut self, destination: &str) -> Queue<T::Message> {
         let (channel, incoming) = channel(MAX_PENDING_MESSAGES);
         let max_message_bytes = Arc::new(AtomicUsize::new(usize::MAX));
+        let size_exceeded = Arc::new(Notify::new());
         let task = DestinationSender {
             destination: destination.to_owned(),
             transport: Arc::clone(&self.transport),
@@ -136,6 +138,8 @@ impl<T: Transport> QueuedProducer<T> {
             key_order: Arc::clone(&self.key_order),
             incoming,
             max_message_bytes: Arc::clone(&max_message_bytes),
+            size_exceeded: Arc::clone(&size_exceeded),
+            timeouts: 0,
         };
         self.tasks
             .spawn_on(task.run(self.probe_schedule.clone()), &self.runtime);
@@ -144,6 +148,7 @@ impl<T: Transport> QueuedProducer<T> {
         Queue {
             destination: Arc::new(Destination { name, channel }),
             max_message_bytes,
+            size_exceeded,
         }
     }
 }
@@ -170,6 +175,7 @@ impl<T: Transport> SinkProducer for QueuedProducer<T> {
         let size = message.size();
         let limit = queue.max_message_bytes.load(Ordering::Relaxed);
         if size > limit {
+            queue.size_exceeded.notify_one();
             return Err(T::size_rejection(record.topic, size, limit).into());
         }
 

@@ -147,6 +147,30 @@ fn rotated_login_is_reread() {
 }
 
 #[test]
+fn replaced_store_is_reread_and_a_missing_one_is_kept() {
+    let authorities = include_str!("../../../tests/config/stores/authorities.pem");
+    let first = authorities
+        .split_inclusive("-----END CERTIFICATE-----")
+        .next();
+    let store = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&store, first.unwrap()).unwrap();
+    let mut options = options(&server(&format!(
+        "connection.ssl.enabled=true connection.ssl.trust.store={}",
+        store.path().display()
+    )));
+    let mut count_roots = || {
+        options.reload();
+        options.tls.as_ref().unwrap().read_roots().unwrap().len()
+    };
+
+    assert_eq!(count_roots(), 1);
+    std::fs::write(&store, authorities).unwrap();
+    assert_eq!(count_roots(), 2);
+    store.close().unwrap();
+    assert_eq!(count_roots(), 2);
+}
+
+#[test]
 fn waiting_is_announced_until_it_is_chosen() {
     assert_only(&own(&[(WAIT.0, "")]).warnings(), "retains WAL");
     let policy = |value| options(&own(&[(WAIT.0, value)])).unroutable;

@@ -177,7 +177,7 @@ async fn rejected_record_is_reported_as_the_root_cause() {
             RDKafkaApiKey::Produce,
             &[
                 RDKafkaRespErr::RD_KAFKA_RESP_ERR_NO_ERROR,
-                RDKafkaRespErr::RD_KAFKA_RESP_ERR_MSG_SIZE_TOO_LARGE,
+                RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_TIMESTAMP,
             ],
         );
     });

@@ -1,4 +1,7 @@
 //! The health check of a queued producer.
+//!
+//! It never asks for the replacement of a stalled producer. The sender replaces its own link and
+//! connection, which does not repeat the events of other keys as a rewind would.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -9,7 +12,7 @@ use tokio::runtime::Handle;
 use super::Transport;
 use super::health::BrokerState;
 use crate::model::{Cause, Problem};
-use crate::sink::{Silence, SinkProbe};
+use crate::sink::{Credentials, Silence, SinkProbe};
 
 /// A health check that runs alongside the sender tasks. It does not keep the connection open.
 pub(super) struct QueuedProbe<T> {
@@ -71,5 +74,35 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
             .map(|reason| Problem::new(Cause::BrokerThrottling, reason));
         // A pause explains the timeouts that it causes.
         pause.or_else(|| self.health.error(topic))
+    }
+
+    async fn check_credentials(&self, topic: Option<&str>, timeout: Duration) -> Credentials {
+        // A broker may test a credential only for a destination.
+        let destination = self.health.any_healthy_destination();
+        let destination = destination.or(topic.map(str::to_owned));
+        let (Some(transport), Some(destination)) = (self.transport.upgrade(), destination) else {
+            return Credentials::Unchanged;
+        };
+
+        // Whatever the error, the other keys must not wait until this producer has finished.
+        let are_old_rejected = topic.is_some_and(|topic| self.health.error(topic).is_some());
+
+        let trial = self.runtime.spawn(async move {
+            let Some(candidate) = transport.with_new_credentials() else {
+                return Credentials::Unchanged;
+            };
+
+            let attaching = Box::pin(candidate.attach(&destination));
+            let credentials = match tokio::time::timeout(timeout, attaching).await {
+                Ok(Ok(_)) => Credentials::Proved { are_old_rejected },
+                Ok(Err(error)) => Credentials::Unproved(error.message),
+                Err(_) => {
+                    Credentials::Unproved(format!("{} did not respond within {timeout:?}", T::NAME))
+                }
+            };
+            candidate.close().await;
+            credentials
+        });
+        trial.await.unwrap_or(Credentials::Unchanged)
     }
 }

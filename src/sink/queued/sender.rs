@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
@@ -29,6 +30,10 @@ pub(super) struct DestinationSender<T: Transport> {
     pub(super) incoming: Receiver<PendingMessage<T::Message>>,
     /// The maximum message size, once it is known.
     pub(super) max_message_bytes: Arc<AtomicUsize>,
+    /// Signals that a message has exceeded that size, which an operator may then raise.
+    pub(super) size_exceeded: Arc<Notify>,
+    /// The number of rounds in a row that have timed out.
+    pub(super) timeouts: u32,
 }
 
 /// The link to the destination and its limits, or `None` until the next round attaches one.
@@ -117,13 +122,26 @@ impl<T: Transport> DestinationSender<T> {
                     received = self.incoming.recv() => received,
                     () = sleep_until(retry_at) => continue,
                 },
-                (None, None) => self.incoming.recv().await,
+                (None, None) => tokio::select! {
+                    biased;
+                    received = self.incoming.recv() => received,
+                    // A new link has the current limit. If it fails, the next such message retries.
+                    () = self.size_exceeded.notified() => {
+                        let _ = Box::pin(self.prepare_link(slot)).await;
+                        continue;
+                    }
+                },
                 (None, Some((link, _))) => tokio::select! {
                     biased;
                     received = self.incoming.recv() => received,
                     // The next message attaches a new link.
                     () = self.transport.detached(link) => {
                         *slot = None;
+                        continue;
+                    }
+                    () = self.size_exceeded.notified() => {
+                        *slot = None;
+                        let _ = Box::pin(self.prepare_link(slot)).await;
                         continue;
                     }
                 },
@@ -185,7 +203,7 @@ impl<T: Transport> DestinationSender<T> {
     /// # Errors
     /// Fails if the destination as a whole needs a backoff. Its messages then remain pending.
     async fn send_round(
-        &self,
+        &mut self,
         pending: &mut PendingMessages<T::Message>,
         slot: &mut LinkSlot<T>,
     ) -> Result<(), TransportError> {
@@ -235,10 +253,24 @@ impl<T: Transport> DestinationSender<T> {
         }
 
         pending.requeue(retries.groups);
-        if deadline.has_expired || self.transport.is_broken(link) {
+
+        // A link can outlive its queue or its authorisation.
+        let mut errors = retries.first_error.iter();
+        let is_refused = errors.any(|error| error.kind == ErrorKind::Configuration);
+        if deadline.has_expired || is_refused || self.transport.is_broken(link) {
             *slot = None;
         }
+        self.track_timeouts(deadline.has_expired).await;
         retries.first_error.map_or(Ok(()), Err)
+    }
+
+    /// Replaces the connection if a new link has timed out too. That interrupts the other
+    /// destinations, so each further replacement takes twice as many timeouts.
+    async fn track_timeouts(&mut self, has_timed_out: bool) {
+        self.timeouts = if has_timed_out { self.timeouts + 1 } else { 0 };
+        if self.timeouts > 1 && self.timeouts.is_power_of_two() {
+            self.transport.reset_connection().await;
+        }
     }
 
     /// Decides what becomes of a batch that the broker has not confirmed.

@@ -97,6 +97,12 @@ struct Broker {
     max_batch_messages: usize,
     rejects_mixed_keys: bool,
     refuses_login: bool,
+    /// The limit that a new link announces.
+    max_message_bytes: usize,
+    /// The number of connections, starting with the current one, that attach links but store nothing.
+    stuck_connections: usize,
+    /// The number of times that the queues were created again, which outdates their links.
+    generation: usize,
     paused_until: Instant,
     /// The time from the end of the pause to the first response.
     catch_up: Duration,
@@ -119,6 +125,9 @@ impl Broker {
             max_batch_messages: 1,
             rejects_mixed_keys: false,
             refuses_login: false,
+            max_message_bytes: MAX_MESSAGE_BYTES,
+            stuck_connections: 0,
+            generation: 0,
             paused_until: Instant::now(),
             catch_up: Duration::ZERO,
             missing_destination: None,
@@ -144,7 +153,7 @@ impl Broker {
             .filter(|it| batch[0].key == Some(vec![it.0]) && batch[0].destination == "0");
         if let Some((_, kind)) = refusal {
             return Some(Err(kind));
-        } else if self.draws(Fault::LostBeforeStoring) {
+        } else if self.stuck_connections > 0 || self.draws(Fault::LostBeforeStoring) {
             return None;
         } else if self.draws(Fault::Nack) {
             return Some(Err(ErrorKind::Full));
@@ -200,6 +209,7 @@ impl Scripted {
 
 #[derive(Default)]
 struct Link {
+    generation: usize,
     is_broken: bool,
     /// Whether a request is in progress, or was cancelled.
     is_busy: bool,
@@ -249,12 +259,16 @@ impl Transport for Scripted {
             return Err(error(ErrorKind::Unreachable));
         }
         let limits = DestinationLimits {
-            max_message_bytes: MAX_MESSAGE_BYTES,
+            max_message_bytes: broker.max_message_bytes,
             max_batch_messages: broker.max_batch_messages,
             max_batch_bytes: 3 * MAX_MESSAGE_BYTES,
             framing_bytes: 1,
         };
-        Ok((Link::default(), limits))
+        let link = Link {
+            generation: broker.generation,
+            ..Link::default()
+        };
+        Ok((link, limits))
     }
 
     async fn send(
@@ -263,6 +277,9 @@ impl Transport for Scripted {
         batch: &[&Event],
     ) -> Result<Self::Receipt, TransportError> {
         assert!(!link.is_broken && !link.is_busy, "the link was reused");
+        if link.generation != self.0.lock().generation {
+            return Err(TransportError::missing("it was deleted"));
+        }
         link.is_busy = true;
         self.delay().await;
         if self.draws(Fault::SendHangs) {
@@ -308,6 +325,11 @@ impl Transport for Scripted {
             true => Err(error(ErrorKind::Configuration)),
             false => Ok(()),
         }
+    }
+
+    async fn reset_connection(&self) {
+        let mut broker = self.0.lock();
+        broker.stuck_connections = broker.stuck_connections.saturating_sub(1);
     }
 
     async fn close(&self) {}
@@ -626,4 +648,57 @@ async fn refused_login_fails_every_check_of_an_idle_producer() {
     }
     transport.0.lock().refuses_login = false;
     assert_eq!(probe.check_reachable(TIMEOUT).await, Ok(()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn connection_that_never_confirms_is_replaced_with_backoff() {
+    for (stuck_connections, timeouts) in [(1, 2), (2, 4), (3, 8)] {
+        let transport = Scripted::new(Broker {
+            stuck_connections,
+            ..Broker::reliable()
+        });
+        let (mut producer, _reports) = transport.open();
+        Event::new(0, 0, Some(0)).enqueue(&mut *producer).unwrap();
+
+        sleep(TIMEOUT * timeouts - TIMEOUT / 2).await;
+        assert!(transport.stored_numbers().is_empty());
+        sleep(TIMEOUT).await;
+        assert_eq!(transport.stored_numbers(), [0]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn link_to_a_recreated_queue_is_replaced() {
+    let transport = Scripted::new(Broker::reliable());
+    let (mut producer, _reports) = transport.open();
+    for number in 0..2 {
+        Event::new(number, 0, Some(0))
+            .enqueue(&mut *producer)
+            .unwrap();
+        sleep(TIMEOUT).await;
+        transport.0.lock().generation += 1;
+    }
+    assert_eq!(transport.stored_numbers(), [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn raised_size_limit_needs_no_new_producer() {
+    let transport = Scripted::new(Broker {
+        max_message_bytes: 20,
+        ..Broker::reliable()
+    });
+    let (mut producer, _reports) = transport.open();
+    Event::new(0, 0, Some(0)).enqueue(&mut *producer).unwrap();
+    sleep(TIMEOUT).await;
+
+    transport.0.lock().max_message_bytes = 30;
+    let large = Event {
+        size: 30,
+        ..Event::new(1, 0, Some(0))
+    };
+    for is_accepted in [false, true] {
+        assert_eq!(large.enqueue(&mut *producer).is_ok(), is_accepted);
+        sleep(TIMEOUT).await;
+    }
+    assert_eq!(transport.stored_numbers(), [0, 1]);
 }

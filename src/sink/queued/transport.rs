@@ -24,7 +24,7 @@ use crate::sink::failure::{DeliveryFailure, FailureRank, RetryDelay};
 /// - **The other requests limit their own time,** because only the transport knows what a late
 ///   response does to a shared connection.
 /// - **Links can be used concurrently,** and [`ping`](Self::ping) can run beside them.
-pub(crate) trait Transport: Send + Sync + 'static {
+pub(crate) trait Transport: Sized + Send + Sync + 'static {
     /// A record in the form that the broker accepts.
     type Message: EncodedMessage;
     /// A channel to one destination.
@@ -92,6 +92,17 @@ pub(crate) trait Transport: Send + Sync + 'static {
     /// Checks that the broker responds and accepts the credential, without sending a message.
     /// `destination` has accepted messages before.
     fn ping(&self, destination: Option<&str>) -> impl Request<()>;
+
+    /// Returns an unconnected transport with the credentials that their files have now, unless this
+    /// one uses the same.
+    fn with_new_credentials(&self) -> Option<Self> {
+        None
+    }
+
+    /// Ends the connection and its links, so that the next link opens another.
+    fn reset_connection(&self) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 
     /// Closes the connection and prevents reconnection.
     fn close(&self) -> impl Future<Output = ()> + Send;

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use super::connection::Connection;
-use super::{DeclaredQueue, Login, RabbitMqOptions, error};
+use super::{DeclaredQueue, RabbitMqOptions, error};
 use crate::model::HostPort;
 use crate::sink::queued::{ErrorKind, TransportError};
 
@@ -35,8 +35,8 @@ pub(super) struct Client {
 }
 
 struct Attempts {
-    /// The login that was last read.
-    login: Login,
+    /// The options with the credentials that were last read.
+    options: RabbitMqOptions,
     /// The index of the host to try first.
     next_host: usize,
     last_failure: Option<(Instant, TransportError)>,
@@ -56,7 +56,7 @@ impl Client {
         Self {
             current: Mutex::default(),
             attempts: tokio::sync::Mutex::new(Attempts {
-                login: options.login.clone(),
+                options: options.clone(),
                 next_host: 0,
                 last_failure: None,
             }),
@@ -65,6 +65,22 @@ impl Client {
             known_queues: Mutex::default(),
             options,
         }
+    }
+
+    /// Returns a new client if the login has changed since this one connected.
+    pub(super) fn successor(&self) -> Option<Self> {
+        // A client that is connecting has just read its login.
+        let attempts = self.attempts.try_lock().ok()?;
+        let options = &attempts.options;
+
+        let login = options.read_login()?;
+        let has_changed = login.user_and_password() != options.login.user_and_password();
+        has_changed.then(|| {
+            Self::new(RabbitMqOptions {
+                login,
+                ..options.clone()
+            })
+        })
     }
 
     /// Returns the connection if it is open.
@@ -100,11 +116,9 @@ impl Client {
 
     /// Tries the hosts in turn. The one that was used last comes last, because it has failed.
     async fn try_each_host(&self, attempts: &mut Attempts) -> Result<Connection, TransportError> {
-        let options = &self.options;
-        // A file can be missing while it is replaced, and the previous login may still be valid.
-        if let Some(Ok(login)) = (options.renewal.as_ref()).map(|it| it.read(&attempts.login)) {
-            attempts.login = login;
-        }
+        attempts.options.reload();
+        let options = &attempts.options;
+
         let limit = match options.hosts.len() {
             1 => options.timeout,
             _ => options.timeout.min(FAILOVER_TIMEOUT),
@@ -113,7 +127,7 @@ impl Client {
         let mut errors = Vec::new();
         for (index, (host, port)) in hosts.skip(attempts.next_host).take(options.hosts.len()) {
             let address = HostPort::new(host, *port);
-            match timeout(limit, Connection::open(&address, options, &attempts.login)).await {
+            match timeout(limit, Connection::open(&address, options)).await {
                 Ok(Ok(connection)) => {
                     attempts.next_host = index + 1;
                     return Ok(connection);
@@ -128,6 +142,10 @@ impl Client {
     /// Closes the connection and prevents reconnection.
     pub(super) async fn disconnect(&self) {
         self.is_closed.store(true, Ordering::Release);
+        self.close_connection().await;
+    }
+
+    pub(super) async fn close_connection(&self) {
         let connection = self.current.lock().take();
         if let Some(connection) = connection {
             connection.close().await;

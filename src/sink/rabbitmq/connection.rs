@@ -77,14 +77,13 @@ impl Connection {
     pub(super) async fn open(
         address: &HostPort,
         options: &RabbitMqOptions,
-        login: &Login,
     ) -> Result<Self, TransportError> {
         let failed = |step: &str, error: &dyn Display| {
             let message = format!("{step} {address} failed: {error}");
             TransportError::new(ErrorKind::Unreachable, message)
         };
         let not_connected = |error: &dyn Display| failed("connecting to", error);
-        let uri = build_uri(options, login)?;
+        let uri = build_uri(options)?;
         let found = tokio::net::lookup_host((address.host.as_str(), address.port)).await;
         let found: Vec<SocketAddr> = found.map_err(|it| not_connected(&it))?.collect();
         let reactor = lapin::runtime::default_runtime().map_err(|it| not_connected(&it))?;
@@ -183,7 +182,7 @@ impl Connection {
 }
 
 /// Returns the settings that the client uses once it has a socket.
-fn build_uri(options: &RabbitMqOptions, login: &Login) -> Result<AMQPUri, TransportError> {
+fn build_uri(options: &RabbitMqOptions) -> Result<AMQPUri, TransportError> {
     error::short_string("the virtual host", &options.virtual_host)
         .map_err(|reason| TransportError::new(ErrorKind::Configuration, reason))?;
     let mut uri = AMQPUri {
@@ -192,7 +191,7 @@ fn build_uri(options: &RabbitMqOptions, login: &Login) -> Result<AMQPUri, Transp
     };
     uri.query.heartbeat = Some(HEARTBEAT_SECONDS);
     uri.query.frame_max = Some(MAX_FRAME_BYTES as u32);
-    match login {
+    match &options.login {
         Login::Password { username, password } => {
             uri.authority.userinfo.username = username.clone();
             uri.authority.userinfo.password = password.expose_secret().to_owned();

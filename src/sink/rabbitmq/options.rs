@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use secrecy::SecretString;
+use secrecy::{ExposeSecret, SecretString};
 
 use crate::model::{Renewal, TopicName};
 use crate::tls::ClientTlsOptions;
@@ -17,6 +17,8 @@ pub(crate) struct RabbitMqOptions {
     pub(crate) login: Login,
     /// A callback that reloads the login from its files, before each connection.
     pub(crate) renewal: Option<Renewal<Login>>,
+    /// Likewise for Java's stores and the password of a key. PEM files are always read again.
+    pub(crate) tls_renewal: Option<Renewal<ClientTlsOptions>>,
     /// The time limit of each request.
     pub(crate) timeout: Duration,
     pub(crate) unroutable: Unroutable,
@@ -25,6 +27,27 @@ pub(crate) struct RabbitMqOptions {
     /// The exchange, if it is the same for all events.
     pub(crate) exchange: Option<String>,
     pub(crate) format: Format,
+}
+
+impl RabbitMqOptions {
+    /// Reads the login and the certificates again. What cannot be read is kept, because a file can
+    /// be missing while it is replaced, and its previous content may still be valid.
+    pub(crate) fn reload(&mut self) {
+        if let Some(login) = self.read_login() {
+            self.login = login;
+        }
+
+        if let (Some(renewal), Some(tls)) = (&self.tls_renewal, &mut self.tls)
+            && let Ok(current) = renewal.read(tls)
+        {
+            *tls = current;
+        }
+    }
+
+    /// Returns the login that its files have now, if it has any.
+    pub(super) fn read_login(&self) -> Option<Login> {
+        self.renewal.as_ref()?.read(&self.login).ok()
+    }
 }
 
 /// How the client proves who it is.
@@ -37,6 +60,15 @@ pub(crate) enum Login {
     },
     /// The `EXTERNAL` mechanism: the client certificate names the user.
     Certificate,
+}
+
+impl Login {
+    pub(super) fn user_and_password(&self) -> Option<(&str, &str)> {
+        match self {
+            Self::Password { username, password } => Some((username, password.expose_secret())),
+            Self::Certificate => None,
+        }
+    }
 }
 
 /// What happens to an event that no queue receives.

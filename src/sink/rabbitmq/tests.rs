@@ -37,6 +37,7 @@ async fn connect(unroutable: Unroutable) -> Client {
             password: "unchecked".into(),
         },
         renewal: None,
+        tls_renewal: None,
         timeout: Duration::from_secs(60),
         unroutable,
         declares_exchanges: false,

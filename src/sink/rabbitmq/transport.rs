@@ -181,8 +181,7 @@ impl Transport for Client {
 
     const NAME: &'static str = CAPABILITIES.name;
     const HAS_SHARED_QUEUES: bool = true;
-    const SIZE_HINT: &'static str =
-        "; raise max_message_size in rabbitmq.conf, after which outboxd needs a restart";
+    const SIZE_HINT: &'static str = "; raise max_message_size in rabbitmq.conf";
 
     fn encode(&self, record: &Record<'_>) -> Result<RabbitMessage, DeliveryFailure> {
         RabbitMessage::from_record(record, &self.options.format)
@@ -278,6 +277,14 @@ impl Transport for Client {
                 .with_cause(Cause::BrokerThrottling)),
             None => connection.open_channel().await.map(drop),
         }
+    }
+
+    fn with_new_credentials(&self) -> Option<Self> {
+        self.successor()
+    }
+
+    async fn reset_connection(&self) {
+        self.close_connection().await;
     }
 
     async fn close(&self) {

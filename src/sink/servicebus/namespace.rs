@@ -97,12 +97,26 @@ impl Link {
 
 impl NamespaceClient {
     pub(super) fn new(options: ServiceBusOptions) -> Self {
+        let credential = options.read_credential();
+        let credential = credential.unwrap_or_else(|| options.credential.clone());
         Self {
-            credential: parking_lot::Mutex::new(options.credential.clone()),
+            credential: parking_lot::Mutex::new(credential),
             options,
             amqp_connection: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
+    }
+
+    /// Returns a new client if the policy or the key is no longer that of this one.
+    pub(super) fn successor(&self) -> Option<Self> {
+        let credential = self.options.read_credential()?;
+        let has_changed = credential.policy_and_key() != self.credential().policy_and_key();
+        has_changed.then(|| {
+            Self::new(ServiceBusOptions {
+                credential,
+                ..self.options.clone()
+            })
+        })
     }
 
     /// Returns the request timeout.
@@ -148,13 +162,18 @@ impl NamespaceClient {
     /// Closes the connection and prevents reconnection.
     pub(super) async fn disconnect(&self) {
         self.is_closed.store(true, Ordering::Release);
+        self.close_connection().await;
+    }
+
+    pub(super) async fn close_connection(&self) {
         let close_future = async {
-            if let Some(amqp_connection) = self.amqp_connection.lock().await.as_mut() {
+            let current = self.amqp_connection.lock().await.take();
+            if let Some(mut amqp_connection) = current {
                 // The connection is unusable afterwards even if closing fails.
                 let _ = amqp_connection.connection.close().await;
             }
         };
-        let _ = timeout(CLOSE_TIMEOUT, close_future).await;
+        let _ = timeout(CLOSE_TIMEOUT, Box::pin(close_future)).await;
     }
 
     /// Runs a request, connecting first if necessary. A timeout discards the connection, because a
@@ -282,9 +301,7 @@ impl NamespaceClient {
             Err(error) => {
                 if let ServiceBusCredential::Tokens(tokens) = &credential {
                     tokens.mark_rejected();
-                } else if let Some(renewal) = &self.options.renewal
-                    && let Ok(new_credential) = renewal.read(&credential)
-                {
+                } else if let Some(new_credential) = self.options.read_credential() {
                     *self.credential() = new_credential;
                 }
                 Err(error)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use secrecy::SecretString;
+use secrecy::{ExposeSecret, SecretString};
 
 use crate::model::Renewal;
 use crate::sink::queued::MAX_BACKOFF;
@@ -43,7 +43,21 @@ pub enum ServiceBusCredential {
     Tokens(Tokens),
 }
 
+impl ServiceBusCredential {
+    pub(super) fn policy_and_key(&self) -> Option<(&str, &str)> {
+        match self {
+            Self::Key { policy, key } => Some((policy, key.expose_secret())),
+            Self::Tokens(_) => None,
+        }
+    }
+}
+
 impl ServiceBusOptions {
+    /// Returns the credential that its files have now, unless they cannot be read.
+    pub(super) fn read_credential(&self) -> Option<ServiceBusCredential> {
+        self.renewal.as_ref()?.read(&self.credential).ok()
+    }
+
     /// Returns the maximum delay before a message whose acknowledgement was lost is resent.
     pub fn max_retry_delay(&self) -> Duration {
         self.timeout + MAX_BACKOFF

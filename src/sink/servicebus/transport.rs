@@ -31,7 +31,7 @@ impl Transport for NamespaceClient {
 
     const NAME: &'static str = super::CAPABILITIES.name;
     const SIZE_HINT: &'static str = "; this limit belongs to the queue or topic, and only the Premium tier can raise it \
-         (MaxMessageSizeInKilobytes), after which outboxd needs a restart";
+         (MaxMessageSizeInKilobytes)";
 
     fn encode(&self, record: &Record<'_>) -> Result<AmqpMessage, DeliveryFailure> {
         AmqpMessage::from_record(record)
@@ -119,6 +119,14 @@ impl Transport for NamespaceClient {
 
     async fn ping(&self, entity: Option<&str>) -> Result<(), TransportError> {
         self.check_health(entity).await
+    }
+
+    fn with_new_credentials(&self) -> Option<Self> {
+        self.successor()
+    }
+
+    async fn reset_connection(&self) {
+        self.close_connection().await;
     }
 
     async fn close(&self) {

@@ -48,6 +48,34 @@ async fn check_reports_missing_write_permissions_without_writing() {
     assert_eq!(cosmos.documents().await, documents);
 }
 
+/// The mock has one key that may write, so the file changes to another and back.
+#[tokio::test(flavor = "multi_thread")]
+async fn rotated_key_is_used_for_the_lease_and_the_marks() {
+    let cosmos = MockCosmos::start(1, &[]);
+    let secrets = crate::support::services::scratch_dir("secrets");
+    std::fs::write(secrets.join("key"), &cosmos.key).unwrap();
+    let mut setup = cosmos.connector_setup();
+    setup.set("outboxd.sink.type", "stdout");
+    let placeholder = format!("${{dir:{}:key}}", secrets.display());
+    setup.set("azure.cosmos.account.key", &placeholder);
+    let mut outboxd = setup.spawn();
+    outboxd.wait_until_publishing().await;
+
+    std::fs::write(secrets.join("key"), READ_ONLY_KEY).unwrap();
+    cosmos.inject_fault("POST", 401, 1_000_000, false).await;
+    outboxd.wait_for_error("authentication_failed", "").await;
+    cosmos.clear_faults().await;
+    outboxd
+        .wait_for_error("authentication_failed", "The wrong key")
+        .await;
+
+    std::fs::write(secrets.join("key"), &cosmos.key).unwrap();
+    let event = event_document("ORD-1", "OrderPlaced", "{}");
+    cosmos.insert_documents(&[event]).await;
+    cosmos.wait_until_published().await;
+    assert_eq!(outboxd.stop().await, 0);
+}
+
 /// Writes an expired, self-signed SHA-1 certificate for another host, followed by its key.
 fn write_emulator_certificate(path: &Path, key: &PKey<openssl::pkey::Private>, is_ca: bool) {
     let mut name = X509Name::builder().unwrap();

@@ -278,6 +278,43 @@ async fn oversized_message_or_key_is_rejected_individually() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rotated_key_and_policy_are_used() {
+    let database = database().await;
+    let bus = MockServiceBus::start(&[
+        "--queue",
+        "claims",
+        "--key",
+        "old=first:Listen",
+        "--key",
+        "new=second",
+    ]);
+    let secrets = scratch_dir("secrets");
+    let store = |policy_and_key: &str| {
+        let text = bus
+            .connection_string
+            .replace("old;SharedAccessKey=first", policy_and_key);
+        std::fs::write(secrets.join("bus"), text).expect("write the secret");
+    };
+    store("old;SharedAccessKey=outdated");
+    let mut setup = setup(&database, &bus, "claims");
+    let placeholder = format!("${{dir:{}:bus}}", secrets.display());
+    setup.set("outboxd.servicebus.connection.string", &placeholder);
+    let mut outboxd = setup.start().await;
+    let id = database.insert_event("CLM-1", "{}").await;
+    outboxd.wait_for_cause("authentication_failed").await;
+
+    // This key is valid, but its policy may not send.
+    store("old;SharedAccessKey=first");
+    outboxd.wait_for_cause("destination_unavailable").await;
+
+    store("new;SharedAccessKey=second");
+    database.wait_for_confirmed_lsn().await;
+    let accepted = bus.accepted().into_iter().map(|message| message.id);
+    assert_eq!(Vec::from_iter(accepted), [id.to_string()]);
+    assert_eq!(outboxd.stop().await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rejected_or_expired_token_is_replaced() {
     let database = database().await;
     let folder = scratch_dir("service-bus-tokens");

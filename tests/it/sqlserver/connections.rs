@@ -104,3 +104,20 @@ async fn killed_session_and_read_only_database_are_retried() {
         fixture.mock.assert_no_unknown_statements();
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_connection_reads_the_current_password() {
+    let mock = MockSqlServer::start(Vec::new());
+    let secrets = scratch_dir("secrets");
+    let text = connection_string(&mock);
+    std::fs::write(
+        secrets.join("login"),
+        text.replace("Password=", "Password=old"),
+    )
+    .unwrap();
+    let options = options(&format!("${{dir:{}:login}}", secrets.display()), DATABASE);
+    assert!(Database::connect(&options).await.is_err());
+
+    std::fs::write(secrets.join("login"), text).unwrap();
+    Database::connect(&options).await.unwrap();
+}

@@ -44,12 +44,18 @@ fn resolve(reader: &mut ConfigReader<'_>, topic_prefix: Option<&str>) -> Option<
     let is_own = |key: &str| PREFIXES.iter().any(|prefix| key.starts_with(prefix));
     let snapshot = ReloadableConfig::new(reader.raw(), is_own);
     let can_change = snapshot.can_change();
+    let tls_renewal = connection.tls.is_some().then(|| {
+        let snapshot = snapshot.clone();
+        Renewal::new(move |_| snapshot.read(|reader| connection::resolve(reader)?.tls))
+    });
+
     let options = RabbitMqOptions {
         hosts: connection.hosts,
         virtual_host: connection.virtual_host,
         tls: connection.tls,
         login: connection.login,
         renewal: can_change.then(|| Renewal::new(move |_| snapshot.read(connection::login))),
+        tls_renewal,
         timeout: timeout?,
         unroutable: unroutable?,
         declares_exchanges: declares_exchanges?,

@@ -1,5 +1,7 @@
 //! Permissions, passwords and TLS.
 
+use serde_json::json;
+
 use super::for_both_sources;
 use super::outbox::{DEAD, EVENTS, Outbox, Source, wait_for_reason};
 use crate::support::eventually;
@@ -97,6 +99,45 @@ async fn rotated_password_is_used_and_never_shown() {
     assert_eq!(outbox.received(EVENTS), [1, 2]);
     shown += &outbox.setup.combined_log();
     assert!(!shown.contains("S3cr3t"), "{shown}");
+}
+
+/// The broker closes no connection in either case.
+#[tokio::test(flavor = "multi_thread")]
+async fn new_user_and_recreated_destination_need_no_restart() {
+    let mut outbox = Outbox::new(Source::Wal).await;
+    let secrets = scratch_dir("secrets");
+    std::fs::write(secrets.join("user"), &outbox.host.name).unwrap();
+    let placeholder = format!("${{dir:{}:user}}", secrets.display());
+    outbox.setup.set("outboxd.rabbitmq.username", &placeholder);
+    let host = &outbox.host;
+    host.declare_destination(EVENTS);
+    let outboxd = outbox.start().await;
+    outbox.write(1..=1, &[]).await;
+    outbox.wait_until_settled().await;
+    host.wait_for(EVENTS, 1).await;
+
+    // The new user does not exist yet, so the old one must stay in use.
+    let user = format!("{}-next", host.name);
+    std::fs::write(secrets.join("user"), &user).unwrap();
+    outboxd.wait_for_log("the new ones do not work").await;
+    host.call("queue_delete", &json!({"queue": EVENTS}));
+    host.call("exchange_delete", &json!({"exchange": EVENTS}));
+    host.declare_destination(EVENTS);
+    outbox.write(2..=2, &[]).await;
+    outbox.wait_until_settled().await;
+
+    // A channel caches its permissions, so only another exchange shows that they are gone.
+    host.evaluate(&format!(
+        r#"Admin = <<"admin">>, User = <<"{user}">>, None = <<"{NOTHING}">>,
+           ok = rabbit_auth_backend_internal:add_user(User, <<"{PASSWORD}">>, Admin),
+           ok = rabbit_auth_backend_internal:set_permissions(User, Name, None, <<".*">>, None, Admin),
+           ok = rabbit_auth_backend_internal:set_permissions(Name, Name, None, None, None, Admin)"#
+    ));
+    host.declare_destination("invoices");
+    outbox.write(3..=3, &[("exchange", "'invoices'")]).await;
+    outbox.finish(outboxd).await;
+    assert_eq!(outbox.received(EVENTS), [1, 2]);
+    assert_eq!(outbox.received("invoices"), [3]);
 }
 
 /// The node's certificate is for localhost and 127.0.0.1.
