@@ -88,8 +88,8 @@ async fn check_notices_a_missing_write_permission_and_stores_no_record() {
 /// Returns a worker with the ACLs of Apache Kafka's guide to Connect, whose connectors may write to
 /// the topics with these prefixes.
 fn restricted_worker(kafka: &DedicatedKafka, prefixes: [&str; 2]) -> WorkerSetup {
-    kafka.allow("worker", "Read", "--group connect");
-    let topics = "--topic connect-configs --topic connect-offsets --topic connect-status";
+    kafka.allow("worker", "Read", "--group cluster");
+    let topics = "--topic cluster-configs --topic cluster-offsets --topic cluster-status";
     kafka.allow("worker", "Read Write Create", topics);
     let topics = format!(
         "--resource-pattern-type prefixed --topic {}",
@@ -97,7 +97,7 @@ fn restricted_worker(kafka: &DedicatedKafka, prefixes: [&str; 2]) -> WorkerSetup
     );
     kafka.allow("connector", "Write", &topics);
 
-    let mut setup = WorkerSetup::in_group(&kafka.restricted_address(), "connect");
+    let mut setup = WorkerSetup::in_group(&kafka.restricted_address(), "cluster");
     set_login(&mut setup, "connect.", "worker");
     set_login(&mut setup, "connect.producer.", "connector");
     setup
@@ -144,7 +144,7 @@ async fn connects_acls_cause_no_warning_and_no_repeated_denial() {
     database.wait_until_confirmed().await;
     mysql.wait_for_id(mysql.insert("ORD-1", "{}").await).await;
     eventually("the slot has a checkpoint", async || {
-        let records = topic::read_all(&kafka.address(), "connect-offsets");
+        let records = topic::read_all(&kafka.address(), "cluster-offsets");
         let mut values = records.into_iter().filter_map(|record| record.value);
         values.find(|value| String::from_utf8_lossy(value).contains("fingerprint"))
     })
