@@ -16,7 +16,6 @@ mod diagnosis;
 mod driver;
 mod errors;
 pub(crate) mod findings;
-mod group;
 mod inspect;
 mod librdkafka;
 mod new_topic;
@@ -39,9 +38,11 @@ mod size;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod topic_writer;
 mod topics;
 mod transactions;
 mod trial;
+mod working_login;
 
 use std::time::Duration;
 

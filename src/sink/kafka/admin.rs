@@ -1,9 +1,11 @@
 //! Requests about the cluster and its topics, on a client that callers with equal settings share.
+//! The same client reads topics, because each one costs several connections.
 //!
 //! A function that takes `is_cancelled` blocks, and gives up early once that is set.
 
 mod connection;
 mod errors;
+mod fetching;
 mod native;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +19,14 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::types::RDKafkaResourceType;
 
 pub(super) use connection::AdminConnection;
+pub(super) use fetching::FetchMode;
+pub(super) use native::reading::AssignedPartition;
 pub(super) use native::{AdminError, ResourceSettings, TopicAccess};
 
 use super::access::KafkaClientSettings;
 use super::blocking::run_blocking;
 use super::creation::TopicSettings;
-use super::pool::Pool;
+use super::pool::{IDLE_TIME, Pool};
 use crate::model::RateLimit;
 use crate::sink::driver::CHECK_TIMEOUT;
 use crate::sink::{BrokerError, BrokerErrorKind, KafkaOptions};
@@ -30,8 +34,7 @@ use crate::token::Tokens;
 use connection::POLL_INTERVAL;
 use native::Request;
 
-/// Requests come in bursts, such as at a start, so a running connector keeps no admin connection.
-static CONNECTIONS: Pool<AdminConnection> = Pool::new(Duration::from_secs(30));
+static CONNECTIONS: Pool<AdminConnection, (KafkaClientSettings, FetchMode)> = Pool::new(IDLE_TIME);
 
 /// Runs `request` with the shared client and a timeout. Only a new client's error is returned.
 pub(super) fn with_shared<T>(
@@ -40,17 +43,39 @@ pub(super) fn with_shared<T>(
     is_cancelled: &AtomicBool,
     request: impl Fn(&AdminConnection, Duration) -> Result<T, BrokerError>,
 ) -> Result<T, BrokerError> {
+    with_reader(
+        settings,
+        FetchMode::default(),
+        timeout,
+        is_cancelled,
+        request,
+    )
+}
+
+/// Like [`with_shared`], for a client that fetches records in this way.
+pub(super) fn with_reader<T>(
+    settings: &KafkaClientSettings,
+    mode: FetchMode,
+    timeout: Duration,
+    is_cancelled: &AtomicBool,
+    mut request: impl FnMut(&AdminConnection, Duration) -> Result<T, BrokerError>,
+) -> Result<T, BrokerError> {
     block_for_token(settings, timeout, is_cancelled)?;
-    let shared = CONNECTIONS.lease(settings, || AdminConnection::open(settings))?;
+    let key = (settings.clone(), mode);
+    let open = || AdminConnection::open_for(settings, mode);
+    let mut shared = CONNECTIONS.lease(&key, open)?;
+    shared.serve_events();
 
     // An idle connection can be half open, and must then not take all of the caller's time.
     let is_reused = shared.is_reused();
     let mut outcome = request(&shared, if is_reused { timeout / 4 } else { timeout });
-    if outcome.is_ok() {
-        shared.give_back();
-    } else if is_reused && !is_cancelled.load(Ordering::Relaxed) {
+    if outcome.is_err() && is_reused && !is_cancelled.load(Ordering::Relaxed) {
         drop(shared);
-        outcome = request(&AdminConnection::open(settings)?, timeout);
+        shared = CONNECTIONS.lease_new(&key, open)?;
+        outcome = request(&shared, timeout);
+    }
+    if outcome.is_ok() && !shared.is_retired() {
+        shared.give_back();
     }
 
     if let (Err(error), Some(tokens)) = (&outcome, &settings.tokens)

@@ -4,20 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures_util::future::try_join_all;
-use rdkafka::config::FromClientConfigAndContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::producer::{FutureProducer, FutureRecord};
-use rdkafka::util::AsyncRuntime;
 use tokio::sync::Mutex;
 
-use super::access::{KafkaClientSettings, QuietContext};
+use super::access::KafkaClientSettings;
 use super::blocking::run_blocking;
 use super::inspect::{cancellable_metadata, wait_for_token};
 use super::read::KafkaReader;
 use super::remedies::StoredState;
 use super::retention::{TopicRetention, deletes_old_records};
-use super::{KafkaOptions, admin, compacted_topic, findings, group};
+use super::topic_writer::{TopicWriteError, TopicWriter};
+use super::{KafkaOptions, admin, compacted_topic, findings};
 use crate::model::advice;
 use crate::model::finding::Finding;
 use crate::sink::{BrokerError, ConfigRecord, ConfigTail, ConfigTopic};
@@ -33,30 +30,9 @@ pub(crate) struct KafkaConfigTopic {
     replication_factor: Option<i32>,
     /// `None` after a failure, so that the next read reloads the credentials and diagnoses the cause.
     reader: Mutex<Option<KafkaReader>>,
-    /// `None` after a failure.
-    writer: Mutex<Option<SingleRecordProducer>>,
-}
-
-/// A producer of single records, which it places as Kafka Connect does.
-pub(super) struct SingleRecordProducer {
-    producer: FutureProducer<QuietContext, Tokio>,
+    writer: TopicWriter,
     /// The topics that are known to exist and to keep their records.
-    prepared: BTreeSet<String>,
-}
-
-/// The runtime that rdkafka's producer requires, without the feature that provides one.
-struct Tokio;
-
-impl AsyncRuntime for Tokio {
-    type Delay = tokio::time::Sleep;
-
-    fn spawn<T: Future<Output = ()> + Send + 'static>(task: T) {
-        tokio::spawn(task);
-    }
-
-    fn delay_for(duration: Duration) -> Self::Delay {
-        tokio::time::sleep(duration)
-    }
+    prepared: Mutex<BTreeSet<String>>,
 }
 
 impl KafkaConfigTopic {
@@ -67,12 +43,13 @@ impl KafkaConfigTopic {
         replication_factor: Option<i32>,
     ) -> Self {
         Self {
+            writer: TopicWriter::new(&client),
             client,
             name: name.to_owned(),
             group: group.to_owned(),
             replication_factor,
             reader: Mutex::default(),
-            writer: Mutex::default(),
+            prepared: Mutex::default(),
         }
     }
 
@@ -84,18 +61,28 @@ impl KafkaConfigTopic {
 
     /// Writes records in order. Returns the last one's offset.
     async fn write(&self, topic: &str, records: &[ConfigRecord]) -> Result<i64, BrokerError> {
-        let explain = |error| self.explain(&error, "Write", "topic", topic);
-        let mut slot = self.writer.lock().await;
-        let mut writer = match slot.take() {
-            Some(writer) => writer,
-            None => SingleRecordProducer::open(&self.load_settings().await?).map_err(explain)?,
-        };
-        if writer.prepared.insert(topic.to_owned()) {
+        // After a failure, the topic is checked again.
+        let mut prepared = self.prepared.lock().await;
+        if !prepared.remove(topic) {
             self.prepare(topic).await?;
         }
-        let offset = writer.send(topic, records).await.map_err(explain)?;
-        *slot = Some(writer);
+
+        let outcome = self.writer.write(topic, records).await;
+        let offset = outcome.map_err(|error| match error {
+            TopicWriteError::Setup(error) => error,
+            TopicWriteError::Client(error) => self.explain_write(&error, topic),
+        })?;
+        prepared.insert(topic.to_owned());
         Ok(offset)
+    }
+
+    /// Returns the reader, which the caller puts back if it has worked.
+    async fn take_reader(&self) -> Result<KafkaReader, BrokerError> {
+        let kept = self.reader.lock().await.take();
+        match kept {
+            Some(reader) => Ok(reader),
+            None => KafkaReader::open(&self.client, TIMEOUT, None).await,
+        }
     }
 
     /// Creates a topic, or checks that the existing one does not delete old records.
@@ -139,47 +126,12 @@ impl KafkaConfigTopic {
         )))
     }
 
-    fn explain(&self, error: &KafkaError, operation: &str, kind: &str, name: &str) -> BrokerError {
-        use RDKafkaErrorCode::{GroupAuthorizationFailed, TopicAuthorizationFailed};
-        match error.rdkafka_error_code() {
-            Some(GroupAuthorizationFailed | TopicAuthorizationFailed) => {
-                let grant = self.client.grant_command(&[operation], kind, &[name]);
-                BrokerError::refusal(format_args!("{error}; run: {grant}"))
-            }
-            _ => BrokerError::unavailable(format_args!("{error}; check the brokers")),
+    fn explain_write(&self, error: &KafkaError, topic: &str) -> BrokerError {
+        if error.rdkafka_error_code() != Some(RDKafkaErrorCode::TopicAuthorizationFailed) {
+            return BrokerError::unavailable(format_args!("{error}; check the brokers"));
         }
-    }
-}
-
-impl SingleRecordProducer {
-    pub(super) fn open(settings: &KafkaClientSettings) -> Result<Self, KafkaError> {
-        let mut config = settings.config.clone();
-        config.set("message.timeout.ms", TIMEOUT.as_millis().to_string());
-        config.set("partitioner", "murmur2");
-        Ok(Self {
-            producer: FutureProducer::from_config_and_context(&config, settings.quiet_context())?,
-            prepared: BTreeSet::new(),
-        })
-    }
-
-    pub(super) async fn send(
-        &self,
-        topic: &str,
-        records: &[ConfigRecord],
-    ) -> Result<i64, KafkaError> {
-        let enqueue = |record: &ConfigRecord| {
-            let mut message = FutureRecord::<String, [u8]>::to(topic);
-            (message.key, message.payload) = (Some(&record.key), record.value.as_deref());
-            self.producer
-                .send_result(message)
-                .map_err(|(error, _)| error)
-        };
-        let deliveries: Result<Vec<_>, _> = records.iter().map(enqueue).collect();
-        let deliveries = try_join_all(deliveries?).await;
-        let mut deliveries = deliveries.map_err(|_| KafkaError::Canceled)?.into_iter();
-        deliveries.try_fold(0, |_, it| {
-            it.map(|it| it.offset).map_err(|(error, _)| error)
-        })
+        let grant = self.client.grant_command(&["Write"], "topic", &[topic]);
+        BrokerError::refusal(format_args!("{error}; run: {grant}"))
     }
 }
 
@@ -194,13 +146,10 @@ impl ConfigTopic for KafkaConfigTopic {
     }
 
     async fn read(&self, from: i64) -> Result<ConfigTail, BrokerError> {
-        let mut slot = self.reader.lock().await;
-        let reader = match slot.take() {
-            Some(reader) => reader,
-            None => KafkaReader::open(&self.client, TIMEOUT, None).await?,
-        };
+        let reader = self.take_reader().await?;
         let tail = reader.read_tail(&self.name, from).await?;
-        *slot = Some(reader);
+        *self.reader.lock().await = Some(reader);
+
         tail.ok_or_else(|| {
             BrokerError::refusal(
                 "it has several partitions, so its records have no order; set config.storage.topic to \
@@ -241,10 +190,16 @@ impl ConfigTopic for KafkaConfigTopic {
     }
 
     async fn is_connect_active(&self) -> Result<bool, BrokerError> {
-        let settings = self.load_settings().await?;
-        let (group, topic) = (self.group.clone(), self.name.clone());
-        let query = run_blocking(move |_| group::has_workers(&settings, &group, &topic, TIMEOUT));
-        let explain = |error| self.explain(&error, "Describe", "group", &self.group);
-        query.await?.map_err(explain)
+        let reader = self.take_reader().await?;
+        let has_workers = reader.has_workers(&self.group, &self.name).await?;
+        *self.reader.lock().await = Some(reader);
+
+        has_workers.ok_or_else(|| {
+            let denial = RDKafkaErrorCode::GroupAuthorizationFailed;
+            let grant = self
+                .client
+                .grant_command(&["Describe"], "group", &[&self.group]);
+            BrokerError::refusal(format_args!("{denial}; run: {grant}"))
+        })
     }
 }

@@ -123,6 +123,15 @@ impl RecordStore for KafkaOptions {
         Ok(TopicReader::new(reader, limits))
     }
 
+    async fn open_uncommitted_reader(
+        &self,
+        timeout: Duration,
+        limits: Option<ReadLimits>,
+    ) -> Result<TopicReader, BrokerError> {
+        let reader = KafkaReader::open(self, timeout, limits).await?;
+        Ok(TopicReader::new(reader.uncommitted(), limits))
+    }
+
     async fn partition_counts(
         &self,
         timeout: Duration,

@@ -1,17 +1,14 @@
 //! A connector's position in Kafka Connect's offsets topic, written without transactions.
 
 use async_trait::async_trait;
-use parking_lot::Mutex;
 use rdkafka::error::RDKafkaErrorCode;
 
-use super::access::KafkaClientSettings;
 use super::admin;
-use super::config_topic::SingleRecordProducer;
 use super::findings::untested_write;
-use super::inspect::wait_for_token;
-use super::read::UncommittedReader;
+use super::read::Isolation;
 use super::remedies::StoredState;
 use super::retention::TopicRetention;
+use super::topic_writer::{TopicWriteError, TopicWriter};
 use crate::model::finding::Finding;
 use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
 use crate::sink::{
@@ -23,19 +20,15 @@ type Result<T> = std::result::Result<T, TransactionSetupError>;
 pub(super) struct KafkaOffsetTopic {
     kafka: KafkaOptions,
     topic: PositionTopic,
-    reader: UncommittedReader,
-    /// `None` after a failure, so that the next write reloads the credentials.
-    writer: Mutex<Option<SingleRecordProducer>>,
+    writer: TopicWriter,
 }
 
 impl KafkaOffsetTopic {
     pub(super) fn new(kafka: &KafkaOptions, topic: PositionTopic) -> Self {
-        let (kafka, writer) = (kafka.clone(), Mutex::default());
         Self {
-            kafka,
+            kafka: kafka.clone(),
             topic,
-            reader: UncommittedReader::default(),
-            writer,
+            writer: TopicWriter::new(kafka),
         }
     }
 
@@ -92,8 +85,8 @@ impl OffsetTopic for KafkaOffsetTopic {
     }
 
     async fn read_uncommitted(&self) -> Result<Option<StoredValue>> {
-        let reader = Some(self.reader.clone());
-        self.explain("read", self.topic.read_with(&self.kafka, reader).await)
+        let stored = self.topic.read_with(&self.kafka, Isolation::Uncommitted);
+        self.explain("read", stored.await)
     }
 
     async fn prepare(&self) -> Result<Option<Finding>> {
@@ -121,22 +114,16 @@ impl OffsetTopic for KafkaOffsetTopic {
                 "cannot store the position in topic {name}: {error}"
             )),
         };
-        let kept = self.writer.lock().take();
-        let writer = match kept {
-            Some(writer) => writer,
-            None => {
-                let settings = KafkaClientSettings::load(&self.kafka);
-                wait_for_token(&settings).await?;
-                SingleRecordProducer::open(&settings).map_err(explain)?
-            }
-        };
+
         let record = ConfigRecord {
             key: String::from_utf8_lossy(&self.topic.key).into_owned(),
             value: Some(value),
         };
-        writer.send(name, &[record]).await.map_err(explain)?;
-        *self.writer.lock() = Some(writer);
-        Ok(())
+        match self.writer.write(name, &[record]).await {
+            Ok(_) => Ok(()),
+            Err(TopicWriteError::Setup(error)) => Err(error.into()),
+            Err(TopicWriteError::Client(error)) => Err(explain(error)),
+        }
     }
 
     async fn check(&self) -> Vec<Finding> {

@@ -16,9 +16,15 @@ use super::access::KafkaClientSettings;
 /// The time for which a caller waits for a busy client, before it opens another.
 const MAX_WAIT: Duration = Duration::from_secs(1);
 
+/// The time after which an unused client is closed. Most requests come in bursts, such as at a start.
+pub(super) const IDLE_TIME: Duration = Duration::from_secs(30);
+/// The time after which even a busy client is replaced. It never forgets a topic that it has used,
+/// and stays with its cluster if the bootstrap address comes to name another.
+const LIFETIME: Duration = Duration::from_secs(120);
+
 /// Clients of type `T`, each for the callers whose key equals the one that it was opened with.
 pub(super) struct Pool<T, K = KafkaClientSettings> {
-    lifetime: Duration,
+    idle_time: Duration,
     slots: Mutex<Vec<Slot<T, K>>>,
     changed: Condvar,
     next_id: AtomicU64,
@@ -29,8 +35,8 @@ struct Slot<T, K> {
     key: K,
     /// `None` while a caller has the client.
     client: Option<T>,
-    /// Dropping it ends the thread that waits for the end of the lifetime.
-    _timer: mpsc::Sender<()>,
+    /// Reports each use to the thread that closes the client. Dropping it ends that thread.
+    timer: mpsc::Sender<()>,
 }
 
 /// The exclusive use of a client. Dropping it closes the client, which blocks.
@@ -47,9 +53,9 @@ struct Claim<T: 'static, K: 'static> {
 }
 
 impl<T, K> Pool<T, K> {
-    pub(super) const fn new(lifetime: Duration) -> Self {
+    pub(super) const fn new(idle_time: Duration) -> Self {
         Self {
-            lifetime,
+            idle_time,
             slots: Mutex::new(Vec::new()),
             changed: Condvar::new(),
             next_id: AtomicU64::new(0),
@@ -88,6 +94,25 @@ impl<T: Send, K: Clone + PartialEq + Send> Pool<T, K> {
         };
         drop(slots);
 
+        self.lend(id, idle, open)
+    }
+
+    /// Like [`Self::lease`], but always opens a client.
+    pub(super) fn lease_new<E>(
+        &'static self,
+        key: &K,
+        open: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Lease<T, K>, E> {
+        let id = self.add_slot(&mut self.slots.lock(), key);
+        self.lend(id, None, open)
+    }
+
+    fn lend<E>(
+        &'static self,
+        id: u64,
+        idle: Option<T>,
+        open: impl FnOnce() -> Result<T, E>,
+    ) -> Result<Lease<T, K>, E> {
         let claim = Claim {
             pool: self,
             id: Some(id),
@@ -101,10 +126,11 @@ impl<T: Send, K: Clone + PartialEq + Send> Pool<T, K> {
 
     fn add_slot(&'static self, slots: &mut Vec<Slot<T, K>>, key: &K) -> u64 {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let (timer, removal) = mpsc::channel();
+        let (timer, uses) = mpsc::channel();
         let builder = std::thread::Builder::new().name("kafka-expiry".to_owned());
         let thread = builder.spawn(move || {
-            let _ = removal.recv_timeout(self.lifetime);
+            let opened_at = Instant::now();
+            while uses.recv_timeout(self.idle_time).is_ok() && opened_at.elapsed() < LIFETIME {}
             self.remove(id);
         });
 
@@ -113,7 +139,7 @@ impl<T: Send, K: Clone + PartialEq + Send> Pool<T, K> {
             id,
             key: key.clone(),
             client: None,
-            _timer: timer,
+            timer,
         }));
         id
     }
@@ -137,6 +163,7 @@ impl<T, K> Lease<T, K> {
         let mut slots = pool.slots.lock();
         if let Some(slot) = slots.iter_mut().find(|slot| Some(slot.id) == id) {
             slot.client = Some(client);
+            let _ = slot.timer.send(());
             pool.changed.notify_all();
         }
     }
@@ -189,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn client_is_closed_after_its_lifetime() {
+    fn unused_client_is_closed() {
         static POOL: Pool<mpsc::Sender<()>, char> = Pool::new(Duration::from_millis(20));
         let (client, closing) = mpsc::channel();
         lease(&POOL, 'a', client).give_back();

@@ -1,25 +1,29 @@
 //! Reading records back from Kafka topics, without a consumer group.
 //!
-//! - `reader` owns the clients and runs their blocking calls.
+//! - `reader` is the asynchronous interface.
+//! - `shared` runs the blocking calls on a shared client.
 //! - `lookup` queries partitions and offsets.
 //! - `cursor` tracks the range to read in one partition.
 //! - `fetch` consumes the ranges of all partitions together.
 //! - `latest` finds the latest value of one key.
+//! - `group` looks for Kafka Connect's workers.
 //! - `error` describes failures and their remedies.
 
 mod cursor;
 mod error;
 mod fetch;
+mod group;
 mod latest;
 mod lookup;
 mod reader;
+mod shared;
 #[cfg(test)]
 mod tests;
 
 use rdkafka::message::{BorrowedMessage, Headers, Message};
 
 pub(super) use error::ReadError;
-pub(super) use latest::{UncommittedReader, latest_value};
+pub(super) use latest::{Isolation, latest_value};
 pub(super) use reader::{Compaction, KafkaReader};
 
 impl crate::sink::StoredRecord for BorrowedMessage<'_> {

@@ -1,14 +1,17 @@
 //! A client that sends no records, and says why it cannot connect.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rdkafka::ClientConfig;
+use rdkafka::consumer::{BaseConsumer, Consumer};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::metadata::Metadata;
-use rdkafka::producer::{Producer, ThreadedProducer};
+use rdkafka::{ClientConfig, TopicPartitionList};
 
 use super::errors::{ErrorCollector, with_ca_source};
+use super::fetching::FetchMode;
+use super::native::reading::has_events;
 use super::native::{AdminError, Request};
 use crate::sink::kafka::access::{KafkaAuth, KafkaClientSettings};
 use crate::sink::kafka::blocking::{CONNECTING_TIMEOUT, retry_timeout};
@@ -18,20 +21,24 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// All requests block, and so does dropping it.
 pub(in crate::sink::kafka) struct AdminConnection {
-    /// librdkafka has only producers and consumers. This one's thread serves the token callback.
-    client: ThreadedProducer<ErrorCollector>,
+    /// A consumer without a group. Its callbacks run only while it has a caller.
+    client: BaseConsumer<ErrorCollector>,
     config: ClientConfig,
+    is_retired: AtomicBool,
 }
 
 impl AdminConnection {
     pub(in crate::sink::kafka) fn open(
         settings: &KafkaClientSettings,
     ) -> Result<Self, BrokerError> {
-        // A producer ID would take another request, and a permission.
-        let mut config = settings.config.clone();
-        config.set("enable.idempotence", "false");
-        config.set("enable.gapless.guarantee", "false");
+        Self::open_for(settings, FetchMode::default())
+    }
 
+    pub(super) fn open_for(
+        settings: &KafkaClientSettings,
+        mode: FetchMode,
+    ) -> Result<Self, BrokerError> {
+        let config = mode.apply(settings.config.clone());
         let collector = ErrorCollector::new(KafkaAuth::new(settings.tokens.clone()));
         let client = config
             .create_with_context(collector)
@@ -39,7 +46,39 @@ impl AdminConnection {
                 kind: BrokerErrorKind::Settings,
                 reasons: error.to_string(),
             })?;
-        Ok(Self { client, config })
+
+        let connection = Self {
+            client,
+            config,
+            is_retired: AtomicBool::new(false),
+        };
+        connection.serve_events();
+        Ok(connection)
+    }
+
+    pub(in crate::sink::kafka) const fn consumer(&self) -> &BaseConsumer<ErrorCollector> {
+        &self.client
+    }
+
+    /// Supplies a token, and collects errors. It discards records, so no partition may be assigned,
+    /// here or in any request.
+    pub(in crate::sink::kafka) fn serve_events(&self) {
+        while has_events(self.client.client().native_client()) {
+            self.client.poll(Duration::ZERO);
+        }
+    }
+
+    pub(in crate::sink::kafka) fn is_login_rejected(&self) -> bool {
+        self.client.context().is_login_rejected()
+    }
+
+    /// Keeps the client from any further caller.
+    pub(in crate::sink::kafka) fn retire(&self) {
+        self.is_retired.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.is_retired.load(Ordering::Relaxed)
     }
 
     /// Asks for the metadata of one topic, or of all. Also returns the errors of the connections.
@@ -53,7 +92,9 @@ impl AdminConnection {
         let deadline = Instant::now() + timeout;
         let mut request_timeout = CONNECTING_TIMEOUT;
         loop {
-            let error = match self.client.client().fetch_metadata(topic, request_timeout) {
+            let response = self.client.fetch_metadata(topic, request_timeout);
+            self.serve_events();
+            let error = match response {
                 Ok(metadata) => return Ok((metadata, errors.reasons())),
                 Err(error) => error,
             };
@@ -104,7 +145,31 @@ impl AdminConnection {
 
     /// Returns the brokers' addresses that the client's statistics have shown so far.
     pub(in crate::sink::kafka) fn advertised(&self) -> Vec<String> {
+        self.serve_events();
         self.client.context().advertised()
+    }
+
+    /// See [`Request::list_uncommitted_offsets`].
+    pub(in crate::sink::kafka) fn list_uncommitted_offsets(
+        &self,
+        queries: &TopicPartitionList,
+        timeout: Duration,
+    ) -> Result<BTreeMap<(String, i32), i64>, AdminError> {
+        let client = self.client.client().native_client();
+        Request::new(client, timeout, &|| false)?.list_uncommitted_offsets(queries)
+    }
+
+    /// See [`Request::query_group`].
+    pub(in crate::sink::kafka) fn query_group(
+        &self,
+        group: &str,
+        partitions: &TopicPartitionList,
+        timeout: Duration,
+    ) -> Result<(), AdminError> {
+        let started_at = Instant::now();
+        let is_over = || started_at.elapsed() >= timeout;
+        let client = self.client.client().native_client();
+        Request::new(client, timeout, &is_over)?.query_group(group, partitions)
     }
 
     pub(super) fn request<T>(
@@ -116,6 +181,7 @@ impl AdminConnection {
         let errors = self.client.context();
         let started_at = Instant::now();
         let should_give_up = || {
+            self.serve_events();
             is_cancelled.load(Ordering::Relaxed)
                 || (started_at.elapsed() >= CONNECTING_TIMEOUT && errors.is_login_rejected())
         };
@@ -126,6 +192,7 @@ impl AdminConnection {
     }
 
     fn explain(&self, error: &dyn std::fmt::Display) -> BrokerError {
+        self.serve_events();
         with_ca_source(self.client.context().to_broker_error(error), &self.config)
     }
 }

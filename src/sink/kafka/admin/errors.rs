@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use parking_lot::Mutex;
 use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::consumer::ConsumerContext;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::DeliveryResult;
-use rdkafka::producer::ProducerContext;
 use rdkafka::{ClientConfig, ClientContext};
 use serde_json::Value;
 
@@ -16,7 +15,7 @@ use crate::sink::{BrokerError, BrokerErrorKind};
 
 /// A client context that collects the first error message for each error code.
 #[derive(Default)]
-pub(super) struct ErrorCollector {
+pub(in crate::sink::kafka) struct ErrorCollector {
     errors: Mutex<Vec<(RDKafkaErrorCode, String)>>,
     /// The addresses of the brokers that the client has learnt of.
     advertised: Mutex<BTreeSet<String>>,
@@ -126,11 +125,7 @@ fn kind(code: RDKafkaErrorCode, reason: &str) -> BrokerErrorKind {
     }
 }
 
-impl ProducerContext for ErrorCollector {
-    type DeliveryOpaque = ();
-
-    fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
-}
+impl ConsumerContext for ErrorCollector {}
 
 impl ClientContext for ErrorCollector {
     const ENABLE_REFRESH_OAUTH_TOKEN: bool = true;
@@ -162,6 +157,10 @@ impl ClientContext for ErrorCollector {
         let code = error
             .rdkafka_error_code()
             .unwrap_or(RDKafkaErrorCode::Unknown);
+        if code == RDKafkaErrorCode::PartitionEOF {
+            return;
+        }
+
         let mut errors = self.errors.lock();
         if errors.iter().all(|(seen_code, _)| *seen_code != code) {
             errors.push((code, reason.to_owned()));

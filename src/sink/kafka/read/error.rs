@@ -4,6 +4,7 @@ use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 
 use crate::sink::BrokerError;
+use crate::sink::kafka::admin::AdminError;
 use crate::sink::kafka::remedies;
 
 /// An error that prevents reading topics to the end.
@@ -11,6 +12,10 @@ use crate::sink::kafka::remedies;
 pub(in crate::sink::kafka) enum ReadError {
     #[error(transparent)]
     Client(#[from] KafkaError),
+    #[error(transparent)]
+    Request(#[from] AdminError),
+    #[error(transparent)]
+    Connection(#[from] BrokerError),
     #[error("timed out reading topic {0}")]
     Timeout(String),
     #[error(
@@ -35,6 +40,7 @@ impl ReadError {
                  compaction; grant them with: {}",
                 grant_command(config, topics)
             )),
+            Self::Connection(error) => error.clone(),
             _ => BrokerError::unavailable(self),
         }
     }

@@ -1,4 +1,4 @@
-//! Consumes the ranges of many partitions through one assignment.
+//! Consumes the ranges of many partitions through one queue.
 //!
 //! A partition usually finishes at its last record. If its last offsets are transaction markers or
 //! have been compacted away, only an end-of-partition event shows that it is complete, and the
@@ -13,14 +13,13 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use rdkafka::consumer::Consumer;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::topic_partition_list::{Offset, TopicPartitionList};
 
 use super::cursor::{Partition, PartitionCursor};
 use super::error::ReadError;
-use super::lookup::{KafkaConsumer, Operation};
+use super::lookup::Operation;
 use crate::sink::ConsumedRecord;
+use crate::sink::kafka::admin::{AdminConnection, AdminError, AssignedPartition};
 
 /// The timeout of a single poll, which limits the delay of a cancellation.
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -32,8 +31,8 @@ const CONFIRMATION_DELAY: Duration = Duration::from_millis(700);
 
 /// The unfinished partitions that have the same number, as indexes of their cursors.
 #[derive(Default)]
-struct Lane {
-    assigned: BTreeSet<usize>,
+struct Lane<'a> {
+    assigned: BTreeMap<usize, AssignedPartition<'a>>,
     /// The partitions that wait to be assigned alone.
     deferred: Vec<usize>,
     /// The number of end-of-partition events that could not be attributed.
@@ -43,26 +42,29 @@ struct Lane {
 }
 
 struct Fetch<'a> {
-    consumer: &'a KafkaConsumer,
+    connection: &'a AdminConnection,
     cursors: &'a mut [PartitionCursor],
-    lanes: BTreeMap<i32, Lane>,
+    lanes: BTreeMap<i32, Lane<'a>>,
 }
 
-/// Passes the records in the cursors' ranges to `visit` until it returns `Break`.
+/// Passes the records in the cursors' ranges to `visit` until it returns `Break`. After a failure,
+/// another call continues where the cursors are.
 pub(super) fn fetch(
     operation: &Operation<'_>,
     cursors: &mut [PartitionCursor],
     visit: &mut dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
-    let consumer = &operation.consumers.committed;
     let mut fetch = Fetch {
-        consumer,
+        connection: operation.connection,
         cursors,
         lanes: BTreeMap::new(),
     };
     let result = fetch.run(operation, visit);
-    let unassigned = consumer.unassign();
-    result.and(unassigned.map_err(ReadError::from))
+
+    // This unassigns the partitions, and frees what they have prefetched.
+    drop(fetch);
+    operation.connection.serve_events();
+    result
 }
 
 impl Fetch<'_> {
@@ -71,7 +73,7 @@ impl Fetch<'_> {
         operation: &Operation<'_>,
         visit: &mut dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()>,
     ) -> Result<(), ReadError> {
-        let consumer = self.consumer;
+        let consumer = self.connection.consumer();
         let indexes = self.assign_all()?;
         let mut last_activity = Instant::now();
         // The client reports a denial once for each partition, without naming it.
@@ -87,8 +89,7 @@ impl Fetch<'_> {
                     let record = ConsumedRecord(&record);
                     let topic = indexes.get(record.topic());
                     if let Some(index) = topic.and_then(|topic| topic.get(&record.partition()))
-                        && self.advance(*index, &record)?
-                        && visit(&record).is_break()
+                        && self.advance(*index, &record, visit)?.is_break()
                     {
                         return Ok(());
                     }
@@ -127,39 +128,46 @@ impl Fetch<'_> {
     }
 
     /// Assigns the unfinished partitions. Returns their indexes by topic and partition number.
-    fn assign_all(&mut self) -> Result<HashMap<String, BTreeMap<i32, usize>>, KafkaError> {
+    fn assign_all(&mut self) -> Result<HashMap<String, BTreeMap<i32, usize>>, AdminError> {
         let mut indexes = HashMap::<_, BTreeMap<_, _>>::new();
         for (index, cursor) in self.cursors.iter().enumerate() {
             if !cursor.is_finished {
                 let (topic, number) = cursor.partition.clone();
                 indexes.entry(topic).or_default().insert(number, index);
-                self.lanes.entry(number).or_default().assigned.insert(index);
+                let lane = self.lanes.entry(number).or_default();
+                lane.assigned
+                    .insert(index, assign(self.connection, cursor)?);
             }
         }
-        self.consumer.assign(&partition_list(self.assigned())?)?;
         Ok(indexes)
     }
 
-    /// Moves a cursor past a record. Returns whether the record is in its range.
-    fn advance(&mut self, index: usize, record: &ConsumedRecord<'_>) -> Result<bool, KafkaError> {
+    /// Moves a cursor past a record, and visits that if it is in the range.
+    fn advance(
+        &mut self,
+        index: usize,
+        record: &ConsumedRecord<'_>,
+        visit: &mut dyn FnMut(&ConsumedRecord<'_>) -> ControlFlow<()>,
+    ) -> Result<ControlFlow<()>, AdminError> {
         let cursor = self.cursors.get_mut(index);
         let Some(cursor) = cursor.filter(|cursor| !cursor.is_finished) else {
-            return Ok(false);
+            return Ok(ControlFlow::Continue(()));
         };
-        let is_in_range = cursor.advance(record.offset(), || record.timestamp());
+        if cursor.advance(record.offset(), || record.timestamp()) && visit(record).is_break() {
+            return Ok(ControlFlow::Break(()));
+        }
+
         if cursor.is_finished {
-            let list = partition_list([&*cursor].into_iter())?;
-            self.consumer.incremental_unassign(&list)?;
             if let Some(lane) = self.lanes.get_mut(&record.partition()) {
                 lane.assigned.remove(&index);
             }
             self.rearrange(record.partition())?;
         }
-        Ok(is_in_range)
+        Ok(ControlFlow::Continue(()))
     }
 
     /// Handles an end-of-partition event from one of the assigned partitions with this number.
-    fn reach_end(&mut self, number: i32) -> Result<(), KafkaError> {
+    fn reach_end(&mut self, number: i32) -> Result<(), AdminError> {
         let Some(lane) = self.lanes.get_mut(&number) else {
             return Ok(());
         };
@@ -168,12 +176,10 @@ impl Fetch<'_> {
             return self.rearrange(number);
         }
 
-        let positions = self.consumer.position()?;
-        let cursor = lane
-            .assigned
-            .first()
-            .and_then(|index| self.cursors.get(*index));
-        if cursor.is_some_and(|cursor| !cursor.unread.is_empty() && !is_at_end(cursor, &positions))
+        if let Some((index, assignment)) = lane.assigned.first_key_value()
+            && let Some(cursor) = self.cursors.get(*index)
+            && !cursor.unread.is_empty()
+            && !is_at_end(cursor, assignment)
         {
             lane.has_early_end = true;
             return Ok(());
@@ -184,26 +190,24 @@ impl Fetch<'_> {
     /// Returns the partitions whose early ends have yet to be confirmed.
     fn early_ends(&self) -> impl Iterator<Item = &Partition> {
         let lanes = self.lanes.values().filter(|lane| lane.has_early_end);
-        lanes.filter_map(|lane| Some(&self.cursors.get(*lane.assigned.first()?)?.partition))
+        lanes.filter_map(|lane| Some(&self.cursors.get(*lane.assigned.keys().next()?)?.partition))
     }
 
     /// Finishes those partitions after a further fetch has returned nothing, as after compaction.
-    fn accept_early_ends(&mut self) -> Result<(), KafkaError> {
+    fn accept_early_ends(&mut self) -> Result<(), AdminError> {
         let numbers = Vec::from_iter(self.early_ends().map(|(_, number)| *number));
         numbers
             .into_iter()
             .try_for_each(|number| self.finish_only_partition(number))
     }
 
-    fn finish_only_partition(&mut self, number: i32) -> Result<(), KafkaError> {
-        let index = self
+    fn finish_only_partition(&mut self, number: i32) -> Result<(), AdminError> {
+        let only = self
             .lanes
             .get_mut(&number)
             .and_then(|lane| lane.assigned.pop_first());
-        if let Some(cursor) = index.and_then(|index| self.cursors.get_mut(index)) {
+        if let Some(cursor) = only.and_then(|(index, _)| self.cursors.get_mut(index)) {
             cursor.finish();
-            let list = partition_list([&*cursor].into_iter())?;
-            self.consumer.incremental_unassign(&list)?;
         }
         self.rearrange(number)
     }
@@ -211,20 +215,16 @@ impl Fetch<'_> {
     /// Defers a lane's partitions once they all seem to be at their ends, and assigns the next
     /// deferred partition when the lane is free. The count of events is only a hint, because a
     /// growing partition reports its end repeatedly.
-    fn rearrange(&mut self, number: i32) -> Result<(), KafkaError> {
+    fn rearrange(&mut self, number: i32) -> Result<(), AdminError> {
         let Some(lane) = self.lanes.get_mut(&number) else {
             return Ok(());
         };
         if !lane.assigned.is_empty() && lane.ambiguous_ends >= lane.assigned.len() {
-            let positions = self.consumer.position()?;
-            let assigned = lane.assigned.iter();
-            let list = partition_list(assigned.filter_map(|index| self.cursors.get(*index)))?;
-            self.consumer.incremental_unassign(&list)?;
-            for index in std::mem::take(&mut lane.assigned) {
+            for (index, assignment) in std::mem::take(&mut lane.assigned) {
                 let Some(cursor) = self.cursors.get_mut(index) else {
                     continue;
                 };
-                if cursor.has_seen_record && is_at_end(cursor, &positions) {
+                if cursor.has_seen_record && is_at_end(cursor, &assignment) {
                     cursor.finish();
                 } else {
                     lane.deferred.push(index);
@@ -238,15 +238,16 @@ impl Fetch<'_> {
                 self.lanes.remove(&number);
                 return Ok(());
             };
-            lane.assigned.insert(index);
-            let list = partition_list(self.cursors.get(index).into_iter())?;
-            self.consumer.incremental_assign(&list)?;
+            if let Some(cursor) = self.cursors.get(index) {
+                lane.assigned
+                    .insert(index, assign(self.connection, cursor)?);
+            }
         }
         Ok(())
     }
 
     fn assigned(&self) -> impl Iterator<Item = &PartitionCursor> {
-        let indexes = self.lanes.values().flat_map(|lane| &lane.assigned);
+        let indexes = self.lanes.values().flat_map(|lane| lane.assigned.keys());
         indexes.filter_map(|index| self.cursors.get(*index))
     }
 
@@ -263,34 +264,25 @@ impl Fetch<'_> {
 
 /// Returns whether the client's position has left the cursor's range. It moves past transaction markers,
 /// but not past compacted offsets.
-fn is_at_end(cursor: &PartitionCursor, positions: &TopicPartitionList) -> bool {
-    let (topic, number) = &cursor.partition;
-    let position = positions
-        .find_partition(topic, *number)
-        .map(|element| element.offset());
-    matches!(position, Some(Offset::Offset(next)) if next >= cursor.unread.end)
+fn is_at_end(cursor: &PartitionCursor, assignment: &AssignedPartition<'_>) -> bool {
+    assignment.position() >= Some(cursor.unread.end)
 }
 
-/// Returns whether the client recovers by itself, or the error concerns only the unused group.
+/// Returns whether the client recovers by itself.
 fn is_harmless(code: RDKafkaErrorCode) -> bool {
     matches!(
         code,
         RDKafkaErrorCode::AllBrokersDown
             | RDKafkaErrorCode::BrokerTransportFailure
             | RDKafkaErrorCode::Resolve
-            | RDKafkaErrorCode::GroupAuthorizationFailed
     )
 }
 
-/// Lists the cursors' partitions with their next offsets.
-fn partition_list<'c>(
-    cursors: impl Iterator<Item = &'c PartitionCursor>,
-) -> Result<TopicPartitionList, KafkaError> {
-    let mut list = TopicPartitionList::new();
-    for cursor in cursors {
-        let (topic, number) = &cursor.partition;
-        let offset = Offset::Offset(cursor.unread.start);
-        list.add_partition(topic, *number).set_offset(offset)?;
-    }
-    Ok(list)
+/// Starts to fetch at the cursor's next offset.
+fn assign<'c>(
+    connection: &'c AdminConnection,
+    cursor: &PartitionCursor,
+) -> Result<AssignedPartition<'c>, AdminError> {
+    let (topic, number) = &cursor.partition;
+    AssignedPartition::start(connection.consumer(), topic, *number, cursor.unread.start)
 }

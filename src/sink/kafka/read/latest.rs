@@ -1,83 +1,63 @@
 //! The lookup of one key's latest value, from the end of its partition backwards.
 
 use std::ops::ControlFlow;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
-
-use parking_lot::Mutex;
 
 use super::cursor::PartitionCursor;
 use super::error::ReadError;
 use super::fetch::fetch;
-use super::lookup::{Consumers, Operation};
+use super::lookup::Operation;
+use super::shared;
 use crate::sink::kafka::access::KafkaClientSettings;
-use crate::sink::kafka::blocking::run_blocking;
-use crate::sink::kafka::inspect::wait_for_token;
-use crate::sink::{BrokerError, StoredValue, partition_of};
+use crate::sink::kafka::admin::{FetchMode, wait_for_token};
+use crate::sink::{StoredValue, partition_of};
 
 /// The number of offsets in the first range that is searched. Each further range is this many times
 /// as long as the one before.
 const RANGE_FACTOR: i64 = 16;
 
-/// How long a consumer stays connected after a lookup.
-const LINGER_TIME: Duration = Duration::from_secs(5);
-
-/// Lets lookups in quick succession share a consumer, because its logins take most of their time. A
-/// stream waits for several lookups whenever it starts.
-#[derive(Clone, Default)]
-pub(in crate::sink::kafka) struct UncommittedReader(Arc<Mutex<Weak<Consumers>>>);
-
-impl UncommittedReader {
-    fn take(&self) -> Option<Arc<Consumers>> {
-        std::mem::take(&mut *self.0.lock()).upgrade()
-    }
-
-    fn keep(&self, consumers: Arc<Consumers>) {
-        *self.0.lock() = Arc::downgrade(&consumers);
-        tokio::spawn(async move {
-            tokio::time::sleep(LINGER_TIME).await;
-            close(consumers);
-        });
-    }
+/// What a read does about an open transaction.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::sink::kafka) enum Isolation {
+    /// It waits for the transaction to end.
+    Committed,
+    /// It reads past it. That is right only for records that no transaction writes.
+    Uncommitted,
 }
 
-/// Closing a consumer takes a while, so nothing waits for it.
-fn close(consumers: Arc<Consumers>) {
-    tokio::task::spawn_blocking(move || drop(consumers));
-}
-
-/// Returns the key's latest value, or `None` if the topic does not exist. Without `uncommitted`, it
-/// waits for open transactions.
+/// Returns the key's latest value, or `None` if the topic does not exist.
 pub(in crate::sink::kafka) async fn latest_value(
     settings: KafkaClientSettings,
     topic: &str,
     key: &[u8],
-    uncommitted: Option<UncommittedReader>,
+    isolation: Isolation,
     timeout: Duration,
-) -> Result<Result<Option<StoredValue>, ReadError>, BrokerError> {
+) -> Result<Option<StoredValue>, ReadError> {
     wait_for_token(&settings).await?;
-    let (topic, key) = (topic.to_owned(), key.to_vec());
-    run_blocking(move |is_cancelled| {
-        let consumers = match uncommitted.as_ref().and_then(UncommittedReader::take) {
-            Some(recent) => recent,
-            None if uncommitted.is_some() => Arc::new(Consumers::open_uncommitted(&settings)?),
-            None => Arc::new(Consumers::open(&settings)?),
+    let look_up = |is_uncommitted, transaction_timeout| {
+        let mode = FetchMode {
+            is_uncommitted,
+            buffer_bytes: None,
         };
-        let operation = Operation {
-            consumers: &consumers,
-            timeout,
-            is_cancelled,
-        };
-        let outcome = search_until_stable(&operation, &topic, &key);
+        let topic = topic.to_owned();
+        let key = key.to_vec();
+        shared::run(settings.clone(), mode, timeout, move |operation| {
+            let operation = Operation {
+                transaction_timeout,
+                ..*operation
+            };
+            search_until_stable(&operation, &topic, &key)
+        })
+    };
+    if isolation == Isolation::Committed {
+        return look_up(false, timeout).await;
+    }
 
-        // After a failure, a new consumer has the current credentials and metadata.
-        match (&uncommitted, &outcome) {
-            (Some(reader), Ok(Some(_))) => reader.keep(consumers),
-            _ => close(consumers),
-        }
-        outcome
-    })
-    .await
+    // Reading past a transaction takes another client, which is rarely needed.
+    match look_up(false, Duration::ZERO).await {
+        Err(ReadError::OpenTransaction { .. }) => look_up(true, timeout).await,
+        outcome => outcome,
+    }
 }
 
 /// Searches until two results agree. A partition's new leader can briefly report an end that

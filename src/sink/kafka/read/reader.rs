@@ -1,37 +1,34 @@
-//! The clients that read topics, behind an asynchronous and cancellable interface.
+//! Reads of whole topics, behind an asynchronous and cancellable interface.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
-use parking_lot::Mutex;
+use rdkafka::ClientConfig;
 use rdkafka::consumer::Consumer;
 
 use super::cursor::PartitionCursor;
 use super::error::{ReadError, grant_command};
 use super::fetch::fetch;
-use super::lookup::{Consumers, Operation};
-use crate::sink::kafka::access::KafkaClientSettings;
-use crate::sink::kafka::admin::{self, ResourceSettings};
+use super::lookup::Operation;
+use super::{group, shared};
+use crate::sink::kafka::admin::{self, FetchMode, ResourceSettings};
 use crate::sink::kafka::blocking::run_blocking;
-use crate::sink::kafka::inspect::{cancellable_metadata, wait_for_token};
+use crate::sink::kafka::inspect::cancellable_metadata;
+use crate::sink::kafka::working_login::WorkingLogin;
 use crate::sink::{
     BrokerError, BrokerErrorKind, ConfigRecord, ConfigTail, KafkaOptions, ReadLimits, RecordRange,
     RecordSource, TopicState, Visitor,
 };
 
-/// A reader of any number of topics. Concurrent reads take turns.
-pub(crate) struct KafkaReader(Arc<Clients>);
-
-struct Clients {
-    settings: KafkaClientSettings,
+/// A reader of any number of topics. It has a client only during a read.
+pub(crate) struct KafkaReader {
+    login: WorkingLogin,
+    /// The settings that name the login in advice.
+    config: ClientConfig,
+    mode: FetchMode,
     timeout: Duration,
-    limits: Option<ReadLimits>,
-    /// `None` before the first read and after a failed one: a consumer reports some errors only
-    /// once, so it is not used again.
-    consumers: Mutex<Option<Consumers>>,
 }
 
 /// A topic's compaction setting.
@@ -55,25 +52,49 @@ impl KafkaReader {
         timeout: Duration,
         limits: Option<ReadLimits>,
     ) -> Result<Self, BrokerError> {
-        let settings = KafkaClientSettings::load(options);
-        wait_for_token(&settings).await?;
+        let login = WorkingLogin::new(options);
+        let settings = login.settings().await?;
+        let config = settings.config.clone();
         run_blocking(move |is_cancelled| {
-            // This reports why a connection fails, where a consumer would only time out.
+            // This fails at once without brokers, where a read would wait for them.
             let started_at = Instant::now();
             let connect = || cancellable_metadata(&settings, timeout, is_cancelled);
             connect().or_else(|error| match error.kind {
                 // One reset connection must not make an audit's result unknown.
                 BrokerErrorKind::Unreachable if started_at.elapsed() < timeout => connect(),
                 _ => Err(error),
-            })?;
-            Ok(Self(Arc::new(Clients {
-                consumers: Mutex::new(None),
-                settings,
-                timeout,
-                limits,
-            })))
+            })
         })
-        .await?
+        .await??;
+
+        let mode = FetchMode {
+            is_uncommitted: false,
+            buffer_bytes: limits.map(|limits| limits.buffer_bytes),
+        };
+        Ok(Self {
+            login,
+            config,
+            mode,
+            timeout,
+        })
+    }
+
+    /// Makes the reader read past open transactions, and visit their records.
+    pub(crate) fn uncommitted(mut self) -> Self {
+        self.mode.is_uncommitted = true;
+        self
+    }
+
+    /// See [`group::has_workers`].
+    pub(crate) async fn has_workers(
+        &self,
+        group: &str,
+        topic: &str,
+    ) -> Result<Option<bool>, BrokerError> {
+        let group = group.to_owned();
+        let topic = topic.to_owned();
+        let query = self.run(move |operation| group::has_workers(operation, &group, &topic));
+        query.await.map_err(|error| self.explain(&error))
     }
 
     /// Returns whether the client has the permission to read a topic that exists.
@@ -83,7 +104,7 @@ impl KafkaReader {
             let mut cursors = operation.plan_probe(&topic)?;
             fetch(operation, &mut cursors, &mut |_| ControlFlow::Break(()))
         });
-        match probe.await? {
+        match probe.await {
             Ok(()) => Ok(true),
             Err(ReadError::Denied(_)) => Ok(false),
             Err(error) => Err(self.explain(&error)),
@@ -97,7 +118,7 @@ impl KafkaReader {
     ) -> Result<Option<i64>, BrokerError> {
         let topic = topic.to_owned();
         let starts = self.run(move |operation| operation.start_offsets(&topic));
-        let starts = starts.await?.map_err(|error| self.explain(&error))?;
+        let starts = starts.await.map_err(|error| self.explain(&error))?;
         Ok(starts.into_values().max())
     }
 
@@ -113,7 +134,10 @@ impl KafkaReader {
             let mut tail = ConfigTail {
                 records: Vec::new(),
                 end: 0,
-                cluster_id: (operation.consumers.committed.client())
+                cluster_id: operation
+                    .connection
+                    .consumer()
+                    .client()
                     .fetch_cluster_id(Duration::ZERO),
             };
             let partition = match &partitions[..] {
@@ -140,13 +164,15 @@ impl KafkaReader {
             }
             Ok(Some(tail))
         });
-        read.await?.map_err(|error| self.explain(&error))
+        read.await.map_err(|error| self.explain(&error))
     }
 
     /// Returns the compaction setting of each topic, or of none if the request fails.
     pub(crate) async fn compaction(&self, topics: &[String]) -> BTreeMap<String, Compaction> {
-        let results =
-            admin::topic_settings(&self.0.settings.reload(), topics, self.0.timeout).await;
+        let Ok(settings) = self.login.settings().await else {
+            return BTreeMap::new();
+        };
+        let results = admin::topic_settings(&settings, topics, self.timeout).await;
         let results = results.inspect_err(|error| {
             tracing::debug!("Cannot read the settings of the topics: {error}");
         });
@@ -158,35 +184,21 @@ impl KafkaReader {
 
     /// Returns the `kafka-acls` command that allows this client to read these topics.
     pub(crate) fn grant_command(&self, topics: &[String]) -> String {
-        grant_command(&self.0.settings.config, topics)
+        grant_command(&self.config, topics)
     }
 
     fn explain(&self, error: &ReadError) -> BrokerError {
-        error.explain(&self.0.settings.config)
+        error.explain(&self.config)
     }
 
-    /// Runs `call` with exclusive use of the consumers.
+    /// See [`shared::run`].
     async fn run<T: Send + 'static>(
         &self,
-        call: impl FnOnce(&Operation<'_>) -> Result<T, ReadError> + Send + 'static,
-    ) -> Result<Result<T, ReadError>, BrokerError> {
-        wait_for_token(&self.0.settings).await?;
-        let clients = Arc::clone(&self.0);
-        run_blocking(move |is_cancelled| {
-            let mut slot = clients.consumers.lock();
-            let consumers = match slot.take() {
-                Some(consumers) => consumers,
-                None => Consumers::open_with(&clients.settings, clients.limits)?,
-            };
-            let result = call(&Operation {
-                consumers: &consumers,
-                timeout: clients.timeout,
-                is_cancelled,
-            })?;
-            *slot = Some(consumers);
-            Ok(result)
-        })
-        .await
+        read: impl FnMut(&Operation<'_>) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, ReadError> {
+        let settings = self.login.settings().await?;
+        let outcome = shared::run(settings, self.mode, self.timeout, read).await;
+        outcome.inspect_err(|_| self.login.on_failure())
     }
 }
 
@@ -197,13 +209,19 @@ impl RecordSource for KafkaReader {
         spans: Vec<(String, RecordRange)>,
         mut visit: Visitor,
     ) -> Result<BTreeMap<String, TopicState>, BrokerError> {
+        let spans = BTreeMap::from_iter(spans);
+        let mut cursors = Vec::<PartitionCursor>::new();
         let read = self.run(move |operation| {
-            let mut cursors = operation.plan(&spans.into_iter().collect())?;
+            // A second client continues where the first has failed, so no record is visited twice.
+            if !cursors.iter().any(|cursor| cursor.has_seen_record) {
+                cursors = operation.plan(&spans)?;
+            }
             fetch(operation, &mut cursors, &mut *visit)?;
-            Ok(cursors)
+            Ok(std::mem::take(&mut cursors))
         });
+
         let mut topics = BTreeMap::<String, TopicState>::new();
-        for cursor in read.await?.map_err(|error| self.explain(&error))? {
+        for cursor in read.await.map_err(|error| self.explain(&error))? {
             let (topic, number) = cursor.partition;
             let partitions = &mut topics.entry(topic).or_default().partitions;
             partitions.insert(number, cursor.state);
@@ -235,16 +253,6 @@ fn compaction_of(config: &ResourceSettings) -> Compaction {
             }
         }
         Some(_) => Compaction::Disabled,
-    }
-}
-
-impl Drop for Clients {
-    fn drop(&mut self) {
-        // Closing a client blocks, which would delay delivery on the connector's thread.
-        let consumers = self.consumers.get_mut().take();
-        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn_blocking(move || drop(consumers));
-        }
     }
 }
 

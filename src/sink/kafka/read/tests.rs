@@ -10,8 +10,9 @@ use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 
 use super::error::ReadError;
 use super::fetch::fetch;
-use super::lookup::{Consumers, Operation};
+use super::lookup::Operation;
 use crate::sink::kafka::access::KafkaClientSettings;
+use crate::sink::kafka::admin::AdminConnection;
 use crate::sink::{ConsumedRecord, KafkaOptions, RecordRange, TimeWindow};
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,9 +38,10 @@ fn topics_with_same_partition_numbers_are_read_completely() {
         }
     }
     producer.flush(TEST_TIMEOUT).unwrap();
-    let consumers = Consumers::open(&settings).unwrap();
+    let connection = AdminConnection::open(&settings).unwrap();
     let operation = Operation {
-        consumers: &consumers,
+        connection: &connection,
+        transaction_timeout: TEST_TIMEOUT,
         timeout: TEST_TIMEOUT,
         is_cancelled: &AtomicBool::new(false),
     };

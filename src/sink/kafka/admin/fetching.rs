@@ -1,0 +1,89 @@
+//! The settings with which a client fetches records.
+
+use rdkafka::ClientConfig;
+
+/// librdkafka's default for `receive.message.max.bytes`.
+const RESPONSE_LIMIT: u64 = 100_000_000;
+
+/// What librdkafka sets for a whole client. Reads that differ in it cannot share one.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(in crate::sink::kafka) struct FetchMode {
+    /// Whether the client reads past open transactions, and returns aborted records.
+    pub(in crate::sink::kafka) is_uncommitted: bool,
+    /// The memory for prefetched records, if it is limited.
+    pub(in crate::sink::kafka) buffer_bytes: Option<usize>,
+}
+
+impl FetchMode {
+    /// Turns a producer's settings into those of a consumer without a group.
+    pub(super) fn apply(self, mut config: ClientConfig) -> ClientConfig {
+        config.remove("group.id");
+        // A limit that suits a producer would make the settings below invalid.
+        let limit = config.get("receive.message.max.bytes");
+        if limit.and_then(|bytes| bytes.trim().parse().ok()) < Some(RESPONSE_LIMIT) {
+            config.remove("receive.message.max.bytes");
+        }
+
+        let isolation = if self.is_uncommitted {
+            "read_uncommitted"
+        } else {
+            "read_committed"
+        };
+        for (name, value) in [
+            ("isolation.level", isolation),
+            // A producer ID would take another request, and a permission.
+            ("enable.idempotence", "false"),
+            ("enable.gapless.guarantee", "false"),
+            ("enable.auto.commit", "false"),
+            ("enable.auto.offset.store", "false"),
+            ("enable.partition.eof", "true"),
+            // By default, the client silently skips to the end if its position has been deleted.
+            ("auto.offset.reset", "error"),
+            // The limit applies to all partitions together, because they share one queue.
+            ("queued.max.messages.kbytes", "16384"),
+            // By default, the client pauses for a second whenever the prefetch queue is full.
+            ("fetch.queue.backoff.ms", "10"),
+            ("fetch.wait.max.ms", "10"),
+        ] {
+            config.set(name, value);
+        }
+
+        if let Some(buffer_bytes) = self.buffer_bytes {
+            // A response expands when it is decompressed and split into records. Brokers return a
+            // larger batch regardless of the limit.
+            let fetch_bytes = (buffer_bytes / 16).clamp(16 << 10, 1 << 20);
+            for (name, value) in [
+                ("fetch.max.bytes", fetch_bytes),
+                // The client requires this to be no larger.
+                ("message.max.bytes", fetch_bytes),
+                ("queued.max.messages.kbytes", fetch_bytes / 256),
+                ("queued.min.messages", fetch_bytes / 64),
+                ("fetch.queue.backoff.ms", 1),
+            ] {
+                config.set(name, value.to_string());
+            }
+        }
+        config
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rdkafka::consumer::BaseConsumer;
+
+    use super::*;
+
+    #[test]
+    fn client_fetches_every_committed_record_whatever_the_producer_sets() {
+        let mut producer = ClientConfig::new();
+        producer.set("group.id", "connect");
+        producer.set("isolation.level", "read_uncommitted");
+        producer.set("receive.message.max.bytes", "2000000");
+
+        let config = FetchMode::default().apply(producer);
+        assert_eq!(config.get("group.id"), None);
+        assert_eq!(config.get("isolation.level"), Some("read_committed"));
+        assert_eq!(config.get("auto.offset.reset"), Some("error"));
+        config.create::<BaseConsumer>().unwrap();
+    }
+}
