@@ -228,6 +228,7 @@ const fn name_property(property: ConnectionProperty) -> &'static str {
         ConnectionProperty::TrustServerCertificate => "driver.trustServerCertificate",
         ConnectionProperty::HostNameInCertificate => "driver.hostNameInCertificate",
         ConnectionProperty::ServerCertificate => "driver.serverCertificate",
+        ConnectionProperty::TrustStorePassword => "driver.trustStorePassword",
         ConnectionProperty::ApplicationIntent => "driver.applicationIntent",
         ConnectionProperty::ConnectTimeout => "driver.loginTimeout",
         ConnectionProperty::CommandTimeout => "driver.queryTimeout",
