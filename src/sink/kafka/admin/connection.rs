@@ -115,11 +115,10 @@ impl AdminConnection {
         partition: i32,
         timeout: Duration,
     ) -> Result<(), BrokerError> {
-        match self
-            .client
-            .client()
-            .fetch_watermarks(topic, partition, timeout)
-        {
+        let response = self.client.fetch_watermarks(topic, partition, timeout);
+        self.serve_events();
+
+        match response {
             Ok(_) | Err(KafkaError::MetadataFetch(RDKafkaErrorCode::TopicAuthorizationFailed)) => {
                 Ok(())
             }
