@@ -110,3 +110,17 @@ async fn rejected_position_is_not_blamed_on_an_event() {
     topic::set_config(outbox.kafka(), &positions, "max.message.bytes", "1000000").await;
     outbox.assert_delivered_once("claim").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_batch_of_polled_rows_is_not_blamed_on_an_event() {
+    let outbox = outbox_with_size_limit(Source::Polling).await;
+    let mut setup = outbox.setup();
+    setup.set("producer.override.linger.ms", "50");
+    outbox.insert("claim", 150).await;
+    let outboxd = setup.spawn();
+
+    outbox.assert_delivered_once("claim").await;
+    let log = outboxd.log();
+    assert!(!log.contains("event_rejected"), "{log}");
+    assert!(log.contains("exceeds max.message.bytes"), "{log}");
+}
