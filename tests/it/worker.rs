@@ -1,6 +1,7 @@
 //! Worker mode: outboxd in place of a distributed Kafka Connect worker.
 
 mod client;
+mod connections;
 mod guards;
 mod recorded;
 mod replicas;
