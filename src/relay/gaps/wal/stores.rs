@@ -33,7 +33,7 @@ use crate::relay::state::topic::{FORMER_TIMEOUT, TopicRecord};
 use crate::sink::TransactionSetupError;
 use crate::source::postgres::{Comment, SlotSession, SourceError, StateComments, StreamFacts};
 use merge::merge;
-use topic::{Content, ReadRecords, Search, StateTopic};
+use topic::{Content, Search, StateTopic};
 
 /// The time for which a start waits for the topic if it can go on without it.
 const PROMPT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -66,7 +66,6 @@ struct Shared {
     /// Held during each use of the topic.
     turn: tokio::sync::Mutex<()>,
     content: Mutex<Option<Content>>,
-    read_records: ReadRecords,
     /// The error of the last read of the topic.
     failure: Mutex<Option<TransactionSetupError>>,
     /// Whether the last preflight has given up on the topic early.
@@ -100,7 +99,6 @@ impl WalStore {
             selected: Mutex::new((Place::Publication(config.source.publication.clone()), true)),
             turn: tokio::sync::Mutex::default(),
             content: Mutex::default(),
-            read_records: Mutex::default(),
             failure: Mutex::default(),
             was_hurried: AtomicBool::new(false),
             has_seen_new_database: AtomicBool::new(false),
@@ -298,7 +296,6 @@ impl WalStore {
             config: &self.0.config,
             server,
             content: &self.0.content,
-            read_records: &self.0.read_records,
         }
     }
 

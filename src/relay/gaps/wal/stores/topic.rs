@@ -5,7 +5,6 @@
 //! was made from is the latest. After that, only its [`Decisions`] apply, so it cannot erase a gap.
 //! If a late write of a former reader replaces the state, the current reader notices that and repairs it.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -139,15 +138,11 @@ enum Subject {
     OtherDatabase,
 }
 
-/// The records that have been read, by topic and key. Reading one again can reuse its connections.
-pub(super) type ReadRecords = Mutex<BTreeMap<(String, String), TopicRecord>>;
-
 /// The access to the records, and their last known content. Reads and writes must not overlap.
 pub(super) struct StateTopic<'t> {
     pub(super) config: &'t PostgresSettings,
     pub(super) server: &'t StateComments,
     pub(super) content: &'t Mutex<Option<Content>>,
-    pub(super) read_records: &'t ReadRecords,
 }
 
 impl StateTopic<'_> {
@@ -268,16 +263,10 @@ impl StateTopic<'_> {
         })
     }
 
-    fn record_to_read(&self, topic: &str, kind: &str, is_named: bool) -> Result<TopicRecord> {
-        let record = self.record(topic, kind, is_named)?;
-        let id = (topic.to_owned(), self.key(kind, is_named).to_string());
-        Ok(self.read_records.lock().entry(id).or_insert(record).clone())
-    }
-
     /// Returns the state's record, and the text that applies.
     async fn read(&self, topic: &str, is_named: bool) -> Result<(Entry, String)> {
-        let state = self.record_to_read(topic, STATE, is_named)?;
-        let amendment = self.record_to_read(topic, AMENDMENT, is_named)?;
+        let state = self.record(topic, STATE, is_named)?;
+        let amendment = self.record(topic, AMENDMENT, is_named)?;
         let (state, amendment) = tokio::try_join!(biased; state.read(), amendment.read())?;
 
         let parse = |text: String| Entry::parse(&text, &self.config.source.slot);
