@@ -12,6 +12,7 @@ mod explanations;
 mod findings;
 mod forms;
 mod identity;
+mod jaas_file;
 mod layers;
 mod limits;
 mod mapping;

@@ -5,6 +5,7 @@ mod broker_outage;
 mod broker_rejections;
 mod contract;
 pub(crate) mod event_hubs;
+mod java_files;
 mod kafka_acls;
 pub(crate) mod kafka_tls;
 mod local;

@@ -14,6 +14,7 @@ pub mod database;
 pub mod exactly_once;
 pub mod guide;
 pub mod http;
+pub mod java_stores;
 pub mod memory;
 pub mod missing_events;
 pub mod mysql;

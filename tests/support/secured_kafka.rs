@@ -163,7 +163,7 @@ fn create_certificates(folder: &Path) {
     );
 }
 
-fn openssl(folder: &Path, arguments: &str) {
+pub fn openssl(folder: &Path, arguments: &str) {
     let output = Command::new("openssl")
         .args(arguments.split(' '))
         .current_dir(folder)

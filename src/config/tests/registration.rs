@@ -400,3 +400,48 @@ fn mysql_connector_can_be_registered_but_not_take_the_workers_credentials() {
         "database.hostname=db connector.class=MySqlConnector",
     );
 }
+
+#[test]
+fn jaas_file_is_the_workers_and_only_for_its_brokers() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("jaas.conf");
+    let text =
+        format!("KafkaClient {{ PlainLoginModule required username=a password={SECRET}; }};");
+    std::fs::write(&file, text).unwrap();
+    let sasl = "CONNECT_SECURITY_PROTOCOL=SASL_SSL CONNECT_SASL_MECHANISM=PLAIN";
+    let variable = format!(
+        "KAFKA_OPTS=-Djava.security.auth.login.config={}",
+        file.display()
+    );
+    let has_password = |settings: &str, options: &str| {
+        let config = assert_accepted(settings, options).into_postgres().unwrap();
+        super::kafka_settings(&config)
+            .1
+            .contains_key("sasl.password")
+    };
+
+    let settings = format!("{sasl} {variable}");
+    assert!(has_password(&settings, ""));
+    assert_refused(&settings, "producer.override.bootstrap.servers=other:9092");
+    assert_refused(
+        &settings,
+        "producer.override.security.protocol=SASL_PLAINTEXT",
+    );
+    assert!(!has_password(
+        sasl,
+        &format!("outboxd.container.{variable}")
+    ));
+}
+
+#[test]
+fn registration_cannot_name_a_trust_store_for_the_token_endpoint() {
+    let login = "producer.override.sasl.jaas.config=OAuthBearerLoginModule~required~ssl.truststore.location=absent;";
+    let config = pairs(CONNECTOR).chain(pairs(login)).collect();
+    let loaded = worker("").load_connector("claims", &config).unwrap();
+
+    let warnings = format!("{:?}", loaded.warnings);
+    assert!(
+        warnings.contains("trust store") && !warnings.contains("could not read"),
+        "{warnings}"
+    );
+}

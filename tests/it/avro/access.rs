@@ -6,6 +6,7 @@ use tokio_openssl::SslStream;
 
 use super::{claim_records, use_avro};
 use crate::support::database::TestDatabase;
+use crate::support::java_stores::{STORE_PASSWORD, combined_store};
 use crate::support::outboxd::Setup;
 use crate::support::registry::{APICURIO_CONVERTER, APICURIO_PATH, CONFLUENT_PATH, SchemaRegistry};
 use crate::support::services::{Services, scratch_dir};
@@ -91,6 +92,17 @@ async fn denied_access_is_not_poison_and_ends_with_rotated_files() {
     ];
     setup.run_command("check", &[]).assert_exit(1, &findings);
 
+    let store = combined_store(Services::shared().pg_ca.parent().unwrap(), "key-password");
+    for (name, value) in [
+        ("tls.truststore.location", store.to_str().unwrap()),
+        ("request.ssl.keystore.location", store.to_str().unwrap()),
+        ("request.ssl.keystore.password", STORE_PASSWORD),
+        ("request.ssl.key.password", "key-password"),
+        ("tls.client-certificate", ""),
+        ("tls.client-key", ""),
+    ] {
+        setup.set(&format!("key.converter.apicurio.registry.{name}"), value);
+    }
     let outboxd = setup.start().await;
     database.insert_event("CLM-1", r#"{"n":1}"#).await;
     outboxd

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use crate::support::java_stores::{STORE_PASSWORD, combined_store};
 use crate::support::mysql::{Outbox, Server};
 use crate::support::services::scratch_dir;
 
@@ -93,6 +94,15 @@ async fn each_tls_mode_and_plugin_logs_in_or_says_why_not() {
     let store = scratch_dir("store").join("client.pem");
     std::fs::write(&store, ["client.pem", "client.key"].map(read).concat()).unwrap();
     set_path(&mut outbox, KEY_STORE, &store);
+    assert_reads(&outbox);
+
+    let store = combined_store(&certificates, STORE_PASSWORD);
+    for option in [TRUST_STORE, KEY_STORE] {
+        set_path(&mut outbox, option, &store);
+        outbox
+            .setup
+            .set(&format!("{option}.password"), STORE_PASSWORD);
+    }
     assert_reads(&outbox);
     set_path(&mut outbox, TRUST_STORE, &certificates.join("other-ca.pem"));
     assert_refused(&outbox, "certificate verify failed");

@@ -10,8 +10,10 @@ use tokio_openssl::SslStream;
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
+use crate::support::java_stores::trust_store;
 use crate::support::outboxd::Setup;
-use crate::support::services::Services;
+use crate::support::secured_kafka::Listener;
+use crate::support::services::{DedicatedKafka, Services};
 use crate::support::token_server::{AUDIENCE, SECRET, TokenServer};
 
 /// Starts a TLS proxy for `target` on `host` and returns its URL. The proxy uses the test
@@ -107,5 +109,44 @@ async fn health_command_requires_trusted_ca_and_matching_name() {
         let code = i32::from(!is_accepted);
         assert_eq!(output.status.code(), Some(code), "{host}, {ca}: {error}");
         assert_eq!(error.contains(REJECTED), !is_accepted, "{error}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn trust_store_of_a_jaas_file_verifies_the_token_endpoint() {
+    let tokens = TokenServer::start(Duration::from_secs(3600)).await;
+    let kafka = DedicatedKafka::shared_secured();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+
+    for (host, ca, is_accepted) in CASES {
+        let certificate = std::fs::read(Services::shared().pg_ca.with_file_name(ca)).unwrap();
+        let store = trust_store("JKS", &certificate);
+        let file = store.with_file_name("jaas.conf");
+        let login = format!(
+            "clientId=client clientSecret={SECRET} ssl.truststore.location=\"{}\"",
+            store.display()
+        );
+        let text = format!("KafkaClient {{ OAuthBearerLoginModule required {login}; }};");
+        std::fs::write(&file, text).unwrap();
+
+        let mut setup = Setup::new(&database);
+        setup.set_kafka_address(&kafka.secured_address(Listener::Token));
+        let option = format!("-Djava.security.auth.login.config={}", file.display());
+        setup.environment.push(("KAFKA_OPTS".to_owned(), option));
+        let endpoint = terminate_tls(host, &tokens.address).await + "/oauth";
+        for (name, value) in [
+            ("security.protocol", "SASL_PLAINTEXT"),
+            ("sasl.mechanism", "OAUTHBEARER"),
+            ("sasl.oauthbearer.token.endpoint.url", &endpoint),
+        ] {
+            setup.set(&format!("producer.override.{name}"), value);
+        }
+
+        let output = setup.run_command("check", &[]);
+        if is_accepted {
+            output.assert_exit(0, &[]);
+        } else {
+            output.assert_exit(1, &["certificate verify failed"]);
+        }
     }
 }

@@ -1,7 +1,5 @@
 //! TLS connections to Kafka and verification of the broker's certificate.
 
-use std::process::Command;
-
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::Setup;
 use crate::support::secured_kafka::{Listener, PLAIN_MODULE, SCRAM_MODULE, certificates};
@@ -41,37 +39,11 @@ async fn root_ca_is_trusted_and_wrong_ca_is_reported() {
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 }
 
-/// Uses the Java client's option names, as in a Kafka Connect worker or connector file, and stores
-/// created by Java's keytool.
+/// Uses the Java client's option names, as in a Kafka Connect worker or connector file.
 #[tokio::test(flavor = "multi_thread")]
 async fn java_client_sasl_and_keystore_options_are_supported() {
-    let folder = scratch_dir("stores");
+    let folder = certificates();
     let path = |name: &str| folder.join(name).to_str().unwrap().to_owned();
-    for name in ["root.pem", "client.p12"] {
-        std::fs::copy(certificates().join(name), path(name)).expect(name);
-    }
-    for (file, kind) in [("trust.p12", "PKCS12"), ("trust.jks", "JKS")] {
-        let output = Command::new("keytool")
-            .args([
-                "-importcert",
-                "-noprompt",
-                "-alias",
-                "ca",
-                "-storepass",
-                "changeit",
-            ])
-            .args([
-                "-file",
-                &path("root.pem"),
-                "-keystore",
-                &path(file),
-                "-storetype",
-                kind,
-            ])
-            .output()
-            .expect("run keytool, which is part of the JDK");
-        assert!(output.status.success(), "{output:?}");
-    }
     let kafka = DedicatedKafka::shared_secured();
     let add = "SCRAM-SHA-256=[password=s3cret]";
     let entity = ["--entity-type", "users", "--entity-name", "relay"];
@@ -80,7 +52,7 @@ async fn java_client_sasl_and_keystore_options_are_supported() {
 
     let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
     let topic = format!("{}.claim.events", database.name);
-    let make_setup = |mechanism: &str, module: &str, password: &str, trust: &str| {
+    let make_setup = |mechanism: &str, module: &str, password: &str| {
         let mut setup = Setup::new(&database);
         setup.set_kafka_address(&kafka.secured_address(Listener::MutualTls));
         let jaas = format!("{module} username=\"relay\" password=\"{password}\";");
@@ -88,7 +60,7 @@ async fn java_client_sasl_and_keystore_options_are_supported() {
             ("security.protocol", "SASL_SSL"),
             ("sasl.mechanism", mechanism),
             ("sasl.jaas.config", &jaas),
-            ("ssl.truststore.location", &path(trust)),
+            ("ssl.truststore.location", &path("root.pem")),
             ("ssl.truststore.password", "changeit"),
             ("ssl.keystore.location", &path("client.p12")),
             ("ssl.keystore.password", "changeit"),
@@ -105,11 +77,11 @@ async fn java_client_sasl_and_keystore_options_are_supported() {
         setup
     };
     let mut events = 0;
-    for (mechanism, module, password, trust) in [
-        ("PLAIN", PLAIN_MODULE, "s3cret;=", "trust.p12"),
-        ("SCRAM-SHA-256", SCRAM_MODULE, "s3cret", "root.pem"),
+    for (mechanism, module, password) in [
+        ("PLAIN", PLAIN_MODULE, "s3cret;="),
+        ("SCRAM-SHA-256", SCRAM_MODULE, "s3cret"),
     ] {
-        let setup = make_setup(mechanism, module, password, trust);
+        let setup = make_setup(mechanism, module, password);
         let mut outboxd = setup.start().await;
         database.insert_event("CLM-1", "{}").await;
         database.wait_until_confirmed().await;
@@ -127,18 +99,4 @@ async fn java_client_sasl_and_keystore_options_are_supported() {
         assert!(log.contains(output), "{log}");
         assert_eq!(outboxd.stop().await, 0, "{log}");
     }
-    let (code, output) =
-        make_setup("PLAIN", PLAIN_MODULE, "s3cret;=", "trust.jks").run_until_exit();
-    assert_eq!(code, 2, "{output}");
-    assert!(output.contains("keytool -importkeystore"), "{output}");
-    let mut without_key = make_setup("PLAIN", PLAIN_MODULE, "s3cret;=", "trust.p12");
-    without_key.set(
-        "producer.override.ssl.keystore.location",
-        &path("trust.p12"),
-    );
-    let (_, output) = without_key.run_until_exit();
-    assert!(
-        output.contains("the key store contains no private key"),
-        "{output}"
-    );
 }

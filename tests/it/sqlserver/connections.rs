@@ -5,6 +5,7 @@ use outboxd::source::sqlserver::{Database, ServerTrust, SqlServerError};
 use super::cdc::CdcFixture;
 use super::server::{connection_string, options};
 use crate::sqlserver_mock::{DATABASE, FaultKind, MockSqlServer, READ_ONLY, SESSION_KILLED};
+use crate::support::java_stores::{STORE_PASSWORD, trust_store};
 use crate::support::services::scratch_dir;
 use crate::support::{eventually, topic};
 
@@ -119,5 +120,25 @@ async fn each_connection_reads_the_current_password() {
     assert!(Database::connect(&options).await.is_err());
 
     std::fs::write(secrets.join("login"), text).unwrap();
+    Database::connect(&options).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn java_trust_store_verifies_the_server_and_is_reread() {
+    let mock = MockSqlServer::start(Vec::new());
+    let store = trust_store("JKS", &mock.use_certificate("localhost"));
+    let trust = format!(
+        "trustStore={};trustStorePassword={STORE_PASSWORD}",
+        store.display()
+    );
+    let text = connection_string(&mock).replace("TrustServerCertificate=True", &trust);
+    let options = options(&format!("{text};Encrypt=True"), DATABASE);
+    Database::connect(&options).await.unwrap();
+
+    let renewed = trust_store("PKCS12", &mock.use_certificate("localhost"));
+    let result = Database::connect(&options).await;
+    assert!(matches!(result, Err(SqlServerError::Tls { .. })));
+
+    std::fs::rename(renewed, store).unwrap();
     Database::connect(&options).await.unwrap();
 }

@@ -72,3 +72,34 @@ fn pem_file_may_contain_key_and_certificates() {
     let key = "-----BEGIN PRIVATE KEY-----\nBB==\n-----END PRIVATE KEY-----\n";
     assert_eq!(store.key.as_deref(), Some(key));
 }
+
+#[test]
+fn pem_is_read_with_any_line_breaks() {
+    let certificates = read_example("authorities.pem", "").unwrap().certificates;
+    for line_break in [" ", "", "\r\n", "\n    ", "\\n"] {
+        let text = certificates.replace('\n', line_break);
+        assert_eq!(pem::normalise(&text), certificates, "{line_break:?}");
+    }
+
+    let key = "-----BEGIN EC PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n\
+               AA==\n-----END EC PRIVATE KEY-----\n";
+    assert_eq!(pem::normalise(&key.replace('\n', " ")), key);
+    assert_eq!(pem::normalise("not PEM"), "not PEM");
+}
+
+#[test]
+fn damaged_jks_file_is_refused() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/config/stores/authorities.jks");
+    let file = std::fs::read(path).unwrap();
+    let error = |file: &[u8], password: &str| jks::parse(file, password, StorePurpose::Trust).err();
+    assert_eq!(error(&file, "changeit"), None);
+    assert_eq!(error(&file, "wrong"), Some(StoreError::Undecryptable));
+
+    for index in 0..file.len() {
+        assert_eq!(error(file.split_at(index).0, ""), Some(StoreError::Damaged));
+
+        let mut changed = file.clone();
+        *changed.get_mut(index).unwrap() ^= 0xff;
+        assert!(error(&changed, "changeit").is_some(), "{index}");
+    }
+}

@@ -93,13 +93,23 @@ impl ErrorCollector {
 /// Appends the source of the trusted CA certificates to a TLS error, to help diagnose a rejected
 /// broker certificate.
 pub(super) fn with_ca_source(mut error: BrokerError, config: &ClientConfig) -> BrokerError {
-    if error.kind == BrokerErrorKind::Tls {
-        let ca_source = match (config.get("ssl.ca.location"), config.get("ssl.ca.pem")) {
-            (Some(location), _) => location.to_owned(),
-            (None, Some(_)) => "ssl.ca.pem".to_owned(),
-            (None, None) => "the system trust store".to_owned(),
-        };
-        error.reasons += &format!("; trusted CA certificates were loaded from {ca_source}");
+    if error.kind != BrokerErrorKind::Tls {
+        return error;
+    }
+
+    let location = config.get("ssl.ca.location");
+    let text = config.get("ssl.ca.pem");
+    let ca_source = match (location, text) {
+        (Some(location), _) => location,
+        (None, Some(_)) => "the configured trust store or PEM text",
+        (None, None) => "the system trust store",
+    };
+    error.reasons += &format!("; trusted CA certificates were loaded from {ca_source}");
+
+    let file = location.and_then(|path| std::fs::read_to_string(path).ok());
+    let trusted = file.unwrap_or_default() + text.unwrap_or_default();
+    if let Some(missing) = crate::tls::describe_missing_roots(&trusted) {
+        error.reasons += &format!(", where {missing}; add the issuers up to the self-signed root");
     }
     error
 }
