@@ -129,7 +129,8 @@ impl FromStr for DatabaseUrl {
         for (name, value) in parameters {
             if URL_PARAMETERS.contains(&name) {
                 query.append_pair(name, &value);
-            } else {
+            } else if name != name_property(ConnectionProperty::TrustStorePassword) {
+                // The options are written to a file, which must hold no secret.
                 options.push((name, value));
             }
         }
@@ -245,6 +246,12 @@ mod tests {
     use secrecy::ExposeSecret;
 
     use super::*;
+
+    #[test]
+    fn trust_store_password_is_not_kept_for_the_file() {
+        let text = "jdbc:sqlserver://db;user=a;databaseName=b;trustStorePassword=secret";
+        assert!(text.parse::<DatabaseUrl>().unwrap().options.is_empty());
+    }
 
     #[test]
     fn parses_libpq_and_jdbc_urls() {

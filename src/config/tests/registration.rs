@@ -445,3 +445,11 @@ fn registration_cannot_name_a_trust_store_for_the_token_endpoint() {
         "{warnings}"
     );
 }
+
+#[test]
+fn sql_server_trust_store_cannot_be_named_under_another_keyword() {
+    let options = "connector.class=SqlServerConnector outboxd.source.mode=poll database.password=p \
+                   driver.serverCertificate=absent.jks";
+    let errors = register("", options).err().unwrap().to_string();
+    assert!(errors.contains("use driver.trustStore"), "{errors}");
+}

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::ConfigReader;
 use super::connection_string::{ConnectionProperty, SqlServerConnectionString};
 use super::properties::{CONNECTION, ConnectionProperties, DATABASE_NAMES, PropertyValue};
+use crate::config::options::{self, Admission};
 use crate::config::resolve::stores::{self, StorePurpose};
 use crate::model::TableSelection;
 use crate::source::sqlserver::{
@@ -231,6 +232,15 @@ pub(super) fn read_java_store(
     properties: &ConnectionProperties,
 ) -> Option<String> {
     let file = properties.get(ConnectionProperty::ServerCertificate)?;
+    // Only under its own option is the path compared with those that the worker exposes.
+    if reader.raw().is_submitted(&file.key)
+        && options::admission(&file.key) != Admission::NamesFiles
+    {
+        let message = "a registered connector cannot name a trust store in this option";
+        reader.problem(&file.key, message, "use driver.trustStore");
+        return None;
+    }
+
     let password = properties.get(ConnectionProperty::TrustStorePassword);
     let password = password.map(|password| password.text.as_str());
     let store = stores::open(reader, &file.key, &file.text, password, StorePurpose::Trust)?;
