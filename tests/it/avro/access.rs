@@ -110,7 +110,7 @@ async fn denied_access_is_not_poison_and_ends_with_rotated_files() {
         .await;
     std::fs::write(secrets.join("password"), PASSWORD).unwrap();
     outboxd
-        .wait_for_problem("registry_unavailable", "TLS with")
+        .wait_for_error("registry_unavailable", "TLS with")
         .await;
     std::fs::copy(certificate_file("ca.pem"), &trust_store).unwrap();
     database.wait_until_confirmed().await;
