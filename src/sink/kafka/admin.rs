@@ -244,3 +244,49 @@ async fn describe<T: Send + 'static>(
     })
     .await?
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use rdkafka::mocking::MockCluster;
+    use secrecy::ExposeSecret;
+
+    use super::*;
+    use crate::token::Provider;
+
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn only_a_new_client_fails_a_request_and_its_rejected_token_is_replaced() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), "first").unwrap();
+        let tokens = Tokens::new(Provider::File(file.path().to_owned()), None);
+        let cluster = MockCluster::new(1).unwrap();
+        let settings = KafkaClientSettings::load(&KafkaOptions {
+            bootstrap_servers: cluster.bootstrap_servers(),
+            properties: Vec::new(),
+            creation: None,
+            tokens: Some(tokens.clone()),
+            placement: None,
+            renewal: None,
+        });
+        let count_attempts = |outcome: Result<(), BrokerError>| {
+            let attempts = Cell::new(0);
+            let result = with_shared(&settings, TIMEOUT, &AtomicBool::new(false), |_, _| {
+                attempts.set(attempts.get() + 1);
+                outcome.clone()
+            });
+            assert_eq!(result, outcome);
+            attempts.get()
+        };
+
+        assert_eq!(count_attempts(Ok(())), 1);
+        assert_eq!(count_attempts(Err(BrokerError::unavailable("down"))), 2);
+
+        std::fs::write(file.path(), "second").unwrap();
+        assert_eq!(count_attempts(Err(token_error("rejected"))), 1);
+        let token = futures_executor::block_on(tokens.get()).unwrap();
+        assert_eq!(token.secret.expose_secret(), "second");
+    }
+}
