@@ -4,7 +4,6 @@ use crate::support::database::TestDatabase;
 use crate::support::mysql::{OUTBOX_DDL, Outbox, Server};
 use crate::support::outboxd::{CommandOutput, Setup};
 use crate::support::restricted_kafka::login_options;
-use crate::support::role::Role;
 use crate::support::services::{DedicatedKafka, Services};
 use crate::support::worker::{Worker, WorkerSetup, registrable};
 use crate::support::{eventually, topic};
@@ -111,9 +110,15 @@ fn set_login(setup: &mut WorkerSetup, prefix: &str, login: &str) {
 
 /// Asserts that no warning is about a permission, or about what a missing one hides.
 fn assert_no_warning(worker: &Worker) {
-    let subjects = ["authori", "grant", "compacted", "Cannot tell", "gap"];
+    let subjects = [
+        "authori",
+        "grant",
+        "compacted",
+        "Cannot tell",
+        "gap",
+        "differs",
+    ];
     let mut warnings = worker.process.warnings_except_timeouts();
-    eprintln!("ALL {warnings:#?}");
     warnings.retain(|line| subjects.iter().any(|subject| line.contains(subject)));
     assert!(warnings.is_empty(), "{warnings:#?}");
 }
@@ -128,9 +133,16 @@ async fn connects_acls_cause_no_warning_and_no_repeated_denial() {
     let claims = format!("{}.claim.events", database.name);
     topic::create(&kafka.address(), &claims, 1).await;
 
+    // This role owns nothing, so the connector's state is in the offsets topic.
+    let role = &database.name;
+    let grants = format!(
+        "CREATE ROLE {role} LOGIN REPLICATION PASSWORD 'postgres'; GRANT SELECT ON outbox TO {role};
+         CREATE PUBLICATION {role} FOR TABLE outbox"
+    );
+    database.execute(&grants).await;
     let mut files = Setup::new(&database);
-    Role::WithTopic.configure(&mut files, &database);
-    Role::WithTopic.create(&files, &database).await;
+    files.set("database.user", role);
+
     let mut worker = setup.start().await;
     for (name, connector) in [("test", &files), ("orders", &mysql.setup)] {
         let mut config = registrable(connector);
@@ -171,7 +183,6 @@ async fn connects_acls_cause_no_warning_and_no_repeated_denial() {
     // Only the audit's attempt to read is denied.
     assert_eq!(kafka.denials("worker"), [""; 0]);
     let denials = kafka.denials("connector");
-    eprintln!("ALL {denials:#?}\n{}", worker.process.log());
     let is_audit =
         |line: &String| line.contains(&claims) && line.to_lowercase().contains("= read ");
     assert!(
