@@ -14,7 +14,9 @@ mod table;
 
 pub(super) use exactly_once::is_essential;
 pub(super) use known::{KnownOption, PropertyStatus, Section, Status};
-pub(super) use lookup::{ROLES, admin_login_key, candidates, client_name, find, is_login_key};
+pub(super) use lookup::{
+    ROLES, admin_login_key, candidates, client_name, find, is_login_key, is_login_name,
+};
 pub(super) use names::column_advice;
 pub(super) use registrable::{Admission, admission};
 pub(super) use row::{Effect, OptionRow, REMOVE_OPTION, source_names};

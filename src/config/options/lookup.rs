@@ -84,7 +84,7 @@ pub(in crate::config) fn admin_login_key(key: &str, layer: Layer) -> Option<Stri
     is_login_key(&key, layer).then_some(key)
 }
 
-fn is_login_name(name: &str) -> bool {
+pub(in crate::config) fn is_login_name(name: &str) -> bool {
     ["security.", "sasl.", "ssl."]
         .iter()
         .any(|prefix| name.starts_with(prefix))

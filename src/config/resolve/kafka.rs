@@ -127,10 +127,7 @@ fn with_credentials_from(
         return Err("the JAAS configuration is unreadable or no longer has a password".to_owned());
     }
 
-    let is_security_property = |(name, _): &(String, String)| {
-        let prefixes = ["security.", "sasl.", "ssl."];
-        prefixes.iter().any(|prefix| name.starts_with(prefix))
-    };
+    let is_security_property = |(name, _): &(String, String)| options::is_login_name(name);
     let mut options = previous.clone();
     options.bootstrap_servers = current.bootstrap_servers;
     options

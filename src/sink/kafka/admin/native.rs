@@ -8,6 +8,9 @@
 //! - Everything in a response belongs to its event. It is copied before the event is destroyed.
 //! - Queues, options and events must not outlive their client, which [`Request`] borrows.
 //!
+//! The bindings declare error codes as a Rust enum, so they assume that a broker sends none that
+//! librdkafka lacks. rdkafka assumes the same in every call.
+//!
 //! No pointer leaves this module.
 
 #![allow(unsafe_code)]
