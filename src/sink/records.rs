@@ -48,6 +48,16 @@ pub(crate) trait RecordStore: Send + Sync {
         timeout: Duration,
     ) -> Result<BTreeMap<String, usize>, BrokerError>;
 
+    /// Returns those of the topics that, as the brokers say in advance, the client may not read.
+    async fn denied_topics(&self, _topics: &[String], _timeout: Duration) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns those of the topics that are known not to be compacted.
+    async fn uncompacted_topics(&self, _topics: &[String], _timeout: Duration) -> Vec<String> {
+        Vec::new()
+    }
+
     /// Returns the algorithm that maps keys to partitions.
     fn partitioner(&self) -> Partitioner {
         Partitioner::default()

@@ -13,20 +13,15 @@ use tokio::time::timeout;
 
 use super::READ_TIMEOUT;
 use crate::config::Settings;
-use crate::sink::{
-    BrokerError, BrokerErrorKind, PositionTopic, ReadLimits, RecordRange, RecordStore, SinkDriver,
-    TimeWindow, TransactionSetupError,
-};
+use crate::sink::{BrokerError, BrokerErrorKind, RecordRange, RecordStore, TimeWindow};
 
 /// The interval at which a search checks that its topics still exist.
 const LISTING_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of each partition's last records that show what a topic is for.
 const SAMPLE_RECORDS: i64 = 10;
-/// The limits for reading all partitions. Beyond them, only the key's own partition is searched.
-const SEARCH_LIMITS: ReadLimits = ReadLimits {
-    buffer_bytes: 4 << 20,
-    max_bytes: 32 << 20,
-};
+/// The time for sampling the topics that are not compacted, on which no position may rely.
+const UNCOMPACTED_TIMEOUT: Duration = Duration::from_secs(3);
+const DENIED: &str = "no permission to read";
 
 /// The topic in which a key was written last, and its value.
 type Found = Option<(String, String)>;
@@ -46,7 +41,7 @@ pub(in crate::relay) async fn search_other_topics(
             && !topic.starts_with("__")
             && topic != config.offsets.position_topic()
     };
-    let search = |topics| search_topics(client, store, topics, key.clone());
+    let search = |topics| search_topics(store, topics, key.clone());
     search_existing_topics(store, is_candidate, search).await
 }
 
@@ -79,7 +74,6 @@ async fn search_existing_topics<T, F: Future<Output = Result<T, BrokerError>>>(
 }
 
 async fn search_topics(
-    client: &dyn SinkDriver,
     store: &dyn RecordStore,
     candidates: Vec<String>,
     key: String,
@@ -90,9 +84,7 @@ async fn search_topics(
     }
 
     // A key stays in its former partition when partitions are added.
-    let reader = store
-        .open_uncommitted_reader(READ_TIMEOUT, Some(SEARCH_LIMITS))
-        .await?;
+    let reader = store.open_uncommitted_reader(READ_TIMEOUT, None).await?;
     let read = reader.read(
         spans(&topics, None),
         (key, None),
@@ -108,17 +100,41 @@ async fn search_topics(
             ControlFlow::Continue(())
         },
     );
-    let ((key, latest), _) = read.await?;
-    let found = latest.map(|(_, topic, value)| (topic, value));
-
-    if reader.is_exhausted() {
-        return Ok(look_up(client, topics, &key).await?.or(found));
-    }
-    Ok(found)
+    let ((_, latest), _) = read.await?;
+    Ok(latest.map(|(_, topic, value)| (topic, value)))
 }
 
-/// Leaves out the topics that may not be read, and those whose last records are all something else.
+/// Returns the candidates that can be read, and may contain offsets.
 async fn select_offsets_topics(
+    store: &dyn RecordStore,
+    mut candidates: Vec<String>,
+) -> Result<Vec<String>, BrokerError> {
+    let denied = store.denied_topics(&candidates, READ_TIMEOUT).await;
+    candidates.retain(|topic| !denied.contains(topic));
+    log_unsearched(&denied, DENIED);
+
+    let uncompacted = store.uncompacted_topics(&candidates, READ_TIMEOUT).await;
+    candidates.retain(|topic| !uncompacted.contains(topic));
+    let mut selected = sample(store, candidates).await?;
+
+    match timeout(UNCOMPACTED_TIMEOUT, sample(store, uncompacted.clone())).await {
+        Ok(Ok(topics)) => selected.extend(topics),
+        _ => log_unsearched(&uncompacted, "unavailable, and not compacted"),
+    }
+    Ok(selected)
+}
+
+fn log_unsearched(topics: &[String], reason: &str) {
+    if !topics.is_empty() {
+        tracing::info!(
+            "Not searched for a former position of this connector ({reason}): {}.",
+            topics.join(", ")
+        );
+    }
+}
+
+/// Leaves out the topics that turn out to be denied, and those whose last records are not offsets.
+async fn sample(
     store: &dyn RecordStore,
     candidates: Vec<String>,
 ) -> Result<Vec<String>, BrokerError> {
@@ -150,8 +166,7 @@ async fn select_offsets_topics(
             Err(_) if topics.len() > 1 => {
                 groups.extend(topics.into_iter().map(|topic| vec![topic]))
             }
-            // A login that may not read the topic cannot have used it.
-            Err(error) => tracing::debug!("A topic is not searched for a former position: {error}"),
+            Err(_) => log_unsearched(&topics, DENIED),
         }
     }
     Ok(selected)
@@ -173,31 +188,6 @@ fn spans(topics: &[String], last: Option<i64>) -> Vec<(String, RecordRange)> {
         .collect()
 }
 
-/// Returns the first topic that has the key in the key's own partition.
-async fn look_up(
-    client: &dyn SinkDriver,
-    topics: Vec<String>,
-    key: &str,
-) -> Result<Found, BrokerError> {
-    for name in topics {
-        let Some(topic) = client.offset_topic(PositionTopic {
-            name: name.clone(),
-            key: key.into(),
-        }) else {
-            break;
-        };
-        let stored = match topic.read_uncommitted().await {
-            // An empty topic shows a denial only now.
-            Err(TransactionSetupError::Denied(_)) => continue,
-            result => result.map_err(BrokerError::unavailable)?,
-        };
-        if let Some(value) = stored.and_then(|stored| stored.value) {
-            return Ok(Some((name, String::from_utf8_lossy(&value).into_owned())));
-        }
-    }
-    Ok(None)
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
@@ -206,13 +196,14 @@ mod tests {
     use async_trait::async_trait;
 
     use super::*;
-    use crate::sink::{RecordSource, TopicReader, TopicState, Visitor};
+    use crate::sink::{ReadLimits, RecordSource, TopicReader, TopicState, Visitor};
 
     /// A mock whose only topic cannot be read.
     #[derive(Clone)]
     struct MockBroker {
         has_topic: Arc<AtomicBool>,
         deletes_on_read: bool,
+        is_compacted: bool,
         time_to_fail: Duration,
     }
 
@@ -224,6 +215,14 @@ mod tests {
             limits: Option<ReadLimits>,
         ) -> Result<TopicReader, BrokerError> {
             Ok(TopicReader::new(self.clone(), limits))
+        }
+
+        async fn uncompacted_topics(&self, topics: &[String], _: Duration) -> Vec<String> {
+            topics
+                .iter()
+                .filter(|_| !self.is_compacted)
+                .cloned()
+                .collect()
         }
 
         async fn partition_counts(
@@ -255,17 +254,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn unreadable_topic_fails_a_search_unless_it_was_deleted() {
+    async fn unreadable_topic_fails_a_search_unless_it_was_deleted_or_is_not_compacted() {
         for time_to_fail in [Duration::ZERO, READ_TIMEOUT] {
-            for deletes_on_read in [true, false] {
+            for (deletes_on_read, is_compacted) in [(true, true), (false, true), (false, false)] {
                 let broker = MockBroker {
                     has_topic: Arc::new(true.into()),
                     deletes_on_read,
+                    is_compacted,
                     time_to_fail,
                 };
                 let search = |topics| select_offsets_topics(&broker, topics);
                 let found = search_existing_topics(&broker, |_| true, search).await;
-                assert_eq!(found.is_ok(), deletes_on_read, "{found:?}");
+                assert_eq!(found.is_ok(), deletes_on_read || !is_compacted, "{found:?}");
             }
         }
     }

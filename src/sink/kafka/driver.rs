@@ -7,6 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures_util::future::BoxFuture;
 
+use super::admin::{self, TopicAccess};
 use super::offset_topic::KafkaOffsetTopic;
 use super::read::KafkaReader;
 use super::transactions::KafkaTransactions;
@@ -137,6 +138,28 @@ impl RecordStore for KafkaOptions {
         timeout: Duration,
     ) -> Result<BTreeMap<String, usize>, BrokerError> {
         inspect::partition_counts(&super::KafkaClientSettings::load(self), timeout).await
+    }
+
+    async fn denied_topics(&self, topics: &[String], timeout: Duration) -> Vec<String> {
+        let settings = super::KafkaClientSettings::load(self);
+        let mut access = admin::allowed_operations(&settings, topics, timeout)
+            .await
+            .unwrap_or_default();
+        access.retain(|_, access| matches!(access, TopicAccess::Allowed { read: false, .. }));
+        access.into_keys().collect()
+    }
+
+    async fn uncompacted_topics(&self, topics: &[String], timeout: Duration) -> Vec<String> {
+        let settings = super::KafkaClientSettings::load(self);
+        let mut topics = admin::topic_settings(&settings, topics, timeout)
+            .await
+            .unwrap_or_default();
+        topics.retain(|_, topic| {
+            topic
+                .get("cleanup.policy")
+                .is_some_and(|policy| policy == "delete")
+        });
+        topics.into_keys().collect()
     }
 
     fn partitioner(&self) -> Partitioner {

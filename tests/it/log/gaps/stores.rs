@@ -9,7 +9,7 @@ use super::fixture::{Fixture, Role};
 use crate::log::holding_slot::{holding_slot_of, insert_and_delete_sql, keys_until, slots};
 use crate::support::database::OUTBOX_DDL;
 use crate::support::missing_events::{open_gaps, wait_for_open_gap, wait_until_gaps_close};
-use crate::support::outboxd::{CommandOutput, Outboxd};
+use crate::support::outboxd::{CommandOutput, Outboxd, warnings_and_errors};
 use crate::support::proxy::{Fault, Proxy};
 use crate::support::role::state_topic;
 use crate::support::services::{DedicatedKafka, Services};
@@ -364,7 +364,7 @@ async fn assert_gap_opens_after_a_denial(lose: impl AsyncFnOnce(&Fixture, Outbox
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn large_former_topic_is_found_among_those_of_other_teams() {
+async fn former_topic_is_found_among_those_of_other_teams() {
     const OTHER_KEY: &str = r#"["billing",{"server":"billing"}]"#;
     let kafka = start_kafka_with_acls();
     let mut fixture = Fixture::with_topic(Services::shared().with_kafka(&kafka)).await;
@@ -374,21 +374,15 @@ async fn large_former_topic_is_found_among_those_of_other_teams() {
         "carbon-offset.orders",
         "carbon-offset.secrets",
         "billing-offsets",
-        "our-offsets",
     ] {
         topic::create(address, name, 1).await;
         topic::write(address, name, "first");
     }
+    topic::set_config(address, "billing-offsets", "cleanup.policy", "compact").await;
     allow(&kafka, "User:*", "Describe", "carbon-offset.secrets");
     let _orders = topic::open_transaction(address, "carbon-offset.orders", "order-1");
     let _billing = topic::open_transaction(address, "billing-offsets", OTHER_KEY);
 
-    // The state follows more bytes than a search reads from the start.
-    let filler = "x".repeat(900_000);
-    for _ in 0..40 {
-        let record = BaseRecord::to("our-offsets").key(OTHER_KEY);
-        topic::write_record(address, record.payload(filler.as_str()));
-    }
     fixture.setup.set("offset.storage.topic", "our-offsets");
     fixture.lose_event(fixture.setup.start().await).await;
     let outboxd = fixture.setup.start().await;
@@ -397,7 +391,8 @@ async fn large_former_topic_is_found_among_those_of_other_teams() {
 
     fixture.setup.set("offset.storage.topic", "new-offsets");
     fixture.assert_start_has_gap(&id, true).await;
-    assert!(!fixture.setup.combined_log().contains("carbon-offset"));
+    let warnings = warnings_and_errors(&fixture.setup.combined_log()).concat();
+    assert!(!warnings.contains("carbon-offset"), "{warnings}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
