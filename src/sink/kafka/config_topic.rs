@@ -7,13 +7,13 @@ use async_trait::async_trait;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use tokio::sync::Mutex;
 
-use super::access::KafkaClientSettings;
 use super::blocking::run_blocking;
-use super::inspect::{cancellable_metadata, wait_for_token};
+use super::inspect::cancellable_metadata;
 use super::read::KafkaReader;
 use super::remedies::StoredState;
 use super::retention::{TopicRetention, deletes_old_records};
-use super::topic_writer::{TopicWriteError, TopicWriter};
+use super::topic_writer::{self, TopicWriteError};
+use super::working_login::WorkingLogin;
 use super::{KafkaOptions, admin, compacted_topic, findings};
 use crate::model::advice;
 use crate::model::finding::Finding;
@@ -28,9 +28,9 @@ pub(crate) struct KafkaConfigTopic {
     group: String,
     /// The replication factor of a new topic, if it is configured.
     replication_factor: Option<i32>,
-    /// `None` after a failure, so that the next read reloads the credentials and diagnoses the cause.
+    /// `None` after a failure, so that the next read fails at once if no broker is reachable.
     reader: Mutex<Option<KafkaReader>>,
-    writer: TopicWriter,
+    login: WorkingLogin,
     /// The topics that are known to exist and to keep their records.
     prepared: Mutex<BTreeSet<String>>,
 }
@@ -43,7 +43,7 @@ impl KafkaConfigTopic {
         replication_factor: Option<i32>,
     ) -> Self {
         Self {
-            writer: TopicWriter::new(&client),
+            login: WorkingLogin::new(&client),
             client,
             name: name.to_owned(),
             group: group.to_owned(),
@@ -51,12 +51,6 @@ impl KafkaConfigTopic {
             reader: Mutex::default(),
             prepared: Mutex::default(),
         }
-    }
-
-    async fn load_settings(&self) -> Result<KafkaClientSettings, BrokerError> {
-        let settings = KafkaClientSettings::load(&self.client);
-        wait_for_token(&settings).await?;
-        Ok(settings)
     }
 
     /// Writes records in order. Returns the last one's offset.
@@ -67,7 +61,7 @@ impl KafkaConfigTopic {
             self.prepare(topic).await?;
         }
 
-        let outcome = self.writer.write(topic, records).await;
+        let outcome = topic_writer::write(&self.login, topic, records).await;
         let offset = outcome.map_err(|error| match error {
             TopicWriteError::Setup(error) => error,
             TopicWriteError::Client(error) => self.explain_write(&error, topic),
@@ -81,13 +75,13 @@ impl KafkaConfigTopic {
         let kept = self.reader.lock().await.take();
         match kept {
             Some(reader) => Ok(reader),
-            None => KafkaReader::open(&self.client, TIMEOUT, None).await,
+            None => KafkaReader::open_with(self.login.clone(), TIMEOUT, None).await,
         }
     }
 
     /// Creates a topic, or checks that the existing one does not delete old records.
     async fn prepare(&self, topic: &str) -> Result<(), BrokerError> {
-        let settings = self.load_settings().await?;
+        let settings = self.login.settings().await?;
         let (name, copy) = (topic.to_owned(), settings.clone());
         let (exists, brokers) = run_blocking(move |is_cancelled| {
             let (metadata, _) = cancellable_metadata(&copy, TIMEOUT, is_cancelled)?;

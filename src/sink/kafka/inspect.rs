@@ -111,8 +111,7 @@ pub(super) fn cancellable_metadata(
     timeout: Duration,
     is_cancelled: &AtomicBool,
 ) -> Result<(Metadata, Vec<String>), BrokerError> {
-    let current = settings.reload();
-    admin::with_shared(&current, timeout, is_cancelled, |connection, timeout| {
+    admin::with_shared(settings, timeout, is_cancelled, |connection, timeout| {
         connection.metadata(None, timeout, is_cancelled)
     })
 }

@@ -8,7 +8,8 @@ use super::findings::untested_write;
 use super::read::Isolation;
 use super::remedies::StoredState;
 use super::retention::TopicRetention;
-use super::topic_writer::{TopicWriteError, TopicWriter};
+use super::topic_writer::{self, TopicWriteError};
+use super::working_login::WorkingLogin;
 use crate::model::finding::Finding;
 use crate::sink::TransactionSetupError::{Denied, Transient, Unsupported};
 use crate::sink::{
@@ -20,7 +21,7 @@ type Result<T> = std::result::Result<T, TransactionSetupError>;
 pub(super) struct KafkaOffsetTopic {
     kafka: KafkaOptions,
     topic: PositionTopic,
-    writer: TopicWriter,
+    login: WorkingLogin,
 }
 
 impl KafkaOffsetTopic {
@@ -28,7 +29,7 @@ impl KafkaOffsetTopic {
         Self {
             kafka: kafka.clone(),
             topic,
-            writer: TopicWriter::new(kafka),
+            login: WorkingLogin::new(kafka),
         }
     }
 
@@ -81,11 +82,12 @@ impl KafkaOffsetTopic {
 #[async_trait]
 impl OffsetTopic for KafkaOffsetTopic {
     async fn read(&self) -> Result<Option<StoredValue>> {
-        self.explain("read", self.topic.read(&self.kafka).await)
+        let stored = self.topic.read_with(&self.login, Isolation::Committed);
+        self.explain("read", stored.await)
     }
 
     async fn read_uncommitted(&self) -> Result<Option<StoredValue>> {
-        let stored = self.topic.read_with(&self.kafka, Isolation::Uncommitted);
+        let stored = self.topic.read_with(&self.login, Isolation::Uncommitted);
         self.explain("read", stored.await)
     }
 
@@ -119,7 +121,7 @@ impl OffsetTopic for KafkaOffsetTopic {
             key: String::from_utf8_lossy(&self.topic.key).into_owned(),
             value: Some(value),
         };
-        match self.writer.write(name, &[record]).await {
+        match topic_writer::write(&self.login, name, &[record]).await {
             Ok(_) => Ok(()),
             Err(TopicWriteError::Setup(error)) => Err(error.into()),
             Err(TopicWriteError::Client(error)) => Err(explain(error)),

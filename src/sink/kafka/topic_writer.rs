@@ -7,7 +7,6 @@ use rdkafka::error::{KafkaError, KafkaResult};
 use rdkafka::producer::{FutureProducer, FutureRecord, Producer};
 use rdkafka::util::AsyncRuntime;
 
-use super::KafkaOptions;
 use super::access::{KafkaClientSettings, QuietContext};
 use super::blocking::run_blocking;
 use super::pool::{IDLE_TIME, Lease, Pool};
@@ -29,31 +28,22 @@ pub(super) enum TopicWriteError {
     Client(#[from] KafkaError),
 }
 
-/// A writer of a few records at a time, which it places as Kafka Connect does.
-pub(super) struct TopicWriter(WorkingLogin);
+/// Writes records in order, placed as Kafka Connect does, and returns the last one's offset. A failure
+/// or a cancellation closes the producer, so that it does not retry them after a later write.
+pub(super) async fn write(
+    login: &WorkingLogin,
+    topic: &str,
+    records: &[ConfigRecord],
+) -> Result<i64, TopicWriteError> {
+    let settings = login.settings().await?;
+    let name = topic.to_owned();
+    let producer = run_blocking(move |_| lease(&settings, &name)).await?;
+    let producer = producer.inspect_err(|_| login.on_failure())?;
 
-impl TopicWriter {
-    pub(super) fn new(options: &KafkaOptions) -> Self {
-        Self(WorkingLogin::new(options))
-    }
-
-    /// Writes records in order, and returns the last one's offset. A failure or a cancellation closes
-    /// the producer, so that it does not retry them after a later write.
-    pub(super) async fn write(
-        &self,
-        topic: &str,
-        records: &[ConfigRecord],
-    ) -> Result<i64, TopicWriteError> {
-        let settings = self.0.settings().await?;
-        let name = topic.to_owned();
-        let producer = run_blocking(move |_| lease(&settings, &name)).await?;
-        let producer = producer.inspect_err(|_| self.0.on_failure())?;
-
-        let offset = send(&producer, topic, records).await;
-        let offset = offset.inspect_err(|_| self.0.on_failure())?;
-        tokio::task::spawn_blocking(move || producer.give_back());
-        Ok(offset)
-    }
+    let offset = send(&producer, topic, records).await;
+    let offset = offset.inspect_err(|_| login.on_failure())?;
+    tokio::task::spawn_blocking(move || producer.give_back());
+    Ok(offset)
 }
 
 /// Returns a producer that has the topic's current partitions, as a reader of the key will. Blocks.

@@ -1,11 +1,13 @@
 //! The credentials of a reader or writer that lives long enough to see them rotated.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use super::access::KafkaClientSettings;
 use super::blocking::run_blocking;
+use super::inspect::cancellable_metadata;
 use super::{KafkaOptions, admin};
 use crate::model::scale_interval;
 use crate::sink::BrokerError;
@@ -14,18 +16,19 @@ use crate::sink::driver::CHECK_TIMEOUT;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Keeps credentials until they fail, or until the brokers accept newer ones. During a rotation, the
-/// files may have those first.
+/// files may have those first. Clones share their credentials.
+#[derive(Clone)]
 pub(super) struct WorkingLogin {
     options: KafkaOptions,
     /// The settings in use, and when they were last compared with the files.
-    current: Mutex<Option<(KafkaClientSettings, Instant)>>,
+    current: Arc<Mutex<Option<(KafkaClientSettings, Instant)>>>,
 }
 
 impl WorkingLogin {
     pub(super) fn new(options: &KafkaOptions) -> Self {
         Self {
             options: options.clone(),
-            current: Mutex::default(),
+            current: Arc::default(),
         }
     }
 
@@ -54,11 +57,13 @@ impl WorkingLogin {
 /// Returns the settings in the files, if they have changed and a broker accepts them.
 async fn find_successor(old: &KafkaClientSettings) -> Option<KafkaClientSettings> {
     let new = old.try_reload().ok().filter(|new| new != old)?;
+    // Another address may be another cluster, which is no reason to leave one that works.
+    if new.config.get("bootstrap.servers") != old.config.get("bootstrap.servers") {
+        return None;
+    }
+
     let trial = run_blocking(move |is_cancelled| {
-        let listing =
-            admin::with_shared(&new, CHECK_TIMEOUT, is_cancelled, |connection, timeout| {
-                connection.metadata(None, timeout, is_cancelled)
-            });
+        let listing = cancellable_metadata(&new, CHECK_TIMEOUT, is_cancelled);
         listing.is_ok().then_some(new)
     });
     trial.await.ok()?

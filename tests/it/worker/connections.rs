@@ -127,16 +127,13 @@ async fn worker_starts_with_few_connections_and_follows_a_rotated_password() {
     change_state(&worker, "resume", "RUNNING").await;
     deliver().await;
 
-    // A busy machine may rightly open a second client, so the best of three starts counts.
+    assert_eq!(worker.process.stop().await, 0);
     setup.set(TIMER_SPEEDUP_VAR, "1");
-    let mut counts = Vec::new();
-    while counts.iter().all(|count| *count > 12) {
-        assert!(counts.len() < 3, "connections: {counts:?}");
-        assert_eq!(worker.process.stop().await, 0);
+    let before = connections();
+    let _worker = setup.start().await;
+    deliver().await;
 
-        let before = connections();
-        worker = setup.start().await;
-        deliver().await;
-        counts.push(connections() - before);
-    }
+    // Three clients take nine. That leaves room for another, if one is busy for a second.
+    let opened = connections() - before;
+    assert!(opened <= 12, "{opened} connections");
 }

@@ -1,6 +1,7 @@
 //! A client that sends no records, and says why it cannot connect.
 
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
@@ -25,6 +26,8 @@ pub(in crate::sink::kafka) struct AdminConnection {
     client: BaseConsumer<ErrorCollector>,
     config: ClientConfig,
     is_retired: AtomicBool,
+    /// It is kept, because rdkafka leaks each copy that it fetches.
+    cluster_id: OnceLock<String>,
 }
 
 impl AdminConnection {
@@ -51,6 +54,7 @@ impl AdminConnection {
             client,
             config,
             is_retired: AtomicBool::new(false),
+            cluster_id: OnceLock::new(),
         };
         connection.serve_events();
         Ok(connection)
@@ -134,12 +138,20 @@ impl AdminConnection {
     ) -> Result<String, BrokerError> {
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline && !is_cancelled.load(Ordering::Relaxed) {
-            match self.client.client().fetch_cluster_id(Duration::ZERO) {
+            match self.known_cluster_id() {
                 Some(id) => return Ok(id),
                 None => std::thread::sleep(POLL_INTERVAL),
             }
         }
         Err(self.explain(&"the brokers have not named their cluster"))
+    }
+
+    pub(in crate::sink::kafka) fn known_cluster_id(&self) -> Option<String> {
+        if let Some(id) = self.cluster_id.get() {
+            return Some(id.clone());
+        }
+        let id = self.client.client().fetch_cluster_id(Duration::ZERO)?;
+        Some(self.cluster_id.get_or_init(|| id).clone())
     }
 
     /// Returns the brokers' addresses that the client's statistics have shown so far.
@@ -158,17 +170,15 @@ impl AdminConnection {
         Request::new(client, timeout, &|| false)?.list_uncommitted_offsets(queries)
     }
 
-    /// See [`Request::query_group`].
-    pub(in crate::sink::kafka) fn query_group(
+    /// See [`Request::describe_group`].
+    pub(in crate::sink::kafka) fn describe_group(
         &self,
         group: &str,
-        partitions: &TopicPartitionList,
+        broker: i32,
         timeout: Duration,
-    ) -> Result<(), AdminError> {
-        let started_at = Instant::now();
-        let is_over = || started_at.elapsed() >= timeout;
+    ) -> Result<RDKafkaErrorCode, AdminError> {
         let client = self.client.client().native_client();
-        Request::new(client, timeout, &is_over)?.query_group(group, partitions)
+        Request::new(client, timeout, &|| false)?.describe_group(group, broker)
     }
 
     pub(super) fn request<T>(

@@ -16,7 +16,7 @@ pub(in crate::sink::kafka) struct FetchMode {
 
 impl FetchMode {
     /// Turns a producer's settings into those of a consumer without a group.
-    pub(super) fn apply(self, mut config: ClientConfig) -> ClientConfig {
+    pub(in crate::sink::kafka) fn apply(self, mut config: ClientConfig) -> ClientConfig {
         config.remove("group.id");
         // A limit that suits a producer would make the settings below invalid.
         let limit = config.get("receive.message.max.bytes");

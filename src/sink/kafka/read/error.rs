@@ -3,9 +3,9 @@
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 
-use crate::sink::BrokerError;
 use crate::sink::kafka::admin::AdminError;
 use crate::sink::kafka::remedies;
+use crate::sink::{BrokerError, BrokerErrorKind};
 
 /// An error that prevents reading topics to the end.
 #[derive(Debug, thiserror::Error)]
@@ -40,7 +40,8 @@ impl ReadError {
                  compaction; grant them with: {}",
                 grant_command(config, topics)
             )),
-            Self::Connection(error) => error.clone(),
+            // Callers take a refusal for a missing permission.
+            Self::Connection(error) if error.kind != BrokerErrorKind::Refused => error.clone(),
             _ => BrokerError::unavailable(self),
         }
     }

@@ -1,42 +1,96 @@
 //! Finds out whether Kafka Connect workers are members of a group, without joining it.
 
+use std::time::Duration;
+
 use rdkafka::TopicPartitionList;
-use rdkafka::consumer::Consumer;
-use rdkafka::error::RDKafkaErrorCode;
+use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
+use rdkafka::error::RDKafkaErrorCode::{GroupAuthorizationFailed, InvalidArgument, NoError};
 
 use super::error::ReadError;
 use super::lookup::Operation;
-use crate::model::ExponentialBackoff;
-use crate::sink::kafka::blocking::CONNECTING_TIMEOUT;
+use crate::sink::kafka::access::{KafkaClientSettings, QuietContext};
+use crate::sink::kafka::admin::FetchMode;
 
-/// Returns whether the group has members that are not consumers, or `None` if the client may not
-/// describe it. `topic` need not exist.
-pub(super) fn has_workers(
-    operation: &Operation<'_>,
-    group: &str,
-    topic: &str,
-) -> Result<Option<bool>, ReadError> {
-    let connection = operation.connection;
-    let mut partitions = TopicPartitionList::new();
-    partitions.add_partition(topic, 0);
+impl ConsumerContext for QuietContext {}
 
-    // A new cluster creates its coordinators at the first request, which may then never end.
-    let mut waits = ExponentialBackoff::new(CONNECTING_TIMEOUT, operation.timeout);
-    operation.retry(|_| {
-        // A listing silently omits a group that the client may not describe, or whose coordinator is not
-        // ready. A query for the group's offsets fails in both cases.
-        match connection.query_group(group, &partitions, waits.next_delay()) {
-            Err(error) if error.code == RDKafkaErrorCode::GroupAuthorizationFailed => {
+/// A group, and a topic that the client may describe. Neither need exist.
+pub(super) struct GroupQuery {
+    pub(super) settings: KafkaClientSettings,
+    pub(super) group: String,
+    pub(super) topic: String,
+    pub(super) timeout: Duration,
+}
+
+impl GroupQuery {
+    /// Returns whether the group has members that are not consumers, or `None` if it is denied.
+    pub(super) fn has_workers(&self, operation: &Operation<'_>) -> Result<Option<bool>, ReadError> {
+        operation.retry(|timeout| {
+            // A listing silently omits a group that is denied, or whose coordinator is not ready.
+            if !self.may_describe(operation, timeout)? {
                 return Ok(None);
             }
-            outcome => outcome?,
-        }
 
-        let listing = connection
-            .consumer()
-            .fetch_group_list(Some(group), operation.timeout)?;
-        Ok(Some(listing.groups().iter().any(|group| {
-            !matches!(group.state(), "Empty" | "Dead") && group.protocol_type() != "consumer"
-        })))
-    })
+            let consumer = operation.connection.consumer();
+            let listing = consumer.fetch_group_list(Some(&self.group), operation.timeout)?;
+            Ok(Some(listing.groups().iter().any(|group| {
+                !matches!(group.state(), "Empty" | "Dead") && group.protocol_type() != "consumer"
+            })))
+        })
+    }
+
+    /// Returns `true` once the coordinator has responded, and `false` if the group is denied.
+    pub(super) fn may_describe(
+        &self,
+        operation: &Operation<'_>,
+        timeout: Duration,
+    ) -> Result<bool, ReadError> {
+        for broker in operation
+            .metadata(Some(&self.topic), operation.timeout)?
+            .brokers()
+        {
+            operation.check_cancelled()?;
+            match operation
+                .connection
+                .describe_group(&self.group, broker.id(), timeout)?
+            {
+                // The latter is the client's verdict on a description that is not of consumers.
+                NoError | InvalidArgument => return Ok(true),
+                GroupAuthorizationFailed => return Ok(false),
+                _ => {}
+            }
+        }
+        self.wait_for_coordinator(operation)
+    }
+
+    /// Uses a consumer of the group, whose first request makes a new cluster create its coordinators.
+    fn wait_for_coordinator(&self, operation: &Operation<'_>) -> Result<bool, ReadError> {
+        let mut config = FetchMode::default().apply(self.settings.config.clone());
+        config.set("group.id", &self.group);
+        // After half of this time, a client that is still logging in tries a further broker.
+        config.set("reconnect.backoff.ms", "1000");
+        config.set("reconnect.backoff.max.ms", "1000");
+        let client: BaseConsumer<QuietContext> =
+            config.create_with_context(self.settings.quiet_context())?;
+
+        // Polling also serves the token callback. The query reports a denial only as a timeout.
+        let is_denied = || {
+            std::iter::from_fn(|| client.poll(Duration::from_millis(10)))
+                .filter_map(Result::err)
+                .any(|error| error.rdkafka_error_code() == Some(GroupAuthorizationFailed))
+        };
+        let patient = Operation {
+            timeout: self.timeout,
+            ..*operation
+        };
+        patient.retry(|timeout| {
+            if is_denied() {
+                return Ok(false);
+            }
+
+            let mut partitions = TopicPartitionList::new();
+            partitions.add_partition(&self.topic, 0);
+            client.committed_offsets(partitions, timeout)?;
+            Ok(true)
+        })
+    }
 }

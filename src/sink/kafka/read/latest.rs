@@ -9,7 +9,7 @@ use super::fetch::fetch;
 use super::lookup::Operation;
 use super::shared;
 use crate::sink::kafka::access::KafkaClientSettings;
-use crate::sink::kafka::admin::{FetchMode, wait_for_token};
+use crate::sink::kafka::admin::FetchMode;
 use crate::sink::{StoredValue, partition_of};
 
 /// The number of offsets in the first range that is searched. Each further range is this many times
@@ -33,7 +33,6 @@ pub(in crate::sink::kafka) async fn latest_value(
     isolation: Isolation,
     timeout: Duration,
 ) -> Result<Option<StoredValue>, ReadError> {
-    wait_for_token(&settings).await?;
     let look_up = |is_uncommitted, transaction_timeout| {
         let mode = FetchMode {
             is_uncommitted,

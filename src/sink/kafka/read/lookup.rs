@@ -164,7 +164,11 @@ impl Operation<'_> {
         }
     }
 
-    fn metadata(&self, topic: Option<&str>, timeout: Duration) -> Result<Metadata, ReadError> {
+    pub(super) fn metadata(
+        &self,
+        topic: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Metadata, ReadError> {
         let (metadata, _) = self
             .connection
             .metadata(topic, timeout, self.is_cancelled)?;

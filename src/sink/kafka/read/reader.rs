@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use rdkafka::ClientConfig;
-use rdkafka::consumer::Consumer;
 
 use super::cursor::PartitionCursor;
 use super::error::{ReadError, grant_command};
 use super::fetch::fetch;
+use super::group::GroupQuery;
 use super::lookup::Operation;
-use super::{group, shared};
+use super::shared;
 use crate::sink::kafka::admin::{self, FetchMode, ResourceSettings};
 use crate::sink::kafka::blocking::run_blocking;
 use crate::sink::kafka::inspect::cancellable_metadata;
@@ -52,7 +52,14 @@ impl KafkaReader {
         timeout: Duration,
         limits: Option<ReadLimits>,
     ) -> Result<Self, BrokerError> {
-        let login = WorkingLogin::new(options);
+        Self::open_with(WorkingLogin::new(options), timeout, limits).await
+    }
+
+    pub(in crate::sink::kafka) async fn open_with(
+        login: WorkingLogin,
+        timeout: Duration,
+        limits: Option<ReadLimits>,
+    ) -> Result<Self, BrokerError> {
         let settings = login.settings().await?;
         let config = settings.config.clone();
         run_blocking(move |is_cancelled| {
@@ -65,7 +72,8 @@ impl KafkaReader {
                 _ => Err(error),
             })
         })
-        .await??;
+        .await?
+        .inspect_err(|_| login.on_failure())?;
 
         let mode = FetchMode {
             is_uncommitted: false,
@@ -85,16 +93,20 @@ impl KafkaReader {
         self
     }
 
-    /// See [`group::has_workers`].
+    /// See [`GroupQuery::has_workers`].
     pub(crate) async fn has_workers(
         &self,
         group: &str,
         topic: &str,
     ) -> Result<Option<bool>, BrokerError> {
-        let group = group.to_owned();
-        let topic = topic.to_owned();
-        let query = self.run(move |operation| group::has_workers(operation, &group, &topic));
-        query.await.map_err(|error| self.explain(&error))
+        let query = GroupQuery {
+            settings: self.login.settings().await?,
+            group: group.to_owned(),
+            topic: topic.to_owned(),
+            timeout: self.timeout,
+        };
+        let outcome = self.run(move |operation| query.has_workers(operation));
+        outcome.await.map_err(|error| self.explain(&error))
     }
 
     /// Returns whether the client has the permission to read a topic that exists.
@@ -134,11 +146,7 @@ impl KafkaReader {
             let mut tail = ConfigTail {
                 records: Vec::new(),
                 end: 0,
-                cluster_id: operation
-                    .connection
-                    .consumer()
-                    .client()
-                    .fetch_cluster_id(Duration::ZERO),
+                cluster_id: operation.connection.known_cluster_id(),
             };
             let partition = match &partitions[..] {
                 [] => return Ok(Some(tail)),

@@ -33,8 +33,8 @@ pub(super) async fn run<T: Send + 'static>(
                 // The inner result is one that a new client would have too.
                 match read(&operation) {
                     outcome @ (Ok(_) | Err(ReadError::OpenTransaction { .. })) => Ok(outcome),
-                    outcome @ Err(ReadError::Denied(_) | ReadError::Truncated) => {
-                        // A client reports these only once, and keeps asking for a denied topic.
+                    outcome @ Err(ReadError::Denied(_)) => {
+                        // A client reports that only once, and keeps asking for a denied topic.
                         connection.retire();
                         Ok(outcome)
                     }

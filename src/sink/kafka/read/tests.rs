@@ -11,6 +11,7 @@ use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
 use super::error::ReadError;
 use super::fetch::fetch;
+use super::group::GroupQuery;
 use super::lookup::Operation;
 use super::{Isolation, latest_value, shared};
 use crate::sink::kafka::access::KafkaClientSettings;
@@ -170,4 +171,25 @@ async fn failure_of_a_reused_client_does_not_reach_the_caller() {
     let error = RDKafkaRespErr::RD_KAFKA_RESP_ERR_INVALID_MSG;
     cluster.request_errors(RDKafkaApiKey::Fetch, &[error]);
     assert_latest(&settings, "2").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coordinator_is_waited_for_if_no_broker_describes_the_group() {
+    let (cluster, settings) = cluster_with(&[("a", 1)]);
+    let error = RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_COORDINATOR;
+    cluster.request_errors(RDKafkaApiKey::OffsetFetch, &[error]);
+
+    let query = GroupQuery {
+        settings: settings.clone(),
+        group: "connect".to_owned(),
+        topic: "a".to_owned(),
+        timeout: TEST_TIMEOUT,
+    };
+    let outcome = shared::run(
+        settings,
+        FetchMode::default(),
+        TEST_TIMEOUT,
+        move |operation| query.may_describe(operation, TEST_TIMEOUT),
+    );
+    assert!(outcome.await.unwrap());
 }

@@ -14,6 +14,7 @@ use crate::sink::kafka::errors::transaction_error_parts;
 use crate::sink::kafka::inspect::cancellable_metadata;
 use crate::sink::kafka::new_topic::CreationError;
 use crate::sink::kafka::read::{Isolation, ReadError, latest_value};
+use crate::sink::kafka::working_login::WorkingLogin;
 use crate::sink::{KafkaOptions, PositionTopic, StoredValue, TransactionSetupError};
 
 /// The interval between lookups of a topic that has just been created.
@@ -26,16 +27,19 @@ impl PositionTopic {
         &self,
         kafka: &KafkaOptions,
     ) -> Result<Option<StoredValue>, TransactionSetupError> {
-        self.read_with(kafka, Isolation::Committed).await
+        self.read_with(&WorkingLogin::new(kafka), Isolation::Committed)
+            .await
     }
 
     pub(in crate::sink::kafka) async fn read_with(
         &self,
-        kafka: &KafkaOptions,
+        login: &WorkingLogin,
         isolation: Isolation,
     ) -> Result<Option<StoredValue>, TransactionSetupError> {
-        let settings = KafkaClientSettings::load(kafka);
+        let settings = login.settings().await?;
         let latest = latest_value(settings, &self.name, &self.key, isolation, SETUP_TIMEOUT).await;
+        let latest = latest.inspect_err(|_| login.on_failure());
+
         latest.map_err(|error| match error {
             ReadError::Denied(_) => TransactionSetupError::Denied(format!(
                 "the Kafka client is not authorised to read topic {}, which stores the position; grant it \

@@ -9,6 +9,7 @@ use std::ptr::null_mut;
 use rdkafka::bindings as c;
 use rdkafka::client::NativeClient;
 use rdkafka::consumer::{BaseConsumer, Consumer, ConsumerContext};
+use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::{Offset, TopicPartitionList};
 
 use super::{Owned, Request, Result, check, from_c, list, to_c};
@@ -84,8 +85,12 @@ impl Request<'_> {
         self,
         queries: &TopicPartitionList,
     ) -> Result<BTreeMap<(String, i32), i64>> {
-        // SAFETY: each argument outlives the call, which only copies the list.
+        // SAFETY: each argument outlives the call, which only copies the list. The setter's error, if any,
+        // is ours to free.
         unsafe {
+            let level = c::rd_kafka_IsolationLevel_t::RD_KAFKA_ISOLATION_LEVEL_READ_UNCOMMITTED;
+            let error = c::rd_kafka_AdminOptions_set_isolation_level(self.options.0, level);
+            drop(Owned::new(error, c::rd_kafka_error_destroy));
             c::rd_kafka_ListOffsets(
                 self.client.ptr(),
                 queries.ptr(),
@@ -110,30 +115,44 @@ impl Request<'_> {
         Ok(offsets)
     }
 
-    /// Asks a group's coordinator for its offsets in these partitions, and discards them.
-    pub(in crate::sink::kafka) fn query_group(
+    /// Asks one broker to describe a group, and returns only the outcome.
+    ///
+    /// The broker is named, because librdkafka 2.12's own search for the coordinator can release a request
+    /// twice, or never. A query for the group's offsets can even crash a client that has no group.
+    pub(in crate::sink::kafka) fn describe_group(
         self,
         group: &str,
-        partitions: &TopicPartitionList,
-    ) -> Result<()> {
+        broker: i32,
+    ) -> Result<RDKafkaErrorCode> {
         let group = to_c(group)?;
+        let mut groups = [group.as_ptr()];
 
-        // SAFETY: each argument outlives its call, and the array has the one element stated. librdkafka
-        // releases a request twice if its coordinator appears just after its timeout. The timeout is
-        // therefore an hour, which no shared client lives to see, and only `should_give_up` ends the wait.
+        // SAFETY: each argument outlives its call, and the array has the one element stated.
         unsafe {
-            c::rd_kafka_AdminOptions_set_request_timeout(self.options.0, 3_600_000, null_mut(), 0);
-            let query = c::rd_kafka_ListConsumerGroupOffsets_new(group.as_ptr(), partitions.ptr());
-            let query = Owned::new(query, c::rd_kafka_ListConsumerGroupOffsets_destroy)?;
-            let mut queries = [query.0];
-            c::rd_kafka_ListConsumerGroupOffsets(
+            let options = self.options.0;
+            check(
+                c::rd_kafka_AdminOptions_set_broker(options, broker, null_mut(), 0),
+                None,
+            )?;
+            c::rd_kafka_DescribeConsumerGroups(
                 self.client.ptr(),
-                queries.as_mut_ptr(),
+                groups.as_mut_ptr(),
                 1,
-                self.options.0,
+                options,
                 self.queue.0,
             );
         }
-        self.wait().map(drop)
+
+        let event = self.wait()?;
+        // SAFETY: the event is a DescribeConsumerGroups result, and outlives this block. The code of a null
+        // error is `NoError`.
+        unsafe {
+            let described = list(event.0, c::rd_kafka_DescribeConsumerGroups_result_groups).pop();
+            let described = described.ok_or(RDKafkaErrorCode::BadMessage)?;
+            Ok(
+                c::rd_kafka_error_code(c::rd_kafka_ConsumerGroupDescription_error(described))
+                    .into(),
+            )
+        }
     }
 }
