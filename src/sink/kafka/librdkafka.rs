@@ -51,8 +51,11 @@ impl OrderedProducer<Librdkafka> {
         context.oversized_batch = OversizedBatch::new(settings::batch_size(options));
         context.partitions = OrderedPartitioner::new(options.key_partitioner());
         context.can_create_topics = auto_creator.is_some();
-        let producer = KafkaProducer::from_config_and_context(&config, context)
-            .map_err(|error| SinkError::Settings(error.to_string()))?;
+        let producer = KafkaProducer::from_config_and_context(&config, context);
+        // librdkafka leaves the end of a PEM text among this thread's OpenSSL errors, where it would fail
+        // the next read from the database.
+        drop(openssl::error::ErrorStack::get());
+        let producer = producer.map_err(|error| SinkError::Settings(error.to_string()))?;
 
         let is_partitioned_by_key = matches!(options.placement, Some(FixedPartition::Key(_)));
         let topics = is_partitioned_by_key.then(|| {
