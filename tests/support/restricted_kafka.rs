@@ -3,13 +3,15 @@
 use super::secured_kafka::PLAIN_MODULE;
 use super::services::DedicatedKafka;
 
-const LOGINS: [&str; 6] = [
+const LOGINS: [&str; 8] = [
     "writer",
     "creator",
     "worker",
     "connector",
     "checked",
     "reader",
+    "outgoing",
+    "incoming",
 ];
 
 impl DedicatedKafka {

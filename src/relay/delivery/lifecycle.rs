@@ -126,7 +126,7 @@ impl Delivery {
         if self.is_finished() {
             return None;
         }
-        if self.replacement.is_draining() && self.in_sink() == 0 {
+        if self.replacement.has_new_credentials() && self.in_sink() == 0 {
             return Some(Reason::NewCredentials);
         }
         if !self.replacement.is_due(now) {

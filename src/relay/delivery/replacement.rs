@@ -24,6 +24,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_DOUBLINGS: u32 = 6;
 /// The timeout once the brokers reject the producer's credentials, and accept the new ones.
 const REJECTED_TIMEOUT: Duration = Duration::from_secs(2);
+/// The time for which one record can hold up all topics, because their producer is being drained.
+const MAX_DRAIN_WAIT: Duration = Duration::from_secs(5);
 const CREDENTIALS_INTERVAL: Duration = Duration::from_secs(10);
 /// The time that a new client has to show that it works.
 const TRIAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -106,10 +108,15 @@ impl ReplacementRule {
         };
     }
 
-    /// Returns whether the producer is to be replaced as soon as it holds no record. It must not be
-    /// given another.
-    pub(super) fn is_draining(&self) -> bool {
+    /// Returns whether the producer is to be replaced as soon as it holds no record.
+    pub(super) fn has_new_credentials(&self) -> bool {
         matches!(self.credentials, Credentials::Proved { .. })
+    }
+
+    /// Returns whether the producer must be given no further record, so that it can be replaced.
+    pub(super) fn is_draining(&self) -> bool {
+        let is_short = |wait: &Wait| clock::elapsed(wait.started) < MAX_DRAIN_WAIT;
+        self.has_new_credentials() && self.wait.as_ref().is_none_or(is_short)
     }
 
     pub(super) fn on_reports(&mut self, reports: &[DeliveryReport]) {
@@ -138,19 +145,20 @@ impl ReplacementRule {
             return None;
         }
 
-        if let Credentials::Proved { are_old_rejected } = self.credentials
+        let backoff = 2_u32.pow(self.stalls.min(MAX_DOUBLINGS));
+        let reason = if let Credentials::Proved { are_old_rejected } = self.credentials
             && are_old_rejected
-            && now >= stall.since + REJECTED_TIMEOUT
+            && now >= stall.since + REJECTED_TIMEOUT * backoff
         {
-            return Some(Reason::NewCredentials);
-        }
-
-        let timeout = STALL_TIMEOUT * 2_u32.pow(self.stalls.min(MAX_DOUBLINGS));
-        if !stall.is_confirmed(&probe, facts.topic, timeout, now) {
+            Reason::NewCredentials
+        } else if stall.is_confirmed(&probe, facts.topic, STALL_TIMEOUT * backoff, now) {
+            Reason::Stalled(STALL_TIMEOUT * backoff)
+        } else {
             return None;
-        }
+        };
+
         self.stalls = self.stalls.saturating_add(1);
-        Some(Reason::Stalled(timeout))
+        Some(reason)
     }
 
     /// Takes the result of the last check of the credentials, and starts the next when it is due.
@@ -166,8 +174,8 @@ impl ReplacementRule {
                 && !matches!(self.credentials, Credentials::Unproved(_))
             {
                 tracing::warn!(
-                    "The producer's credentials have changed, but the new ones do not work: {reason}. It keeps \
-                     the old ones until they do. Correct them before the next restart."
+                    "The producer's credentials have changed, but the new ones do not work: {reason}. This \
+                     producer keeps the old ones, but a restart or an error would open one with the new ones."
                 );
             }
             self.credentials = credentials;

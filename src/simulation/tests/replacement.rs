@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::script::{SOURCES, connectors, seconds, with_keys};
+use super::script::{SOURCES, connectors, routed, seconds, with_keys};
 use super::{check, event};
 use crate::simulation::fault::Fault::*;
-use crate::simulation::options::{Options, Sink};
+use crate::simulation::options::{Options, Sink, Source};
 use crate::simulation::scenario::Scenario;
 
 const KAFKA: &[Sink] = &[Sink::Kafka, Sink::ExactlyOnce];
@@ -136,6 +136,25 @@ fn new_password_is_used_once_it_works_and_causes_no_duplicates() {
             run.finish().await;
         });
     }
+}
+
+#[test]
+fn record_that_cannot_finish_does_not_keep_its_producer_draining() {
+    let options = Options {
+        topic_lookups: 100,
+        ..Options::new(Source::Wal, Sink::Kafka)
+    };
+    check(options, &[MissingTopic, NewCredentials], async |run| {
+        run.remove_topic("policies");
+        run.start(0);
+        run.commit(&[routed("policies", "p")]).await;
+        run.wait_for_in_flight(1).await;
+        run.inject(NewCredentials).await;
+        seconds(15).await;
+
+        run.write_for(1).await;
+        assert_eq!(run.stored("claims"), [1]);
+    });
 }
 
 #[test]

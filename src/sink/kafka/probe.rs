@@ -25,6 +25,9 @@ const LARGE_CLUSTER_THRESHOLD: usize = 1000;
 /// reports a recurring error every 30 s (`rd_kafka_broker_set_error`).
 const MAX_ERROR_AGE: Duration = Duration::from_secs(40);
 
+/// The time that a stalled producer has to show that it still reaches a broker.
+const OWN_CHECK_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The time for which a failed probe processes the client's events.
 const POLL_DURATION: Duration = Duration::from_millis(10);
 
@@ -174,11 +177,33 @@ impl KafkaProbe {
         Some(read(producer.context()))
     }
 
-    /// Returns the settings that a new producer would have. Decrypting a key store takes a while.
-    async fn reload_settings(&self) -> Result<KafkaClientSettings, String> {
-        let settings = self.settings.clone();
-        let outcome = spawn_blocking(move || settings.try_reload()).await;
-        outcome.map_err(|error| error.to_string())?
+    /// Checks that a producer whose login works would lose nothing with `settings`.
+    async fn check_as_good(
+        &self,
+        settings: &KafkaClientSettings,
+        timeout: Duration,
+    ) -> Result<(), String> {
+        const BROKERS: &str = "bootstrap.servers";
+        if settings.config.get(BROKERS) != self.settings.config.get(BROKERS) {
+            return Err("they name other brokers; restart the connector to move there".to_owned());
+        }
+        trial::run(settings, None, timeout).await?;
+
+        // A topic that is no longer used can be forbidden to both logins.
+        let written = self.with_context(|context| context.partitions.written_topics());
+        let written = written.unwrap_or_default();
+        let forbidden = trial::forbidden_topics(settings, &written, timeout).await;
+        let retired = trial::forbidden_topics(&self.settings, &forbidden, timeout).await;
+        if let Some(topic) = forbidden.iter().find(|topic| !retired.contains(topic)) {
+            return Err(format!("they lack Write on topic {topic}"));
+        }
+
+        // Each broker can have its own passwords and certificates.
+        let topic = written.iter().find(|topic| !retired.contains(topic));
+        if let Some(topic) = topic {
+            trial::run(settings, Some(topic.as_str()), timeout).await?;
+        }
+        Ok(())
     }
 
     /// Fails the producer, for a caller that has found that only a new client can reach the brokers.
@@ -248,9 +273,18 @@ impl SinkProbe for KafkaProbe {
         if self.with_context(|context| context.producer_id_error().is_none()) != Some(true) {
             return false;
         }
-        let Ok(settings) = self.reload_settings().await else {
+        let settings = self.settings.clone();
+        let Ok(settings) = spawn_blocking(move || settings.reload()).await else {
             return false;
         };
+
+        // The state of one topic does not explain why the producer reaches no broker at all.
+        let has_no_broker = topic.is_some()
+            && SinkProbe::check_reachable(self, OWN_CHECK_TIMEOUT)
+                .await
+                .is_err()
+            && self.explain_silence() == Silence::Unexplained;
+        let topic = topic.filter(|_| !has_no_broker);
 
         let name = topic.unwrap_or_default();
         match trial::run(&settings, topic, timeout).await {
@@ -278,26 +312,32 @@ impl SinkProbe for KafkaProbe {
             return Credentials::Unchanged;
         };
 
-        let has_new_token = auth.is_rejected() && auth.fetch_other_token().await;
-        let settings = match self.reload_settings().await {
-            Ok(settings) if has_new_token || settings != self.settings => settings,
-            Ok(_) => return Credentials::Unchanged,
-            Err(reason) => return Credentials::Unproved(reason),
+        let settings = self.settings.clone();
+        let settings = match spawn_blocking(move || settings.try_reload()).await {
+            Ok(Ok(settings)) => settings,
+            Ok(Err(reason)) => return Credentials::Unproved(reason),
+            Err(_) => return Credentials::Unchanged,
+        };
+        let are_old_rejected = auth.is_rejected();
+
+        let outcome = if settings == self.settings {
+            // A broker that is restarting can seem to reject a token, and then fails the trial too.
+            let has_better_token = are_old_rejected
+                && auth.fetch_other_token().await
+                && trial::run(&settings, topic, timeout).await.is_ok();
+            if !has_better_token {
+                return Credentials::Unchanged;
+            }
+            Ok(())
+        } else if are_old_rejected {
+            trial::run(&settings, None, timeout).await.map(drop)
+        } else {
+            self.check_as_good(&settings, timeout).await
         };
 
-        let topic = self.with_context(|context| topic.or(context.topic()).map(str::to_owned));
-        let topic = topic.flatten();
-        if let Err(reason) = trial::run(&settings, topic.as_deref(), timeout).await {
-            return Credentials::Unproved(reason);
-        }
-
-        // A login that works is not given up for one with fewer permissions.
-        let are_old_rejected = auth.is_rejected();
-        let written = self.with_context(|context| context.partitions.written_topics());
-        let written = written.filter(|_| !are_old_rejected).unwrap_or_default();
-        match trial::find_forbidden(&settings, &written, timeout).await {
-            Some(topic) => Credentials::Unproved(format!("they lack Write on topic {topic}")),
-            None => Credentials::Proved { are_old_rejected },
+        match outcome {
+            Ok(()) => Credentials::Proved { are_old_rejected },
+            Err(reason) => Credentials::Unproved(reason),
         }
     }
 }

@@ -44,20 +44,21 @@ pub(super) async fn run(
     outcome.await.map_err(|error| error.reasons)?
 }
 
-/// Returns one of `topics` to which the brokers say that this login may not write.
-pub(super) async fn find_forbidden(
+/// Returns those of `topics` to which the brokers say that this login may not write.
+pub(super) async fn forbidden_topics(
     settings: &KafkaClientSettings,
     topics: &[String],
     timeout: Duration,
-) -> Option<String> {
+) -> Vec<String> {
     let operations = admin::allowed_operations(settings, topics, timeout).await;
-    operations
-        .ok()?
-        .into_iter()
-        .find_map(|(topic, access)| match access {
-            TopicAccess::Denied | TopicAccess::Allowed { write: false, .. } => Some(topic),
-            _ => None,
-        })
+    let mut operations = operations.unwrap_or_default();
+    operations.retain(|_, access| {
+        matches!(
+            access,
+            TopicAccess::Denied | TopicAccess::Allowed { write: false, .. }
+        )
+    });
+    operations.into_keys().collect()
 }
 
 struct Trial<'c> {

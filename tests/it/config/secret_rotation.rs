@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::support::database::TestDatabase;
 use crate::support::outboxd::{Outboxd, Setup};
+use crate::support::restricted_kafka::login_options;
 use crate::support::secured_kafka::{Listener, PLAIN_MODULE, SCRAM_MODULE, certificates};
 use crate::support::services::{DedicatedKafka, Services, scratch_dir};
 use crate::support::{eventually, http, topic};
@@ -218,6 +219,49 @@ async fn working_producer_takes_a_new_password_and_trust_store_once_they_work() 
     );
     assert_eq!(outboxd.reconnects().await, 0);
     assert!(!outboxd.log().contains("S3cr3t"), "{}", outboxd.log());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn working_login_is_kept_if_the_new_one_lacks_write_or_names_other_brokers() {
+    let kafka = DedicatedKafka::shared_restricted();
+    let database = TestDatabase::with_outbox(Services::shared().with_kafka(&kafka)).await;
+    let events = format!("{}.claim.events", database.name);
+    topic::create(&kafka.address(), &events, 1).await;
+    kafka.allow("outgoing", "Write", &format!("--topic {events}"));
+
+    // The file's second value is the brokers' address here.
+    let address = kafka.restricted_address();
+    let secrets = CredentialsFile::new("outgoing", &address);
+    let mut setup = Setup::new(&database);
+    setup.set_kafka_address(&address);
+    setup.set(
+        "producer.override.bootstrap.servers",
+        &secrets.placeholder("password"),
+    );
+    for (key, value) in login_options("producer.override.", &secrets.placeholder("username")) {
+        setup.set(&key, &value);
+    }
+
+    for (login, brokers, reason) in [
+        ("incoming", address.clone(), "they lack Write on topic"),
+        (
+            "outgoing",
+            format!("{address},{address}"),
+            "they name other brokers",
+        ),
+    ] {
+        secrets.rotate("outgoing", &address);
+        let mut outboxd = setup.start().await;
+        database.insert_event("CLM-1", "{}").await;
+        database.wait_until_confirmed().await;
+
+        secrets.rotate(login, &brokers);
+        outboxd.wait_for_log(reason).await;
+        database.insert_event("CLM-2", "{}").await;
+        database.wait_until_confirmed().await;
+        assert!(!outboxd.log().contains(ACCEPTED), "{}", outboxd.log());
+        assert_eq!(outboxd.stop().await, 0);
+    }
 }
 
 /// Kubernetes updates all files of a mounted secret, such as a user name and a password, atomically
