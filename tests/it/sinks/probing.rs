@@ -10,9 +10,9 @@ use crate::support::{eventually, topic};
 async fn only_an_event_recreates_a_deleted_topic() {
     let kafka = DedicatedKafka::borrow();
     // The producer notices the deletion before the next event, or only when it sends that event.
-    for refresh_millis in ["100", "300000"] {
-        assert_recreated_by_event(&kafka, refresh_millis).await;
-    }
+    // Each case can take the 30 s after which a stuck producer is replaced.
+    let cases = ["100", "300000"].map(|millis| assert_recreated_by_event(&kafka, millis));
+    futures_util::future::join_all(cases).await;
 }
 
 async fn assert_recreated_by_event(kafka: &DedicatedKafka, refresh_millis: &str) {
