@@ -77,13 +77,21 @@ impl TopicCache {
 
 /// Returns the partition counts of all topics, which also serve later lookups. If `topic` is missing,
 /// it has the count that is `planned` for its creation.
-async fn look_up(settings: KafkaClientSettings, topic: String, planned: i32) -> Vec<(String, i32)> {
+async fn look_up(producer: KafkaClientSettings, topic: String, planned: i32) -> Vec<(String, i32)> {
+    let mut settings = producer.clone();
     let mut counts = loop {
         match partition_counts(&settings, REQUEST_TIMEOUT).await {
             Ok(counts) => break counts,
             // The broker health check reports the error.
             Err(_) => sleep(RETRY_INTERVAL).await,
         }
+
+        // During a rotation, either the files or the brokers have the new credentials first.
+        settings = if settings == producer {
+            producer.reload()
+        } else {
+            producer.clone()
+        };
     };
 
     counts
