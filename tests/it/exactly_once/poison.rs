@@ -121,6 +121,6 @@ async fn oversized_batch_of_polled_rows_is_not_blamed_on_an_event() {
 
     outbox.assert_delivered_once("claim").await;
     let log = outboxd.log();
-    assert!(!log.contains("event_rejected"), "{log}");
+    assert!(!log.contains("in-flight records was rejected"), "{log}");
     assert!(log.contains("exceeds max.message.bytes"), "{log}");
 }

@@ -159,7 +159,7 @@ async fn oversized_batch_is_resent_in_smaller_batches() {
     }
 
     let log = outboxd.log();
-    assert!(!log.contains("event_rejected"), "{log}");
+    assert!(!log.contains("in-flight records was rejected"), "{log}");
     outboxd
         .wait_for_error("starting", "max.message.bytes")
         .await;
