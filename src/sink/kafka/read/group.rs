@@ -21,13 +21,25 @@ pub(super) struct GroupQuery {
     pub(super) timeout: Duration,
 }
 
+/// What the brokers say about a group before it is listed.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum GroupEvidence {
+    Denied,
+    /// Its coordinator says that it does not exist, or is one of consumers.
+    NoWorkers,
+    /// Its coordinator is ready, so a listing has the group if it exists.
+    Listable,
+}
+
 impl GroupQuery {
     /// Returns whether the group has members that are not consumers, or `None` if it is denied.
     pub(super) fn has_workers(&self, operation: &Operation<'_>) -> Result<Option<bool>, ReadError> {
         operation.retry(|timeout| {
             // A listing silently omits a group that is denied, or whose coordinator is not ready.
-            if !self.may_describe(operation, timeout)? {
-                return Ok(None);
+            match self.describe(operation, timeout)? {
+                GroupEvidence::Denied => return Ok(None),
+                GroupEvidence::NoWorkers => return Ok(Some(false)),
+                GroupEvidence::Listable => {}
             }
 
             let consumer = operation.connection.consumer();
@@ -38,12 +50,12 @@ impl GroupQuery {
         })
     }
 
-    /// Returns `true` once the coordinator has responded, and `false` if the group is denied.
-    pub(super) fn may_describe(
+    /// Asks each broker in turn, until one is the coordinator.
+    pub(super) fn describe(
         &self,
         operation: &Operation<'_>,
         timeout: Duration,
-    ) -> Result<bool, ReadError> {
+    ) -> Result<GroupEvidence, ReadError> {
         for broker in operation
             .metadata(Some(&self.topic), operation.timeout)?
             .brokers()
@@ -53,9 +65,10 @@ impl GroupQuery {
                 .connection
                 .describe_group(&self.group, broker.id(), timeout)?
             {
-                // The latter is the client's verdict on a description that is not of consumers.
-                NoError | InvalidArgument => return Ok(true),
-                GroupAuthorizationFailed => return Ok(false),
+                NoError => return Ok(GroupEvidence::NoWorkers),
+                // The client withholds the description of any other kind of group, even an empty one.
+                InvalidArgument => return Ok(GroupEvidence::Listable),
+                GroupAuthorizationFailed => return Ok(GroupEvidence::Denied),
                 _ => {}
             }
         }
@@ -63,7 +76,7 @@ impl GroupQuery {
     }
 
     /// Uses a consumer of the group, whose first request makes a new cluster create its coordinators.
-    fn wait_for_coordinator(&self, operation: &Operation<'_>) -> Result<bool, ReadError> {
+    fn wait_for_coordinator(&self, operation: &Operation<'_>) -> Result<GroupEvidence, ReadError> {
         let mut config = FetchMode::default().apply(self.settings.config.clone());
         config.set("group.id", &self.group);
         // After half of this time, a client that is still logging in tries a further broker.
@@ -84,13 +97,13 @@ impl GroupQuery {
         };
         patient.retry(|timeout| {
             if is_denied() {
-                return Ok(false);
+                return Ok(GroupEvidence::Denied);
             }
 
             let mut partitions = TopicPartitionList::new();
             partitions.add_partition(&self.topic, 0);
             client.committed_offsets(partitions, timeout)?;
-            Ok(true)
+            Ok(GroupEvidence::Listable)
         })
     }
 }

@@ -11,7 +11,7 @@ use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 
 use super::error::ReadError;
 use super::fetch::fetch;
-use super::group::GroupQuery;
+use super::group::{GroupEvidence, GroupQuery};
 use super::lookup::Operation;
 use super::{Isolation, latest_value, shared};
 use crate::sink::kafka::access::KafkaClientSettings;
@@ -189,7 +189,7 @@ async fn coordinator_is_waited_for_if_no_broker_describes_the_group() {
         settings,
         FetchMode::default(),
         TEST_TIMEOUT,
-        move |operation| query.may_describe(operation, TEST_TIMEOUT),
+        move |operation| query.describe(operation, TEST_TIMEOUT),
     );
-    assert!(outcome.await.unwrap());
+    assert_eq!(outcome.await.unwrap(), GroupEvidence::Listable);
 }
