@@ -8,6 +8,8 @@ mod tests;
 
 use std::path::Path;
 
+use openssl::x509::X509;
+
 use crate::config::reader::ConfigReader;
 use crate::tls;
 
@@ -141,7 +143,10 @@ pub(super) fn read_any(
         [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => {
             jks::parse(&content, password, purpose)
         }
-        // An ASN.1 sequence.
+        // Both a single certificate in DER format and PKCS#12 start with an ASN.1 sequence.
+        [0x30, ..] if X509::from_der(&content).is_ok() => {
+            pem::parse(&pem::encode("CERTIFICATE", &content))
+        }
         [0x30, ..] => pkcs12::parse(&content, password),
         text => pem::parse(&String::from_utf8_lossy(text)),
     }

@@ -103,3 +103,14 @@ fn damaged_jks_file_is_refused() {
         assert!(error(&changed, "changeit").is_some(), "{index}");
     }
 }
+
+#[test]
+fn der_certificate_is_not_taken_for_a_locked_store() {
+    let certificates = read_example("authorities.pem", "").unwrap().certificates;
+    let first = X509::from_pem(certificates.as_bytes()).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), first.to_der().unwrap()).unwrap();
+
+    let store = read(file.path(), "", StorePurpose::Trust).unwrap();
+    assert!(certificates.starts_with(&store.certificates));
+}
