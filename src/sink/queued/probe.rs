@@ -87,6 +87,11 @@ impl<T: Transport> SinkProbe for QueuedProbe<T> {
         // Whatever the error, the other keys must not wait until this producer has finished.
         let are_old_rejected = topic.is_some_and(|topic| self.health.error(topic).is_some());
 
+        // A working login is not given up for one whose permissions cannot be tested.
+        if !T::HAS_AUTHORISED_LINKS && !are_old_rejected {
+            return Credentials::Unchanged;
+        }
+
         let trial = self.runtime.spawn(async move {
             let Some(candidate) = transport.with_new_credentials() else {
                 return Credentials::Unchanged;

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::*;
 use crate::model::{Cause, Header, Problem, UnsentReason};
+use crate::sink::Credentials;
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_MESSAGE_BYTES: usize = 100;
@@ -325,6 +326,10 @@ impl Transport for Scripted {
             true => Err(error(ErrorKind::Configuration)),
             false => Ok(()),
         }
+    }
+
+    fn with_new_credentials(&self) -> Option<Self> {
+        Some(Self::new(Broker::reliable()))
     }
 
     async fn reset_connection(&self) {
@@ -701,4 +706,22 @@ async fn raised_size_limit_needs_no_new_producer() {
         sleep(TIMEOUT).await;
     }
     assert_eq!(transport.stored_numbers(), [0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn login_with_untested_permissions_replaces_only_one_that_fails() {
+    let transport = Scripted::new(Broker {
+        missing_destination: Some("1".to_owned()),
+        ..Broker::reliable()
+    });
+    let (mut producer, _reports) = transport.open();
+    Event::new(0, 0, Some(0)).enqueue(&mut *producer).unwrap();
+    Event::new(1, 1, Some(1)).enqueue(&mut *producer).unwrap();
+    sleep(TIMEOUT).await;
+
+    let probe = producer.probe().unwrap();
+    let while_working = probe.check_credentials(Some("0"), TIMEOUT).await;
+    assert_eq!(while_working, Credentials::Unchanged);
+    let while_refused = probe.check_credentials(Some("1"), TIMEOUT).await;
+    assert!(matches!(while_refused, Credentials::Proved { .. }));
 }

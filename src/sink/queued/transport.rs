@@ -38,6 +38,8 @@ pub(crate) trait Transport: Sized + Send + Sync + 'static {
     const SIZE_HINT: &'static str;
     /// Whether one queue can receive from several destinations, so that a key's order spans them.
     const HAS_SHARED_QUEUES: bool = false;
+    /// Whether a link can be attached only with the permission to send.
+    const HAS_AUTHORISED_LINKS: bool = false;
 
     /// Converts a record to a message.
     ///

@@ -302,7 +302,14 @@ impl NamespaceClient {
                 if let ServiceBusCredential::Tokens(tokens) = &credential {
                     tokens.mark_rejected();
                 } else if let Some(new_credential) = self.options.read_credential() {
-                    *self.credential() = new_credential;
+                    // The file can be ahead of the service, which then still accepts the first key.
+                    let is_refused = error.to_problem().cause == Cause::AuthenticationFailed
+                        && new_credential.policy_and_key() == credential.policy_and_key();
+                    *self.credential() = if is_refused {
+                        self.options.credential.clone()
+                    } else {
+                        new_credential
+                    };
                 }
                 Err(error)
             }

@@ -30,6 +30,7 @@ impl Transport for NamespaceClient {
     type Receipt = DeliveryFut<Result<Outcome, SendError>>;
 
     const NAME: &'static str = super::CAPABILITIES.name;
+    const HAS_AUTHORISED_LINKS: bool = true;
     const SIZE_HINT: &'static str = "; this limit belongs to the queue or topic, and only the Premium tier can raise it \
          (MaxMessageSizeInKilobytes)";
 

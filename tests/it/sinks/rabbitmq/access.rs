@@ -119,7 +119,6 @@ async fn new_user_and_recreated_destination_need_no_restart() {
     // The new user does not exist yet, so the old one must stay in use.
     let user = format!("{}-next", host.name);
     std::fs::write(secrets.join("user"), &user).unwrap();
-    outboxd.wait_for_log("the new ones do not work").await;
     host.call("queue_delete", &json!({"queue": EVENTS}));
     host.call("exchange_delete", &json!({"exchange": EVENTS}));
     host.declare_destination(EVENTS);
