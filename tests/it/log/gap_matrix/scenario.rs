@@ -39,12 +39,16 @@ async fn run_in(database: &TestDatabase, case: Case) -> Outcome {
 
     replicas.interrupt(database, case.moment).await;
     let is_running = case.moment == Moment::Running;
-    let writer = match is_running {
+    let mut writer = match is_running {
         true => Some(delay_audit(database).await),
         false => None,
     };
     incident::cause(database, case.incident, &events.during).await;
     records.write_foreign(case, &events);
+    if !is_running && case.topic == Topic::Overwritten {
+        // The audit's result depends on the later records.
+        writer = Some(delay_audit(database).await);
+    }
     let end = comment::wal_end(database).await;
     replicas.recover(database, case).await;
     outbox::write(database, &events.after).await;
