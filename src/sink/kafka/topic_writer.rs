@@ -48,18 +48,28 @@ pub(super) async fn write(
 
 /// Returns a producer that has the topic's current partitions, as a reader of the key will. Blocks.
 fn lease(settings: &KafkaClientSettings, topic: &str) -> KafkaResult<Lease<StateProducer>> {
-    let producer = PRODUCERS.lease(settings, || open(settings))?;
-    let refresh = || {
-        producer
-            .client()
+    let refresh = |producer: &StateProducer| {
+        let client = producer.client();
+        client
             .fetch_metadata(Some(topic), WRITE_TIMEOUT / 4)
+            .is_ok()
     };
-    if !producer.is_reused() || refresh().is_ok() {
-        return Ok(producer);
+
+    let mut producer = PRODUCERS.lease(settings, || open(settings))?;
+    if producer.is_reused() {
+        if refresh(&producer) {
+            return Ok(producer);
+        }
+        drop(producer);
+        producer = PRODUCERS.lease_new(settings, || open(settings))?;
     }
 
-    drop(producer);
-    PRODUCERS.lease_new(settings, || open(settings))
+    // A new client asks for its producer ID every 500 ms, or after a response with metadata. The first
+    // response may be a bootstrap server's, whose connection then closes. The write reports any failure.
+    if refresh(&producer) {
+        refresh(&producer);
+    }
+    Ok(producer)
 }
 
 fn open(settings: &KafkaClientSettings) -> KafkaResult<StateProducer> {
