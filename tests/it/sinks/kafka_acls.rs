@@ -180,10 +180,7 @@ async fn connects_acls_cause_no_warning_and_no_repeated_denial() {
     assert_no_warning(&worker);
     assert_eq!(worker.process.find_problem("gap_unverified").await, None);
 
-    // Kafka 2.8 logs a denial for each listing of groups, although it answers.
-    let mut denials = kafka.denials("worker");
-    denials.retain(|line| !line.contains("kafka-cluster for request = ListGroups"));
-    assert_eq!(denials, [""; 0]);
+    assert_eq!(kafka.denials("worker"), [""; 0]);
 
     // Only the audit's attempt to read is denied.
     let denials = kafka.denials("connector");
