@@ -42,6 +42,7 @@ mod topic_writer;
 mod topics;
 mod transactions;
 mod trial;
+mod trust;
 mod working_login;
 
 use std::time::Duration;

@@ -24,6 +24,7 @@ use super::oversized_batch::OversizedBatch;
 use super::partitions::OrderedPartitioner;
 use super::throttle::Throttles;
 use super::transactions::lookups;
+use super::trust::TrustedCertificates;
 use crate::clock;
 use crate::model::{BrokerStatistics, Cause, ClientStatistics, RateLimit, Sequence};
 use crate::sink::{DeliveryFailure, DeliveryReport, Reports, Silence};
@@ -47,6 +48,7 @@ pub(crate) struct DeliveryContext {
     pub(super) can_create_topics: bool,
     pub(super) creation_errors: CreationErrors,
     pub(super) oversized_batch: OversizedBatch,
+    pub(super) trusted: TrustedCertificates,
     throttles: Mutex<Throttles>,
     throttle_log_limit: Mutex<RateLimit>,
     /// Whether a record was delivered since the latest statistics, which may thus miss a throttle.
@@ -95,6 +97,7 @@ impl DeliveryContext {
             can_create_topics: false,
             creation_errors: CreationErrors::default(),
             oversized_batch: OversizedBatch::default(),
+            trusted: TrustedCertificates::default(),
             throttles: Mutex::default(),
             throttle_log_limit: Mutex::default(),
             are_statistics_outdated: AtomicBool::default(),
@@ -419,7 +422,8 @@ impl ClientContext for DeliveryContext {
             .unwrap_or(RDKafkaErrorCode::Unknown);
         self.auth.record_error(code, reason);
 
-        let reason = strip_attempt_details(reason);
+        let explained = self.trusted.explain(strip_attempt_details(reason));
+        let reason = explained.as_str();
         let mut errors = self.errors();
         errors.record_broker_error(reason);
         if code != RDKafkaErrorCode::AllBrokersDown {

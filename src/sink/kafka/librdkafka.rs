@@ -14,6 +14,7 @@ use super::oversized_batch::OversizedBatch;
 use super::partitions::OrderedPartitioner;
 use super::producer::OrderedProducer;
 use super::topics::TopicCache;
+use super::trust::TrustedCertificates;
 use super::{FixedPartition, KafkaOptions, KafkaProbe, KafkaProducer, settings};
 use crate::sink::{DeliveryFailure, Reports, SinkError, SinkProbe, TransactionOptions};
 
@@ -49,6 +50,7 @@ impl OrderedProducer<Librdkafka> {
         let auto_creator = AutoCreator::new(options);
         let mut context = DeliveryContext::new(Arc::clone(&reports), settings.auth());
         context.oversized_batch = OversizedBatch::new(settings::batch_size(options));
+        context.trusted = TrustedCertificates::read(&settings.config);
         context.partitions = OrderedPartitioner::new(options.key_partitioner());
         context.can_create_topics = auto_creator.is_some();
         let producer = KafkaProducer::from_config_and_context(&config, context);

@@ -11,6 +11,7 @@ use rdkafka::{ClientConfig, ClientContext};
 use serde_json::Value;
 
 use crate::sink::kafka::access::KafkaAuth;
+use crate::sink::kafka::trust::TrustedCertificates;
 use crate::sink::{BrokerError, BrokerErrorKind};
 
 /// A client context that collects the first error message for each error code.
@@ -105,12 +106,7 @@ pub(super) fn with_ca_source(mut error: BrokerError, config: &ClientConfig) -> B
         (None, None) => "the system trust store",
     };
     error.reasons += &format!("; trusted CA certificates were loaded from {ca_source}");
-
-    let file = location.and_then(|path| std::fs::read_to_string(path).ok());
-    let trusted = file.unwrap_or_default() + text.unwrap_or_default();
-    if let Some(missing) = crate::tls::describe_missing_roots(&trusted) {
-        error.reasons += &format!(", where {missing}; add the issuers up to the self-signed root");
-    }
+    error.reasons = TrustedCertificates::read(config).explain(&error.reasons);
     error
 }
 
