@@ -45,18 +45,23 @@ const ACCEPTED: [(&str, &str); 9] = [
         "location=encrypted.pem type=PEM ssl.key.password=changeit",
     ),
     (
-        "certificates=spaces:roots.pem type=PEM",
-        "certificate.chain=spaces:chain.pem key=spaces:client.key type=PEM",
+        "certificates=spaces:root.pem type=PEM",
+        "certificate.chain=escaped:chain.pem key=spaces:client.key type=PEM",
     ),
     (
-        "certificates=continued:roots.pem type=PEM",
-        "certificate.chain=continued:chain.pem key=continued:encrypted.key type=PEM ssl.key.password=changeit",
+        "certificates=continued:root.pem type=PEM",
+        "certificate.chain=escaped:chain.pem key=continued:encrypted.key type=PEM ssl.key.password=changeit",
     ),
     (
         "location=roots.pem type=PEM",
         "certificate.chain=escaped:chain.pem key=escaped:client.key type=PEM",
     ),
 ];
+/// Several certificates on one line, with which only outboxd connects.
+const CHAINS_ON_ONE_LINE: (&str, &str) = (
+    "certificates=spaces:roots.pem type=PEM",
+    "certificate.chain=continued:chain.pem key=spaces:client.key type=PEM",
+);
 const TRUST: &str = "location=trust.jks";
 const KEY: &str = "location=client.p12 password=changeit";
 
@@ -258,7 +263,7 @@ fn java_client_is_the_control() {
 async fn each_setting_that_java_accepts_delivers() {
     let broker = SecuredBroker::new();
     let database = broker.database().await;
-    for (trust, key) in ACCEPTED {
+    for (trust, key) in ACCEPTED.into_iter().chain([CHAINS_ON_ONE_LINE]) {
         println!("{trust}, {key}");
         let mut outboxd = broker.setup(&database, trust, key).start().await;
         database.insert_event("CLM-1", "{}").await;
@@ -275,7 +280,7 @@ async fn each_setting_that_java_accepts_delivers() {
             assert!(!log.contains(text), "{log}");
         }
     }
-    assert_eq!(broker.count_events(&database), ACCEPTED.len() as i64);
+    assert_eq!(broker.count_events(&database), ACCEPTED.len() as i64 + 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
