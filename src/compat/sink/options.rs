@@ -95,21 +95,19 @@ impl SinkOptions {
     }
 
     /// Reduces the batch size for future sinks if `failure` reports a batch that exceeded its
-    /// topic's limit. Returns the topic and the new size in bytes if the batch size changed.
+    /// topic's limit. Returns the topic and its limit in bytes if the batch size changed.
     ///
-    /// May query the brokers, which takes at most a few seconds.
+    /// Queries the brokers, which takes at most a few seconds.
     pub async fn reduce_batch_size(
         &mut self,
         failure: &DeliveryFailure,
     ) -> Option<(String, usize)> {
         let topic = failure.destination.clone()?;
-        let bytes = match failure.next_batch_bytes {
-            Some(bytes) => bytes as usize,
-            // The report of a single record does not describe its batch.
-            None if failure.is_too_large() => self.driver().size_limit(&topic).await?,
-            None => return None,
-        };
+        if failure.next_batch_bytes.is_none() && !failure.is_too_large() {
+            return None;
+        }
 
+        let bytes = self.driver().size_limit(&topic).await?;
         let smaller = self.driver().with_smaller_batches(bytes)?;
         *self = Self::from_driver(&*smaller, None)?;
         Some((topic, bytes))

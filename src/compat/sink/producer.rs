@@ -27,7 +27,24 @@ pub enum Sink {
 }
 
 /// A sink that sends to Kafka.
-pub struct KafkaSink(OrderedProducer<Librdkafka>);
+pub struct KafkaSink {
+    producer: OrderedProducer<Librdkafka>,
+    next_login_check: Instant,
+}
+
+impl KafkaSink {
+    const LOGIN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+    fn poll(&mut self) {
+        self.producer.poll();
+
+        let now = Instant::now();
+        if now >= self.next_login_check {
+            self.next_login_check = now + Self::LOGIN_CHECK_INTERVAL;
+            self.producer.blocking_probe().abandon_rejected_login();
+        }
+    }
+}
 
 /// A sink that sends to a Service Bus namespace.
 pub struct ServiceBusSink(Box<dyn SinkProducer>);
@@ -40,9 +57,10 @@ impl Sink {
     /// the sink keeps trying to connect.
     pub fn open(options: &SinkOptions, reports: Arc<Reports>) -> Result<Self, SinkError> {
         Ok(match options {
-            SinkOptions::Kafka(kafka) => {
-                Self::Kafka(KafkaSink(OrderedProducer::open(kafka, None, reports)?))
-            }
+            SinkOptions::Kafka(kafka) => Self::Kafka(KafkaSink {
+                producer: OrderedProducer::open(kafka, None, reports)?,
+                next_login_check: Instant::now(),
+            }),
             SinkOptions::ServiceBus(bus) => Self::ServiceBus(ServiceBusSink(bus.open(reports)?)),
             SinkOptions::Stdout => Self::Stdout(StdoutSink::new(reports)),
             SinkOptions::Null => Self::Null(reports),
@@ -60,7 +78,7 @@ impl Sink {
         record: &OutgoingRecord<'_>,
     ) -> Result<(), SinkError> {
         match self {
-            Self::Kafka(sink) => sink.0.enqueue(sequence, &record.to_record()),
+            Self::Kafka(sink) => sink.producer.enqueue(sequence, &record.to_record()),
             Self::ServiceBus(sink) => {
                 record.with_message_id(|record| sink.0.enqueue(sequence, record))
             }
@@ -76,14 +94,14 @@ impl Sink {
     /// because the Kafka client reports nothing unless it is polled.
     pub fn poll(&mut self) {
         if let Self::Kafka(sink) = self {
-            sink.0.poll();
+            sink.poll();
         }
     }
 
     /// Returns the failure that terminated this sink, once it is known (rule R3).
     pub fn terminal_failure(&self) -> Option<DeliveryFailure> {
         match self {
-            Self::Kafka(sink) => sink.0.terminal_failure(),
+            Self::Kafka(sink) => sink.producer.terminal_failure(),
             Self::ServiceBus(sink) => sink.0.terminal_failure(),
             Self::Stdout(_) | Self::Null(_) => None,
         }
@@ -92,7 +110,7 @@ impl Sink {
     /// Returns a broker health check, or `None` if the sink has no brokers.
     pub fn probe(&self) -> Option<Probe> {
         match self {
-            Self::Kafka(sink) => Some(Probe::Kafka(sink.0.blocking_probe())),
+            Self::Kafka(sink) => Some(Probe::Kafka(sink.producer.blocking_probe())),
             Self::ServiceBus(sink) => sink.0.probe().map(ServiceBusProbe).map(Probe::ServiceBus),
             Self::Stdout(_) | Self::Null(_) => None,
         }

@@ -10,7 +10,7 @@ use rdkafka::metadata::Metadata;
 use rdkafka::producer::Producer;
 use tokio::task::spawn_blocking;
 
-use super::access::KafkaClientSettings;
+use super::access::{KafkaAuth, KafkaClientSettings};
 use super::context::DeliveryContext;
 use super::trial::{self, TopicState};
 use super::{KafkaProducer, diagnosis, inspect};
@@ -204,6 +204,27 @@ impl KafkaProbe {
             trial::run(settings, Some(topic.as_str()), timeout).await?;
         }
         Ok(())
+    }
+
+    /// Fails the producer if its credentials are rejected and others are available. This is for callers
+    /// of the released sink, which have no relay to replace it.
+    pub(crate) fn abandon_rejected_login(&self) {
+        let auth = self.with_context(|context| context.auth.clone());
+        let Some(auth) = auth.filter(KafkaAuth::is_rejected) else {
+            return;
+        };
+
+        if auth.request_other_token()
+            || self
+                .settings
+                .try_reload()
+                .is_ok_and(|new| new != self.settings)
+        {
+            self.reports.fail_producer(DeliveryFailure::from_producer_error(
+                RDKafkaErrorCode::Inconsistent,
+                "the brokers rejected the current credentials, and new credentials are available",
+            ));
+        }
     }
 
     /// Fails the producer, for a caller that has found that only a new client can reach the brokers.

@@ -681,3 +681,26 @@ async fn trust_store_leaves_no_error_for_the_threads_other_tls_connections() {
     let _fixture = Fixture::with_properties(&properties, |_| {});
     assert!(openssl::error::ErrorStack::get().errors().is_empty());
 }
+
+#[test]
+fn released_sink_fails_only_if_its_login_is_rejected_and_has_changed() {
+    let path = std::env::temp_dir().join(format!("outboxd-rotated-key-{}", std::process::id()));
+    for (is_rejected, key) in [(true, "old"), (false, "new"), (true, "new")] {
+        std::fs::write(&path, "old").unwrap();
+        let fixture =
+            Fixture::with_properties(&[("ssl.key.location", path.to_str().unwrap())], |_| ());
+        std::fs::write(&path, key).unwrap();
+        if is_rejected {
+            let auth = &fixture.sink.client().context().auth;
+            auth.record_error(RDKafkaErrorCode::Authentication, "");
+        }
+
+        fixture.sink.blocking_probe().abandon_rejected_login();
+
+        assert_eq!(
+            fixture.sink.terminal_failure().is_some(),
+            is_rejected && key == "new"
+        );
+    }
+    std::fs::remove_file(path).unwrap();
+}
