@@ -321,7 +321,7 @@ impl<'c> Relay<'c> for PollRelay<'c> {
             () = stop.requested() => return Ok(()),
         };
 
-        self.publish(&*session, stop).await
+        Box::pin(self.publish(&*session, stop)).await
     }
 
     fn has_started(&self) -> bool {

@@ -116,10 +116,8 @@ impl Backfiller<'_> {
             tables.iter().map(|(table, selection)| (table, selection)),
             config.delivery,
         );
-        let outcome = sender
-            .wait_for_destination()
-            .send_all(scan, &mut on_progress, on_rejected)
-            .await;
+        let sender = sender.wait_for_destination();
+        let outcome = Box::pin(sender.send_all(scan, &mut on_progress, on_rejected)).await;
         producer.close().await;
         outcome.map(|()| rows)
     }
