@@ -97,7 +97,8 @@ impl SinkOptions {
     /// Reduces the batch size for future sinks if `failure` reports a batch that exceeded its
     /// topic's limit. Returns the topic and its limit in bytes if the batch size changed.
     ///
-    /// Queries the brokers, which takes at most a few seconds.
+    /// Queries the brokers, which takes at most a few seconds. If that gives no limit, half of the
+    /// rejected batch takes its place.
     pub async fn reduce_batch_size(
         &mut self,
         failure: &DeliveryFailure,
@@ -107,7 +108,8 @@ impl SinkOptions {
             return None;
         }
 
-        let bytes = self.driver().size_limit(&topic).await?;
+        let limit = self.driver().size_limit(&topic).await;
+        let bytes = limit.or(failure.next_batch_bytes.map(|bytes| bytes as usize))?;
         let smaller = self.driver().with_smaller_batches(bytes)?;
         *self = Self::from_driver(&*smaller, None)?;
         Some((topic, bytes))

@@ -684,7 +684,7 @@ async fn trust_store_leaves_no_error_for_the_threads_other_tls_connections() {
 
 #[test]
 fn released_sink_fails_only_if_its_login_is_rejected_and_has_changed() {
-    let path = std::env::temp_dir().join(format!("outboxd-rotated-key-{}", std::process::id()));
+    let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     for (is_rejected, key) in [(true, "old"), (false, "new"), (true, "new")] {
         std::fs::write(&path, "old").unwrap();
         let fixture =
@@ -702,5 +702,4 @@ fn released_sink_fails_only_if_its_login_is_rejected_and_has_changed() {
             is_rejected && key == "new"
         );
     }
-    std::fs::remove_file(path).unwrap();
 }
