@@ -51,10 +51,7 @@ impl Backfiller<'_> {
         let mut is_complete = tables.len() == gap.tables.len();
 
         if extent == VisibleRows::All {
-            match self
-                .send_tables(&tables, stream, &*reader, health, None)
-                .await
-            {
+            match Box::pin(self.send_tables(&tables, stream, &*reader, health, None)).await {
                 Err(Failure::Event(_)) => is_complete = false,
                 outcome => return outcome.map(|rows| BackfillOutcome { rows, is_complete }),
             }
@@ -79,7 +76,7 @@ impl Backfiller<'_> {
         let rows = self.send_tables(&tables, stream, &*reader, health, Some(&mut on_rejected));
 
         Ok(BackfillOutcome {
-            rows: rows.await?,
+            rows: Box::pin(rows).await?,
             is_complete: is_complete && !has_rejected,
         })
     }
@@ -116,8 +113,10 @@ impl Backfiller<'_> {
             tables.iter().map(|(table, selection)| (table, selection)),
             config.delivery,
         );
-        let sender = sender.wait_for_destination();
-        let outcome = Box::pin(sender.send_all(scan, &mut on_progress, on_rejected)).await;
+        let outcome = sender
+            .wait_for_destination()
+            .send_all(scan, &mut on_progress, on_rejected)
+            .await;
         producer.close().await;
         outcome.map(|()| rows)
     }
