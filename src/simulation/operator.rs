@@ -90,10 +90,12 @@ impl Scenario {
             .iter()
             .filter_map(|replica| Some(replica.instance()?.status.clone()));
         for status in Vec::from_iter(statuses) {
+            // The list is ordered by the wall clock, which differs between runs of a seed.
             let Some(blocker) = status
                 .blockers()
                 .into_iter()
-                .find(|blocker| is_wanted(&blocker.id))
+                .filter(|blocker| is_wanted(&blocker.id))
+                .min_by_key(|blocker| blocker.id.clone())
             else {
                 continue;
             };

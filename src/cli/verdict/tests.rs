@@ -73,7 +73,7 @@ fn provoke(cause: Cause) -> (Monitor, ConnectorStatus) {
             wal_status: Some(WalStatus::Extended),
             ..SlotView::default()
         })),
-        Cause::TokenExpiring => status.record_token_expiry("kafka", clock::wall_time()),
+        Cause::TokenExpiring => status.record_token_expiry("kafka", std::time::UNIX_EPOCH),
         Cause::EventsLate => {
             let commit = clock::wall_time() - Duration::from_secs(61);
             status.set_oldest_commit(Some(commit.into()));

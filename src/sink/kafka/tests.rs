@@ -697,9 +697,6 @@ fn released_sink_fails_only_if_its_login_is_rejected_and_has_changed() {
 
         fixture.sink.blocking_probe().abandon_rejected_login();
 
-        assert_eq!(
-            fixture.sink.terminal_failure().is_some(),
-            is_rejected && key == "new"
-        );
+        assert_eq!(fixture.reports.is_finished(), is_rejected && key == "new");
     }
 }
