@@ -38,6 +38,8 @@ pub(super) struct NamespaceClient {
     is_closed: AtomicBool,
     /// The current credential, which can be reloaded at runtime.
     credential: parking_lot::Mutex<ServiceBusCredential>,
+    /// The credential that the service has last accepted, or else the one from the start.
+    accepted: parking_lot::Mutex<ServiceBusCredential>,
 }
 
 struct AmqpConnection {
@@ -101,6 +103,7 @@ impl NamespaceClient {
         let credential = credential.unwrap_or_else(|| options.credential.clone());
         Self {
             credential: parking_lot::Mutex::new(credential),
+            accepted: parking_lot::Mutex::new(options.credential.clone()),
             options,
             amqp_connection: Mutex::default(),
             is_closed: AtomicBool::new(false),
@@ -297,16 +300,19 @@ impl NamespaceClient {
             .put_token(address.as_str(), token.as_token())
             .await;
         match result.map_err(|error| from_cbs_error(&error, entity)) {
-            Ok(()) => Ok(token.renew_at()),
+            Ok(()) => {
+                self.accepted.lock().clone_from(&credential);
+                Ok(token.renew_at())
+            }
             Err(error) => {
                 if let ServiceBusCredential::Tokens(tokens) = &credential {
                     tokens.mark_rejected();
                 } else if let Some(new_credential) = self.options.read_credential() {
-                    // The file can be ahead of the service, which then still accepts the first key.
+                    // The file can be ahead of the service, which then still accepts the former key.
                     let is_refused = error.to_problem().cause == Cause::AuthenticationFailed
                         && new_credential.policy_and_key() == credential.policy_and_key();
                     *self.credential() = if is_refused {
-                        self.options.credential.clone()
+                        self.accepted.lock().clone()
                     } else {
                         new_credential
                     };
