@@ -183,10 +183,6 @@ impl KafkaProbe {
         settings: &KafkaClientSettings,
         timeout: Duration,
     ) -> Result<(), String> {
-        const BROKERS: &str = "bootstrap.servers";
-        if settings.config.get(BROKERS) != self.settings.config.get(BROKERS) {
-            return Err("they name other brokers; restart the connector to move there".to_owned());
-        }
         trial::run(settings, None, timeout).await?;
 
         // A topic that is no longer used can be forbidden to both logins.
@@ -328,6 +324,8 @@ impl SinkProbe for KafkaProbe {
     }
 
     async fn check_credentials(&self, topic: Option<&str>, timeout: Duration) -> Credentials {
+        const BROKERS: &str = "bootstrap.servers";
+
         let auth = self.with_context(|context| context.auth.clone());
         let Some(auth) = auth.filter(|_| self.settings.has_credentials()) else {
             return Credentials::Unchanged;
@@ -350,6 +348,8 @@ impl SinkProbe for KafkaProbe {
                 return Credentials::Unchanged;
             }
             Ok(())
+        } else if settings.config.get(BROKERS) != self.settings.config.get(BROKERS) {
+            Err("they name other brokers; restart the connector to move there".to_owned())
         } else if are_old_rejected {
             trial::run(&settings, None, timeout).await.map(drop)
         } else {
