@@ -53,8 +53,12 @@ pub(crate) trait RecordStore: Send + Sync {
         Vec::new()
     }
 
-    /// Returns those of the topics that are known not to be compacted.
-    async fn uncompacted_topics(&self, _topics: &[String], _timeout: Duration) -> Vec<String> {
+    /// Returns those of the topics that are known both to have an offline partition and not to be compacted.
+    async fn offline_uncompacted_topics(
+        &self,
+        _topics: &[String],
+        _timeout: Duration,
+    ) -> Vec<String> {
         Vec::new()
     }
 

@@ -19,8 +19,6 @@ use crate::sink::{BrokerError, BrokerErrorKind, RecordRange, RecordStore, TimeWi
 const LISTING_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of each partition's last records that show what a topic is for.
 const SAMPLE_RECORDS: i64 = 10;
-/// The time for sampling the topics that are not compacted, on which no position may rely.
-const UNCOMPACTED_TIMEOUT: Duration = Duration::from_secs(3);
 const DENIED: &str = "no permission to read";
 
 /// The topic in which a key was written last, and its value.
@@ -113,15 +111,17 @@ async fn select_offsets_topics(
     candidates.retain(|topic| !denied.contains(topic));
     log_unsearched(&denied, DENIED);
 
-    let uncompacted = store.uncompacted_topics(&candidates, READ_TIMEOUT).await;
-    candidates.retain(|topic| !uncompacted.contains(topic));
-    let mut selected = sample(store, candidates).await?;
-
-    match timeout(UNCOMPACTED_TIMEOUT, sample(store, uncompacted.clone())).await {
-        Ok(Ok(topics)) => selected.extend(topics),
-        _ => log_unsearched(&uncompacted, "unavailable, and not compacted"),
+    if candidates.is_empty() {
+        return Ok(candidates);
     }
-    Ok(selected)
+
+    let offline = store
+        .offline_uncompacted_topics(&candidates, READ_TIMEOUT)
+        .await;
+    candidates.retain(|topic| !offline.contains(topic));
+    log_unsearched(&offline, "offline, and not compacted");
+
+    sample(store, candidates).await
 }
 
 fn log_unsearched(topics: &[String], reason: &str) {
@@ -138,10 +138,6 @@ async fn sample(
     store: &dyn RecordStore,
     candidates: Vec<String>,
 ) -> Result<Vec<String>, BrokerError> {
-    if candidates.is_empty() {
-        return Ok(candidates);
-    }
-
     let reader = store.open_uncommitted_reader(READ_TIMEOUT, None).await?;
     let mut groups = vec![candidates];
     let mut selected = Vec::new();
@@ -217,7 +213,7 @@ mod tests {
             Ok(TopicReader::new(self.clone(), limits))
         }
 
-        async fn uncompacted_topics(&self, topics: &[String], _: Duration) -> Vec<String> {
+        async fn offline_uncompacted_topics(&self, topics: &[String], _: Duration) -> Vec<String> {
             topics
                 .iter()
                 .filter(|_| !self.is_compacted)
