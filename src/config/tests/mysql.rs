@@ -307,7 +307,7 @@ fn replaced_store_is_reloaded() {
 
     std::fs::write(
         &file,
-        include_str!("../../../tests/config/stores/authorities.pem"),
+        std::fs::read_to_string("tests/config/stores/authorities.pem").unwrap(),
     )
     .unwrap();
     let renewed = options.renewal.as_ref().unwrap().read(&options).unwrap();

@@ -676,8 +676,11 @@ async fn keys_go_to_the_partitions_that_librdkafka_selects() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trust_store_leaves_no_error_for_the_threads_other_tls_connections() {
-    let authorities = include_str!("../../../tests/config/stores/authorities.pem");
-    let properties = [("security.protocol", "SSL"), ("ssl.ca.pem", authorities)];
+    let authorities = &std::fs::read_to_string("tests/config/stores/authorities.pem").unwrap();
+    let properties = [
+        ("security.protocol", "SSL"),
+        ("ssl.ca.pem", authorities.as_str()),
+    ];
     let _fixture = Fixture::with_properties(&properties, |_| {});
     assert!(openssl::error::ErrorStack::get().errors().is_empty());
 }

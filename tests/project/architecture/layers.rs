@@ -21,7 +21,9 @@ const ALLOWED_IMPORTS: [(&str, &[&str]); 20] = [
     ("translate", &["model", "router", "convert"]),
     (
         "config",
-        &["model", "token", "source", "router", "convert", "sink"],
+        &[
+            "model", "tls", "token", "source", "router", "convert", "sink",
+        ],
     ),
     ("infer", &["model", "source", "router", "convert"]),
     ("ops", &["model", "tls"]),

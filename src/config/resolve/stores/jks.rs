@@ -6,7 +6,8 @@
 
 use openssl::sha::sha1;
 
-use super::{PemStore, StoreError, StorePurpose, pem};
+use super::contents::{PemStore, StoreError, StorePurpose};
+use super::pem;
 
 const VERSION: u32 = 2;
 const KEY_ENTRY: u32 = 1;

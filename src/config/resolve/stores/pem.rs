@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::{PemStore, StoreError};
+use super::contents::{PemStore, StoreError};
 
 const LINE_LENGTH: usize = 64;
 

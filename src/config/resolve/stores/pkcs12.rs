@@ -5,7 +5,7 @@ use openssl::pkcs12::{ParsedPkcs12_2, Pkcs12};
 use openssl::sha::sha256;
 use parking_lot::Mutex;
 
-use super::{PemStore, StoreError};
+use super::contents::{PemStore, StoreError};
 
 const MAX_RECENT_STORES: usize = 128;
 
