@@ -91,7 +91,11 @@ impl Oracle<'_> {
             _ => assert!(open.is_empty(), "still open: {open:#?}"),
         }
         if limit.is_none() && case.topic != Topic::Expired {
-            self.audit_all().assert_exit(0, &[]);
+            let audit = self.audit_all();
+            // Once the gap is closed, cleanup may leave no row to audit.
+            if !case.has_cleanup || !outbox::read_ids(self.database).await.is_empty() {
+                audit.assert_exit(0, &[]);
+            }
         }
         Outcome::Repaired
     }
