@@ -2,6 +2,7 @@
 //!
 //! No database module imports another. Shared code is in `table`, `poll`, `sql` and `changes`.
 
+pub(crate) mod advisory;
 pub(crate) mod changes;
 pub mod cosmos;
 mod error;

@@ -10,6 +10,8 @@ pub struct DatabaseError {
     class: ErrorClass,
     kind: DatabaseErrorKind,
     row_failure: Option<RowFailure>,
+    /// Whether the server has refused one statement, and the session is still usable.
+    pub(super) is_refusal: bool,
     cause: Box<dyn Error + Send + Sync>,
 }
 
@@ -44,8 +46,13 @@ impl DatabaseError {
             class,
             kind: DatabaseErrorKind::Other,
             row_failure: None,
+            is_refusal: false,
             cause: cause.into(),
         }
+    }
+
+    pub(crate) fn with_refusal(self, is_refusal: bool) -> Self {
+        Self { is_refusal, ..self }
     }
 
     pub(crate) fn with_row_failure(self, row_failure: Option<RowFailure>) -> Self {

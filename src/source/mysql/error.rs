@@ -8,6 +8,7 @@ use secrecy::{ExposeSecret, SecretString};
 use super::options::MySqlOptions;
 use crate::model::finding::Finding;
 use crate::model::{ErrorChain, ErrorClass, advice};
+use crate::source::advisory::QueryError;
 use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 
 /// An error from MySQL or MariaDB, or from the connection to it.
@@ -290,12 +291,23 @@ impl MySqlError {
     }
 }
 
+impl QueryError for MySqlError {
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Server { .. }) && self.kind() == DatabaseErrorKind::Other
+    }
+
+    fn to_row_failure(&self) -> Option<RowFailure> {
+        self.row_failure()
+    }
+}
+
 impl From<MySqlError> for DatabaseError {
     fn from(error: MySqlError) -> Self {
         let kind = error.kind();
         let row_failure = error.row_failure();
+        let is_refusal = error.is_refusal();
         let error = Self::new(error.class(), error).with_kind(kind);
-        error.with_row_failure(row_failure)
+        error.with_row_failure(row_failure).with_refusal(is_refusal)
     }
 }
 

@@ -10,6 +10,7 @@ use super::connect::connection::ServerMessage;
 use super::connect::tls;
 use super::stream::pgoutput::DecodeError;
 use crate::model::{ErrorClass, Lsn, MatchError, PublicationName, SlotName, TableName};
+use crate::source::advisory::QueryError;
 use crate::source::table::InvalidRow;
 use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 
@@ -385,12 +386,28 @@ impl SourceError {
     }
 }
 
+impl QueryError for SourceError {
+    fn is_refusal(&self) -> bool {
+        // Class 08 is connection exceptions, and the others end the session too.
+        let ends_session = |code: &str| {
+            code.starts_with("08") || code.starts_with("57P") || ["25P03", "25P04"].contains(&code)
+        };
+        matches!(self, Self::Server { code, .. } if !ends_session(code))
+            && self.kind() == DatabaseErrorKind::Other
+    }
+
+    fn to_row_failure(&self) -> Option<RowFailure> {
+        self.row_failure()
+    }
+}
+
 impl From<SourceError> for DatabaseError {
     fn from(error: SourceError) -> Self {
         let kind = error.kind();
         let row_failure = error.row_failure();
+        let is_refusal = error.is_refusal();
         let error = Self::new(error.class(), error).with_kind(kind);
-        error.with_row_failure(row_failure)
+        error.with_row_failure(row_failure).with_refusal(is_refusal)
     }
 }
 

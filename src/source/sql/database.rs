@@ -1,6 +1,7 @@
 //! The statements that the shared queue code asks a database to run.
 
 use super::{Dialect, QueueSql};
+use crate::source::advisory::QueryError;
 use crate::source::poll::{RowId, TableMapping};
 use crate::source::{DatabaseError, RowFailure};
 
@@ -33,7 +34,7 @@ pub(in crate::source) struct RowChange {
 ///   and a row failure is blamed on a row (rule R21). A lost connection must be neither. After
 ///   either, the session must accept further statements, at the latest once its transaction ends.
 pub(in crate::source) trait SqlDatabase: Sync {
-    type Error: Into<DatabaseError> + Send;
+    type Error: Into<DatabaseError> + QueryError + Send;
     const DIALECT: &'static dyn Dialect;
 
     /// Runs SQL that has no parameters, and returns its rows. NULL is `None`.

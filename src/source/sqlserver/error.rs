@@ -3,6 +3,7 @@
 use std::io;
 
 use crate::model::ErrorClass;
+use crate::source::advisory::QueryError;
 use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 use crate::token::TokenError;
 
@@ -217,12 +218,23 @@ impl SqlServerError {
     }
 }
 
+impl QueryError for SqlServerError {
+    fn is_refusal(&self) -> bool {
+        matches!(self, Self::Server { .. }) && self.kind() == DatabaseErrorKind::Other
+    }
+
+    fn to_row_failure(&self) -> Option<RowFailure> {
+        self.row_failure()
+    }
+}
+
 impl From<SqlServerError> for DatabaseError {
     fn from(error: SqlServerError) -> Self {
         let kind = error.kind();
         let row_failure = error.row_failure();
+        let is_refusal = error.is_refusal();
         let error = Self::new(error.class(), error).with_kind(kind);
-        error.with_row_failure(row_failure)
+        error.with_row_failure(row_failure).with_refusal(is_refusal)
     }
 }
 

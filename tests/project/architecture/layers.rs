@@ -110,7 +110,7 @@ const SOURCE_LAYERS: [&[&str]; 5] = [
     &["sql"],
     &["poll", "changes"],
     &["table"],
-    &["heartbeat"],
+    &["advisory", "heartbeat"],
     &["error", "origin", "peer", "waiting"],
 ];
 /// The items that `source.rs` re-exports from the shared submodules.
