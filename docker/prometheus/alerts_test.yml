@@ -368,6 +368,43 @@ tests:
       - expr: ALERTS{alertname="OutboxdPublishErrors",alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+  - name: "No alert follows a switchover"
+    interval: 30s
+    input_series:
+      - series: 'outboxd_errors_total{connector="claims",class="retry"}'
+        values: '0x10 6 12x40'
+      - series: 'outboxd_errors_total{connector="claims",class="fatal"}'
+        values: '0x10 1 2x40'
+      - series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",le="2"}'
+        values: '0+30x10 300x2 330+30x40'
+      - series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",le="60"}'
+        values: '0+30x54'
+      - series: 'outboxd_commit_to_acknowledged_seconds_bucket{connector="claims",le="+Inf"}'
+        values: '0+30x54'
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{connector="claims",alertstate="firing"}[25m])
+        eval_time: 25m
+        exp_samples: []
+  - name: "Alerts end within two minutes of their cause"
+    interval: 1m
+    input_series:
+      - series: 'outboxd_errors_total{connector="claims",class="retry"}'
+        values: '0+20x20 400x10'
+      - series: 'outboxd_broker_throttle_seconds{connector="claims"}'
+        values: '5x20 0x10'
+      - series: 'outboxd_throttled_requests_total{connector="claims"}'
+        values: '0+600x20 12000x10'
+      - series: 'outboxd_slot_retained_wal_bytes{connector="claims"}'
+        values: '0+200000000x20 0x10'
+    promql_expr_test:
+      - expr: count(ALERTS{connector="claims",alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - labels: '{}'
+            value: 4
+      - expr: ALERTS{connector="claims"}
+        eval_time: 23m
+        exp_samples: []
   - name: "OutboxdPoisonEvent fires"
     interval: 1m
     input_series:
@@ -489,7 +526,7 @@ tests:
     interval: 1m
     input_series:
       - series: 'outboxd_errors_total{connector="claims",class="fatal"}'
-        values: '0x3 1x20'
+        values: '0x3 1+2x20'
     promql_expr_test:
       - expr: ALERTS{alertname="OutboxdPublishErrors",alertstate="firing"}
         eval_time: 10m

@@ -254,9 +254,10 @@ groups:
             outboxd; no events will be lost.
 
       - alert: OutboxdPublishErrors
+        # A restart or failover causes a burst of errors, so they must continue.
         expr: >-
-          increase(outboxd_errors_total{class=~"retry|rewind"}[10m]) > 5
-          or increase(outboxd_errors_total{class="fatal"}[10m]) > 0
+          (increase(outboxd_errors_total{class=~"retry|rewind"}[10m]) > 5 or outboxd_errors_total{class="fatal"})
+          and increase(outboxd_errors_total[2m]) > 0
         for: 5m
         labels: {severity: warn<<labels>>}
         annotations:
@@ -312,9 +313,11 @@ groups:
             connection, a pg_hba.conf entry and the CONNECT privilege.
 
       - alert: OutboxdRetainedWalGrowing
+        # The last condition ends the alert once the slot has passed a large transaction.
         expr: >-
           deriv(outboxd_slot_retained_wal_bytes[30m]) > 0
           and predict_linear(outboxd_slot_retained_wal_bytes[1h], 4 * 3600) > <<wal-budget>>
+          and outboxd_slot_retained_wal_bytes > max_over_time(outboxd_slot_retained_wal_bytes[30m]) / 2
         for: 15m
         labels: {severity: warn<<labels>>}
         annotations:
@@ -330,9 +333,10 @@ groups:
             look for a long-running transaction in pg_stat_activity.
 
       - alert: OutboxdLatencyHigh
+        # The range is shorter than the wait, so that one pause raises no alert.
         expr: >-
           histogram_quantile(0.99, sum by (connector, le)
-          (rate(outboxd_commit_to_acknowledged_seconds_bucket[5m]))) > <<latency>>
+          (rate(outboxd_commit_to_acknowledged_seconds_bucket[2m]))) > <<latency>>
         for: 5m
         labels: {severity: warn<<labels>>}
         annotations:
@@ -376,7 +380,9 @@ groups:
             consumer, then stop one of the two relays.
 
       - alert: OutboxdBrokerThrottles
-        expr: avg_over_time(outboxd_broker_throttle_seconds[10m]) > <<throttle>>
+        expr: >-
+          avg_over_time(outboxd_broker_throttle_seconds[10m]) > <<throttle>>
+          and max_over_time(outboxd_broker_throttle_seconds[2m]) > 0
         for: 10m
         labels: {severity: warn<<labels>>}
         annotations:
@@ -390,7 +396,9 @@ groups:
           action: Raise the quota or add throughput units.
 
       - alert: OutboxdRequestUnitsShort
-        expr: rate(outboxd_throttled_requests_total[10m]) > <<throttled>>
+        expr: >-
+          rate(outboxd_throttled_requests_total[10m]) > <<throttled>>
+          and rate(outboxd_throttled_requests_total[2m]) > 0
         for: 5m
         labels: {severity: warn<<labels>>}
         annotations:

@@ -49,6 +49,7 @@ fn shortened_rules(limits: &[&str]) -> String {
         // In tests, outboxd polls the slot every second, but load can delay a poll.
         ("[30m]", "[12s]"),
         ("[1h]", "[12s]"),
+        ("[2m]", "[10s]"),
         ("[5m]", "[10s]"),
         ("[10m]", "[10s]"),
         ("_seconds > 120", "_seconds > 3"),
