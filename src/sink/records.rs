@@ -53,15 +53,6 @@ pub(crate) trait RecordStore: Send + Sync {
         Vec::new()
     }
 
-    /// Returns those of the topics that are known both to have an offline partition and not to be compacted.
-    async fn offline_uncompacted_topics(
-        &self,
-        _topics: &[String],
-        _timeout: Duration,
-    ) -> Vec<String> {
-        Vec::new()
-    }
-
     /// Returns the algorithm that maps keys to partitions.
     fn partitioner(&self) -> Partitioner {
         Partitioner::default()

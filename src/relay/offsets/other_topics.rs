@@ -19,7 +19,6 @@ use crate::sink::{BrokerError, BrokerErrorKind, RecordRange, RecordStore, TimeWi
 const LISTING_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of each partition's last records that show what a topic is for.
 const SAMPLE_RECORDS: i64 = 10;
-const DENIED: &str = "no permission to read";
 
 /// The topic in which a key was written last, and its value.
 type Found = Option<(String, String)>;
@@ -109,25 +108,19 @@ async fn select_offsets_topics(
 ) -> Result<Vec<String>, BrokerError> {
     let denied = store.denied_topics(&candidates, READ_TIMEOUT).await;
     candidates.retain(|topic| !denied.contains(topic));
-    log_unsearched(&denied, DENIED);
+    log_denied(&denied);
 
     if candidates.is_empty() {
         return Ok(candidates);
     }
 
-    let offline = store
-        .offline_uncompacted_topics(&candidates, READ_TIMEOUT)
-        .await;
-    candidates.retain(|topic| !offline.contains(topic));
-    log_unsearched(&offline, "offline, and not compacted");
-
     sample(store, candidates).await
 }
 
-fn log_unsearched(topics: &[String], reason: &str) {
+fn log_denied(topics: &[String]) {
     if !topics.is_empty() {
         tracing::info!(
-            "Not searched for a former position of this connector ({reason}): {}.",
+            "Not searched for a former position of this connector (no permission to read): {}.",
             topics.join(", ")
         );
     }
@@ -162,7 +155,7 @@ async fn sample(
             Err(_) if topics.len() > 1 => {
                 groups.extend(topics.into_iter().map(|topic| vec![topic]))
             }
-            Err(_) => log_unsearched(&topics, DENIED),
+            Err(_) => log_denied(&topics),
         }
     }
     Ok(selected)
@@ -199,7 +192,6 @@ mod tests {
     struct MockBroker {
         has_topic: Arc<AtomicBool>,
         deletes_on_read: bool,
-        is_compacted: bool,
         time_to_fail: Duration,
     }
 
@@ -211,14 +203,6 @@ mod tests {
             limits: Option<ReadLimits>,
         ) -> Result<TopicReader, BrokerError> {
             Ok(TopicReader::new(self.clone(), limits))
-        }
-
-        async fn offline_uncompacted_topics(&self, topics: &[String], _: Duration) -> Vec<String> {
-            topics
-                .iter()
-                .filter(|_| !self.is_compacted)
-                .cloned()
-                .collect()
         }
 
         async fn partition_counts(
@@ -250,18 +234,17 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn unreadable_topic_fails_a_search_unless_it_was_deleted_or_is_not_compacted() {
+    async fn unreadable_topic_fails_a_search_unless_it_was_deleted() {
         for time_to_fail in [Duration::ZERO, READ_TIMEOUT] {
-            for (deletes_on_read, is_compacted) in [(true, true), (false, true), (false, false)] {
+            for deletes_on_read in [true, false] {
                 let broker = MockBroker {
                     has_topic: Arc::new(true.into()),
                     deletes_on_read,
-                    is_compacted,
                     time_to_fail,
                 };
                 let search = |topics| select_offsets_topics(&broker, topics);
                 let found = search_existing_topics(&broker, |_| true, search).await;
-                assert_eq!(found.is_ok(), deletes_on_read || !is_compacted, "{found:?}");
+                assert_eq!(found.is_ok(), deletes_on_read, "{found:?}");
             }
         }
     }

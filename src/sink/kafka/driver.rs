@@ -149,28 +149,6 @@ impl RecordStore for KafkaOptions {
         access.into_keys().collect()
     }
 
-    async fn offline_uncompacted_topics(
-        &self,
-        topics: &[String],
-        timeout: Duration,
-    ) -> Vec<String> {
-        let settings = super::KafkaClientSettings::load(self);
-        let mut offline = inspect::offline_topics(&settings, timeout)
-            .await
-            .unwrap_or_default();
-        offline.retain(|topic| topics.contains(topic));
-
-        let mut topics = admin::topic_settings(&settings, &offline, timeout)
-            .await
-            .unwrap_or_default();
-        topics.retain(|_, topic| {
-            topic
-                .get("cleanup.policy")
-                .is_some_and(|policy| policy == "delete")
-        });
-        topics.into_keys().collect()
-    }
-
     fn partitioner(&self) -> Partitioner {
         self.key_partitioner()
     }

@@ -63,22 +63,6 @@ pub(super) async fn partition_counts(
     Ok(count_partitions(&metadata))
 }
 
-/// Returns the topics that have a partition without a leader.
-pub(super) async fn offline_topics(
-    settings: &KafkaClientSettings,
-    timeout: Duration,
-) -> Result<Vec<String>, BrokerError> {
-    let (metadata, _) = list_topics(settings, timeout).await?;
-    let topics = metadata.topics().iter();
-    let offline = topics.filter(|topic| {
-        topic
-            .partitions()
-            .iter()
-            .any(|partition| partition.leader() < 0)
-    });
-    Ok(offline.map(|topic| topic.name().to_owned()).collect())
-}
-
 async fn list_topics(
     settings: &KafkaClientSettings,
     timeout: Duration,
