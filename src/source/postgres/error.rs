@@ -248,7 +248,9 @@ impl SourceError {
                 "the role needs LOGIN, REPLICATION and SELECT on the outbox table; `outboxd check` lists the missing privileges",
             ),
             "53300" => Some("raise max_connections or max_wal_senders, or close unused sessions"),
-            "55006" => Some("another process is using this slot; give each connector its own slot"),
+            "55006" => Some(
+                "another process is using this slot, which needs no action if it is a replica of this connector",
+            ),
             _ => None,
         };
         let hint = hint

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use crate::support::database::TestDatabase;
 use crate::support::eventually;
-use crate::support::outboxd::Setup;
+use crate::support::outboxd::{Setup, State};
 use crate::support::services::{
     DedicatedKafka, DedicatedPostgres, Services, run_dev_script, scratch_dir,
 };
@@ -72,6 +72,28 @@ async fn commits_never_wait_for_the_broker() {
     let topic = format!("{}.claim.events", database.name);
     assert_eq!(topic::count(&kafka.address(), &topic), EVENTS + 1);
     assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+}
+
+/// Patroni's strict synchronous mode sets this value for as long as it has no standby.
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_replica_outlasts_a_wildcard_for_synchronous_standbys() {
+    let postgres = DedicatedPostgres::start_with(&["synchronous_commit=local"]);
+    let database = TestDatabase::with_outbox(Services::shared().with_postgres(&postgres)).await;
+    let setup = Setup::new(&database);
+    let mut active = setup.start().await;
+    let replica_setup = Setup::from_connector(setup.connector.clone(), database.services.clone());
+    let replica = replica_setup.spawn();
+    replica.wait_for_state(State::Standby).await;
+
+    alter_system(&database, "synchronous_standby_names", "*").await;
+    replica.wait_for_cause("requirement_unmet").await;
+    assert_eq!(active.stop().await, 0);
+
+    alter_system(&database, "synchronous_standby_names", "").await;
+    database.insert_event("CLM-1", "{}").await;
+    database.wait_until_confirmed().await;
+    let topic = format!("{}.claim.events", database.name);
+    assert_eq!(topic::count(&database.services.kafka, &topic), 1);
 }
 
 /// A standby that sends feedback only when it receives new WAL.
