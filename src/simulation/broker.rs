@@ -83,6 +83,8 @@ pub(super) struct Broker {
     pub(super) hidden_delay: Option<Duration>,
     pub(super) down_until: Option<Instant>,
     pub(super) offsets_down_until: Option<Instant>,
+    /// Whether the offsets topic is reported as missing, until a client tries to create it.
+    pub(super) hides_offsets: bool,
     pub(super) throttled_until: Option<Instant>,
     /// The quota for Kafka's records in bytes per second, and the time until which it is used up.
     pub(super) quota: Option<(u32, Instant)>,

@@ -56,6 +56,10 @@ impl Offsets {
 #[async_trait]
 impl OffsetTopic for Offsets {
     async fn read(&self) -> Result<Option<StoredValue>, TransactionSetupError> {
+        if self.broker.broker().hides_offsets {
+            return Ok(None);
+        }
+
         let key = self.key.clone();
         let value = self.request(move |records| records.get(&key)).await?;
         Ok(Some(StoredValue {
@@ -65,6 +69,7 @@ impl OffsetTopic for Offsets {
     }
 
     async fn prepare(&self) -> Result<Option<Finding>, TransactionSetupError> {
+        self.broker.broker().hides_offsets = false;
         Ok(None)
     }
 

@@ -84,6 +84,7 @@ fn read_offsets(broker: &mut Broker, world: &World) -> Option<Vec<TopicRecord>> 
     let values = broker
         .offset_record
         .iter()
+        .filter(|_| !broker.hides_offsets)
         .flat_map(|records| records.searchable());
     let records = values.map(|(key, value)| TopicRecord {
         topic: OffsetStore::DEFAULT_TOPIC.to_owned(),

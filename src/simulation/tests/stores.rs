@@ -73,6 +73,19 @@ fn new_owner_with_a_new_slot_name_continues_from_the_slot_in_the_topic() {
 }
 
 #[test]
+fn topic_that_is_falsely_reported_as_missing_keeps_its_state() {
+    check(WITH_TOPIC, &[], async |run| {
+        lose_event(&run, Fault::LostPosition).await;
+        run.broker.lock().hides_offsets = true;
+
+        run.start(0);
+        run.deliver(&[event("c")]).await;
+        run.finish().await;
+        assert_eq!(run.database.ended_gaps().len(), 1);
+    });
+}
+
+#[test]
 fn unavailable_topic_does_not_stop_a_running_connector() {
     check(WITH_TOPIC, &[], async |run| {
         run.start(0);

@@ -396,6 +396,52 @@ async fn former_topic_is_found_among_those_of_other_teams() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn new_name_and_prefix_after_a_crash_hide_no_lost_slot() {
+    let mut fixture = Fixture::with_topic(Services::shared()).await;
+    fixture.lose_event(fixture.setup.start().await).await;
+
+    // A crash resets the server's statistics, whose time is in the record.
+    let name = state_topic(&fixture.database);
+    for record in topic::read_all(fixture.kafka(), &name) {
+        let mut value: Value = serde_json::from_str(&record.value_text()).unwrap();
+        value["connector"] = "former".into();
+        value["since"] = 1.into();
+        let (key, value) = (record.key_text(), value.to_string());
+        let record = BaseRecord::to(&name).key(key.as_str());
+        topic::write_record(fixture.kafka(), record.payload(value.as_str()));
+    }
+
+    fixture.setup.set("topic.prefix", "renamed");
+    wait_for_open_gap(&fixture.setup.start().await, "unknown").await;
+}
+
+/// A new slot inherits the other one's `catalog_xmin`, so the publication looks newer than the slot.
+#[tokio::test(flavor = "multi_thread")]
+async fn first_start_beside_an_older_slot_opens_no_gap() {
+    for (has_topic, snapshot_mode) in [(true, "initial"), (false, "initial"), (false, "no_data")] {
+        let mut fixture = Fixture::with_topic(Services::shared()).await;
+        let name = &fixture.database.name;
+        for sql in [
+            format!("DROP PUBLICATION {name}"),
+            format!("SELECT pg_create_logical_replication_slot('{name}_older', 'pgoutput', true)"),
+            format!("CREATE PUBLICATION {name} FOR TABLE outbox WITH (publish = 'insert')"),
+        ] {
+            fixture.database.execute(&sql).await;
+        }
+        fixture.write_and_delete("earlier").await;
+        fixture.setup.set("snapshot.mode", snapshot_mode);
+        if !has_topic {
+            fixture.setup.connector.remove("offset.storage.topic");
+        }
+
+        let outboxd = fixture.setup.start().await;
+        fixture.deliver("first").await;
+        let gaps = open_gaps(&outboxd).await;
+        assert!(gaps.is_empty(), "{has_topic} {snapshot_mode}: {gaps:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn records_that_may_be_a_clones_are_inherited_but_not_replaced() {
     for changed in ["name", "topic.prefix", "offset.storage.topic"] {
         let mut fixture = Fixture::with_topic(Services::shared()).await;

@@ -223,6 +223,9 @@ impl StateTopic<'_> {
         if content.entry.revision == 0 || is_reader && !content.is_own {
             record.prepare().await?;
         }
+        if content.entry == Entry::default() {
+            self.ensure_no_state(content.has_named_key).await?;
+        }
         record.write(&json!(entry).to_string()).await?;
 
         content.text = text;
@@ -232,6 +235,17 @@ impl StateTopic<'_> {
         }
         *self.content.lock() = Some(content);
         Ok(())
+    }
+
+    /// A broker that has just started can report an existing topic as missing.
+    async fn ensure_no_state(&self, is_named: bool) -> Result<()> {
+        let name = self.name();
+        match self.record(name, STATE, is_named)?.read().await? {
+            None => Ok(()),
+            Some(_) => Err(TransactionSetupError::Transient(format!(
+                "topic {name} has a state after all; loading it again"
+            ))),
+        }
     }
 
     pub(super) fn state_record(&self) -> Result<TopicRecord> {
@@ -329,9 +343,7 @@ impl StateTopic<'_> {
             match self.subject_of(&partition, &entry) {
                 Subject::ThisDatabase if is_own_slot => own = own.max(Some((time, text))),
                 Subject::ThisDatabase => others.push(text),
-                Subject::PossibleClone
-                    if is_own_slot && gaps.open.iter().any(|gap| !gap.is_tentative) =>
-                {
+                Subject::PossibleClone if is_own_slot => {
                     inherited = inherited.max(Some((time, self.inherit(&text))));
                 }
                 Subject::PossibleClone | Subject::OtherDatabase => {}
