@@ -10,8 +10,6 @@ use rdkafka::ClientContext;
 use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::message::DeliveryResult;
-use rdkafka::producer::ProducerContext;
 use secrecy::ExposeSecret;
 
 use super::settings;
@@ -229,12 +227,6 @@ impl KafkaAuth {
 /// A client context that only logs at debug level. See [`KafkaClientSettings::quiet_context`].
 pub(super) struct QuietContext {
     auth: KafkaAuth,
-}
-
-impl ProducerContext for QuietContext {
-    type DeliveryOpaque = ();
-
-    fn delivery(&self, _: &DeliveryResult<'_>, (): ()) {}
 }
 
 impl ClientContext for QuietContext {

@@ -8,7 +8,7 @@ use rdkafka::error::RDKafkaErrorCode;
 use rdkafka::metadata::MetadataTopic;
 
 use super::access::KafkaClientSettings;
-use super::admin::{self, AdminConnection, TopicAccess};
+use super::admin::{self, AdminConnection};
 use super::blocking::run_blocking;
 use super::diagnosis::least_replicated;
 
@@ -52,12 +52,7 @@ pub(super) async fn forbidden_topics(
 ) -> Vec<String> {
     let operations = admin::allowed_operations(settings, topics, timeout).await;
     let mut operations = operations.unwrap_or_default();
-    operations.retain(|_, access| {
-        matches!(
-            access,
-            TopicAccess::Denied | TopicAccess::Allowed { write: false, .. }
-        )
-    });
+    operations.retain(|_, access| access.can_write() == Some(false));
     operations.into_keys().collect()
 }
 

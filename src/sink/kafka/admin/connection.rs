@@ -14,7 +14,7 @@ use super::errors::{ErrorCollector, with_ca_source};
 use super::fetching::FetchMode;
 use super::native::reading::has_events;
 use super::native::{AdminError, Request};
-use crate::sink::kafka::access::{KafkaAuth, KafkaClientSettings};
+use crate::sink::kafka::access::KafkaClientSettings;
 use crate::sink::kafka::blocking::{CONNECTING_TIMEOUT, retry_timeout};
 use crate::sink::{BrokerError, BrokerErrorKind};
 
@@ -42,7 +42,7 @@ impl AdminConnection {
         mode: FetchMode,
     ) -> Result<Self, BrokerError> {
         let config = mode.apply(settings.config.clone());
-        let collector = ErrorCollector::new(KafkaAuth::new(settings.tokens.clone()));
+        let collector = ErrorCollector::new(settings.auth());
         let client = config
             .create_with_context(collector)
             .map_err(|error| BrokerError {
