@@ -197,7 +197,7 @@ causes! {
     ExactlyOnceFallback: "exactly_once_fallback", Warn, Some("exactly-once");
     /// The periodic check of the log and the tables fails.
     CheckFailing: "check_failing", Warn, None;
-    /// No bypass was observed, but a period was not audited in full.
+    /// A gap has not been audited yet, or an audit could not rule out a suspected loss.
     GapUnverified: "gap_unverified", Warn, Some("gap");
     /// Another instance is delivering.
     Standby: "standby", Info, Some("two-relays");

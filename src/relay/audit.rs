@@ -46,7 +46,7 @@ pub(super) use verdict::Assumptions;
 
 use super::error::Failure;
 use super::replay::{Replay, Selection, StoredEvents};
-use crate::config::Settings;
+use crate::config::{PoisonPolicy, Settings};
 use crate::model::TableName;
 use crate::relay::event::ids::{IdHash, IdSet};
 use crate::sink::{BrokerError, BrokerErrorKind, RecordStore, TopicReader};
@@ -81,10 +81,10 @@ pub struct Audit {
     pub topics: BTreeMap<String, bool>,
     /// The number of rows whose delivery is unknown, by reason.
     doubts: BTreeMap<Doubt, u64>,
-    /// The reason that the topics could not be read, if the audit continued without them.
+    /// The reason that topics could not be read, if the audit continued without them.
     read_failure: Option<String>,
-    /// Whether that reason is a missing permission.
-    pub(super) is_read_denied: bool,
+    /// Whether a row is missing, or is unknown although its topic was searched.
+    pub(super) has_unmatched_rows: bool,
     /// The number of selected rows, not counting unmarked rows of polled tables.
     pub(super) row_count: u64,
     /// The limit that has left the delivery of some rows unknown, if any.
@@ -212,7 +212,7 @@ impl Audit {
             topics: searched.map(exists).collect(),
             doubts: BTreeMap::new(),
             read_failure: search.read_failure.clone(),
-            is_read_denied: search.is_read_denied,
+            has_unmatched_rows: false,
             row_count: search.survey.rows,
             omission: search.omission,
             topic_bytes: 0,
@@ -262,6 +262,11 @@ impl Audit {
                 .map(RecordStore::partitioner)
                 .unwrap_or_default(),
             topics: search.reader.as_ref().map(|_| &search.topics),
+            denied: &search.denied,
+            are_dead_letters_denied: matches!(
+                &config.poison,
+                PoisonPolicy::DeadLetter(topic) if search.denied.contains(&topic.to_string())
+            ),
             superseded: &no_rows,
             by_content: &by_content,
             trusts_time_column: !search.survey.has_future_rows && !search.has_early_records,
@@ -300,12 +305,14 @@ impl Audit {
                     counts.left_out += 1;
                 }
                 RowVerdict::Unknown(doubt) => {
+                    self.has_unmatched_rows |= judge.was_searched_for(&row);
                     *self.doubts.entry(doubt).or_default() += 1;
                     counts.same_id += u64::from(doubt == Doubt::SharedId);
                     counts.removed += u64::from(doubt != Doubt::SharedId);
                 }
                 RowVerdict::Missing => {
                     let event = MissingEvent::new(row);
+                    self.has_unmatched_rows = true;
                     counts.missing += 1;
                     counts.unsendable += u64::from(event.topic.is_err());
                     on_missing(event);
@@ -316,6 +323,7 @@ impl Audit {
         for_each_row(&mut self.rows, Order::Written, on_row).await?;
         // A row that was deleted or changed during the audit has still not been proven.
         if let vanished @ 1.. = (absent.len() - self.verdicts.len()) as u64 {
+            self.has_unmatched_rows |= search.reader.is_some() && search.denied.is_empty();
             self.counts.removed += vanished;
             self.doubts.insert(Doubt::Changed, vanished);
         }

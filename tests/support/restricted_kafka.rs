@@ -3,11 +3,12 @@
 use super::secured_kafka::PLAIN_MODULE;
 use super::services::DedicatedKafka;
 
-const LOGINS: [&str; 8] = [
+const LOGINS: [&str; 9] = [
     "writer",
     "creator",
     "worker",
     "connector",
+    "auditor",
     "checked",
     "reader",
     "outgoing",

@@ -41,8 +41,8 @@ pub(super) fn add_gaps(summary: &mut Summary, gaps: &GapList, settings: &Setting
     let open = gaps.views(settings);
     let unverified = gaps.unverified_view(settings);
     summary.is_healthy &= open.is_empty();
+    summary.causes.extend(gaps.causes(settings));
     for gap in open.iter().chain(&unverified) {
-        summary.causes.push(gap.state.cause());
         summary.text += &format!("\n\n{}", gap.description);
     }
 

@@ -209,7 +209,7 @@ impl SlotStatus {
         let gaps = gap_list.views(config);
         let unverified = gap_list.unverified_view(config);
         let mut causes = causes_of(&problems);
-        causes.extend(gaps.iter().chain(&unverified).map(|gap| gap.state.cause()));
+        causes.extend(gap_list.causes(config));
         causes.extend(
             (slot.wal_status.as_deref() == Some("unreserved")).then_some(Cause::LogRetention),
         );

@@ -75,7 +75,9 @@ impl ContentMatches {
         })
         .await?;
         let whole = |topic: &String| (topic.clone(), RecordRange::Time(TimeWindow::default()));
-        let spans = search.survey.topics.iter().map(whole).collect();
+        let topics = search.survey.topics.iter();
+        let readable = topics.filter(|topic| !search.denied.contains(*topic));
+        let spans = readable.map(whole).collect();
         let decoder = RecordComparison::of(&rows.translator).decoder();
         let read = reader.read(spans, (matches, decoder), |(matches, decoder), record| {
             let evidence = Evidence::of_record(record, "", decoder);

@@ -17,7 +17,7 @@ use crate::relay::error::Failure;
 use crate::relay::event::{RecordComparison, RecordDecoder};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
 use crate::sink::{
-    BrokerErrorKind, ConsumedRecord, RecordRange, TimeWindow, TopicReader, TopicState,
+    BrokerError, BrokerErrorKind, ConsumedRecord, RecordRange, TimeWindow, TopicReader, TopicState,
 };
 
 /// The result of a search.
@@ -33,10 +33,10 @@ pub(super) struct Search {
     /// The state of those that exist.
     pub(super) topics: BTreeMap<String, TopicState>,
     pub(super) reader: Option<TopicReader>,
-    /// The reason that the topics could not be read.
+    /// The reason that topics could not be read.
     pub(super) read_failure: Option<String>,
-    /// Whether that reason is a missing permission.
-    pub(super) is_read_denied: bool,
+    /// The topics that were left out, because the login may not read them.
+    pub(super) denied: BTreeSet<String>,
     pub(super) omission: Option<Omission>,
     pub(super) is_pending_unknown: bool,
     /// Whether a row's record turned out to be older than its time column allows.
@@ -181,7 +181,7 @@ impl Search {
         self.reader.as_ref().is_some_and(TopicReader::is_exhausted)
     }
 
-    /// Opens the reader, and checks that it can read the topics.
+    /// Opens the reader, and leaves out the topics that it may not read.
     async fn connect(
         &mut self,
         config: &StoredEvents<'_>,
@@ -197,24 +197,33 @@ impl Search {
         if self.reader.is_none() {
             self.reader = Some(open_topics(config, assumptions.limits).await?);
         }
-        if let Some(reader) = self
+        let Some(reader) = self
             .reader
             .as_ref()
             .filter(|_| assumptions.tolerates_unreadable)
-        {
-            // Only a fetch reveals a missing Read permission.
-            let last_record = RecordRange::Time(TimeWindow {
-                last: Some(1),
-                ..TimeWindow::default()
-            });
-            let spans = self.names.iter();
-            let spans = spans.map(|topic| (topic.clone(), last_record.clone()));
-            let read = reader.read(spans.collect(), (), |(), _| Continue(()));
-            if let Err(error) = read.await {
-                self.is_read_denied = error.kind == BrokerErrorKind::Refused;
-                return Err(read_error(error));
+        else {
+            return Ok(());
+        };
+
+        let is_denial = |error: &BrokerError| error.kind == BrokerErrorKind::Refused;
+        let denial = match probe(reader, Vec::from_iter(self.names.clone())).await {
+            Err(error) if is_denial(&error) && self.names.len() > 1 => read_error(error),
+            result => return result.map_err(read_error),
+        };
+        for topic in &self.names {
+            match probe(reader, vec![topic.clone()]).await {
+                Err(error) if is_denial(&error) => {
+                    self.denied.insert(topic.clone());
+                }
+                result => result.map_err(read_error)?,
             }
         }
+
+        self.names.retain(|topic| !self.denied.contains(topic));
+        if self.names.is_empty() {
+            return Err(denial);
+        }
+        self.read_failure = Some(ErrorChain(&denial).to_string());
         Ok(())
     }
 
@@ -274,6 +283,17 @@ impl Search {
         self.trace = matcher.trace;
         Ok(matcher.ledger)
     }
+}
+
+/// Reads the last records of these topics, because only a fetch reveals a missing `Read` permission.
+async fn probe(reader: &TopicReader, topics: Vec<String>) -> Result<(), BrokerError> {
+    let last_record = RecordRange::Time(TimeWindow {
+        last: Some(1),
+        ..TimeWindow::default()
+    });
+    let spans = topics.into_iter().map(|topic| (topic, last_record.clone()));
+    let read = reader.read(spans.collect(), (), |(), _| Continue(()));
+    read.await.map(drop)
 }
 
 /// Returns the digests of the rows with these ids, in all outbox tables, that own a stray record.

@@ -1,5 +1,7 @@
 //! Tests of the verdicts on rows without a record, using a table in memory.
 
+use std::collections::BTreeSet;
+
 use super::ledger::NearMatch;
 use super::verdict::RowVerdict::{Delivered, Discarded, Missing, Unknown};
 use super::*;
@@ -168,6 +170,8 @@ fn judge_with(doubt: Option<Doubt>, row: &AuditedRow<'_>) -> RowVerdict {
         fixed_partition: None,
         partitioner: Partitioner::Java,
         topics: (!has(Doubt::Unreadable)).then_some(&topics),
+        denied: &BTreeSet::new(),
+        are_dead_letters_denied: false,
         superseded: &superseded,
         by_content: &ContentMatches::default(),
         trusts_time_column: true,

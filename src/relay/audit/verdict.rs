@@ -1,6 +1,6 @@
 //! Decides whether a row without a record is missing, or whether its delivery is unknown.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use super::CLOCK_SKEW_MS;
 use super::content::ContentMatches;
@@ -69,8 +69,8 @@ impl Doubt {
                  shows why"
             }
             Self::MayBeOlder => {
-                "they may have been written before the gap and only updated since; their creation time \
-                 decides it"
+                "they may have been written before the gap, like rows that were updated since or that \
+                 snapshot.mode=no_data left out; check when they were inserted"
             }
             Self::Unreadable => {
                 "the records cannot be read back; only the consumers know whether they arrived"
@@ -151,6 +151,10 @@ pub(super) struct Judge<'j> {
     pub(super) partitioner: Partitioner,
     /// `None` if the topics cannot be read.
     pub(super) topics: Option<&'j BTreeMap<String, TopicState>>,
+    /// The topics that the login may not read.
+    pub(super) denied: &'j BTreeSet<String>,
+    /// Whether the dead-letter topic is among them. Any row can be there.
+    pub(super) are_dead_letters_denied: bool,
     /// Rows that compaction may have replaced.
     pub(super) superseded: &'j HashSet<Digest>,
     pub(super) by_content: &'j ContentMatches,
@@ -185,7 +189,7 @@ impl Judge<'_> {
             Some(Doubt::OtherContent)
         } else if self.is_unsent && !was_streamed {
             None
-        } else if self.topics.is_none() {
+        } else if !self.was_searched_for(row) || self.are_dead_letters_denied {
             Some(Doubt::Unreadable)
         } else if near_match == NearMatch::OtherContent {
             Some(Doubt::OtherContent)
@@ -212,6 +216,15 @@ impl Judge<'_> {
             }
             Some(doubt) => RowVerdict::Unknown(doubt),
         }
+    }
+
+    /// Returns whether the topic that should have the row's record was read.
+    pub(super) fn was_searched_for(&self, row: &AuditedRow<'_>) -> bool {
+        let is_denied = match &row.output {
+            RowOutput::Record(record) => self.denied.contains(record.topic),
+            RowOutput::Excluded | RowOutput::Unsendable(_) => self.are_dead_letters_denied,
+        };
+        self.topics.is_some() && !is_denied
     }
 
     /// Returns whether the row may predate the selection, so that it cannot be judged missing.

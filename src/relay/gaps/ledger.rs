@@ -119,10 +119,11 @@ impl GapLedger {
         open.chain(self.unverified.iter().filter(|gap| !gap.has_expired()))
     }
 
-    /// Describes the [reported](Self::reported) gaps of a stored ledger.
+    /// Describes the [reported](Self::reported) gaps of a stored ledger that raise an alert.
     pub(crate) fn views(&self, config: &Settings, routing: u32) -> Vec<GapView> {
         let view = |gap: &Gap| gap.view(config, routing, true);
-        self.reported().map(view).collect()
+        let alerting = self.reported().filter(|gap| !gap.is_quiet());
+        alerting.map(view).collect()
     }
 
     /// Adds a gap, or replaces the one with the same id.
@@ -131,25 +132,60 @@ impl GapLedger {
         self.open.push(gap.clone());
     }
 
-    /// Adds a gap from another copy of the ledger. If either copy has extended it, the result covers both.
+    /// Adds a gap or the unverified period from another copy of the ledger. The result covers both
+    /// versions, and is as serious as either.
     pub(crate) fn include(&mut self, gap: &Gap) {
+        if gap.is_unverified() {
+            self.include_unverified(gap.clone());
+            return;
+        }
+
         let mut other = gap.clone();
         let Some(own) = self.open.iter_mut().find(|open| open.id == gap.id) else {
             self.open.push(other);
             return;
         };
         if own.until_xid == other.until_xid {
+            if own.is_less_serious_than(&other) {
+                *own = other;
+            }
             return;
         }
 
         if Xid(own.until_xid).follows(Xid(other.until_xid)) {
             std::mem::swap(own, &mut other);
         }
-        let cause = other.cause.clone();
-        own.is_tentative &= other.is_tentative;
+        let cause = if other.is_less_serious_than(own) {
+            own.cause.clone()
+        } else {
+            other.cause.clone()
+        };
         own.ongoing = other.ongoing.take();
         own.absorb(other);
         own.cause = cause;
+    }
+
+    fn include_unverified(&mut self, other: Gap) {
+        if other.has_expired() {
+            return;
+        }
+
+        // The periods of a change log have no transaction IDs.
+        let ends_later = |own: &Gap| {
+            if own.until_xid == other.until_xid {
+                own.expires_at > other.expires_at
+            } else {
+                Xid(own.until_xid).follows(Xid(other.until_xid))
+            }
+        };
+        let own = self.unverified.take();
+        self.unverified = Some(
+            match own.filter(|own| !own.has_expired() && *own != other) {
+                Some(own) if ends_later(&own) => other.join(own),
+                Some(own) => own.join(other),
+                None => other,
+            },
+        );
     }
 
     /// Removes a gap or the unverified period, and returns whether it was there.

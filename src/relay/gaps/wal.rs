@@ -169,7 +169,7 @@ impl Gaps {
             (ledger.unverified.as_ref(), false),
         ];
         let views = views.chain(periods.into_iter().filter_map(|(period, is_stored)| {
-            let period = period.filter(|it| !it.has_expired())?;
+            let period = period.filter(|it| !it.is_quiet())?;
             Some(period.view(&self.0.config, routing, is_stored))
         }));
         // A publication that does not exist yet will belong to the role that creates it.

@@ -101,7 +101,9 @@ impl Server {
             .cloned();
         let ledger: Value = ledger.map_or(Value::Null, |text| text.parse().unwrap());
 
-        for gap in ledger["open"].as_array().into_iter().flatten() {
+        // A routine period may raise no alert.
+        let gaps = ledger["open"].as_array().into_iter().flatten();
+        for gap in gaps.filter(|gap| gap["is_routine"] != true) {
             let tables = gap["tables"].as_array().unwrap();
             let promises_rows = gap["backfill"].is_object() && gap["backfill"]["state"] != "failed";
             let is_covered = |event: &mut EventNumber| {

@@ -7,5 +7,6 @@ mod forecast;
 mod limits;
 mod migrations;
 mod repair;
+mod routine;
 mod stores;
 mod unknown;

@@ -1,4 +1,4 @@
-//! Ordinary operational events under load open no gap, log no error and lose no event.
+//! Ordinary operational events under load open no gap, warn of none, log no error and lose no event.
 //!
 //! Each kind of event happens once. `make gaps EVENTS=50` runs 50 events on each kind of table.
 
@@ -64,6 +64,7 @@ async fn assert_quiet(deployment: &Deployment) {
         let is_alarm = |line: &&str| {
             line.split_whitespace().nth(1) == Some("ERROR")
                 || line.contains("Gap ") && line.contains(" opened")
+                || line.contains("gap_unverified")
         };
         let alarms: Vec<&str> = log.lines().filter(is_alarm).collect();
         assert!(alarms.is_empty(), "{}", alarms.join("\n"));

@@ -8,7 +8,7 @@ use crate::support::services::{DedicatedKafka, Services};
 use crate::support::worker::{Worker, WorkerSetup, registrable};
 use crate::support::{eventually, topic};
 
-const NOT_AUDITED: &str = "may not read their topics";
+const NOT_AUDITED: &str = "no action is needed, but the events around";
 
 /// Runs `check` until it prints this text, because ACLs take effect asynchronously.
 async fn wait_for_finding(setup: &Setup, text: &str) -> CommandOutput {

@@ -81,6 +81,10 @@ pub(crate) struct Gap {
     /// Whether the cause looks ordinary, such as a crash. The period is audited once, and counts as
     /// a gap only if events are missing.
     pub(crate) is_tentative: bool,
+    /// Whether every cause of a tentative gap is routine, such as a kill, so that it warns only with
+    /// evidence. Releases up to 0.1.4 neither store nor keep this, so their periods always warn.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_routine: bool,
     /// An event that was skipped deliberately.
     pub(crate) skipped: Option<String>,
     /// Whether none of the tables had been streamed before, so that their whole statistics apply.
@@ -88,7 +92,7 @@ pub(crate) struct Gap {
     /// The tables that had the names of earlier outboxes, and may have been restored from a dump.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) recreated: Vec<String>,
-    /// Whether cleanup also waits while the period is only unverified.
+    /// Whether cleanup also waits while the period is only a warning.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) holds_cleanup: bool,
     /// The problem and its fix, as long as the tables' events still bypass the stream.
@@ -108,6 +112,10 @@ pub(crate) struct Gap {
     /// For an unverified period, the time until which it is reported, in Unix seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) expires_at: Option<u64>,
+    /// The end of that period's warning, in Unix seconds. Without it, the period warns until it expires,
+    /// unless it is routine.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) warns_until: Option<u64>,
 }
 
 /// What a gap stands for. It is computed, because the stored fields must stay as they are.
@@ -168,6 +176,9 @@ pub(crate) struct AuditResult {
     /// Whether an audit of all rows has found none to send.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_nothing_to_send: bool,
+    /// Whether a row's record was searched for and not found, even if that proves no loss.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_unmatched_rows: bool,
 }
 
 impl Gap {
@@ -185,10 +196,24 @@ impl Gap {
         self.kind() == GapKind::Precaution
     }
 
-    /// Returns whether the only cause is a slot that is ahead of its last checkpoint on the same server,
-    /// as after any kill. A gap that has absorbed another cause has no `moved_from`.
-    pub(crate) fn is_only_unclean_stop(&self) -> bool {
-        self.is_precaution() && self.moved_from.is_some() && self.skipped.is_none()
+    /// Returns whether the period is only listed and logged, and raises no alert.
+    pub(crate) fn is_quiet(&self) -> bool {
+        let now = clock::unix_time().as_secs();
+        self.is_tentative && self.warning_end().map_or(self.is_routine, |end| end <= now)
+    }
+
+    fn warning_end(&self) -> Option<u64> {
+        let default = self.expires_at.filter(|_| !self.is_routine);
+        self.warns_until.or(default)
+    }
+
+    pub(crate) fn is_less_serious_than(&self, other: &Self) -> bool {
+        self.is_tentative && !other.is_tentative || self.is_quiet() && !other.is_quiet()
+    }
+
+    /// Returns whether this is the unverified period, and not an open gap.
+    pub(crate) const fn is_unverified(&self) -> bool {
+        self.expires_at.is_some()
     }
 
     /// Returns whether the gap's events may have been sent with settings that have another hash.
@@ -212,16 +237,47 @@ impl Gap {
 
     /// Returns the unverified period that consists of an earlier one and this gap.
     pub(crate) fn to_unverified(&self, earlier: Option<Self>, result: &AuditResult) -> Self {
-        let (mut period, mut result) = (self.clone(), result.clone());
+        let expiry = (clock::unix_time() + UNVERIFIED_LIFETIME).as_secs();
+        let mut period = Self {
+            expires_at: Some(expiry),
+            warns_until: result.has_unmatched_rows.then_some(expiry),
+            result: Some(result.clone()),
+            ..self.clone()
+        };
         period.end_now();
-        if let Some(mut earlier) = earlier.filter(|it| !it.has_expired()) {
-            result.has_nothing_to_send &= earlier.result.iter().all(|it| it.has_nothing_to_send);
-            earlier.absorb(period);
-            period = earlier;
+
+        match earlier {
+            Some(earlier) if !earlier.has_expired() => earlier.join(period),
+            _ => period,
         }
-        period.expires_at = Some((clock::unix_time() + UNVERIFIED_LIFETIME).as_secs());
-        period.result = Some(result);
-        period
+    }
+
+    /// Joins two unverified periods. A quiet one neither ends nor prolongs the other's warning.
+    pub(super) fn join(mut self, later: Self) -> Self {
+        let mut results = self.result.iter().chain(&later.result);
+        let has_nothing_to_send = results.all(|result| result.has_nothing_to_send);
+        let result = if later.is_less_serious_than(&self) {
+            self.result.clone()
+        } else {
+            later.result.clone()
+        };
+
+        let warns_until = self.warning_end().max(later.warning_end());
+        let expires_at = self.expires_at.max(later.expires_at);
+        // The audit of a backfill compares no rows.
+        let backfill = later.backfill.and(self.backfill);
+        self.absorb(later);
+
+        Self {
+            warns_until,
+            expires_at,
+            backfill,
+            result: result.map(|result| AuditResult {
+                has_nothing_to_send,
+                ..result
+            }),
+            ..self
+        }
     }
 
     pub(crate) fn period(&self) -> GapPeriod {
@@ -249,11 +305,9 @@ impl Gap {
     pub(crate) fn subject(&self) -> String {
         let period = match self.moved_to {
             _ if !self.is_tentative => &format!("of gap {}", self.id),
-            Some(_) => "around an unclean stop",
+            Some(_) if self.is_routine => "around a kill, restart or failover",
             None if self.has_only_new_tables => "of a new outbox",
-            // Only the WAL's gaps name their cluster.
-            None if self.system.is_empty() => &format!("from when {}", self.cause),
-            None => "around a change of the publication",
+            _ => &format!("of period {} ({})", self.id, self.cause),
         };
         format!("the events {period}")
     }
@@ -294,16 +348,21 @@ impl Gap {
             self.since = other.since;
         }
         self.moved_to = self.moved_to.filter(|_| !self.is_tentative);
-        (self.is_tentative, self.was_read) = (false, false);
+        (self.is_tentative, self.is_routine, self.was_read) = (false, false, false);
     }
 
     /// Extends this gap to the end of a later one. It keeps its attempts, because each kill during
-    /// an audit extends it.
+    /// an audit extends it. The result is as serious as the more serious of the two.
     pub(crate) fn absorb(&mut self, later: Self) {
         if !self.is_tentative {
             let first_cause = self.cause.split(", and ").next().unwrap_or_default();
             self.cause = format!("{first_cause}, and {}", later.cause);
+        } else if self.is_less_serious_than(&later) {
+            self.cause.clone_from(&later.cause);
         }
+        self.is_tentative &= later.is_tentative;
+        self.is_routine &= later.is_routine;
+
         self.until_xid = later.until_xid;
         self.until_time = later.until_time;
         if (later.since.lsn, later.since.time) < (self.since.lsn, self.since.time) {
@@ -380,7 +439,7 @@ impl Gap {
                     self.audit_command(config, is_stored, ""),
                 ),
                 false if result.has_nothing_to_send => (
-                    "No row is known to be missing, and this warning expires after a day. For details",
+                    "No row is known to be missing, and this entry expires after a day. For details",
                     self.audit_command(config, is_stored, ""),
                 ),
                 false => (
@@ -388,12 +447,17 @@ impl Gap {
                     self.command(config, is_stored),
                 ),
             };
+            let assessment = if self.is_quiet() {
+                "No bypass was observed, and no action is needed"
+            } else {
+                "No bypass was observed"
+            };
             return GapView {
                 id,
                 state: GapState::Unverified,
                 missing: 0,
                 description: format!(
-                    "No bypass was observed, but {} are unverified: {}. The period is {period}. See `outboxd runbook gap`. \
+                    "{assessment}, but {} are unverified: {}. The period is {period}. See `outboxd runbook gap`. \
                      {purpose}, run: {command}",
                     self.subject(),
                     result.summary
@@ -497,6 +561,59 @@ mod tests {
         assert!(!period.has_expired());
         period.expires_at = Some(1);
         assert_eq!(gap(3).to_unverified(Some(period), &result(true)).id, 3);
+    }
+
+    fn suspicion(cause: &str) -> Gap {
+        Gap {
+            cause: cause.to_owned(),
+            is_tentative: true,
+            is_routine: cause == "kill",
+            ..Gap::default()
+        }
+    }
+
+    #[test]
+    fn routine_period_neither_ends_nor_prolongs_a_warning() {
+        let result = AuditResult::default();
+        let add = |cause, earlier| suspicion(cause).to_unverified(earlier, &result);
+
+        let kills = add("kill", Some(add("kill", None)));
+        assert!(kills.is_quiet());
+
+        let mut period = add("change", Some(kills));
+        let end = period.warns_until.map(|end| end - 60);
+        period.warns_until = end;
+        period = add("kill", Some(period));
+        assert!(!period.is_quiet());
+        assert_eq!((period.cause.as_str(), period.warns_until), ("change", end));
+
+        period.warns_until = Some(1);
+        period = add("kill", Some(period));
+        assert!(period.is_quiet() && !period.has_expired());
+        assert!(!add("change", Some(period)).is_quiet());
+    }
+
+    #[test]
+    fn period_of_an_earlier_release_keeps_its_warning() {
+        let json = r#"{"is_tentative":true,"moved_from":1,"moved_to":2,"expires_at":99999999999}"#;
+        let stored: Gap = serde_json::from_str(json).unwrap();
+        assert!(!stored.is_quiet());
+
+        let period = suspicion("kill").to_unverified(Some(stored), &AuditResult::default());
+        assert_eq!(period.warns_until, Some(99_999_999_999));
+    }
+
+    #[test]
+    fn period_that_began_as_a_backfill_has_later_rows_audited() {
+        let backfill = Gap {
+            backfill: Some(Backfill {
+                xid: 0,
+                state: BackfillState::Sent,
+            }),
+            ..suspicion("new outbox")
+        };
+
+        assert!(backfill.join(suspicion("kill")).is_precaution());
     }
 
     #[test]

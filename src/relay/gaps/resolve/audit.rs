@@ -93,6 +93,7 @@ impl GapAudit {
             missing,
             summary: self.summary(),
             has_nothing_to_send: missing == 0 && self.omission().is_none(),
+            has_unmatched_rows: self.audit.has_unmatched_rows,
         }
     }
 
@@ -106,6 +107,7 @@ impl GapAudit {
 
         Gap {
             is_tentative: false,
+            is_routine: false,
             scope: self.scope.clone(),
             result: Some(self.to_result()),
             ..gap

@@ -66,6 +66,14 @@ impl GapList {
         Some(self.view(config, self.unverified.as_ref()?))
     }
 
+    /// Returns the cause of each entry that raises an alert.
+    pub(crate) fn causes(&self, config: &Settings) -> Vec<Cause> {
+        let alerting = self.all().filter(|gap| !gap.is_quiet());
+        alerting
+            .map(|gap| self.view(config, gap).state.cause())
+            .collect()
+    }
+
     /// Returns the findings for `outboxd check`.
     pub(crate) fn findings(&self, config: &Settings) -> Vec<Finding> {
         let open = self.views(config).into_iter().map(|gap| {
@@ -73,7 +81,9 @@ impl GapList {
                 "delivery continues, and the gap stays open until it is proven or closed";
             Finding::warning(gap.description, advice(next_step)).with_cause(Cause::GapOpen)
         });
-        let unverified = self.unverified_view(config).map(|period| {
+        let warning = self.unverified.iter().filter(|period| !period.is_quiet());
+        let unverified = warning.map(|period| {
+            let period = self.view(config, period);
             let next_step = "delivery continues, and this warning expires after a day";
             Finding::warning(period.description, advice(next_step)).with_cause(Cause::GapUnverified)
         });

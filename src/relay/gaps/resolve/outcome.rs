@@ -10,9 +10,6 @@ pub(super) enum GapOutcome {
     /// The tables were published by the transactions that created them. No audit can verify the
     /// rows of those transactions, for this reason.
     PublishedAtCreation(String),
-    /// A process has stopped uncleanly, nothing suggests a loss, and the login may not read the topics.
-    /// Kafka Connect's connectors may not either, so a warning would follow every kill.
-    ReadDenied,
     /// No bypass was observed, but delivery is not proven.
     Unverified(AuditResult),
     Open(Box<Gap>),
@@ -26,17 +23,21 @@ impl GapOutcome {
         let had_loss = gap.result.as_ref().is_some_and(|it| it.missing > 0);
         // A table that may have been renamed is new too, but its rows can be of any age.
         let is_just_created = gap.has_only_new_tables && gap.since != GapBoundary::default();
+        let undecided = |summary| {
+            Self::Unverified(AuditResult {
+                missing: 0,
+                summary,
+                ..result.to_result()
+            })
+        };
 
         match result.omission() {
             _ if result.is_complete() => Self::Proven,
-            _ if gap.is_only_unclean_stop() && result.audit.is_read_denied && !has_loss => {
-                Self::ReadDenied
+            _ if gap.is_precaution() && has_loss && is_rerouted => {
+                undecided(format!("there are no records for {}", result.summary()))
             }
-            _ if gap.is_precaution() && has_loss && is_rerouted => Self::without_result(
-                gap,
-                format!("there are no records for {}", result.summary()),
-            ),
-            Some(omission) if !has_loss && (gap.is_precaution() || had_loss) => {
+            Some(omission) if !has_loss && gap.is_precaution() => undecided(omission.to_string()),
+            Some(omission) if !has_loss && had_loss => {
                 Self::without_result(gap, omission.to_string())
             }
             None if gap.is_precaution() && !has_loss && is_just_created => {
@@ -82,7 +83,7 @@ mod tests {
         let result = AuditResult {
             missing: 4,
             summary: "4 events".to_owned(),
-            has_nothing_to_send: false,
+            ..AuditResult::default()
         };
         let gap = Gap {
             result: Some(result),
@@ -107,37 +108,26 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn denied_read_excuses_only_a_kill_without_a_sign_of_loss() {
-        let other_cause = Gap {
+    async fn routine_period_warns_only_for_a_row_without_a_record() {
+        let kill = Gap {
             is_tentative: true,
+            is_routine: true,
             ..Gap::default()
         };
-        let kill = Gap {
-            moved_from: Some(1),
-            moved_to: Some(2),
-            ..other_cause.clone()
+        let is_quiet = |result: &GapAudit| match GapOutcome::of_result(&kill, result, false) {
+            GapOutcome::Unverified(result) => kill.to_unverified(None, &result).is_quiet(),
+            outcome => panic!("{outcome:?}"),
         };
-        let moved_slot = Gap {
-            is_tentative: false,
-            ..kill.clone()
-        };
-        let mut both_causes = kill.clone();
-        both_causes.absorb(other_cause.clone());
 
-        let mut result = complete_audit().await;
-        result.audit.counts.removed = 1;
-        let judge = |gap: &Gap, result: &GapAudit| GapOutcome::of_result(gap, result, false);
-        assert!(matches!(judge(&kill, &result), GapOutcome::Unverified(_)));
+        for omission in [None, Some(Omission::Memory)] {
+            let mut result = complete_audit().await;
+            result.omitted_rows = omission;
+            result.audit.counts.removed = 1;
+            assert!(is_quiet(&result));
 
-        result.audit.is_read_denied = true;
-        assert_eq!(judge(&kill, &result), GapOutcome::ReadDenied);
-        assert!(matches!(judge(&moved_slot, &result), GapOutcome::Open(_)));
-        for gap in [&other_cause, &both_causes] {
-            assert!(matches!(judge(gap, &result), GapOutcome::Unverified(_)));
+            result.audit.has_unmatched_rows = true;
+            assert!(!is_quiet(&result));
         }
-
-        result.audit.counts.missing = 1;
-        assert!(matches!(judge(&kill, &result), GapOutcome::Open(_)));
     }
 
     #[tokio::test]

@@ -244,21 +244,14 @@ impl<L: AuditedLog> Resolver<L> {
         let audited = match &outcome {
             GapOutcome::Open(audited) => Some(&**audited),
             GapOutcome::Proven | GapOutcome::PublishedAtCreation(_) => None,
-            GapOutcome::ReadDenied => {
-                // This line is the period's only record, so it precedes the removal of the gap.
-                tracing::info!(
-                    "Nothing suggests a loss, but {} were not audited, because the Kafka client may not read \
-                     their topics. The period is {}. To audit them, grant Read, and run: {}",
-                    gap.subject(),
-                    gap.period(),
-                    gap.audit_command(log.settings(), false, "")
-                );
-                None
-            }
             GapOutcome::Unverified(result) => {
                 // This comes first, so that a kill cannot leave the period without a record.
                 let period = self.log.add_unverified(gap, result).await?;
-                tracing::warn!(cause = %Cause::GapUnverified, "{}", describe(&period));
+                if period.is_quiet() {
+                    tracing::info!("{}", describe(&period));
+                } else {
+                    tracing::warn!(cause = %Cause::GapUnverified, "{}", describe(&period));
+                }
                 None
             }
         };
@@ -278,7 +271,7 @@ impl<L: AuditedLog> Resolver<L> {
                 "No gap was opened for an outbox that was created and published in one transaction, but the \
                  events of that transaction could not be verified: {reason}."
             ),
-            GapOutcome::ReadDenied | GapOutcome::Unverified(_) => {}
+            GapOutcome::Unverified(_) => {}
             GapOutcome::Open(gap) => {
                 let message = describe(&gap);
                 if schedule.is_news(&message) {

@@ -42,7 +42,7 @@ impl Gaps {
         let ledger = &self.tracker().ledger;
         let stored = ledger.stored().and_then(|it| it.gaps.unverified.as_ref());
         let mut periods = stored.into_iter().chain(&ledger.unverified);
-        ledger.gaps().next().is_some() || periods.any(|it| it.holds_cleanup && !it.has_expired())
+        ledger.gaps().next().is_some() || periods.any(|it| it.holds_cleanup && !it.is_quiet())
     }
 
     /// Records that cleanup has deleted this many delivered rows.

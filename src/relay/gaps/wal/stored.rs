@@ -261,6 +261,9 @@ impl Stored {
         self.record.clone_from(&former.record);
         let own = std::mem::replace(&mut self.gaps, former.gaps.clone());
         own.open.iter().for_each(|gap| self.gaps.put(gap));
+        if let Some(period) = &own.unverified {
+            self.gaps.include(period);
+        }
     }
 
     /// Forgets the slot's position, because its reader is still moving it.

@@ -99,7 +99,7 @@ impl State {
         for gap in self.stored_gaps()["open"].as_array().into_iter().flatten() {
             let is_covered = |(xid, row): &mut (u32, Row)| {
                 let is_sendable = !row.is_deleted && !self.world.oracle().is_poison(row.number);
-                covers(gap, *xid, row) && !(is_sendable && promises_rows(gap))
+                covers(gap, *xid, row, &self.advanced_over) && !(is_sendable && promises_rows(gap))
             };
             let mut covered = Vec::from_iter(self.bypassed.extract_if(.., is_covered));
             let events = Vec::from_iter(covered.iter().map(|(_, row)| row.number));
@@ -128,13 +128,23 @@ impl State {
 
         let excused = self.in_gaps.iter().flatten();
         excused
-            .filter(|(xid, row)| exists(row) && !gaps.iter().any(|gap| covers(gap, *xid, row)))
+            .filter(|(xid, row)| {
+                exists(row)
+                    && !gaps
+                        .iter()
+                        .any(|gap| covers(gap, *xid, row, &self.advanced_over))
+            })
             .map(|(_, row)| row.number)
             .collect()
     }
 }
 
-fn covers(gap: &Value, xid: u32, row: &Row) -> bool {
+fn covers(gap: &Value, xid: u32, row: &Row, advanced_over: &[EventNumber]) -> bool {
+    // A routine period may raise no alert. Only an advanced slot cannot be told from a kill.
+    if gap["is_routine"] == true && !advanced_over.contains(&row.number) {
+        return false;
+    }
+
     // An audit doubts messages only if a position was lost. Otherwise the rows alone close the gap.
     if row.form != EventForm::Row && gap["moved_to"].is_null() {
         return false;

@@ -72,7 +72,9 @@ pub(super) struct State {
     pub(super) resets: i64,
     /// The committed rows that the stream lacks and no gap has excused, with their transactions.
     pub(super) bypassed: Vec<(u32, Row)>,
-    /// The owed ones that a gap has excused. `None` once the operator closes gaps.
+    /// The events that an operator's advance of the slot has passed.
+    pub(super) advanced_over: Vec<EventNumber>,
+    /// The owed rows that a gap has excused. `None` once the operator closes gaps.
     pub(super) in_gaps: Option<Vec<(u32, Row)>>,
     /// Whether the connector can know that it has had a position.
     pub(super) has_had_position: bool,
@@ -110,6 +112,7 @@ impl State {
             reads: 0,
             resets: 0,
             bypassed: Vec::new(),
+            advanced_over: Vec::new(),
             in_gaps: Some(Vec::new()),
             has_had_position: options.has_slot,
             owner: None,
@@ -302,6 +305,8 @@ impl State {
         let position = skipped[skipped.len() - 1].commit + 1;
         let rows = self.rows(self.confirmed..position);
         let rows = Vec::from_iter(rows.map(|(transaction, row)| (transaction.xid, row.clone())));
+        self.advanced_over
+            .extend(rows.iter().map(|(_, row)| row.number));
         self.bypassed.extend(rows);
         self.confirmed = position;
         (self.world).on_effect(format_args!("slot at {position:X}"), Fault::LostPosition);

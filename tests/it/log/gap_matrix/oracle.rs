@@ -24,6 +24,8 @@ pub(super) enum Outcome {
     Repaired,
     LeftOpen(Limit),
     /// See [`limits::may_go_unnoticed`].
+    WarnedAfterKill,
+    /// The same, but the lost events left no row, or a standby took over at once.
     UnverifiedAfterKill,
 }
 
@@ -49,12 +51,13 @@ impl Oracle<'_> {
         if gaps.is_empty() && !lost.is_empty() {
             let is_exempt = limits::may_go_unnoticed(case, &lost);
             assert!(is_exempt, "no gap is open, but these are lost: {lost:?}");
-            // A standby that takes over at once starts no audit.
-            let period = comment::wait_until_none_is_open(self.database).await;
-            assert!(case.has_standby || period.is_object(), "no warning");
-            return Outcome::UnverifiedAfterKill;
+            return self.judge_unverified(&lost).await;
         }
         if gaps.is_empty() {
+            // A row whose record the broker has removed looks like a lost one.
+            if is_harmless && !matches!(case.topic, Topic::Expired | Topic::Overwritten) {
+                assert_eq!(self.find_warning().await, None);
+            }
             return Outcome::Complete;
         }
         self.assert_not_clean(&lost);
@@ -98,6 +101,23 @@ impl Oracle<'_> {
             }
         }
         Outcome::Repaired
+    }
+
+    /// Checks a loss that has opened no gap. It must be listed, and must warn if it has left a row.
+    async fn judge_unverified(&self, lost: &[Event]) -> Outcome {
+        let period = comment::wait_until_none_is_open(self.database).await;
+        // A standby that takes over at once starts no audit.
+        assert!(self.case.has_standby || period.is_object(), "not listed");
+        if period.is_null() || lost.iter().all(|event| !event.is_kept) {
+            return Outcome::UnverifiedAfterKill;
+        }
+
+        eventually("the period warns", async || self.find_warning().await).await;
+        Outcome::WarnedAfterKill
+    }
+
+    async fn find_warning(&self) -> Option<String> {
+        self.replicas.active.find_problem("gap_unverified").await
     }
 
     /// Waits until each stored gap has been audited and every process shows it, and returns them.

@@ -150,6 +150,12 @@ impl Fixture {
         self.database.execute(&sql).await;
     }
 
+    pub(super) async fn advance_slot(&self) {
+        let name = &self.database.name;
+        let sql = format!("SELECT pg_replication_slot_advance('{name}', pg_current_wal_lsn())");
+        self.database.execute(&sql).await;
+    }
+
     /// Runs the gap's command, asserts its exit code, and returns the keys that it sent.
     pub(super) fn send(&self, gap: &OpenGap, code: i32) -> Vec<String> {
         let (kafka, topic) = (self.kafka(), self.topic());

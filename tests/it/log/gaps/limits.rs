@@ -27,7 +27,7 @@ async fn with_old_rows(count: usize) -> Fixture {
 
 /// Starts outboxd, and kills it once it has read `sql` and one event after its last checkpoint.
 /// Returns its peak memory.
-async fn kill_after(fixture: &Fixture, sql: &str) -> u64 {
+pub(super) async fn kill_after(fixture: &Fixture, sql: &str) -> u64 {
     let database = &fixture.database;
     let first_xid = database.query_text("SELECT txid_current()::text").await;
     let first_xid: u64 = first_xid.unwrap().parse().unwrap();
@@ -47,10 +47,8 @@ async fn kill_after(fixture: &Fixture, sql: &str) -> u64 {
 }
 
 async fn skip_events(fixture: &Fixture, count: usize) {
-    let (database, name) = (&fixture.database, &fixture.database.name);
-    database.execute(&insert("lost", count)).await;
-    let advance = format!("SELECT pg_replication_slot_advance('{name}', pg_current_wal_lsn())");
-    database.execute(&advance).await;
+    fixture.database.execute(&insert("lost", count)).await;
+    fixture.advance_slot().await;
 }
 
 async fn wait_for_unverified_count(outboxd: &Outboxd, count: f64) {
@@ -60,8 +58,19 @@ async fn wait_for_unverified_count(outboxd: &Outboxd, count: f64) {
     .await;
 }
 
-/// Asserts that a period is shown as a warning with this reason, and returns its command.
-async fn assert_unverified(fixture: &Fixture, outboxd: &Outboxd, reason: &str) -> String {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Report {
+    Listed,
+    Warning,
+}
+
+/// Asserts that a period is reported with this reason, and returns its command.
+pub(super) async fn assert_unverified(
+    fixture: &Fixture,
+    outboxd: &Outboxd,
+    report: Report,
+    reason: &str,
+) -> String {
     eventually("the audit has ended", async || {
         let gap = comment::read(&fixture.database).await?["open"][0].clone();
         (gap["is_tentative"] != true).then(|| assert_eq!(gap, Value::Null))
@@ -69,7 +78,14 @@ async fn assert_unverified(fixture: &Fixture, outboxd: &Outboxd, reason: &str) -
     .await;
     let output = fixture.setup.run_command("status", &["--json"]);
     output.assert_exit(0, &[reason]);
-    wait_for_unverified_count(outboxd, 1.0).await;
+
+    let warns = report == Report::Warning;
+    wait_for_unverified_count(outboxd, warns.into()).await;
+    assert_eq!(output.stdout.contains("gap_unverified"), warns, "{output}");
+    assert_eq!(
+        outboxd.find_problem("gap_unverified").await.is_some(),
+        warns
+    );
     assert!(open_gaps(outboxd).await.is_empty());
     let status: Value = serde_json::from_str(&output.stdout).unwrap();
     let description = status["unverified"]["description"].as_str().unwrap();
@@ -81,7 +97,7 @@ async fn assert_unverified(fixture: &Fixture, outboxd: &Outboxd, reason: &str) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kill_after_rewrite_warns_and_stays_within_memory() {
+async fn kill_after_rewrite_is_listed_and_stays_within_memory() {
     let fixture = with_old_rows(if memory::is_full_size() {
         2_000_000
     } else {
@@ -90,10 +106,10 @@ async fn kill_after_rewrite_warns_and_stays_within_memory() {
     .await;
     let idle = kill_after(&fixture, "ALTER TABLE outbox ALTER type TYPE varchar(200)").await;
     let outboxd = fixture.setup.start().await;
-    let command = assert_unverified(&fixture, &outboxd, "updated or rewritten").await;
+    let command =
+        assert_unverified(&fixture, &outboxd, Report::Listed, "updated or rewritten").await;
     memory::assert_bounded(idle, outboxd.peak_memory_kib());
     outboxd.wait_for_log(&command).await;
-    assert_eq!(outboxd.overview().await["headline"], "unverified period");
 
     let setup = &fixture.setup;
     setup
@@ -103,7 +119,11 @@ async fn kill_after_rewrite_warns_and_stays_within_memory() {
     setup
         .run_subcommand(&["gaps", "close"], &["--gap", id, "--reason", "migration"])
         .assert_exit(0, &[]);
-    wait_for_unverified_count(&outboxd, 0.0).await;
+    assert!(
+        comment::wait_until_none_is_open(&fixture.database)
+            .await
+            .is_null()
+    );
 }
 
 /// The old row's record would prove it, so the period is unverified only if that was not read.
@@ -127,7 +147,9 @@ async fn only_manual_audit_reads_old_records_for_an_updated_row() {
     fixture.wait_for_counter("n_tup_upd", 1).await;
 
     let outboxd = fixture.setup.start().await;
-    let command = assert_unverified(&fixture, &outboxd, "updated or rewritten").await;
+    let command =
+        assert_unverified(&fixture, &outboxd, Report::Warning, "updated or rewritten").await;
+    assert_eq!(outboxd.overview().await["headline"], "unverified period");
     run_as_printed(&command).assert_exit(0, &["closed."]);
     wait_for_unverified_count(&outboxd, 0.0).await;
 }
@@ -196,7 +218,7 @@ async fn records_beyond_the_limit_are_not_reported_missing() {
     topic::write(fixture.kafka(), &fixture.topic(), &"x".repeat(900_000));
     kill_after(&fixture, "").await;
     let outboxd = fixture.setup.start().await;
-    assert_unverified(&fixture, &outboxd, "the records exceed").await;
+    assert_unverified(&fixture, &outboxd, Report::Listed, "the records exceed").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -210,7 +232,7 @@ async fn audit_gives_up_if_each_attempt_kills_the_process() {
         fixture.database.wait_until_slot_is_free().await;
     }
     let outboxd = fixture.setup.start().await;
-    assert_unverified(&fixture, &outboxd, "gave up after 3").await;
+    assert_unverified(&fixture, &outboxd, Report::Listed, "gave up after 3").await;
     fixture.deliver("after").await;
 }
 
@@ -221,7 +243,7 @@ async fn disabled_audit_leaves_kills_and_gaps_to_the_command() {
     skip_events(&fixture, 2).await;
     fixture.setup.set(MAX_BYTES, "0");
     let outboxd = fixture.setup.start().await;
-    let command = assert_unverified(&fixture, &outboxd, "disabled").await;
+    let command = assert_unverified(&fixture, &outboxd, Report::Listed, "disabled").await;
     run_as_printed(&command).assert_exit(0, &["missing        2\n", "closed."]);
 
     fixture.run_unpublished(&insert("lost", 4)).await;
@@ -270,7 +292,7 @@ async fn skipped_row_beyond_the_budget_is_left_to_a_manual_audit() {
     skip_after_kill(&fixture, "to_jsonb(repeat('x', 2000000))").await;
 
     let outboxd = fixture.setup.start().await;
-    let command = assert_unverified(&fixture, &outboxd, "memory budget").await;
+    let command = assert_unverified(&fixture, &outboxd, Report::Listed, "memory budget").await;
     run_as_printed(&command).assert_exit(0, &["closed."]);
 }
 
@@ -291,7 +313,13 @@ async fn routing_change_after_kill_reports_no_loss() {
     kill_after(&fixture, "").await;
     fixture.setup.set("transforms.rename.replacement", "$1.v2");
     let outboxd = fixture.setup.start().await;
-    let command = assert_unverified(&fixture, &outboxd, "The routing has changed").await;
+    let command = assert_unverified(
+        &fixture,
+        &outboxd,
+        Report::Warning,
+        "The routing has changed",
+    )
+    .await;
     assert!(!command.contains("--send"), "{command}");
     fixture.setup.set("transforms.rename.replacement", "$1");
     fixture.setup.write_connector_file();

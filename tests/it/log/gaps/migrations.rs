@@ -60,7 +60,7 @@ async fn publication_change_pages_only_if_it_shows_a_bypass() {
     let period = comment::wait_until_none_is_open(&database).await;
     assert!(period["expires_at"].is_u64(), "{period}");
     let output = setup.run_command("status", &[]);
-    output.assert_exit(0, &["No bypass was observed"]);
+    output.assert_exit(0, &["No bypass was observed, but"]);
     assert!(!output.stdout.contains("--send"), "{output}");
     assert_eq!(delivered_keys(&database).len(), 9);
 

@@ -113,7 +113,6 @@ impl ExpectedGap {
             GapOutcome::Unverified(result) => {
                 Some(Self::new(gap, GapState::Unverified, &result.summary))
             }
-            GapOutcome::ReadDenied => Some(Self::new(gap, GapState::Unverified, &result.summary())),
             GapOutcome::Open(_) => {
                 let detail = format!("no record exists for {}", result.summary());
                 Some(Self {

@@ -69,6 +69,8 @@ impl SlotReason {
 #[derive(Debug)]
 pub(crate) struct SlotJudgement {
     pub(crate) reason: SlotReason,
+    /// Whether a kill, a restart or a failover alone leaves a slot like this.
+    pub(crate) is_routine: bool,
     /// The position at which the slot was expected.
     pub(crate) expected: Lsn,
     /// Whether the server has neither crashed nor been replaced, so that positions are comparable.
@@ -101,8 +103,17 @@ pub(crate) fn judge_slot(
         slot.confirmed
     };
 
+    let reason = find_reason(&expected, slot, now);
+    let is_routine = match reason {
+        // After a clean stop, it takes a reader that is only presumed.
+        SlotReason::AheadOfCheckpoint => !known.record.is_last,
+        SlotReason::BehindAndUnread => true,
+        _ => false,
+    };
+
     SlotJudgement {
-        reason: find_reason(&expected, slot, now),
+        reason,
+        is_routine,
         expected: expected.confirmed,
         is_same_wal: expected.reads.since == now.reads.since,
         was_read,

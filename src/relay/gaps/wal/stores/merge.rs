@@ -28,15 +28,17 @@ pub(super) fn merge(current: &Stored, formers: &[Stored]) -> Stored {
 
     let is_closed = |gap: &Gap| all().any(|stored| has_closed(stored, gap));
     merged.gaps.open.retain(|gap| !is_closed(gap));
-    for gap in all().flat_map(|stored| &stored.gaps.open) {
-        let is_included = has_taken(latest, gap) && has_gap(&merged, gap);
+    merged.gaps.unverified.take_if(|period| is_closed(period));
+    for gap in all().flat_map(|stored| stored.gaps.all()) {
+        let is_included = has_taken(latest, gap)
+            && find_copy(&merged, gap).is_some_and(|own| !own.is_less_serious_than(gap));
         if !is_included && !is_closed(gap) {
             merged.gaps.include(gap);
         }
     }
 
     let taken = &mut merged.origin.taken;
-    for gap in formers.iter().flat_map(|stored| &stored.gaps.open) {
+    for gap in formers.iter().flat_map(|stored| stored.gaps.all()) {
         if !taken.contains(&(gap.id, gap.until_xid)) {
             taken.push((gap.id, gap.until_xid));
         }
@@ -56,8 +58,10 @@ fn is_later(former: &Stored, current: &Stored) -> bool {
     }
 }
 
-fn has_gap(stored: &Stored, gap: &Gap) -> bool {
-    stored.gaps.open.iter().any(|open| open.id == gap.id)
+/// A gap that an audit has left unverified keeps its id, but is no longer open.
+fn find_copy<'s>(stored: &'s Stored, gap: &Gap) -> Option<&'s Gap> {
+    let mut gaps = stored.gaps.all();
+    gaps.find(|own| own.id == gap.id && own.is_unverified() == gap.is_unverified())
 }
 
 /// A gap that was extended since it was taken counts as another one.
@@ -66,12 +70,13 @@ fn has_taken(stored: &Stored, gap: &Gap) -> bool {
 }
 
 fn has_closed(stored: &Stored, gap: &Gap) -> bool {
-    has_taken(stored, gap) && !has_gap(stored, gap)
+    has_taken(stored, gap) && find_copy(stored, gap).is_none()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::relay::gaps::ledger::AuditResult;
 
     fn open(stored: &mut Stored, id: u64, until_xid: u32) {
         stored.gaps.put(&Gap {
@@ -121,6 +126,71 @@ mod tests {
             assert_eq!(merged.gaps.open[0].tables, ["claims", "orders"]);
             assert_eq!(moved(&merged, &comment), merged);
         }
+    }
+
+    fn with_suspicion(id: u64, until_xid: u32, is_routine: bool) -> Stored {
+        let mut stored = Stored::default();
+        open(&mut stored, id, until_xid);
+        stored.gaps.open[0].is_tentative = true;
+        stored.gaps.open[0].is_routine = is_routine;
+        stored
+    }
+
+    fn left_unverified(mut stored: Stored) -> Stored {
+        let gap = stored.gaps.open.remove(0);
+        stored.gaps.unverified = Some(gap.to_unverified(None, &AuditResult::default()));
+        stored
+    }
+
+    #[test]
+    fn more_serious_copy_of_a_gap_is_kept() {
+        let mut definite = Stored::default();
+        open(&mut definite, 1, 10);
+
+        for serious in [definite, with_suspicion(1, 10, false)] {
+            for until_xid in [9, 10, 11] {
+                let routine = with_suspicion(1, until_xid, true);
+                let taken = moved(&Stored::default(), &routine);
+
+                for (to, from) in [
+                    (&routine, &serious),
+                    (&serious, &routine),
+                    (&taken, &serious),
+                ] {
+                    let gap = moved(to, from).gaps.open.remove(0);
+                    assert_eq!(gap.is_tentative, serious.gaps.open[0].is_tentative);
+                    assert!(!gap.is_routine);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn unverified_period_moves_with_its_warning_and_stays_closed() {
+        let comment = left_unverified(with_suspicion(1, 10, false));
+
+        for until_xid in [9, 11] {
+            let mut topic = moved(
+                &left_unverified(with_suspicion(2, until_xid, true)),
+                &comment,
+            );
+            let period = topic.gaps.unverified.clone().unwrap();
+            assert!(!period.is_quiet());
+            assert_eq!(period.until_xid, until_xid.max(10));
+            assert_eq!(moved(&topic, &comment), topic);
+
+            topic.gaps.close(period.id);
+            assert_eq!(moved(&topic, &comment).gaps.unverified, None);
+            assert_eq!(moved(&comment, &topic).gaps.unverified, None);
+        }
+    }
+
+    #[test]
+    fn taken_gap_that_was_left_unverified_is_not_audited_again() {
+        let comment = with_suspicion(1, 10, true);
+        let topic = left_unverified(moved(&Stored::default(), &comment));
+
+        assert_eq!(moved(&topic, &comment), topic);
     }
 
     #[test]

@@ -97,7 +97,7 @@ impl Entry {
         } else {
             (other, own)
         };
-        for gap in &older.gaps.open {
+        for gap in older.gaps.all() {
             repaired.gaps.include(gap);
         }
         Some(repaired.write_into("", slot))

@@ -157,6 +157,7 @@ impl Tracker {
             moved_to: Some(slot.confirmed.offset()),
             was_read: judgement.was_read,
             is_tentative,
+            is_routine: judgement.is_routine,
             skipped,
             routing: self.stored_routing(),
             ..Gap::default()

@@ -222,6 +222,105 @@ fn restart_opens_no_gap_and_crash_only_a_tentative_one() {
     assert_eq!(server.observe(&mut process(2), START), [true]);
 }
 
+/// Starts a process, and returns its only gap.
+fn gap_at_start(server: &mut Server, mut process: Tracker) -> Gap {
+    server.set_holder(None);
+    server.observe(&mut process, START);
+    assert_eq!(process.gaps().count(), 1);
+    server.stored.gaps.open[0].clone()
+}
+
+#[test]
+fn slot_advanced_after_a_kill_equals_the_relays_own_progress() {
+    for has_failover in [false, true] {
+        let [lost, harmless] = [true, false].map(|is_lost| {
+            let mut server = Server::new(true);
+            drop(server.run());
+            if is_lost {
+                server.commit();
+                server.advance_slot();
+            } else {
+                server.deliver();
+            }
+            if has_failover {
+                server.fail_over();
+            }
+            gap_at_start(&mut server, process(2))
+        });
+
+        assert_eq!(lost, harmless);
+        assert!(harmless.is_quiet());
+    }
+}
+
+#[test]
+fn slot_created_on_a_restored_copy_equals_one_that_fell_back() {
+    let [lost, harmless] = [true, false].map(|is_restored| {
+        let mut server = Server::new(true);
+        let backup = server.now.clone();
+        let first = server.run();
+        let end = server.now.log_end;
+        server.stop(first);
+
+        if is_restored {
+            server.now = backup;
+            server.commit();
+            server.advance_slot();
+            while server.now.log_end < end {
+                server.commit();
+            }
+        } else {
+            server.slot().confirmed = Lsn::new(backup.log_end.offset() + 100);
+        }
+
+        // A further restart makes the server forget where its recovery ended.
+        server.fail_over();
+        server.now.recovery_end = None;
+        let observation = format!("{:?}", server.now);
+        (observation, gap_at_start(&mut server, process(2)))
+    });
+
+    assert_eq!(lost, harmless);
+    assert!(harmless.1.is_quiet());
+}
+
+#[test]
+fn kill_does_not_silence_another_cause() {
+    let causes: [fn(&mut Server); 3] = [
+        Server::alter_publication,
+        Server::republish_outbox,
+        |server| server.stored.record.as_mut().unwrap().reads.system = SlotRecord::UPGRADE.into(),
+    ];
+    for cause in causes {
+        let mut server = Server::new(true);
+        drop(server.run());
+        cause(&mut server);
+
+        assert!(!gap_at_start(&mut server, process(2)).is_routine);
+    }
+}
+
+#[test]
+fn slot_moved_after_a_clean_stop_warns_although_a_reader_may_be_unrecorded() {
+    for has_new_role in [false, true] {
+        let mut server = Server::new(true);
+        let first = server.run();
+        server.stop(first);
+        server.deliver();
+
+        let mut second = process(2);
+        second.settings.role = has_new_role.into();
+        second.load(server.stored.clone(), true);
+        second.observe(&server.now, START, true);
+        if !has_new_role {
+            second.ledger.on_refused("DDL is banned".to_owned());
+        }
+
+        let gap = second.gaps().next().unwrap();
+        assert!(gap.is_tentative && !gap.is_quiet());
+    }
+}
+
 #[test]
 fn standby_tells_synchronised_slot_from_recreated_one() {
     for can_store in [true, false] {
