@@ -200,6 +200,7 @@ metrics! {
         names {
             /// The label is `state`. `checking` means not audited yet, `unknown` that the audit
             /// cannot tell whether the events were delivered, and `unverified` is only a warning.
+            /// A routine period without a sign of loss is not counted.
             OPEN_GAPS = gauge("outboxd_open_gaps", Unit::Count, "Open gaps in the stream, by state: checking, missing, unknown, unverified");
             MISSING_EVENTS = gauge("outboxd_missing_events", Unit::Count, "Events that are known to be missing in open gaps");
             /// On PostgreSQL, they are not stored if the role has neither a publication of its own nor an offsets topic.
