@@ -14,7 +14,7 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 
 pub(crate) use client::{ClientTlsOptions, Handshake, Pem};
 pub(crate) use files::http_config_from_files;
-pub(crate) use pinned::{PinnedCertificate, is_untrusted};
+pub(crate) use pinned::{PinnedCertificate, is_untrusted, is_verification_failure};
 pub(crate) use proxy::proxy_for;
 pub(crate) use roots::{describe_missing_roots, has_root};
 

@@ -19,9 +19,11 @@ struct Filter {
 
 /// Parses directives. Two clients stay silent, because they log users' data: that of AMQP each
 /// returned message, and that of SQL Server each error with its values. outboxd reports their errors.
+/// The latter also warns of weak TLS settings on every connection, which outboxd does once.
 pub(super) fn parse_filter(directives: &str) -> Result<EnvFilter, ParseError> {
     Ok(EnvFilter::try_new(directives)?
         .add_directive("lapin=off".parse()?)
+        .add_directive("tiberius::client=off".parse()?)
         .add_directive("tiberius::tds::stream=off".parse()?))
 }
 

@@ -30,9 +30,15 @@ pub(crate) fn is_untrusted(error: &ureq::Error) -> bool {
         ureq::Error::Io(error) => error
             .get_ref()
             .is_some_and(|cause| cause.is::<CertificateMismatch>()),
-        // The TLS library provides only the text of OpenSSL's error.
-        error => error.to_string().contains("certificate verify failed"),
+        error => is_verification_failure(&error.to_string()),
     }
+}
+
+/// Tells a rejected certificate from a broken handshake. The TLS library provides only the text of
+/// the error, which is OpenSSL's except on macOS.
+pub(crate) fn is_verification_failure(message: &str) -> bool {
+    message.contains("certificate verify failed")
+        || cfg!(target_os = "macos") && message.contains("certificate")
 }
 
 impl PinnedCertificate {

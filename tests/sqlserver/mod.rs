@@ -86,6 +86,8 @@ pub struct DatabaseState {
     acceptor: Option<Arc<openssl::ssl::SslAcceptor>>,
     /// Whether the database is a mirror, which no login can open.
     pub is_mirror: bool,
+    /// Whether statements get no response.
+    pub is_silent: bool,
     /// Whether the language of the logins puts the day before the month.
     pub is_day_first: bool,
     /// The session that commits during a scan, and the number of scans before that one.
@@ -120,6 +122,11 @@ pub enum FaultKind {
     ConnectionReset,
 }
 
+/// An error after which the server closes the connection, and that outboxd does not list.
+pub const SEVERE_ERROR: SqlError = SqlError {
+    number: 3624,
+    message: "A system assertion check has failed.",
+};
 pub const NO_PLAN: SqlError = SqlError {
     number: 8622,
     message: "The hints leave no query plan.",
@@ -246,12 +253,15 @@ impl MockSqlServer {
             let Some(SessionGuard { mock, id }) = &session else {
                 return Err(io::Error::other("received a statement before login"));
             };
+            if mock.state().is_silent {
+                continue;
+            }
             let (results, error, is_reset) = mock.state().execute(*id, &sql, &values);
             if is_reset {
                 return Ok(());
             }
             connection.send_response(&results, error).await?;
-            if error == Some(SESSION_KILLED) {
+            if error.is_some_and(SqlError::ends_session) {
                 return Ok(());
             }
         }
@@ -358,6 +368,7 @@ impl DatabaseState {
             redirect: None,
             acceptor: None,
             is_mirror: false,
+            is_silent: false,
             is_day_first: false,
             commit_during_scan: None,
         }

@@ -68,6 +68,12 @@ pub struct SqlError {
     pub message: &'static str,
 }
 
+impl SqlError {
+    pub fn ends_session(self) -> bool {
+        [SESSION_KILLED, super::SEVERE_ERROR].contains(&self)
+    }
+}
+
 fn protocol_error(message: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, message)
 }
@@ -213,7 +219,7 @@ impl TdsConnection {
         {
             let mut body = Writer::default();
             body.0.extend(number.to_le_bytes());
-            let severity = if number == SESSION_KILLED.number {
+            let severity = if error.is_some_and(SqlError::ends_session) {
                 21
             } else {
                 16

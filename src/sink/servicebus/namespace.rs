@@ -15,6 +15,7 @@ use fe2o3_amqp::types::definitions::SenderSettleMode;
 use fe2o3_amqp::types::messaging::Target;
 use fe2o3_amqp::{Connection, Sender, Session};
 use fe2o3_amqp_cbs::client::CbsClient;
+use fe2o3_amqp_management::error::Error as CbsError;
 use futures_util::FutureExt;
 use openssl::ssl::{SslConnector, SslMethod, SslVersion};
 use openssl::x509::store::X509StoreBuilder;
@@ -299,7 +300,13 @@ impl NamespaceClient {
             .cbs
             .put_token(address.as_str(), token.as_token())
             .await;
-        match result.map_err(|error| from_cbs_error(&error, entity)) {
+        let result = match result {
+            // The client expects Azure's 202. Microsoft's own also accepts 200, which emulators send.
+            Err(CbsError::Status(status)) if status.code.0.get() == 200 => Ok(()),
+            result => result.map_err(|error| from_cbs_error(&error, entity)),
+        };
+
+        match result {
             Ok(()) => {
                 self.accepted.lock().clone_from(&credential);
                 Ok(token.renew_at())

@@ -9,6 +9,7 @@ use futures_util::{FutureExt, TryStreamExt};
 use tiberius::{Client, Row, ToSql};
 use tokio::sync::Mutex;
 
+use super::error::FATAL_SEVERITY;
 use super::{SqlServerError, SqlServerOptions, row_to_text};
 use login::{TdsClient, log_in};
 
@@ -25,9 +26,6 @@ pub struct Session {
 /// revert when it completes.
 const SESSION_SETTINGS_SQL: &str = "SET ANSI_NULLS, ANSI_PADDING, ANSI_WARNINGS, ARITHABORT, CONCAT_NULL_YIELDS_NULL, QUOTED_IDENTIFIER ON;
 SET NUMERIC_ROUNDABORT OFF; SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET XACT_ABORT ON; SET LOCK_TIMEOUT 10000;";
-
-/// The server closes the connection after errors of this severity or higher.
-const FATAL_SEVERITY: u8 = 20;
 
 impl Session {
     /// Connects, authenticates and opens the given database.

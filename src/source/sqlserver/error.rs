@@ -5,6 +5,7 @@ use std::io;
 use crate::model::ErrorClass;
 use crate::source::advisory::QueryError;
 use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
+use crate::tls::is_verification_failure;
 use crate::token::TokenError;
 
 /// An error from SQL Server or from the connection to it.
@@ -42,7 +43,7 @@ pub enum SqlServerError {
         /// A description of the violation.
         what: String,
     },
-    /// The server does not support the requested encryption, or its certificate was rejected.
+    /// The server's certificate was rejected.
     #[error("TLS with SQL Server at {server} failed: {why}; {TLS_HINT}")]
     Tls {
         /// `host:port`.
@@ -65,11 +66,18 @@ const TLS_HINT: &str = "install a server certificate that matches the host name 
     host trusts, or specify the expected name and CA (hostNameInCertificate, trustStore); on a trusted \
     network, set trustServerCertificate=true to accept any certificate";
 
-/// Transient errors: transaction conflicts, failover, server startup and overload.
+/// Transient errors of one statement, after which others can succeed.
 #[rustfmt::skip]
-const TRANSIENT_ERRORS: &[u32] = &[
+const CONTENTION_ERRORS: &[u32] = &[
     // Deadlock, lock timeout, data movement, conflicts in memory-optimised tables.
     1205, 1222, 601, 41301, 41302, 41305, 41325, 41839,
+    // The server is out of memory, locks or disk space.
+    701, 802, 8645, 8651, 1204, 1101, 1105, 9002, 40544,
+];
+
+/// Transient errors of the whole session: failover, server startup and overload.
+#[rustfmt::skip]
+const OUTAGE_ERRORS: &[u32] = &[
     // The database is temporarily unavailable, or is being recovered or restored.
     926, 4060, 4221, 615, 40613, 42108, 42109, 921, 922, 927, 952, 9001,
     // The replica or mirror is not the primary, or has just lost that role.
@@ -82,12 +90,11 @@ const TRANSIENT_ERRORS: &[u32] = &[
     20, 64, 121, 233, 596, 997, 10053, 10054, 10060,
 ];
 
-/// The errors that a statement has whichever rows it reaches: syntax, missing objects, privileges,
-/// session options, hints and limits.
-const STATEMENT_ERRORS: &[u32] = &[
-    102, 156, 207, 208, 229, 230, 262, 297, 300, 334, 650, 916, 1088, 1934, 2812, 4104, 4121, 8003,
-    8622, 9002, 10724,
-];
+/// The server closes the connection after errors of this severity or higher.
+pub(super) const FATAL_SEVERITY: u8 = 20;
+
+/// Babelfish's number for errors that SQL Server lacks. It is in the range of user-raised errors.
+const BABELFISH_ERROR: u32 = 33_557_097;
 
 pub(super) const LOCK_TIMEOUT_ERROR: u32 = 1222;
 
@@ -99,7 +106,11 @@ impl SqlServerError {
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::Io { .. } | Self::Protocol { .. } | Self::NotYet(_) => ErrorClass::Retry,
-            Self::Server { number, .. } if TRANSIENT_ERRORS.contains(number) => ErrorClass::Retry,
+            Self::Server { number, .. }
+                if CONTENTION_ERRORS.contains(number) || OUTAGE_ERRORS.contains(number) =>
+            {
+                ErrorClass::Retry
+            }
             Self::Token(error) => error.class(),
             Self::Server { .. } | Self::Tls { .. } | Self::Unusable(_) => ErrorClass::Fatal,
         }
@@ -123,29 +134,51 @@ impl SqlServerError {
         }
     }
 
+    fn from_server(operation: &'static str, number: u32, message: &str) -> Self {
+        Self::Server {
+            doing: operation,
+            number,
+            message: redact(number, message),
+            hint: hint(number),
+        }
+    }
+
     /// Converts a Tiberius error.
     pub(super) fn from_client(
         operation: &'static str,
         server: &str,
         error: tiberius::error::Error,
     ) -> Self {
+        let broken = |kind, message: String| Self::Io {
+            server: server.to_owned(),
+            doing: operation,
+            source: io::Error::new(kind, message),
+        };
+
         let server = server.to_owned();
         match error {
-            tiberius::error::Error::Server(error) => Self::Server {
-                doing: operation,
-                number: error.code(),
-                message: redact(error.code(), error.message()),
-                hint: hint(error.code()),
-            },
-            tiberius::error::Error::Io { kind, message } => Self::Io {
-                server,
-                doing: operation,
-                source: io::Error::new(kind, message),
-            },
-            tiberius::error::Error::Tls(reason) => Self::Tls {
-                server,
-                why: reason,
-            },
+            tiberius::error::Error::Server(token) => {
+                let number = token.code();
+                let error = Self::from_server(operation, number, token.message());
+                if token.class() >= FATAL_SEVERITY && error.is_refusal() {
+                    let message = format!("{} (error {number})", redact(number, token.message()));
+                    return broken(io::ErrorKind::ConnectionAborted, message);
+                }
+                error
+            }
+            // The client's text advises a change to its own API.
+            tiberius::error::Error::Io { kind, message } if message.contains("command_timeout") => {
+                let message = "the server did not respond in time; if the statement is only slow, increase database.query.timeout.ms";
+                broken(kind, message.to_owned())
+            }
+            tiberius::error::Error::Io { kind, message } => broken(kind, message),
+            tiberius::error::Error::Tls(why) if is_verification_failure(&why) => {
+                Self::Tls { server, why }
+            }
+            tiberius::error::Error::Tls(why) => broken(
+                io::ErrorKind::ConnectionAborted,
+                format!("the TLS handshake failed: {why}"),
+            ),
             error => Self::Protocol {
                 server,
                 doing: operation,
@@ -155,15 +188,43 @@ impl SqlServerError {
     }
 }
 
-/// Returns the server's message, or a description of it if the message quotes a row's value.
-fn redact(number: u32, message: &str) -> String {
-    let message = match number {
-        244 | 245 | 248 => "Conversion failed for a value in the statement or in a row",
+/// Returns whether the values of one row can cause an error.
+fn is_row_error(number: u32) -> bool {
+    let has_harmless_message = matches!(
+        number,
+        // Conversion
+        210 | 234..=237 | 241 | 242 | 289 | 292..=296 | 298 | 8114 | 8169 | 8170 | 9807..=9820
+        // Arithmetic, and the arguments of functions
+        | 512 | 517 | 535..=537 | 3623 | 8115 | 8134
+        // JSON and XML
+        | 13600..=13629 | 9400..=9499
+        // Constraints and sizes
+        | 511 | 515 | 547 | 550 | 1946 | 8152 | 33504
+        // A trigger has ended the transaction.
+        | 3609 | 3616
+    );
+    has_harmless_message || substitute_message(number).is_some()
+}
+
+/// Returns a description of an error whose own message can quote a row's value.
+fn substitute_message(number: u32) -> Option<&'static str> {
+    Some(match number {
+        244..=248 | 9819 => "Conversion failed for a value in the statement or in a row",
+        220 | 232 => "Arithmetic overflow",
         2628 => "String or binary data would be truncated",
         2601 | 2627 => "A unique index would have a duplicate key",
-        _ => message.trim_end_matches('.'),
-    };
-    message.to_owned()
+        13609 => "JSON text is not properly formatted",
+        13630..=13699 | 6900..=6999 => "A JSON or XML value is not valid",
+        6522 | 6549 | 50_000.. if number != BABELFISH_ERROR => {
+            "A trigger or a function has raised an error"
+        }
+        _ => return None,
+    })
+}
+
+fn redact(number: u32, message: &str) -> String {
+    let message = substitute_message(number).unwrap_or(message);
+    message.trim_end_matches('.').to_owned()
 }
 
 /// Returns a suggested fix for errors whose server message does not include one.
@@ -206,21 +267,18 @@ impl SqlServerError {
             return None;
         };
 
-        let reason = match number {
-            &LOCK_TIMEOUT_ERROR => return Some(RowFailure::Locked),
-            _ if self.class().is_transient() || self.is_login_failure() => return None,
-            _ if STATEMENT_ERRORS.contains(number) => return None,
-            // These name a column or a constraint, or have been redacted.
-            244 | 245 | 248 | 515 | 547 | 2601 | 2627 | 2628 => message,
-            _ => "an expression or a trigger has failed",
-        };
-        Some(RowFailure::Refused(format!("{reason} (error {number})")))
+        if *number == LOCK_TIMEOUT_ERROR {
+            return Some(RowFailure::Locked);
+        }
+        is_row_error(*number).then(|| RowFailure::Refused(format!("{message} (error {number})")))
     }
 }
 
 impl QueryError for SqlServerError {
     fn is_refusal(&self) -> bool {
-        matches!(self, Self::Server { .. }) && self.kind() == DatabaseErrorKind::Other
+        self.number()
+            .is_some_and(|number| !OUTAGE_ERRORS.contains(&number))
+            && !self.is_login_failure()
     }
 
     fn to_row_failure(&self) -> Option<RowFailure> {
@@ -242,16 +300,48 @@ impl From<SqlServerError> for DatabaseError {
 mod tests {
     use super::*;
 
+    fn server_error(number: u32) -> SqlServerError {
+        SqlServerError::from_server("marking rows", number, "The server's text.")
+    }
+
+    #[test]
+    fn other_errors_keep_their_operation_and_text_and_blame_no_row() {
+        for number in [40544, 701, 468, 1047, 208, 297, BABELFISH_ERROR] {
+            let error = server_error(number);
+            assert_eq!(error.row_failure(), None, "{number}");
+            assert!(
+                error
+                    .to_string()
+                    .contains("marking rows: The server's text")
+            );
+            assert!(error.is_refusal());
+        }
+    }
+
+    #[test]
+    fn row_error_keeps_its_text_unless_that_can_quote_a_value() {
+        let kept = [241, 547, 3609, 8114, 8134, 8152].map(|number| (number, true));
+        let replaced = [220, 245, 2627, 13609, 50_000, 51_234].map(|number| (number, false));
+
+        for (number, is_kept) in kept.into_iter().chain(replaced) {
+            let error = server_error(number);
+            for text in [error.to_string(), error.row_failure().unwrap().to_string()] {
+                assert_eq!(text.contains("The server's text"), is_kept, "{text}");
+            }
+        }
+    }
+
+    #[test]
+    fn outage_is_no_refusal() {
+        for number in [596, 40197, 18456] {
+            assert!(!server_error(number).is_refusal(), "{number}");
+        }
+    }
+
     #[test]
     fn errors_are_classified_by_number() {
-        let server_error = |number| SqlServerError::Server {
-            doing: "reading",
-            number,
-            message: String::new(),
-            hint: hint(number),
-        };
         for number in [
-            1205, 1222, 4060, 40613, 40197, 40501, 10928, 10936, 596, 3906, 954,
+            1205, 1222, 4060, 40613, 40197, 40501, 10928, 10936, 596, 3906, 954, 701, 40544,
         ] {
             assert_eq!(server_error(number).class(), ErrorClass::Retry, "{number}");
         }

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use secrecy::SecretString;
 
-use crate::model::{Renewal, TableSelection};
+use crate::model::finding::Finding;
+use crate::model::{Renewal, TableSelection, advice};
 use crate::token::Tokens;
 
 /// Connection and table selection options for SQL Server or Azure SQL.
@@ -39,6 +40,25 @@ pub struct SqlServerOptions {
     pub application_name: String,
     /// The selection of outbox tables (`table.include.list`, `table.exclude.list`, etc.).
     pub tables: TableSelection,
+}
+
+impl SqlServerOptions {
+    /// Reports a connection that is not encrypted, or whose server is not verified.
+    pub(super) fn check_tls(&self) -> Option<Finding> {
+        if self.encryption == Encryption::Optional {
+            return Some(Finding::warning(
+                "Only the login to SQL Server is encrypted, unless the server requires more.",
+                advice("unless the network is trusted, set driver.encrypt=true"),
+            ));
+        }
+
+        (self.trust == ServerTrust::Any).then(|| {
+            Finding::warning(
+                "The certificate of SQL Server is not verified, so another server could pose as it.",
+                advice("unless the network is trusted, remove trustServerCertificate, and name any private CA in driver.trustStore"),
+            )
+        })
+    }
 }
 
 /// Credentials for SQL Server.

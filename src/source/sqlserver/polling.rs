@@ -97,6 +97,7 @@ impl Database {
     ) -> Result<Inspection> {
         let outboxes = self.outboxes(selection).await?;
         let mut findings = unmatched_entries(&outboxes.tables, &outboxes.unmatched, self.name());
+        findings.extend(self.options.check_tls());
         findings.extend(self.check_policy_visibility().await?);
 
         let settings = PollSettings {

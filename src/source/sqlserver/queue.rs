@@ -71,7 +71,7 @@ pub struct Database {
     /// The session for all statements. It also holds this instance's locks, so an instance that has
     /// lost them cannot mark rows.
     session: Session,
-    options: SqlServerOptions,
+    pub(super) options: SqlServerOptions,
     registrations: Mutex<Registrations>,
     liveness: Mutex<Liveness>,
     refused_seeks: RefusedSeeks,

@@ -67,6 +67,8 @@ async fn event_is_delivered_to_topic_and_partitioned_session_queue() {
         let mut setup = Setup::new(&database);
         bus.configure_sink(&mut setup);
         if let Some(fixed_entity) = fixed_entity {
+            // Emulators answer a token like this.
+            bus.inject_fault("accept-cbs-with-200", 1_000_000, 0).await;
             setup.set("outboxd.servicebus.entity", fixed_entity);
             setup.set(
                 "key.converter",

@@ -1,10 +1,17 @@
 //! Connections across redirects and failovers.
 
-use outboxd::source::sqlserver::{Database, ServerTrust, SqlServerError};
+use std::time::Duration;
+
+use outboxd::model::ErrorClass;
+use outboxd::source::sqlserver::{Database, Encryption, ServerTrust, SqlServerError};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpListener;
 
 use super::cdc::CdcFixture;
 use super::server::{connection_string, options};
-use crate::sqlserver_mock::{DATABASE, FaultKind, MockSqlServer, READ_ONLY, SESSION_KILLED};
+use crate::sqlserver_mock::{
+    DATABASE, FaultKind, MockSqlServer, READ_ONLY, SESSION_KILLED, SEVERE_ERROR,
+};
 use crate::support::java_stores::{STORE_PASSWORD, trust_store};
 use crate::support::services::scratch_dir;
 use crate::support::{eventually, topic};
@@ -78,7 +85,11 @@ async fn killed_session_and_read_only_database_are_retried() {
         fixture.setup.set("outboxd.on.fatal", "exit");
         let mut outboxd = fixture.setup.spawn();
         outboxd.wait_for_ready_status(200).await;
-        for (statement, error) in [(read, SESSION_KILLED), (write, READ_ONLY)] {
+        for (statement, error) in [
+            (read, SESSION_KILLED),
+            (read, SEVERE_ERROR),
+            (write, READ_ONLY),
+        ] {
             fixture
                 .mock
                 .inject_fault(statement, FaultKind::Error(error));
@@ -102,6 +113,10 @@ async fn killed_session_and_read_only_database_are_retried() {
         ids.retain(|id| seen.insert(id.clone()));
         assert_eq!(ids, fixture.written);
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
+
+        // The unverified certificate is reported once, and not for each connection.
+        let log = outboxd.log();
+        assert_eq!(log.matches(" certificate ").count(), 1, "{log}");
         fixture.mock.assert_no_unknown_statements();
     }
 }
@@ -141,4 +156,53 @@ async fn java_trust_store_verifies_the_server_and_is_reread() {
 
     std::fs::rename(renewed, store).unwrap();
     Database::connect(&options).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_that_breaks_during_tls_is_retried() {
+    /// A response to PRELOGIN that has only the option to encrypt.
+    const ENCRYPT: [u8; 15] = [4, 1, 0, 15, 0, 0, 1, 0, 1, 0, 6, 0, 1, 0xff, 1];
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let mut options = options(
+        &format!("Server=127.0.0.1,{port};User ID=relay;Password=secret"),
+        DATABASE,
+    );
+
+    for encryption in [Encryption::Mandatory, Encryption::Strict] {
+        options.encryption = encryption;
+        let server = async {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            if encryption == Encryption::Mandatory {
+                let length = socket.read_u32().await.unwrap() & 0xffff;
+                socket
+                    .read_exact(&mut vec![0; length as usize - 4])
+                    .await
+                    .unwrap();
+                socket.write_all(&ENCRYPT).await.unwrap();
+            }
+            // Closing a socket with unread data resets the connection.
+            socket.read_u8().await.unwrap();
+        };
+
+        let (result, ()) = tokio::join!(Database::connect(&options), server);
+        let error = result.err().expect("an error");
+        assert_eq!(error.class(), ErrorClass::Retry, "{error}");
+        assert!(format!("{error:?}").contains("TLS handshake"), "{error:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn query_timeout_names_its_option() {
+    let mock = MockSqlServer::start(Vec::new());
+    mock.state().is_silent = true;
+    let mut options = options(&connection_string(&mock), DATABASE);
+    options.command_timeout = Duration::from_millis(50);
+
+    let error = Database::connect(&options).await.err().expect("an error");
+    assert_eq!(error.class(), ErrorClass::Retry);
+    assert!(
+        format!("{error:?}").contains("database.query.timeout.ms"),
+        "{error:?}"
+    );
 }

@@ -10,7 +10,7 @@ const SELECT_POSITIONS: &str =
 const SELECT_WITH_RECORD: &str = "SELECT connector, table_id, commit_lsn FROM [dbo].[outboxd_position] WITH (TABLOCK) WHERE connector = @P1 OR connector LIKE @P2 + N'%' ORDER BY table_id";
 const INSERT_POSITION: &str = "INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (@P1, @P2, CONVERT(binary(10), @P3, 1))";
 const UPDATE_POSITION: &str = "UPDATE [dbo].[outboxd_position] SET commit_lsn = CONVERT(binary(10), @P3, 1), stored_at = SYSUTCDATETIME(), committed_at = (SELECT TOP (1) DATEADD(minute, DATEDIFF(minute, GETDATE(), GETUTCDATE()), tran_end_time) FROM cdc.lsn_time_mapping WHERE start_lsn <= CONVERT(binary(10), @P3, 1) ORDER BY start_lsn DESC) WHERE connector = @P1 AND commit_lsn = CONVERT(binary(10), @P2, 1); SELECT @@ROWCOUNT";
-const WRITE_RECORD: &str = "UPDATE [dbo].[outboxd_position] WITH (TABLOCKX) SET connector = @key + SUBSTRING(@text, table_id * 160 + 1, 160), stored_at = SYSUTCDATETIME() WHERE connector LIKE @key + N'%'; DECLARE @n int = @@ROWCOUNT; WHILE @n * 160 <= LEN(@text) BEGIN INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (@key + SUBSTRING(@text, @n * 160 + 1, 160), @n, 0x00); SET @n = @n + 1; END";
+const WRITE_RECORD: &str = "UPDATE [dbo].[outboxd_position] WITH (TABLOCKX) SET connector = @key + SUBSTRING(@text, CAST(table_id AS bigint) * 160 + 1, 160), stored_at = SYSUTCDATETIME() WHERE connector LIKE @key + N'%'; DECLARE @n int = @@ROWCOUNT; WHILE @n * 160 <= LEN(@text) BEGIN INSERT INTO [dbo].[outboxd_position] (connector, table_id, commit_lsn) VALUES (@key + SUBSTRING(@text, @n * 160 + 1, 160), @n, 0x00); SET @n = @n + 1; END";
 const PIECE_LENGTH: usize = 160;
 
 #[derive(Clone, Copy)]

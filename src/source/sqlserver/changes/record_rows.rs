@@ -52,10 +52,11 @@ fn record_key(connector: &str, record: &str) -> String {
 }
 
 /// Returns the statements that write a record. `key` and `text` are the names of parameters.
+/// Other rows have an object ID in `table_id`, and a plan may multiply it before it filters them.
 fn write_sql(table: &TableName, key: &str, text: &str) -> String {
     let table = quoted(table);
     format!(
-        "UPDATE {table} WITH (TABLOCKX) SET connector = {key} + SUBSTRING({text}, table_id * {PIECE_LENGTH} + 1, {PIECE_LENGTH}), stored_at = SYSUTCDATETIME() WHERE connector LIKE {key} + N'%'; \
+        "UPDATE {table} WITH (TABLOCKX) SET connector = {key} + SUBSTRING({text}, CAST(table_id AS bigint) * {PIECE_LENGTH} + 1, {PIECE_LENGTH}), stored_at = SYSUTCDATETIME() WHERE connector LIKE {key} + N'%'; \
          DECLARE @n int = @@ROWCOUNT; \
          WHILE @n * {PIECE_LENGTH} <= LEN({text}) BEGIN \
          INSERT INTO {table} (connector, table_id, commit_lsn) VALUES ({key} + SUBSTRING({text}, @n * {PIECE_LENGTH} + 1, {PIECE_LENGTH}), @n, 0x00); \

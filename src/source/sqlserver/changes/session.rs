@@ -206,6 +206,10 @@ impl ChangeSession for ChangeTableSession {
         Ok((!first.lsn.is_none()).then(|| SourcePosition::new(first)))
     }
 
+    fn warnings(&self) -> Vec<Finding> {
+        Vec::from_iter(self.source.options.check_tls())
+    }
+
     async fn check_environment(&self) -> Result<Vec<Finding>> {
         self.check_source_tables().await
     }

@@ -13,6 +13,7 @@ use crate::source::peer::enable_dead_peer_detection;
 use crate::source::sqlserver::{
     ApplicationIntent, Encryption, ServerTrust, SqlServerError, SqlServerLogin, SqlServerOptions,
 };
+use crate::tls::is_verification_failure;
 
 const CONNECTING: &str = "connecting";
 /// Maximum number of redirects. The Azure SQL gateway redirects clients to the database's node.
@@ -104,7 +105,10 @@ async fn follow_redirects(
                 };
             }
             // The node may have the gateway's certificate instead.
-            Err(tiberius::error::Error::Tls(_)) if target.certificate_name != *configured_name => {
+            Err(tiberius::error::Error::Tls(reason))
+                if is_verification_failure(&reason)
+                    && target.certificate_name != *configured_name =>
+            {
                 target.certificate_name.clone_from(configured_name);
             }
             Err(error) => {
@@ -201,7 +205,8 @@ fn build_config(
     }
     // A string with an unpaired surrogate must not block other rows.
     config.lossy_utf16_decoding(true);
-    config.handshake_timeout(Some(options.connect_timeout));
+    // `open` limits the whole attempt.
+    config.handshake_timeout(None);
     config.command_timeout(Some(options.command_timeout).filter(|limit| *limit > Duration::ZERO));
     config
 }
