@@ -121,10 +121,10 @@ impl ChangeTableStatus {
             instances: status.instances,
             position: status.position,
             captured: status.captured,
-            pending: status.pending,
-            lag: status.lag,
+            pending: status.pending.unwrap_or_default(),
+            lag: status.lag.unwrap_or_default(),
             retention: status.retention,
-            is_read: status.is_read,
+            is_read: status.is_read.unwrap_or_default(),
             problems: convert(status.problems),
         })
     }

@@ -65,3 +65,12 @@ pub(super) fn causes_of<'f>(findings: impl IntoIterator<Item = &'f Finding>) -> 
     let errors = errors.filter_map(PreflightError::from_findings);
     errors.map(|error| error.cause()).collect()
 }
+
+/// Says who reads a change log.
+pub(super) fn describe_reader(is_claimed: Option<bool>) -> &'static str {
+    match is_claimed {
+        Some(true) => "an outboxd instance",
+        Some(false) => "none",
+        None => "unknown",
+    }
+}

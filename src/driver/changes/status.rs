@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{ChangeDatabase, LogDetails};
 use crate::config::Settings;
 use crate::driver::CommandError;
-use crate::driver::status::{SourceBacklog, Summary, causes_of};
+use crate::driver::status::{SourceBacklog, Summary, causes_of, describe_reader};
 use crate::model::finding::{Finding, Severity};
 use crate::model::quantity;
 use crate::relay::GapList;
@@ -18,7 +18,7 @@ use crate::relay::changes::ChangeStatus;
 #[derive(Serialize)]
 struct LogStatus {
     /// Whether an outboxd instance is reading the log.
-    active: bool,
+    active: Option<bool>,
     /// All events up to this position have been delivered.
     confirmed_position: Option<String>,
     pending_events: Option<u64>,
@@ -63,11 +63,7 @@ fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, Comm
         problems: state.problems.iter().map(Finding::to_string).collect(),
         details: details.fields.into_iter().collect(),
     };
-    let reader = if status.active {
-        "an outboxd instance"
-    } else {
-        "none"
-    };
+    let reader = describe_reader(status.active);
     let delivered = match &status.confirmed_position {
         Some(_) if status.snapshot_pending => "an unfinished snapshot".to_owned(),
         Some(position) => format!("up to {position}"),
@@ -92,8 +88,8 @@ fn to_summary(state: &ChangeStatus, details: LogDetails) -> Result<Summary, Comm
     let is_healthy = state.problems.iter().all(|it| it.severity < Severity::Wait);
     let backlog = SourceBacklog {
         oldest: state.oldest,
-        has_reader: Some(state.is_claimed),
-        is_in_snapshot: state.is_claimed && state.is_snapshot_due,
+        has_reader: state.is_claimed,
+        is_in_snapshot: state.is_claimed == Some(true) && state.is_snapshot_due,
     };
     Summary::new(
         &status,
@@ -116,7 +112,7 @@ mod tests {
             pending: None,
             oldest: OldestEvent::Unknown,
             is_snapshot_due: false,
-            is_claimed: false,
+            is_claimed: Some(false),
             problems: vec![Finding::error(
                 "Changes were removed.",
                 advice("replay them"),

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::config::SqlServerSettings;
 use crate::driver::CommandError;
-use crate::driver::status::{SourceBacklog, Summary, causes_of};
+use crate::driver::status::{SourceBacklog, Summary, causes_of, describe_reader};
 use crate::model::finding::Finding;
 use crate::model::{Cause, OldestEvent, quantity};
 use crate::relay::Failure;
@@ -18,17 +18,17 @@ use crate::source::sqlserver::ChangeLog;
 struct ChangesStatus {
     change_tables: Vec<ChangeTable>,
     /// Whether an outboxd instance is reading the change tables.
-    active: bool,
+    active: Option<bool>,
     /// All events up to this commit have been delivered.
     confirmed_lsn: Option<String>,
     /// The newest commit that SQL Server's capture job has seen.
     captured_lsn: Option<String>,
     captured_seconds_ago: Option<i64>,
-    pending_events: u64,
+    pending_events: Option<u64>,
     /// Whether `pending_events` is only a lower bound.
     pending_events_more: bool,
     /// Time between the oldest undelivered commit and the newest captured commit.
-    lag_seconds: u64,
+    lag_seconds: Option<u64>,
     /// Retention period of the CDC cleanup job.
     retention_seconds: Option<u64>,
     /// Problems found while inspecting the change tables.
@@ -53,7 +53,7 @@ pub(super) async fn summarize(config: &SqlServerSettings) -> Result<Summary, Com
     let verdict = (status.causes.is_empty(), status.causes.clone());
     let backlog = SourceBacklog {
         oldest: status.oldest,
-        has_reader: Some(status.active),
+        has_reader: status.active,
         is_in_snapshot: false,
     };
     Summary::new(&status, status.to_text(), verdict, backlog, None)
@@ -73,7 +73,7 @@ async fn fetch_status(config: &SqlServerSettings) -> Result<ChangesStatus, Failu
         captured_lsn: state.captured.map(|item| item.position.to_string()),
         captured_seconds_ago: state.captured.map(|item| item.age),
         pending_events: state.pending,
-        pending_events_more: state.pending >= ChangeLog::MAX_COUNT,
+        pending_events_more: state.pending >= Some(ChangeLog::MAX_COUNT),
         lag_seconds: state.lag,
         oldest: state.oldest,
         retention_seconds: state.retention,
@@ -92,10 +92,7 @@ impl ChangesStatus {
             )
         });
         let mut lines: Vec<String> = tables.collect();
-        lines.push(match self.active {
-            true => "read by         an outboxd instance".to_owned(),
-            false => "read by         none".to_owned(),
-        });
+        lines.push(format!("read by         {}", describe_reader(self.active)));
         lines.push(match (&self.captured_lsn, self.captured_seconds_ago) {
             (Some(lsn), Some(age)) => {
                 format!("captured        up to {lsn}, committed {age} s ago")
@@ -111,14 +108,17 @@ impl ChangesStatus {
             false => "",
         };
         let age_suffix = match self.oldest.delay() {
-            Some(age) if self.pending_events > 0 => {
+            Some(age) if self.pending_events != Some(0) => {
                 format!(", oldest is {} s old", age.as_secs())
             }
             _ => String::new(),
         };
         lines.push(format!(
             "pending         {}{lower_bound_suffix}{age_suffix}",
-            quantity(self.pending_events, "event", "events")
+            self.pending_events
+                .map_or("unknown".to_owned(), |count| quantity(
+                    count, "event", "events"
+                ))
         ));
         if let Some(seconds) = self.retention_seconds {
             lines.push(format!("retention       {} h", seconds / 3600));

@@ -15,6 +15,7 @@ use super::skip::ChangeSkip;
 use super::watch::CaptureMonitor;
 use super::writer::StateWriter;
 use crate::model::Problem;
+use crate::model::finding::Severity;
 use crate::relay::delivery::{DeliveryHealth, DeliveryOutcome, Producer};
 use crate::relay::error::Failure;
 use crate::relay::gaps::changes::ChangeLedger;
@@ -193,6 +194,12 @@ fn log_start(session: &dyn ChangeSession, preflight: &ChangePreflight<'_>, start
         session.describe(),
         config.sink,
     );
+
+    for finding in &preflight.findings {
+        if finding.severity == Severity::Unknown {
+            tracing::info!("{finding}.");
+        }
+    }
 
     let placeholders = preflight.planner.check_placeholders(&preflight.tables);
     for finding in placeholders.iter().chain(&session.warnings()) {

@@ -8,6 +8,7 @@ use crate::model::advice;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::changes::ChangeConfig;
 use crate::relay::error::{Failure, PreflightError};
+use crate::source::advisory::advise;
 use crate::source::changes::{ChangeSession, ChangeSource, LogGap, SourcePosition};
 use crate::source::table::Table;
 
@@ -16,7 +17,7 @@ pub(in crate::relay) struct ChangePreflight<'c> {
     pub(in crate::relay) planner: ChangePlanner<'c>,
     pub(super) tables: Vec<Table>,
     /// Whether the server keeps no log at all.
-    pub(super) is_disabled: bool,
+    pub(in crate::relay) is_disabled: bool,
     /// See [`Inspection::bypass`](crate::source::changes::Inspection::bypass).
     pub(super) bypass: Option<String>,
     pub(in crate::relay) findings: Vec<Finding>,
@@ -178,10 +179,11 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
     let (settings, source) = (config.settings(), config.change_source());
     let check = async {
         let mut session = source.connect().await?;
-        let missing_privileges = session.check_privileges().await?;
-        if !missing_privileges.is_empty() {
-            return Ok(missing_privileges);
+        let mut results = advise("the user's privileges", session.check_privileges().await)?;
+        if results.iter().any(Finding::is_failure) {
+            return Ok(results);
         }
+
         let mut preflight = ChangePreflight::inspect(settings, &*source, &mut *session, "").await?;
         let mut positions = Positions::for_command(settings, &*source);
         let store_findings = match preflight
@@ -193,10 +195,13 @@ pub(crate) async fn check_changes(config: &dyn ChangeConfig) -> Vec<Finding> {
             Err(error) => return Err(error),
         };
         preflight.report_gap();
-        let mut results = preflight.findings;
+        results.extend(preflight.findings);
         results.extend(session.warnings());
         results.extend(store_findings);
-        results.extend(session.check_environment().await?);
+        results.extend(advise(
+            "the server's settings",
+            session.check_environment().await,
+        )?);
         if results.iter().all(|item| item.severity < Severity::Wait) {
             results.insert(0, Finding::ok(session.summary()));
         }

@@ -9,6 +9,7 @@ use crate::clock;
 use crate::model::OldestEvent;
 use crate::model::finding::{Finding, Severity};
 use crate::relay::error::Failure;
+use crate::source::advisory::Advisory;
 use crate::source::changes::{Change, ChangeSession, PendingCount, SourcePosition};
 
 /// The time for which the log is searched for its first pending event.
@@ -23,8 +24,8 @@ pub(crate) struct ChangeStatus {
     pub(crate) oldest: OldestEvent,
     /// Whether the rows in the tables are still to be sent. `pending` does not count them.
     pub(crate) is_snapshot_due: bool,
-    /// Whether an instance is the connector's reader.
-    pub(crate) is_claimed: bool,
+    /// Whether an instance is the connector's reader, if the server tells.
+    pub(crate) is_claimed: Option<bool>,
     /// The findings that affect delivery.
     pub(crate) problems: Vec<Finding>,
 }
@@ -41,11 +42,19 @@ impl ChangeStatus {
         session: &mut dyn ChangeSession,
         mut preflight: ChangePreflight<'_>,
     ) -> Result<Self, Failure> {
-        let is_claimed = session.is_claimed().await?;
+        let is_claimed = session.is_claimed().await;
+        let is_claimed =
+            is_claimed.or_unknown("whether an instance is reading", &mut preflight.findings)?;
+
         let is_snapshot_due = preflight.is_snapshot_due();
         let start = preflight.log_start().filter(|_| preflight.gap.is_none());
         let pending = match &start {
-            Some(start) => session.count_pending(start).await?,
+            Some(start) => {
+                let count = session.count_pending(start).await;
+                let count =
+                    count.or_unknown("the number of pending events", &mut preflight.findings)?;
+                count.unwrap_or_default()
+            }
             None => PendingCount::default(),
         };
 

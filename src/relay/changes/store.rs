@@ -18,6 +18,7 @@ use crate::relay::state::topic::{
     TopicRequest, missing_topic, open_topic, read_former, source_partition,
 };
 use crate::sink::{OffsetTopic, TransactionSetupError};
+use crate::source::advisory::advise;
 use crate::source::changes::{ChangeSession, ChangeSource, IDLE_STORE_INTERVAL, SourcePosition};
 
 /// The start of the names of the fields that Debezium does not write.
@@ -308,7 +309,10 @@ impl<'c> Positions<'c> {
         session: &mut dyn ChangeSession,
     ) -> Result<Vec<Finding>, Failure> {
         Ok(match (session.position_store(), &self.topic) {
-            (Some(store), _) => Vec::from_iter(store.check_writable().await?),
+            (Some(store), _) => advise(
+                "the privileges on the position table",
+                store.check_writable().await,
+            )?,
             (None, Some(topic)) if !self.is_delivering => topic.check().await,
             (None, _) => Vec::new(),
         })

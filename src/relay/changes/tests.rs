@@ -250,7 +250,7 @@ async fn inspection_commands_see_the_pending_events_and_store_nothing() {
     let status = ChangeStatus::read(&connector).await.unwrap();
     assert_eq!(
         (status.position, status.is_claimed),
-        (Some(position(1)), false)
+        (Some(position(1)), Some(false))
     );
 }
 

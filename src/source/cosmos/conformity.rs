@@ -3,6 +3,9 @@
 //! Documents have no schema, so a wrong name or type only makes queries return nothing. A defect of
 //! the newest event is an error, because the application presumably writes all events like that.
 //! That of an older one is a warning.
+//!
+//! The sample of events protects data: with a misspelt name, events would be sent without their
+//! payload, and marked. The other searches find documents that stay untouched, so they are advisory.
 
 mod report;
 
@@ -12,12 +15,13 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 
 use super::mapping::MODIFIED_AT;
-use super::sample::SampleEnd;
+use super::sample::{Sample, SampleEnd};
 use super::spelling::{self, find_similar};
 use super::timestamp::parse_timestamp;
 use super::{CosmosError, Database, NameMismatch, SpellingCheck, insertion_number};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{PropertyPath, scale_interval};
+use crate::source::advisory::Advisory;
 use crate::source::poll::StrandedRows;
 
 const SAMPLE: (SampleEnd, usize) = (SampleEnd::Newest, 100);
@@ -90,6 +94,8 @@ struct Survey {
     is_inconclusive: bool,
     /// Whether the container has no events, but records of NServiceBus.
     has_nservicebus_records: bool,
+    /// The searches that the server has refused.
+    refusals: Vec<Finding>,
 }
 
 impl Database {
@@ -139,15 +145,24 @@ impl Database {
         };
         let survey = match self.survey().await {
             // Delivery reports the error if it is affected too.
-            Err(error) if last.is_some() => {
+            Err(error) if last.is_some() && error.class().is_transient() => {
                 tracing::debug!("The documents could not be sampled: {error}.");
                 return Ok(version);
             }
             result => result?,
         };
-        let findings = survey.report(self);
+
+        let mut findings = survey.report(self);
         let is_new = |it: &Finding| it.severity > Severity::Ok && !known.contains(it);
-        let version = version + u64::from(findings.iter().any(is_new));
+        // The text of a refusal differs each time, by its activity ID.
+        let known_refusals = known
+            .iter()
+            .filter(|finding| finding.severity == Severity::Unknown);
+        let has_news =
+            findings.iter().any(is_new) || survey.refusals.len() > known_refusals.count();
+        let version = version + u64::from(has_news);
+        findings.extend(survey.refusals);
+
         let has_seen_event =
             !survey.observations.is_empty() || last.as_ref().is_some_and(|it| it.has_seen_event);
         let interval = match has_seen_event {
@@ -173,49 +188,75 @@ impl Database {
 
     async fn survey(&self) -> Result<Survey, CosmosError> {
         let mapping = self.outbox().mapping();
-        // Delivered events can outnumber the stranded ones by any factor.
-        let conditions = [
-            (mapping.events.sql(), false),
-            (mapping.stranded_sql(), true),
-        ];
-        let status = mapping.status_property();
+        let observe = |document: Value| self.observe(&document);
+        let events = self
+            .container()
+            .sample(&mapping.events.sql(), SAMPLE, observe)
+            .await?;
         let mut survey = Survey {
-            observations: Vec::new(),
-            stranded: StrandedRows::by_column(status.map(PropertyPath::as_str)),
-            is_inconclusive: false,
+            observations: events.items,
+            stranded: StrandedRows::unknown(),
+            is_inconclusive: events.is_inconclusive,
             has_nservicebus_records: false,
+            refusals: Vec::new(),
         };
-        for (condition, is_stranded) in conditions.into_iter().chain(
-            spelling::resemblance_sql(mapping)
-                .into_iter()
-                .map(|sql| (sql, false)),
-        ) {
-            let sample = self.container().sample(&condition, SAMPLE, |document| {
-                if is_stranded && !mapping.is_set_aside(&document) {
-                    let state = status
-                        .and_then(|it| it.find(&document))
-                        .filter(|it| !it.is_null());
-                    let state =
-                        state.map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned));
-                    survey.stranded.add(state.as_deref(), 1);
-                }
-                self.observe(&document)
-            });
-            let sample = sample.await?;
-            survey.observations.extend(sample.items);
-            survey.stranded.is_partial |= is_stranded && sample.has_more;
-            survey.is_inconclusive |= sample.is_inconclusive;
+
+        // Delivered events can outnumber the stranded ones by any factor.
+        let stranded = self.sample_stranded(&mut survey.stranded).await;
+        survey.add(
+            "for events that are neither pending nor delivered",
+            stranded,
+        )?;
+
+        if let Some(condition) = spelling::resemblance_sql(mapping) {
+            let similar = self.container().sample(&condition, SAMPLE, observe).await;
+            survey.add("for events with misspelt properties", similar)?;
         }
+
         if survey.observations.is_empty() {
             let has_records = &mut survey.has_nservicebus_records;
-            let sample = self.container().sample("true", SAMPLE, |document| {
-                *has_records |= is_nservicebus(&document);
-                self.observe(&document)
-            });
-            survey.observations = sample.await?.items;
+            let others = self
+                .container()
+                .sample("true", SAMPLE, |document| {
+                    *has_records |= is_nservicebus(&document);
+                    self.observe(&document)
+                })
+                .await;
+            survey.add("the documents that are not events", others)?;
         }
+
         survey.observations.sort_by_key(|it| it.position);
         Ok(survey)
+    }
+
+    /// Samples the stranded events. If that succeeds, `result` has their counts by state.
+    async fn sample_stranded(
+        &self,
+        result: &mut StrandedRows,
+    ) -> Result<Sample<Observation>, CosmosError> {
+        let mapping = self.outbox().mapping();
+        let status = mapping.status_property();
+        let mut stranded = StrandedRows::by_column(status.map(PropertyPath::as_str));
+
+        let count = |document: Value| {
+            if !mapping.is_set_aside(&document) {
+                let state = status
+                    .and_then(|it| it.find(&document))
+                    .filter(|it| !it.is_null());
+                let state =
+                    state.map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned));
+                stranded.add(state.as_deref(), 1);
+            }
+            self.observe(&document)
+        };
+        let sample = self
+            .container()
+            .sample(&mapping.stranded_sql(), SAMPLE, count)
+            .await?;
+
+        stranded.is_partial |= sample.has_more;
+        *result = stranded;
+        Ok(sample)
     }
 
     fn observe(&self, document: &Value) -> Option<Observation> {
@@ -257,6 +298,19 @@ impl Database {
 }
 
 impl Survey {
+    /// Adds the result of an advisory search.
+    fn add(
+        &mut self,
+        subject: &str,
+        sample: Result<Sample<Observation>, CosmosError>,
+    ) -> Result<(), CosmosError> {
+        if let Some(sample) = sample.or_unknown(subject, &mut self.refusals)? {
+            self.observations.extend(sample.items);
+            self.is_inconclusive |= sample.is_inconclusive;
+        }
+        Ok(())
+    }
+
     /// Returns the mismatches that keep the connector from starting.
     fn mismatches(&self) -> Vec<NameMismatch> {
         let all = &self.observations;

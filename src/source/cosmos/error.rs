@@ -1,7 +1,8 @@
 //! Cosmos DB errors and their classification.
 
 use crate::model::ErrorClass;
-use crate::source::{DatabaseError, DatabaseErrorKind};
+use crate::source::advisory::QueryError;
+use crate::source::{DatabaseError, DatabaseErrorKind, RowFailure};
 use crate::token::TokenError;
 
 /// A Cosmos DB error. Never contains an account key or document content.
@@ -106,9 +107,27 @@ impl CosmosError {
     }
 }
 
+impl QueryError for CosmosError {
+    /// Status 500 has been retried by now, so it is the answer to this query.
+    fn is_refusal(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused { .. } | Self::Forbidden { .. } | Self::Unavailable { status: 500, .. }
+        )
+    }
+
+    /// A query that does not fit a document is undefined for it, instead of failing.
+    fn to_row_failure(&self) -> Option<RowFailure> {
+        None
+    }
+}
+
 impl From<CosmosError> for DatabaseError {
     fn from(error: CosmosError) -> Self {
         let kind = error.kind();
-        Self::new(error.class(), error).with_kind(kind)
+        let is_refusal = error.is_refusal();
+        Self::new(error.class(), error)
+            .with_kind(kind)
+            .with_refusal(is_refusal)
     }
 }

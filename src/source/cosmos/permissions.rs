@@ -41,7 +41,7 @@ impl Database {
                     "use a read-write account key, or give the identity the Cosmos DB Built-in Data Contributor role on the container",
                 ),
             ),
-            error => Finding::warning(
+            error => Finding::unknown(
                 format!("It is unknown whether the credentials can {action}: {error}."),
                 advice("fix the cause, and run outboxd check again"),
             ),

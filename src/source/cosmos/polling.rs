@@ -112,8 +112,11 @@ fn to_write_error(error: CosmosError) -> DatabaseError {
         }
         CosmosError::Refused {
             status: status @ (400 | 409),
+            said,
             ..
-        } => Some(format!("the server refuses the patch (status {status})")),
+        } => Some(format!(
+            "the server refuses the patch (status {status}): {said}"
+        )),
         _ => None,
     };
     DatabaseError::from(error).with_row_failure(row_failure.map(RowFailure::Refused))
@@ -258,6 +261,10 @@ impl PollSession for Session {
     }
 
     async fn backlog(&self, _: &TableMapping) -> Result<Backlog> {
+        // A refused renewal must not pass for a refused count.
+        let lease = self.database.lease().check_not_lost().await;
+        lease.map_err(|error| DatabaseError::from(error).with_refusal(false))?;
+
         Ok(self.database.backlog().await?)
     }
 

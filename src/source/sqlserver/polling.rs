@@ -13,6 +13,7 @@ use super::{
 };
 use crate::model::finding::Finding;
 use crate::model::{ConnectorIdentity, ErrorClass, MappingOptions, RelationId, TableSelection};
+use crate::source::advisory::{Advisory, advise};
 use crate::source::poll::findings::{check_next_rows, still_pending, unmatched_entries};
 use crate::source::poll::interface::{EventPlanner, Inspection, PollSession, PollSource};
 use crate::source::poll::{
@@ -22,7 +23,7 @@ use crate::source::poll::{
 };
 use crate::source::sql::backlog::count_rejected;
 use crate::source::sql::{
-    ColumnDefault, FixSyntax, Inspector, Mapping, PollSettings, SqlDatabase, TableReport,
+    ColumnDefault, FixSyntax, Inspector, Mapping, PollSettings, SqlDatabase, TableReport, Wakeup,
     dead_rows, inspect, newest_rows, rehearse,
 };
 use crate::source::table::{OutboxFacts, RowCondition, Table, TableReader};
@@ -148,9 +149,27 @@ impl Inspector for Database {
         table: &mut TableMapping,
         _: PollSettings<'_>,
     ) -> Result<TableReport, SqlServerError> {
-        let zones = self.check_zones(table).await?;
-        let details = self.report_table(table).await?;
-        Ok(findings::report(table, details, zones))
+        let mut report = TableReport {
+            zones: self.check_zones(table).await?,
+            invalid_sql: Vec::new(),
+            missing_indexes: Vec::new(),
+            access: Vec::new(),
+            is_ordered_by_application: false,
+            wakeup: Wakeup::Polling(""),
+            others: Vec::new(),
+        };
+
+        let details = self.report_table(table).await;
+        let subject = format!("the privileges and indexes of table {}", table.name());
+        let details = details.or_unknown(subject, &mut report.access)?;
+        if let Some(details) = &details {
+            findings::add_details(&mut report, table, details);
+        }
+
+        if details.is_none_or(|details| details.may_select) {
+            report.invalid_sql = self.check_sql(table).await?;
+        }
+        Ok(report)
     }
 }
 
@@ -336,8 +355,9 @@ impl PollSession for Session {
     }
 
     async fn check_table(&self, table: &TableMapping) -> Result<Vec<Finding>> {
-        let locking = self.database.locking(table.name()).await?;
-        let mut results = vec![findings::report_locking(table.name(), locking)];
+        let locking = self.database.locking(table.name()).await;
+        let locking = locking.map(|locking| [findings::report_locking(table.name(), locking)]);
+        let mut results = advise(format!("the locking of table {}", table.name()), locking)?;
         results.extend(check_next_rows(self, table).await);
         Ok(results)
     }

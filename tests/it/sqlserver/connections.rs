@@ -114,9 +114,10 @@ async fn killed_session_and_read_only_database_are_retried() {
         assert_eq!(ids, fixture.written);
         assert_eq!(outboxd.stop().await, 0, "{}", outboxd.log());
 
-        // The unverified certificate is reported once, and not for each connection.
+        // The unverified certificate is reported by outboxd, and not by the client for each connection.
         let log = outboxd.log();
-        assert_eq!(log.matches(" certificate ").count(), 1, "{log}");
+        assert!(log.contains("is not verified"), "{log}");
+        assert!(!log.contains("without validation"), "{log}");
         fixture.mock.assert_no_unknown_statements();
     }
 }

@@ -345,7 +345,7 @@ impl<'c> ChangeRelay<'c> {
 /// Logs the findings that do not end the attempt.
 fn log_warnings(findings: &[Finding]) {
     for finding in findings {
-        if finding.severity < Severity::Wait {
+        if matches!(finding.severity, Severity::Ok | Severity::Warning) {
             tracing::warn!("{finding}.");
         }
     }

@@ -4,6 +4,7 @@ use std::error::Error;
 
 use crate::model::finding::Finding;
 use crate::model::{ErrorChain, ErrorClass, advice};
+use crate::source::advisory::{Advisory, advise};
 use crate::source::cosmos::{CosmosError, Database};
 use crate::source::poll::Polling;
 
@@ -30,7 +31,10 @@ pub(super) async fn check(
     let name = format!("{}/{}", options.database, options.container);
     let mapping = database.outbox().mapping();
     let mut findings = database.check_conformity().await?;
-    findings.extend(database.check_expiry().await?);
+    findings.extend(advise(
+        "whether pending events expire",
+        database.check_expiry().await,
+    )?);
     let key_paths = database.settings().key.query_expressions();
     let mut written = mapping.written_properties();
     if let Some(property) = written.find(|property| key_paths.contains(&property.sql())) {
@@ -58,7 +62,11 @@ pub(super) async fn check(
         ));
     }
     match database.check_sorting().await {
-        Err(CosmosError::Refused { said: message, .. }) => {
+        Err(CosmosError::Refused {
+            status: 400,
+            said: message,
+            ..
+        }) => {
             let order = mapping.order.as_ref().unwrap_or(&mapping.created);
             let path = Vec::from_iter(order.names()).join("/");
             findings.push(Finding::warning(
@@ -66,9 +74,14 @@ pub(super) async fn check(
                 advice(format!("add the path /{path}/? to the container's indexing policy")),
             ));
         }
-        result => result?,
+        result => {
+            result.or_unknown("whether events can be sorted", &mut findings)?;
+        }
     }
-    findings.push(report_cost(database.poll_cost().await?, polling));
+
+    let cost = database.poll_cost().await;
+    let cost = cost.map(|cost| [report_cost(cost, polling)]);
+    findings.extend(advise("the cost of a poll", cost)?);
     Ok(findings)
 }
 

@@ -6,7 +6,6 @@ use crate::model::finding::Finding;
 use crate::source::sqlserver::queue::{Restrictions, TableUse, check_policy_visibility};
 use crate::source::sqlserver::{SqlServerError, bracketed, quoted};
 
-const USER_SQL: &str = "SELECT USER_NAME()";
 const EDITION_SQL: &str = "SELECT CAST(SERVERPROPERTY('EngineEdition') AS int)";
 const PRIVILEGE_SQL: &str = "SELECT HAS_PERMS_BY_NAME(@P1, 'OBJECT', @P2)";
 const OBJECT_ID_SQL: &str = "SELECT OBJECT_ID(@P1)";
@@ -19,11 +18,6 @@ impl ChangeLog {
     ) -> Result<Option<String>, SqlServerError> {
         let row = self.query_row(sql, parameters).await?;
         Ok(row.text(0).map(str::to_owned))
-    }
-
-    /// Returns the name of the database user, which can differ from the login's.
-    pub(super) async fn user_name(&self) -> Result<String, SqlServerError> {
-        Ok(self.query_value(USER_SQL, &[]).await?.unwrap_or_default())
     }
 
     pub(super) async fn is_azure_sql_database(&self) -> Result<bool, SqlServerError> {
@@ -59,7 +53,7 @@ impl ChangeLog {
             "the change table of capture instance {} was dropped or is not visible; if it exists, run: GRANT SELECT ON \
              {table} TO {};",
             instance.name,
-            bracketed(&self.user_name().await?)
+            bracketed(&self.session.user_name().await?)
         )))
     }
 

@@ -4,6 +4,7 @@ use super::captured::CapturedTables;
 use super::{CaptureInstance, ChangeLog, ChangeTableSource};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{TableName, sql};
+use crate::source::advisory::advise;
 use crate::source::sqlserver::{SqlServerError, bracketed, quoted};
 
 type Result<T> = std::result::Result<T, SqlServerError>;
@@ -20,7 +21,7 @@ async fn check_privileges(
     if missing.is_empty() {
         return Ok(None);
     }
-    let user = log.user_name().await?;
+    let user = log.session.user_name().await?;
     Ok(Some(Finding::error(
         format!("User {user} lacks privileges on table {table}: {missing}."),
         sql(format!(
@@ -75,15 +76,16 @@ pub(super) async fn check_change_tables(
     let mut findings = Vec::new();
     for instances in tables.by_table() {
         for (index, instance) in instances.iter().enumerate() {
-            let finding = check_privileges(log, &instance.change_table(), &["SELECT"]).await?;
-            findings.extend(finding.map(|finding| match index {
-                0 => finding,
+            let table = instance.change_table();
+            let missing = check_privileges(log, &table, &["SELECT"]).await;
+            for mut finding in advise(format!("the privileges on table {table}"), missing)? {
                 // A migration can grant the privilege only after it has added the capture instance.
-                _ => Finding {
-                    severity: Severity::Wait,
-                    ..finding
-                },
-            }));
+                if index > 0 {
+                    finding.severity = finding.severity.min(Severity::Wait);
+                }
+                findings.push(finding);
+            }
+
             for finding in log.find_restrictions(instance).await? {
                 if !findings.contains(&finding) {
                     findings.push(finding);
@@ -111,7 +113,7 @@ pub(super) async fn check_source_tables(
     }
     findings.extend(log.check_policy_visibility().await?);
     let findings = findings.into_iter().map(|finding| Finding {
-        severity: Severity::Warning,
+        severity: finding.severity.min(Severity::Warning),
         what: format!(
             "{} This affects audit, find and replay, but not delivery.",
             finding.what

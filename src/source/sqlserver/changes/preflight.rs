@@ -3,6 +3,7 @@
 use super::{ChangeTableSession, LogPosition, ResumePoint, access_findings, findings};
 use crate::model::TableName;
 use crate::model::finding::Finding;
+use crate::source::advisory::{Advisory, advise};
 use crate::source::changes::{ChangeContext, Continuity, LogInspection, Result};
 use crate::source::sqlserver::SqlServerError;
 
@@ -12,7 +13,13 @@ impl ChangeTableSession {
         context: &mut dyn ChangeContext,
     ) -> Result<LogInspection> {
         let (log, source) = (&self.log, &self.source);
-        if !log.is_enabled().await? {
+        let mut results = Vec::new();
+
+        // This only explains why the queries of the change tables would fail.
+        let is_enabled = log.is_enabled().await;
+        if is_enabled.or_unknown("whether change data capture is enabled", &mut results)?
+            == Some(false)
+        {
             return Ok(LogInspection {
                 is_disabled: true,
                 findings: vec![findings::cdc_disabled(log.name())],
@@ -25,10 +32,10 @@ impl ChangeTableSession {
                 .positions(&source.position_table, &source.connector)
                 .await?)
                 .is_none();
-        let user = log.user_name().await?;
+        let user = log.session.user_name().await?;
         let all_instances = log.instances().await?;
         let hidden = access_findings::check_visibility(&all_instances, source, &user);
-        let mut results = Vec::from_iter(hidden);
+        results.extend(hidden);
         let selection = &source.options.tables;
         self.tables.refresh(log, selection, context).await?;
         results.extend(access_findings::check_change_tables(log, &self.tables).await?);
@@ -98,8 +105,18 @@ impl ChangeTableSession {
 
     /// Checks the captured tables themselves, which delivery does not read.
     pub(super) async fn check_source_tables(&self) -> Result<Vec<Finding>> {
+        let access = access_findings::check_source_tables(&self.log, &self.tables).await;
+        let mut results = advise("the access to the outbox tables", access)?;
+        results.extend(advise(
+            "the size limit of captured values",
+            self.check_size_limits().await,
+        )?);
+        Ok(results)
+    }
+
+    async fn check_size_limits(&self) -> Result<Vec<Finding>> {
         let log = &self.log;
-        let mut results = access_findings::check_source_tables(log, &self.tables).await?;
+        let mut results = Vec::new();
         let is_azure = log.is_azure_sql_database().await?;
         for instance in &self.tables.instances {
             if let Some(table) = &instance.table {

@@ -14,6 +14,7 @@ use super::{
 };
 use crate::model::finding::Finding;
 use crate::model::{CaptureView, Problem, Timestamp, scale_interval};
+use crate::source::advisory::QueryError;
 use crate::source::changes::{
     Change, ChangeBatch, ChangeContext, ChangeSession, Continuity, LogInspection, PendingCount,
     PositionStore, Result, SideRecord, SourcePosition,
@@ -229,7 +230,10 @@ impl ChangeSession for ChangeTableSession {
             self.show_identity().await?;
             return Ok(true);
         }
-        self.is_rival_reading = self.has_rival().await?;
+        self.is_rival_reading = match self.has_rival().await {
+            Err(error) if error.is_refusal() => false,
+            result => result?,
+        };
         Ok(false)
     }
 
@@ -327,7 +331,10 @@ impl ChangeSession for ChangeTableSession {
             latency: has_advanced.then_some(age),
             age,
             lag,
-            retention: self.log.retention().await?,
+            retention: match self.log.retention().await {
+                Err(error) if error.is_refusal() => None,
+                result => result?,
+            },
         }))
     }
 

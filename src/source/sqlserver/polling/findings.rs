@@ -6,7 +6,7 @@ use crate::model::finding::Finding;
 use crate::model::{ErrorChain, ErrorClass, TableName, advice, sql};
 use crate::source::poll::findings::NEW_COLUMN_CONDITION;
 use crate::source::poll::{Keep, NumberSource, QueueProblem, TableMapping, findings};
-use crate::source::sql::{NewColumn, TableReport, Wakeup};
+use crate::source::sql::{NewColumn, TableReport};
 use crate::source::sqlserver::queue::{TableDetails, grant_definitions};
 use crate::source::sqlserver::{Database, Locking, ServerState, bracketed, quoted};
 
@@ -134,21 +134,11 @@ pub(super) fn add_columns(table: &TableMapping, columns: &[NewColumn]) -> String
     ))
 }
 
-/// See [`Inspector::report`](crate::source::sql::Inspector::report).
-pub(super) fn report(
-    table: &TableMapping,
-    details: TableDetails,
-    zones: Vec<Finding>,
-) -> TableReport {
-    TableReport {
-        zones,
-        missing_indexes: check_indexes(table, &details),
-        access: Vec::from_iter(check_privileges(table, &details)),
-        is_ordered_by_application: details.facts.numbers == NumberSource::Application,
-        wakeup: Wakeup::Polling(""),
-        others: check_keys(table, &details),
-        invalid_sql: details.invalid_sql,
-    }
+pub(super) fn add_details(report: &mut TableReport, table: &TableMapping, details: &TableDetails) {
+    report.missing_indexes = check_indexes(table, details);
+    report.access.extend(check_privileges(table, details));
+    report.is_ordered_by_application = details.facts.numbers == NumberSource::Application;
+    report.others = check_keys(table, details);
 }
 
 fn check_privileges(table: &TableMapping, report: &TableDetails) -> Option<Finding> {

@@ -6,7 +6,6 @@ use super::columns::{declared_types, table_columns};
 use super::dialect::{bracketed, quoted};
 use super::indexes::{Index, IndexAdvisor, filtered_identity_key, unique_keys};
 use super::parameters::Parameters;
-use crate::model::finding::Finding;
 use crate::model::{Fix, MappingOptions, TableName, sql};
 use crate::source::poll::{
     ColumnProperties, MappingProblem, NumberSource, QueueFacts, QueueOptions, QueueProblem,
@@ -22,8 +21,6 @@ pub(in crate::source::sqlserver) struct TableDetails {
     pub(in crate::source::sqlserver) may_select: bool,
     /// Whether the first order column is a `uniqueidentifier`.
     pub(in crate::source::sqlserver) is_ordered_by_uuid: bool,
-    /// The problems with the mapping's SQL.
-    pub(in crate::source::sqlserver) invalid_sql: Vec<Finding>,
     /// The statements that create the missing indexes.
     pub(in crate::source::sqlserver) pending_index: Option<String>,
     pub(in crate::source::sqlserver) dead_index: Option<String>,
@@ -106,10 +103,6 @@ impl Database {
         let with_default = columns.iter().filter(|column| column.has_default());
         mapping.guards.with_default = with_default.map(|it| it.name().to_owned()).collect();
         mapping.identity_types = declared_types(&columns, &mapping.identity_columns());
-        let sql = "SELECT COUNT(*) FROM sys.triggers WHERE parent_id = OBJECT_ID(@P1) AND is_disabled = 0";
-        let triggers = query_catalog(&self.session, sql, &quoted(mapping.name())).await?;
-        mapping.has_write_hooks = columns.iter().any(|column| column.is_computed)
-            || triggers.iter().any(|row| text(row, 0) != "0");
         Ok(Ok(mapping))
     }
 
@@ -124,7 +117,7 @@ impl Database {
             let default = match &column.default {
                 Some(value) => ColumnDefault::Declared(typed(value)),
                 None if column.declares_default && mapping.decides_delivery(column.name()) => {
-                    let user = self.state().await?.user;
+                    let user = self.session.user_name().await?;
                     ColumnDefault::Hidden(grant_definitions(mapping.name(), &user))
                 }
                 None => ColumnDefault::Absent(typed("NULL")),
@@ -175,15 +168,10 @@ impl Database {
             },
             notifies: false,
         };
-        let may_select = is_true(row, 1);
         Ok(TableDetails {
             facts,
-            may_select,
+            may_select: is_true(row, 1),
             is_ordered_by_uuid: order.is_some_and(|it| it.type_name == "uniqueidentifier"),
-            invalid_sql: match may_select {
-                true => self.validate(mapping, columns).await?,
-                false => Vec::new(),
-            },
             pending_index,
             dead_index: advisor.for_dead_rows(),
             has_hidden_filter: indexes.iter().any(Index::has_hidden_filter),

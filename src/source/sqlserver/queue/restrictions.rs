@@ -6,6 +6,7 @@ use super::catalog::{is_true, query_catalog, text};
 use super::dialect::{bracketed, quoted};
 use crate::model::finding::Finding;
 use crate::model::{TableName, TableSelection, advice, sql};
+use crate::source::advisory::QueryError;
 use crate::source::sqlserver::{Session, SqlServerError};
 
 /// Returns the user, the table's columns and its security predicates, each row with a tag.
@@ -201,7 +202,17 @@ impl Restrictions {
 pub(in crate::source::sqlserver) async fn check_policy_visibility(
     session: &Session,
 ) -> Result<Option<Finding>, SqlServerError> {
-    let rows = query_catalog(session, POLICY_VISIBILITY_SQL, "").await?;
+    let rows = match query_catalog(session, POLICY_VISIBILITY_SQL, "").await {
+        Ok(rows) => rows,
+        Err(error) => {
+            let unknown = error.to_unknown("whether the user can see row-level security policies");
+            return Ok(Some(Finding {
+                is_hazard: true,
+                ..unknown.ok_or(error)?
+            }));
+        }
+    };
+
     let row = rows.first().map(Vec::as_slice).unwrap_or_default();
     let user = text(row, 0);
     Ok((!is_true(row, 1)).then(|| {

@@ -11,8 +11,10 @@ use super::dialect::{READ_HINTS, bracketed, quoted};
 use super::indexes::unique_keys;
 use super::parameters::Parameters;
 use super::restrictions::{Restrictions, TableUse};
+use crate::model::finding::Finding;
 use crate::model::{Column, ColumnType, Relation, RelationId};
 use crate::source::DatabaseError;
+use crate::source::advisory::Advisory;
 use crate::source::sqlserver::{Session, SqlServerError, row_to_text};
 use crate::source::table::survey::{
     ColumnKind, SAMPLE_ROWS, SAMPLE_VALUE_LENGTH, SEARCH_TIMEOUT, SampledRow, ServerClock,
@@ -78,7 +80,7 @@ impl Surveyor for Database {
                 .into_iter()
                 .filter_map(|index| index.filter)
                 .collect(),
-            clock: self.read_clock().await?,
+            clock: self.read_clock(&mut Vec::new()).await?,
             rows: Vec::new(),
         })
     }
@@ -176,22 +178,30 @@ impl Database {
         Ok(results.map(|results| results.into_iter().flatten().map(row_to_text).collect()))
     }
 
-    pub(super) async fn read_clock(&self) -> Result<ServerClock, SqlServerError> {
+    pub(super) async fn read_clock(
+        &self,
+        findings: &mut Vec<Finding>,
+    ) -> Result<ServerClock, SqlServerError> {
         let sql = "SELECT DATEDIFF_BIG(second, '19700101', SYSUTCDATETIME()), DATEPART(TZOFFSET, SYSDATETIMEOFFSET())";
         let rows = query_catalog(&self.session, sql, "").await?;
         let row = rows.first().map(Vec::as_slice).unwrap_or_default();
         let utc_offset = number::<i64>(row, 1) * 60;
-        // This function was added in SQL Server 2019. Before that, only the offset is known.
-        let is_utc = match query_catalog(&self.session, "SELECT CURRENT_TIMEZONE()", "").await {
-            Ok(rows) => rows.iter().any(|row| text(row, 0).starts_with("(UTC)")),
-            Err(error) if error.number() == Some(195) => true,
-            Err(error) => return Err(error),
-        };
+
+        // The zone can have another offset in summer. SQL Server names it only since version 2019.
+        let mut is_utc = utc_offset == 0;
+        if is_utc {
+            let zone = query_catalog(&self.session, "SELECT CURRENT_TIMEZONE()", "").await;
+            let zone =
+                zone.or_unknown("whether the server's time zone is UTC all year", findings)?;
+            is_utc =
+                zone.is_none_or(|rows| rows.iter().any(|row| text(row, 0).starts_with("(UTC)")));
+        }
+
         Ok(ServerClock {
             now: number(row, 0),
             zone: String::new(),
             utc_offset,
-            is_utc: is_utc && utc_offset == 0,
+            is_utc,
         })
     }
 }

@@ -4,6 +4,7 @@ use super::Database;
 use super::dialect::{READ_HINTS, literal};
 use crate::model::Zone;
 use crate::model::finding::Finding;
+use crate::source::advisory::Advisory;
 use crate::source::poll::TableMapping;
 use crate::source::poll::findings::{ZoneEvidence, check_zones, invalid_zone};
 use crate::source::sql::SqlDatabase;
@@ -52,7 +53,16 @@ impl Database {
                 return Ok(vec![invalid_zone(mapping, &reason)]);
             }
         }
-        let clock = self.read_clock().await?;
+
+        let mut findings = Vec::new();
+        let clock = self.read_clock(&mut findings).await;
+        let Some(clock) = clock.or_unknown("the server's time zone", &mut findings)? else {
+            return Ok(findings);
+        };
+        let lowest_age = self.lowest_age(mapping).await;
+        let subject = format!("table {} for times in the future", mapping.name());
+        let lowest_age = lowest_age.or_unknown(subject, &mut findings)?.flatten();
+
         let (sign, minutes) = (
             if clock.utc_offset < 0 { '-' } else { '+' },
             clock.utc_offset.abs() / 60,
@@ -65,13 +75,13 @@ impl Database {
         let evidence = ZoneEvidence {
             local_zone: (!clock.is_utc).then_some(name),
             other_writers: None,
-            lowest_age: self.lowest_age(mapping).await?,
+            lowest_age,
         };
-        Ok(check_zones(mapping, &evidence))
+        findings.extend(check_zones(mapping, &evidence));
+        Ok(findings)
     }
 
-    /// Returns the lowest age among the first pending rows, in seconds. The other checks report why
-    /// a table cannot be read.
+    /// Returns the lowest age among the first pending rows, in seconds.
     async fn lowest_age(&self, mapping: &TableMapping) -> Result<Option<f64>, SqlServerError> {
         let builder = Database::sql(mapping);
         let Some(age) = mapping.created_zone().and(builder.age_expression()) else {
@@ -83,7 +93,7 @@ impl Database {
             builder.ready_condition(),
             builder.order_list()
         );
-        let rows = self.try_fetch(OPERATION, &sql).await?.unwrap_or_default();
+        let rows = self.fetch(OPERATION, &sql).await?;
         let millis = rows
             .first()
             .and_then(|row| row.first()?.as_ref()?.parse::<f64>().ok());

@@ -1,16 +1,38 @@
 //! Has SQL Server check the SQL in a mapping.
 
 use super::Database;
-use super::columns::CatalogColumn;
+use super::catalog::{query_catalog, text};
+use super::columns::{CatalogColumn, table_columns};
 use super::dialect::{READ_HINTS, bracketed, quoted};
 use crate::model::finding::{Finding, Severity};
 use crate::model::{Column, ValueKind};
+use crate::source::advisory::Advisory;
 use crate::source::poll::{TableMapping, Transition};
 use crate::source::sql::validation::{OPERATION, SAMPLE_ROWS, validate};
 use crate::source::sql::{SqlDatabase, Validator};
 use crate::source::sqlserver::SqlServerError;
 
 impl Database {
+    /// Records whether the table has triggers or computed columns, and validates the mapping's SQL.
+    pub(in crate::source::sqlserver) async fn check_sql(
+        &self,
+        mapping: &mut TableMapping,
+    ) -> Result<Vec<Finding>, SqlServerError> {
+        let mut findings = Vec::new();
+        let columns = &table_columns(&self.session, mapping.name()).await?;
+
+        // The effect of a mark cannot be predicted if a trigger may change it.
+        let sql = "SELECT COUNT(*) FROM sys.triggers WHERE parent_id = OBJECT_ID(@P1) AND is_disabled = 0";
+        let triggers = query_catalog(&self.session, sql, &quoted(mapping.name())).await;
+        let subject = format!("the triggers of table {}", mapping.name());
+        let triggers = triggers.or_unknown(subject, &mut findings)?;
+        mapping.has_write_hooks = columns.iter().any(|column| column.is_computed)
+            || triggers.is_none_or(|rows| rows.iter().any(|row| text(row, 0) != "0"));
+
+        findings.extend(self.validate(mapping, columns).await?);
+        Ok(findings)
+    }
+
     /// See [`validate`].
     pub(super) async fn validate(
         &self,
@@ -19,16 +41,12 @@ impl Database {
     ) -> Result<Vec<Finding>, SqlServerError> {
         let (table, alias) = (quoted(mapping.name()), bracketed(&mapping.name().name));
         let sample = format!("(SELECT TOP ({SAMPLE_ROWS}) * FROM {table} {READ_HINTS}) AS {alias}");
-        validate(
-            self,
-            mapping,
-            &TableValidator {
-                table,
-                sample,
-                columns,
-            },
-        )
-        .await
+        let validator = TableValidator {
+            table,
+            sample,
+            columns,
+        };
+        validate(self, mapping, &validator).await
     }
 }
 
