@@ -157,7 +157,7 @@ groups:
           meaning: >-
             Events may be missing. The audit waits for every transaction that could have written in
             the gap, and needs the database and the broker. In the state unverified, no bypass was
-            observed, but the audit after a kill was partial or disabled; that expires after a day.
+            observed, but a row has no record or a change may have hidden events; that expires after a day.
           action: >-
             Run outboxd gaps list FILE and the audit that it prints. If the state is checking, look
             for an old transaction, on PostgreSQL in pg_stat_activity and pg_prepared_xacts.

@@ -26,7 +26,7 @@ async fn evidence(fixture: &Fixture, reason: &str) -> Value {
     assert_unverified(fixture, &outboxd, Report::Listed, reason).await;
 
     let period = comment::wait_until_none_is_open(&fixture.database).await;
-    let rows = "SELECT string_agg(aggregateid, ' ' ORDER BY aggregateid) FROM outbox";
+    let rows = "SELECT string_agg(aggregate_id, ' ' ORDER BY aggregate_id) FROM outbox";
     json!({
         "rows": fixture.database.query_text(rows).await,
         "is_slot_ahead": period["moved_to"].as_u64() > period["moved_from"].as_u64(),
@@ -41,7 +41,7 @@ async fn skipped_event_without_a_row_equals_a_rollback() {
         let end = if is_lost { "COMMIT" } else { "ROLLBACK" };
         let event = insert("event", 1);
         let sql =
-            format!("BEGIN; {event}; DELETE FROM outbox WHERE aggregateid = 'event-1'; {end}");
+            format!("BEGIN; {event}; DELETE FROM outbox WHERE aggregate_id = 'event-1'; {end}");
         pass(&fixture, &sql, is_lost).await;
         fixture.run_in_new_session("DELETE FROM outbox").await;
 
