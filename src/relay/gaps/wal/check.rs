@@ -228,6 +228,7 @@ impl Gaps {
         (checkpoint, record): (PublicationCheckpoint, SlotRecord),
     ) -> Result<(), SourceError> {
         let gaps = self.tracker().ledger.unstored.clone();
+        let period = self.tracker().ledger.unverified.clone();
         let change = |stored: &mut Stored| {
             let writer = stored.gaps.checkpoint.as_ref().map(|old| old.writer);
             // A final position is wrong once another process has started.
@@ -237,6 +238,7 @@ impl Gaps {
             }
             stored.is_marked |= self.0.needs_marker.load(Ordering::Relaxed);
             gaps.iter().for_each(|gap| stored.gaps.put(gap));
+            period.iter().for_each(|period| stored.gaps.include(period));
         };
 
         let stored = if checkpoint.final_position.is_some() {
@@ -245,6 +247,8 @@ impl Gaps {
             self.store().update(database, change).await?
         };
         self.tracker_for_change().ledger.on_saved(stored, &gaps);
+        let is_saved = |own: &mut Gap| Some(&*own) == period.as_ref();
+        self.tracker().ledger.unverified.take_if(is_saved);
         self.publish();
         Ok(())
     }

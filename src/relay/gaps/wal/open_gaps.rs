@@ -20,7 +20,7 @@ pub(super) struct OpenGaps {
     store: Store,
     /// Gaps that are not in the store, or are newer than their versions there.
     pub(super) unstored: Vec<Gap>,
-    /// The unverified period that the role could not store.
+    /// The unverified period that is not in the store.
     pub(super) unverified: Option<Gap>,
     /// The reason why the store cannot be written.
     pub(super) write_failure: Option<String>,
@@ -62,6 +62,12 @@ impl OpenGaps {
         if !can_store || is_erased {
             self.unstored = self.gaps().cloned().collect();
         }
+        if is_erased {
+            let mut erased = self.stored().cloned().unwrap_or_default().gaps.ledger;
+            self.unverified.iter().for_each(|own| erased.include(own));
+            self.unverified = erased.unverified;
+        }
+
         let next = match self.store {
             _ if can_store => Store::Writable(Box::new(stored)),
             Store::Unread => {

@@ -150,6 +150,14 @@ async fn only_manual_audit_reads_old_records_for_an_updated_row() {
     let command =
         assert_unverified(&fixture, &outboxd, Report::Warning, "updated or rewritten").await;
     assert_eq!(outboxd.overview().await["headline"], "unverified period");
+
+    let erase = format!("COMMENT ON PUBLICATION {} IS NULL", fixture.database.name);
+    fixture.database.execute(&erase).await;
+    eventually("the period is stored again", async || {
+        comment::read(&fixture.database).await?["unverified"]["id"].as_u64()
+    })
+    .await;
+
     run_as_printed(&command).assert_exit(0, &["closed."]);
     wait_for_unverified_count(&outboxd, 0.0).await;
 }

@@ -46,6 +46,7 @@ impl Tracker {
             || stored.routing != Some(self.routing_since(&mark))
             || has_other_tables
             || !self.ledger.unstored.is_empty()
+            || self.ledger.unverified.is_some()
             || has_reached_target
             || is_old && self.streamed.has_events_from(Lsn::new(stored.mark.lsn));
         self.checkpoint(mark).filter(|_| is_due)
