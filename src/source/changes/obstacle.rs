@@ -37,6 +37,28 @@ pub(crate) struct Suspicion {
     pub(crate) since: Option<Timestamp>,
     /// The outbox that it concerns, or `None` for all.
     pub(crate) table: Option<TableName>,
+    /// Whether the cause is part of ordinary operation, such as a crash or a failover. Any other cause
+    /// warns unless the audit proves the period.
+    pub(crate) is_routine: bool,
+}
+
+impl Suspicion {
+    /// Returns a suspicion about all outboxes that is not routine.
+    pub(crate) fn new(cause: impl Into<String>, since: Option<Timestamp>) -> Self {
+        Self {
+            cause: cause.into(),
+            since,
+            table: None,
+            is_routine: false,
+        }
+    }
+
+    pub(crate) fn routine(cause: impl Into<String>, since: Option<Timestamp>) -> Self {
+        Self {
+            is_routine: true,
+            ..Self::new(cause, since)
+        }
+    }
 }
 
 /// An obstacle directly after the stored position: the log has lost what follows, or is another

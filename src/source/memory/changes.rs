@@ -174,11 +174,8 @@ impl MemoryLogState {
                 changes.push(Change::Obstacle(Box::new(obstacle(*number, kind))));
             }
             if self.suspicions.contains(number) {
-                changes.push(Change::Suspicion(Box::new(Suspicion {
-                    cause: "a statement was logged".to_owned(),
-                    since: None,
-                    table: None,
-                })));
+                let suspicion = Suspicion::new("a statement was logged", None);
+                changes.push(Change::Suspicion(Box::new(suspicion)));
             }
             (*number, *index) = (*number + 1, 0);
             return changes.push(Change::End(position(*number)));

@@ -66,9 +66,12 @@ impl LedgerRecord {
         }
     }
 
-    /// Adds the open gaps of another ledger that this one lacks.
+    /// Adds the open gaps of another ledger that this one lacks, and its unverified period.
     pub(super) fn add_gaps_of(&mut self, other: Self) {
         self.last_id = self.last_id.max(other.last_id);
+        if let Some(period) = &other.gaps.unverified {
+            self.gaps.include(period);
+        }
         for gap in other.gaps.open {
             if !self.gaps.open.contains(&gap) {
                 self.open(gap);
@@ -112,11 +115,14 @@ impl LedgerRecord {
             tables: Vec::from_iter(suspicion.table.iter().map(TableName::to_string)),
             since: GapBoundary::from_time(suspicion.since),
             is_tentative: true,
+            is_routine: suspicion.is_routine,
             ..Gap::default()
         };
 
+        // The audit judges these classes differently.
+        let class = |gap: &Gap| (gap.is_precaution(), gap.is_routine, gap.tables.is_empty());
         let mut open = self.gaps.open.iter_mut();
-        match open.find(|open| open.is_precaution() && open.attempts == 0) {
+        match open.find(|open| class(open) == class(&gap) && open.attempts == 0) {
             Some(unaudited) => unaudited.absorb(gap),
             None => drop(self.open(gap)),
         }
@@ -214,6 +220,7 @@ impl LedgerRecord {
                     cause: format!("{table} may have had rows before the connector could see it"),
                     since: None,
                     table: Some(table.clone()),
+                    is_routine: false,
                 });
             }
             TableFact::Covered | TableFact::Visible { .. } | TableFact::Decoded => {}

@@ -25,10 +25,10 @@ use crate::relay::changes::{ChangeConfig, LedgerAccess};
 use crate::relay::error::Failure;
 use crate::relay::gaps::changes::ChangeLedger;
 use crate::relay::gaps::ledger::{
-    AuditResult, BackfillState, Gap, Skipped, replace_gap, routing_hash,
+    AuditResult, BackfillState, Gap, GapScope, Skipped, replace_gap, routing_hash,
 };
 use crate::relay::replay::{Replay, SelectedRows, Selection, StoredEvents};
-use crate::source::changes::{ChangeSource, Deletions, StoredTables};
+use crate::source::changes::{ChangeSource, Deletions, EarlierRows, StoredTables};
 use crate::source::table::RowCondition;
 
 /// The interval at which the ledger is checked for open gaps.
@@ -125,17 +125,22 @@ async fn audit_since(
         rows.tables.clear();
     }
 
+    let may_be_older = may_have_older_rows(gap, config.change_source().earlier_rows());
     let assumptions = Assumptions {
+        new_since: may_be_older.then(|| gap.since.time.unwrap_or(i64::MAX)),
         skipped: skipped.to_vec(),
         tolerates_unreadable: true,
         // A row that was never captured must not pass for a pending one.
         waits_for_capture: true,
         limits,
-        seeks_only_losses: limits.is_some() && gap.is_tentative,
         ..Assumptions::default()
     };
     let mut result = GapAudit::compare(&events, rows, &assumptions, on_missing).await?;
     result.omitted_rows = omitted_rows.or(unread_skip);
+    result.scope = may_be_older.then(|| GapScope {
+        may_be_older,
+        ..GapScope::default()
+    });
 
     // This comes last, so that it includes the rows that were deleted during the audit.
     let mut deletions = Vec::new();
@@ -152,6 +157,17 @@ async fn audit_since(
         result.doubt.get_or_insert_with(|| reason.to_owned());
     }
     Ok(result)
+}
+
+/// Returns whether a row is missing only if its creation time places it in the gap. That holds for a
+/// suspicion, also after it has found a loss, unless it names an unread outbox whose rows are all owed.
+fn may_have_older_rows(gap: &Gap, earlier_rows: EarlierRows) -> bool {
+    if let Some(scope) = &gap.scope {
+        return scope.may_be_older;
+    }
+
+    let names_unread_outbox = !gap.is_routine && !gap.tables.is_empty();
+    gap.is_precaution() && !(names_unread_outbox && earlier_rows != EarlierRows::LeftOut)
 }
 
 /// Returns the condition for the rows that can have been committed after a time, in Unix milliseconds.

@@ -62,6 +62,8 @@ pub(crate) enum Body<'a> {
         sql: &'a [u8],
         /// The session's `sql_mode`, as a bit set.
         sql_mode: u64,
+        /// The further status variables; see [`parse_accessed_databases`].
+        variables: &'a [u8],
     },
     /// The commit of a transaction.
     Xid,
@@ -199,18 +201,48 @@ fn parse_query(mut fields: Fields<'_>, extra_bytes: usize) -> Option<Body<'_>> {
     let mut variables = Fields(fields.take(variables_length.into())?);
     let mut sql_mode = 0;
     // Variables have no length, but the server writes only its flags before the mode.
-    while let Some(code) = variables.u8() {
-        match code {
+    while matches!(variables.0, [0 | 1, ..]) {
+        match variables.u8()? {
             0 => drop(variables.take(4)?),
-            1 => sql_mode = variables.uint(8)?,
-            _ => break,
+            _ => sql_mode = variables.uint(8)?,
         }
     }
     Some(Body::Query {
         database: take_name(&mut fields, database_length)?,
         sql: fields.0,
         sql_mode,
+        variables: variables.0,
     })
+}
+
+/// Returns the databases whose tables a statement can read or write, also through triggers, views and
+/// functions. The server does not list them if they are too many, or if a foreign key refers to a table.
+pub(super) fn parse_accessed_databases(variables: &[u8]) -> Option<Vec<&str>> {
+    const UPDATED_DB_NAMES: u8 = 12;
+    const MAX_DATABASES: u8 = 16;
+
+    // The variables before it are the session's settings, and the tables of a multi-table update.
+    let mut fields = Fields(variables);
+    loop {
+        let length = match fields.u8()? {
+            UPDATED_DB_NAMES => break,
+            3 => 4,
+            4 => 6,
+            5 | 6 => fields.u8()?,
+            7 | 8 => 2,
+            9 => 8,
+            _ => return None,
+        };
+        fields.take(length.into())?;
+    }
+
+    let count = fields
+        .u8()
+        .filter(|count| (1..=MAX_DATABASES).contains(count))?;
+    let mut names = fields.0.split(|byte| *byte == 0);
+    (0..count)
+        .map(|_| str::from_utf8(names.next()?).ok())
+        .collect()
 }
 
 fn parse_table_map(mut fields: Fields<'_>) -> Option<Body<'_>> {
@@ -262,4 +294,24 @@ pub(super) fn parse_heartbeat(bytes: &[u8]) -> Option<(&[u8], u64)> {
         }
     }
     file.zip(offset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The variables are from MySQL 8.4.
+    #[test]
+    fn accessed_databases_are_known_only_if_the_server_lists_them() {
+        let parse = parse_accessed_databases;
+        let trigger = b"\x06\x03std\x04\xff\0\xff\0\xff\0\x0c\x02other\0app\0\x12\xff\0";
+        assert_eq!(parse(trigger), Some(vec!["other", "app"]));
+
+        let settings =
+            b"\x03\x02\0\x01\0\x05\x06+01:00\x07\x04\0\x09\x01\0\0\0\0\0\0\0\x0c\x01other\0";
+        assert_eq!(parse(settings), Some(vec!["other"]));
+
+        assert_eq!(parse(b"\x0c\xfe\x12\xff\0"), None);
+        assert_eq!(parse(b"\x63\x0c\x01other\0"), None);
+    }
 }

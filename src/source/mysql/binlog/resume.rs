@@ -379,8 +379,11 @@ impl<'s, S: LogServer> ServerLog<'s, S> {
 /// neither a transaction without one, nor a number that was used twice.
 fn suspect(position: &BinlogPosition, is_by_file: bool, remarks: &[Remark]) -> Option<Suspicion> {
     let has_unlogged = (remarks.iter()).any(|remark| matches!(remark, Remark::Unlogged(_)));
+    let is_behind = (remarks.iter()).any(|remark| matches!(remark, Remark::Lacks(_)));
     let cause = if has_unlogged {
         "the server has applied transactions without logging them"
+    } else if is_behind {
+        "the new server lacked transactions that had been read"
     } else if !is_by_file {
         "only GTIDs showed where the binlog continues"
     } else if remarks.contains(&Remark::Unverified) {
@@ -393,9 +396,8 @@ fn suspect(position: &BinlogPosition, is_by_file: bool, remarks: &[Remark]) -> O
     // exceed its limits, and so find less. A loaded dump has rows of any age.
     let since = position.time.filter(|_| !has_unlogged);
     Some(Suspicion {
-        cause: cause.to_owned(),
-        since: since.map(to_timestamp),
-        table: None,
+        is_routine: !has_unlogged && !is_behind,
+        ..Suspicion::new(cause, since.map(to_timestamp))
     })
 }
 

@@ -44,6 +44,7 @@ impl ChangeTableSession {
             cause: format!("{table} was dropped or stopped being captured"),
             since: point.since,
             table: Some(table),
+            is_routine: false,
         };
         lost.filter_map(|read| read.name.clone())
             .map(suspect)

@@ -85,6 +85,18 @@ impl Outboxes {
         SYSTEM_DATABASES.contains(&name.schema.as_str())
     }
 
+    /// Returns whether this is the table that pt-table-checksum creates for its results.
+    pub(crate) fn is_checksum_table(name: &TableName) -> bool {
+        name.schema == "percona" && name.name == "checksums"
+    }
+
+    /// Returns whether outboxes are known, and none is in one of these databases.
+    pub(crate) fn are_outside(&self, databases: &[&str]) -> bool {
+        let databases = Vec::from_iter(databases.iter().map(|name| self.fold_part(name)));
+        let is_outside = |outbox: &TableName| !databases.contains(&outbox.schema);
+        !self.recognised.is_empty() && self.recognised.iter().all(is_outside)
+    }
+
     /// Returns whether a table of this name is an outbox if it has the right columns.
     pub(crate) fn is_candidate(&self, name: &TableName) -> bool {
         self.is_captured(name, |_| true)

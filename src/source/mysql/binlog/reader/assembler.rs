@@ -14,8 +14,10 @@ use crate::model::finding::Finding;
 use crate::model::{RelationId, TableName, Timestamp};
 use crate::source::changes::{Change, ChangeBatch, LogOrder, SourcePosition, Suspicion, TableFact};
 use crate::source::mysql::binlog::columns::{ColumnNames, KnownColumn, Outboxes};
-use crate::source::mysql::binlog::event::{BinlogEvent, Body, Rows, RowsKind};
-use crate::source::mysql::binlog::position::{BinlogPosition, TransactionMark};
+use crate::source::mysql::binlog::event::{
+    BinlogEvent, Body, Rows, RowsKind, parse_accessed_databases,
+};
+use crate::source::mysql::binlog::position::{BinlogPosition, TransactionMark, to_timestamp};
 use crate::source::mysql::binlog::statement::{Statement, TableChange};
 use crate::source::mysql::binlog::stream::Interest;
 use crate::source::mysql::binlog::transaction::{
@@ -23,6 +25,7 @@ use crate::source::mysql::binlog::transaction::{
 };
 use crate::source::mysql::catalog::TableDefinition;
 use crate::source::mysql::error::MySqlError;
+use crate::source::mysql::gtid::GtidSet;
 
 /// What the assembler must be told before it can take another event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,8 +79,12 @@ pub(super) struct Assembler {
     warnings: Warnings,
     /// Whether the current file's last event has been read.
     is_file_closed: bool,
-    /// Whether the batch has a suspicion for the writes in statement format.
-    has_suspected_statements: bool,
+    /// Whether the previous file lacked that event, until the current one's header has been read.
+    follows_open_file: bool,
+    /// The cause of the batch's last suspicion about a write in statement format.
+    suspected_statements: Option<&'static str>,
+    /// The tables with known columns that were created in this stream, and not written to since.
+    empty_tables: Vec<TableName>,
     /// See [`Self::suspect_repeats`].
     suspects_repeats: bool,
 }
@@ -129,7 +136,9 @@ impl Assembler {
             column_names,
             warnings: Warnings::default(),
             is_file_closed: false,
-            has_suspected_statements: false,
+            follows_open_file: false,
+            suspected_statements: None,
+            empty_tables: Vec::new(),
             suspects_repeats: false,
         }
     }
@@ -143,6 +152,7 @@ impl Assembler {
 
         let keys = HashSet::from_iter(outboxes.iter().map(|name| self.outboxes.fold(name)));
         self.maps.forget_ignored(&keys);
+        self.outboxes.recognise(keys);
         for name in outboxes {
             self.report(
                 name,
@@ -208,7 +218,7 @@ impl Assembler {
             self.return_position();
         }
 
-        self.has_suspected_statements = false;
+        self.suspected_statements = None;
         ChangeBatch {
             changes: self.output.take_ready(),
             findings: std::mem::take(&mut self.findings),
@@ -232,10 +242,7 @@ impl Assembler {
             Body::Shutdown => self.is_file_closed = true,
             Body::Rotate { file, .. } => self.on_rotate(file, event.start != event.end)?,
             Body::FormatDescription => self.position.on_format_description(event.timestamp),
-            Body::PreviousGtids(gtids) => {
-                self.position.on_previous_gtids(gtids, event.end);
-                self.has_moved = true;
-            }
+            Body::PreviousGtids(gtids) => self.on_previous_gtids(gtids, event.end),
             _ => self.on_transaction_event(event),
         }
         Ok(())
@@ -251,7 +258,8 @@ impl Assembler {
         if !is_closed && file != current.name() {
             // The server passes over a lost end without an error, if it ends between two events.
             let cause = format!("{current} ends abruptly, as after a crash");
-            self.suspect(cause, self.position.time(), None);
+            self.suspect(Suspicion::routine(cause, self.position.time()));
+            self.follows_open_file = true;
         }
 
         if !self.position.rotate(file) {
@@ -259,6 +267,16 @@ impl Assembler {
             return Err(MySqlError::Protocol(message));
         }
         Ok(())
+    }
+
+    fn on_previous_gtids(&mut self, gtids: &GtidSet, end: u64) {
+        if std::mem::take(&mut self.follows_open_file) && !gtids.is_subset(&self.position.gtids) {
+            let cause = format!("unread transactions precede {}", self.position.file());
+            self.suspect(Suspicion::new(cause, self.position.time()));
+        }
+
+        self.position.on_previous_gtids(gtids, end);
+        self.has_moved = true;
     }
 
     /// Returns an obstacle for the log from the last complete transaction up to `next`, unless the
@@ -292,7 +310,7 @@ impl Assembler {
 
         match (&event.body, statement) {
             _ if open.is_repeated => self.on_repeated_event(),
-            (_, Some(statement)) => self.on_statement(statement),
+            (_, Some(statement)) => self.on_statement(statement, event),
             (
                 &Body::TableMap {
                     table_id,
@@ -320,15 +338,15 @@ impl Assembler {
     fn on_repeated_event(&mut self) {
         if std::mem::take(&mut self.suspects_repeats) {
             let cause = "only GTIDs showed that transactions had been read";
-            self.suspect(cause.to_owned(), self.commit_time(), None);
+            self.suspect(Suspicion::routine(cause, self.commit_time()));
         }
     }
 
-    fn on_statement(&mut self, statement: Statement) {
+    fn on_statement(&mut self, statement: Statement, event: &BinlogEvent<'_>) {
         match statement {
             Statement::Insert(None) => self.block(&Blockage::StatementInsert(None)),
-            Statement::Insert(Some(table)) => self.on_statement_insert(table),
-            Statement::Write(table) => self.on_statement_write(table),
+            Statement::Insert(Some(table)) => self.on_statement_insert(table, event),
+            Statement::Write(table) => self.on_statement_write(table, event),
             Statement::Ddl { changes, filled } => {
                 let changes = changes.into_iter().map(|it| self.outboxes.fold_change(it));
                 let changes = Vec::from_iter(changes);
@@ -338,34 +356,59 @@ impl Assembler {
                 }
                 changes.iter().for_each(|it| self.on_table_change(it));
                 if let Some(table) = filled {
-                    self.on_statement_insert(table);
+                    self.on_statement_insert(table, event);
                 }
             }
             _ => {}
         }
     }
 
-    fn on_statement_insert(&mut self, table: TableName) {
+    fn on_statement_insert(&mut self, table: TableName, event: &BinlogEvent<'_>) {
         let key = self.outboxes.fold(&table);
         match self.outboxes.contains(&key) && self.position_table.as_ref() != Some(&key) {
             true => self.block(&Blockage::StatementInsert(Some(table))),
-            false => self.on_statement_write(Some(table)),
+            false => self.on_statement_write(Some(table), event),
         }
     }
 
-    fn on_statement_write(&mut self, table: Option<TableName>) {
+    fn on_statement_write(&mut self, table: Option<TableName>, event: &BinlogEvent<'_>) {
         let table = table.map(|table| self.outboxes.fold(&table));
         if table.is_some() && table == self.position_table {
             if let Some(open) = &mut self.open {
                 open.changes_position_table = true;
             }
         } else if !table.as_ref().is_some_and(Outboxes::is_system_table) {
-            // All writes in a batch are committed before the audit for the first one begins.
-            if !std::mem::replace(&mut self.has_suspected_statements, true) {
-                let cause = "a write was logged in statement format, which hides a trigger's rows";
-                self.suspect(cause.to_owned(), self.commit_time(), None);
-            }
+            self.suspect_statement(table, event);
+        }
+    }
+
+    /// Reports a write whose rows are not logged. It can add events through a trigger or a function,
+    /// which the account cannot see.
+    fn suspect_statement(&mut self, table: Option<TableName>, event: &BinlogEvent<'_>) {
+        let databases = match event.body {
+            Body::Query { variables, .. } => parse_accessed_databases(variables),
+            _ => None,
+        };
+        let is_routine = table.as_ref().is_some_and(Outboxes::is_checksum_table)
+            || databases.is_some_and(|names| self.outboxes.are_outside(&names));
+        self.empty_tables
+            .retain(|name| is_routine && Some(name) != table.as_ref());
+
+        let cause = if is_routine {
+            "a write to another database was logged in statement format"
+        } else {
             self.warn(&Warning::StatementWrite(table));
+            "a write was logged in statement format, which hides a trigger's rows"
+        };
+
+        // All writes in a batch are committed before the audit for the first one begins.
+        if self.suspected_statements.replace(cause) != Some(cause) {
+            // A trigger's rows are created at the time at which the statement began.
+            let since = self.commit_time().min(Some(to_timestamp(event.timestamp)));
+            self.suspect(Suspicion {
+                is_routine,
+                ..Suspicion::new(cause, since)
+            });
         }
     }
 
@@ -388,13 +431,24 @@ impl Assembler {
             self.report(name, TableFact::Covered);
         }
 
-        let TableChange::Rename { from, to } = change else {
-            return;
-        };
+        match change {
+            TableChange::Rename { from, to } => self.on_rename(from, to),
+            _ => self.empty_tables.extend(covered.cloned()),
+        }
+        let known = &self.position.tables;
+        self.empty_tables
+            .retain(|name| known.columns(name).is_some() && !self.outboxes.contains(name));
+    }
+
+    fn on_rename(&mut self, from: &TableName, to: &TableName) {
         if self.outboxes.is_arrival(from, to) {
-            let cause = format!("{from}, whose rows were not read, was renamed to {to}");
-            self.suspect(cause, None, Some(to.clone()));
-        } else if covered.is_none()
+            self.suspect(Suspicion {
+                cause: format!("{from}, whose rows were not read, was renamed to {to}"),
+                since: None,
+                table: Some(to.clone()),
+                is_routine: self.empty_tables.contains(from),
+            });
+        } else if self.position.tables.columns(to).is_none()
             && self.outboxes.is_candidate(from)
             && !self.outboxes.contains(from)
         {
@@ -409,6 +463,8 @@ impl Assembler {
         let (schema, name) = (database.to_owned(), table.to_owned());
         let name = TableName { schema, name };
         let key = self.outboxes.fold(&name);
+        self.empty_tables.retain(|empty| *empty != key);
+
         let (handling, columns) = if self.position_table.as_ref() == Some(&key) {
             (Handling::Position, None)
         } else if self.outboxes.is_candidate(&name) {
@@ -526,7 +582,7 @@ impl Assembler {
             table.handling = Handling::Ignore;
             if matches!(answer, Answer::Vanished) {
                 let cause = format!("{name} was dropped or renamed before its rows were read");
-                self.suspect(cause, self.commit_time(), None);
+                self.suspect(Suspicion::new(cause, self.commit_time()));
             } else {
                 self.report(&name, TableFact::Hidden);
             }
@@ -663,12 +719,7 @@ impl Assembler {
         self.open.as_ref().map(|open| open.transaction.committed)
     }
 
-    fn suspect(&mut self, cause: String, since: Option<Timestamp>, table: Option<TableName>) {
-        let suspicion = Suspicion {
-            cause,
-            since,
-            table,
-        };
+    fn suspect(&mut self, suspicion: Suspicion) {
         self.output.push(Change::Suspicion(Box::new(suspicion)));
     }
 

@@ -131,6 +131,11 @@ fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&BinlogEvent<'_>))
         ("~", _) => emit(Body::Heartbeat),
         (".", _) => emit(Body::Shutdown),
         ("/" | "^", file) => emit(Body::Rotate { file, offset: 4 }),
+        ("=", number) => {
+            let mut gtids = GtidSet::default();
+            gtids.add(gtid(number.parse().unwrap()));
+            emit(Body::PreviousGtids(gtids));
+        }
         (">", file) => {
             emit(Body::Rotate { file, offset: 4 });
             emit(Body::FormatDescription);
@@ -156,6 +161,7 @@ fn with_events(entry: &str, start: u64, visit: &mut dyn FnMut(&BinlogEvent<'_>))
             database: "app",
             sql: entry.as_bytes(),
             sql_mode: 0,
+            variables: &[],
         }),
     }
 }
@@ -230,6 +236,7 @@ impl Run {
                 Change::Obstacle(obstacle) => {
                     format!("stop:{}", obstacle.place).replace("b.1:", "")
                 }
+                Change::Suspicion(suspicion) if suspicion.is_routine => "routine".to_owned(),
                 Change::Suspicion(suspicion) => match &suspicion.table {
                     Some(table) => format!("suspect:{}", table.name),
                     None => "suspect".to_owned(),
@@ -474,6 +481,28 @@ fn table_that_becomes_an_outbox_is_suspected_unless_it_is_a_copy() {
 }
 
 #[test]
+fn swap_is_routine_only_if_the_new_table_was_never_written() {
+    for (between, expected) in [
+        ("BEGIN|@t|X", "routine"),
+        ("ALTER TABLE fresh AUTO_INCREMENT = 9", "routine"),
+        ("BEGIN|@fresh|X", "suspect:outbox"),
+        ("BEGIN|INSERT INTO t VALUES (1)|X", "suspect:outbox"),
+        ("RENAME TABLE fresh TO u, t TO fresh", "suspect:outbox"),
+    ] {
+        let output = read(&format!(
+            "G|CREATE TABLE fresh LIKE outbox|G|{between}|G|RENAME TABLE outbox TO old, fresh TO outbox"
+        ));
+        assert!(output.contains(expected), "{between}: {output}");
+    }
+}
+
+#[test]
+fn checksum_does_not_excuse_another_statement_of_its_batch() {
+    let log = "G|BEGIN|DELETE FROM percona.checksums|DELETE FROM t|X";
+    assert_eq!(read(log), "warning routine suspect end:60");
+}
+
+#[test]
 fn only_a_certain_creation_covers_an_outbox() {
     for (creation, expected) in [
         ("CREATE TABLE outbox (id int)", "Covered:outbox end:30"),
@@ -491,7 +520,9 @@ fn only_a_certain_creation_covers_an_outbox() {
 
 #[test]
 fn file_that_was_not_closed_is_suspected() {
-    assert_eq!(read("^b.1|G|DROP USER u|^b.2"), "end:40 suspect");
+    assert_eq!(read("^b.1|G|DROP USER u|^b.2"), "end:40 routine");
+    assert_eq!(rows("G1|DROP USER u|^b.2|=1"), "routine");
+    assert_eq!(rows("G1|DROP USER u|^b.2|=2"), "routine suspect");
     assert_eq!(read("^b.1|G|DROP USER u|.|^b.2|/b.3|^b.3"), "end:40");
 }
 

@@ -393,6 +393,7 @@ impl LogStream for Stream {
                 database: "app",
                 sql: sql.as_bytes(),
                 sql_mode: 0,
+                variables: &[],
             },
             Content::TableMap(rest) => Body::TableMap {
                 table_id: 1,
