@@ -85,7 +85,7 @@ impl<'r, 'c> Recorder<'r, 'c> {
         }
 
         let is_reload_due = now >= self.next_reload && self.reload.is_none() && !has_unstored_gaps;
-        if is_reload_due && ledger.gaps().reported().next().is_some() {
+        if is_reload_due && ledger.gaps().reported().any(|gap| !gap.is_quiet()) {
             self.reload = Some((self.writer.ledger_store.start_load(session).await?, now));
         }
         Ok(())

@@ -120,6 +120,10 @@ impl BinlogReader {
         self.visible.get_or_insert((end, outboxes));
     }
 
+    pub(super) const fn table_changes(&self) -> u64 {
+        self.assembler.table_changes
+    }
+
     pub(crate) fn holdup(&self) -> Option<Problem> {
         self.holdup.clone()
     }

@@ -1,5 +1,6 @@
 //! A connection to the server of a binlog, as a [`ChangeSession`].
 
+mod catalog_watch;
 mod facts;
 mod reading;
 

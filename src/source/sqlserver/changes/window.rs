@@ -105,12 +105,15 @@ impl ChangeWindow {
     }
 
     pub(super) async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
+        let mut starts = Vec::new();
         for cursor in &mut self.cursors {
             if cursor.needs_fetch() {
+                let start = cursor.instance.start.max(cursor.fetched_position.commit);
                 Box::pin(cursor.fetch(log)).await?;
+                starts.push((&cursor.instance, start));
             }
         }
-        Ok(())
+        check_not_cleaned_up(log, &starts).await
     }
 
     /// Returns the next change and the ID of its change table, unless that requires a query.
@@ -129,24 +132,6 @@ impl ChangeWindow {
 impl TableCursor {
     fn needs_fetch(&self) -> bool {
         !self.is_done && self.changes.is_empty()
-    }
-
-    /// Checks that cleanup has not removed any of the rows just read.
-    ///
-    /// A window can stay open for days while the broker is unavailable. Cleanup advances a change
-    /// table's start position before it deletes rows, so checking it after the read is sufficient.
-    async fn check_not_cleaned_up(&self, log: &ChangeLog) -> Result<(), SqlServerError> {
-        let required_position = self.instance.start.max(self.fetched_position.commit);
-        let is_intact = |current: &CaptureInstance| {
-            current.id == self.instance.id && current.start <= required_position
-        };
-        match log.instances().await?.iter().any(is_intact) {
-            true => Ok(()),
-            false => Err(SqlServerError::NotYet(format!(
-                "the change table of capture instance {} was cleaned up or dropped while it was being read; the read will be retried",
-                self.instance.name
-            ))),
-        }
     }
 
     async fn fetch(&mut self, log: &ChangeLog) -> Result<(), SqlServerError> {
@@ -169,7 +154,6 @@ impl TableCursor {
             self.schema.verify(log, &self.instance).await?;
         }
         let (changes, has_more) = result?;
-        self.check_not_cleaned_up(log).await?;
         self.is_done = !has_more;
         self.fetch_size
             .learn(changes.iter().map(|change| &change.insert.row));
@@ -179,4 +163,30 @@ impl TableCursor {
         self.changes = changes.into();
         Ok(())
     }
+}
+
+/// Checks that cleanup has not removed any of the rows that were just read from these positions.
+///
+/// A window can stay open for days while the broker is unavailable. Cleanup advances a change
+/// table's start position before it deletes rows, so checking it after the reads is sufficient.
+async fn check_not_cleaned_up(
+    log: &ChangeLog,
+    starts: &[(&CaptureInstance, LogPosition)],
+) -> Result<(), SqlServerError> {
+    if starts.is_empty() {
+        return Ok(());
+    }
+
+    let instances = log.instances().await?;
+    for (read, start) in starts {
+        let is_intact =
+            |current: &CaptureInstance| current.id == read.id && current.start <= *start;
+        if !instances.iter().any(is_intact) {
+            return Err(SqlServerError::NotYet(format!(
+                "the change table of capture instance {} was cleaned up or dropped while it was being read; the read will be retried",
+                read.name
+            )));
+        }
+    }
+    Ok(())
 }

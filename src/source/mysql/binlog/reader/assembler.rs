@@ -85,6 +85,8 @@ pub(super) struct Assembler {
     suspected_statements: Option<&'static str>,
     /// The tables with known columns that were created in this stream, and not written to since.
     empty_tables: Vec<TableName>,
+    /// The number of changes to any table's name or definition that have been read.
+    pub(super) table_changes: u64,
     /// See [`Self::suspect_repeats`].
     suspects_repeats: bool,
 }
@@ -139,6 +141,7 @@ impl Assembler {
             follows_open_file: false,
             suspected_statements: None,
             empty_tables: Vec::new(),
+            table_changes: 0,
             suspects_repeats: false,
         }
     }
@@ -413,6 +416,7 @@ impl Assembler {
     }
 
     fn on_table_change(&mut self, change: &TableChange) {
+        self.table_changes += 1;
         self.maps.forget(change);
         Arc::make_mut(&mut self.position.tables).apply(change, &self.outboxes);
         let names = self.position.tables.outbox_names(&self.outboxes);

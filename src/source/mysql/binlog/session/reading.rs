@@ -7,6 +7,7 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use super::BinlogSession;
+use super::catalog_watch::CatalogWatch;
 use crate::clock;
 use crate::model::{LogEnds, OldestEvent, TableName, scale_interval};
 use crate::source::DatabaseError;
@@ -44,6 +45,7 @@ pub(super) struct Reading {
     /// `None` for a scan.
     pub(super) next_check: Option<Instant>,
     next_listing: Instant,
+    catalog: CatalogWatch,
     /// All tables that the last listing has found.
     listed: Option<Vec<TableName>>,
     server_id: Option<u32>,
@@ -80,6 +82,7 @@ impl BinlogSession {
         Ok(Reading {
             reader,
             next_listing: Instant::now() + scale_interval(LISTING_INTERVAL),
+            catalog: CatalogWatch::default(),
             listed: None,
             position: SourcePosition::new(located.position.clone()),
             opening: Some(located),
@@ -161,6 +164,19 @@ impl BinlogSession {
         }
         reading.next_listing = Instant::now() + scale_interval(LISTING_INTERVAL);
 
+        let logged = reading.reader.table_changes();
+        if reading.catalog.may_have_changed(connection, logged).await? {
+            self.list_outboxes(reading).await?;
+        }
+
+        let end = LogEnd::read(connection).await?;
+        reading.reader.report_visible_at(end, self.outboxes());
+        Ok(())
+    }
+
+    async fn list_outboxes(&self, reading: &mut Reading) -> Result<()> {
+        let connection = &*self.connection;
+
         // The names cost far less than the definitions.
         let tables = Some(catalog::tables(connection).await?);
         if tables != reading.listed || !self.has_outbox() {
@@ -170,9 +186,6 @@ impl BinlogSession {
             *self.outboxes.lock() = names;
             reading.listed = tables;
         }
-
-        let end = LogEnd::read(connection).await?;
-        reading.reader.report_visible_at(end, self.outboxes());
         Ok(())
     }
 
