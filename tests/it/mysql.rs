@@ -12,6 +12,7 @@ mod gaps;
 mod golden;
 mod init;
 mod kills;
+mod maintenance;
 mod migrations;
 pub(crate) mod polling;
 mod resume;

@@ -140,7 +140,7 @@ impl Source for Binlog {
         self.execute(&sql).await;
     }
 
-    async fn commit_and_lose(&self, loss: Loss, _table: &str, transactions: &[String]) {
+    async fn commit_and_lose(&self, loss: Loss, table: &str, transactions: &[String]) {
         match loss {
             Loss::Purged => {
                 for sql in transactions {
@@ -149,8 +149,13 @@ impl Source for Binlog {
                 self.database.purge_binlogs().await;
             }
             Loss::Unreadable => self.execute_as_statements(transactions).await,
-            // The binlog has only the statement that fires the trigger.
+            // The binlog has only the statement that fires the trigger. That is a mere suspicion, which
+            // pages only for rows whose time has a zone.
             Loss::Bypassed => {
+                let column = "created_at timestamp(6) NOT NULL DEFAULT CURRENT_TIMESTAMP(6)";
+                self.execute(&format!("ALTER TABLE {table} MODIFY {column}"))
+                    .await;
+
                 let trigger = format!(
                     "CREATE TABLE orders (id int PRIMARY KEY);
                      CREATE TRIGGER write_events AFTER INSERT ON orders FOR EACH ROW BEGIN {}; END",

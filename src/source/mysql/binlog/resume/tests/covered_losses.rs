@@ -6,7 +6,7 @@ use super::server::Write;
 use super::world::Step::{
     BackUp, Commit, Crash, Debezium, Purge, Reset, Restore, Rotate, Run, SwitchGtids, Wait,
 };
-use super::world::{Role, Stop, World};
+use super::world::{Role, Step, Stop, World};
 use crate::source::mysql::binlog::resume::Remark;
 use crate::source::mysql::binlog::source::BinlogStart::End;
 
@@ -15,43 +15,47 @@ fn assert_covers(mut world: World, event: u32) -> Resumption {
     let outcome = world.take(RUN).unwrap();
     assert_eq!(outcome.missed, [event]);
     assert!(outcome.losses.is_empty(), "{:?}", outcome.losses);
+    assert!(outcome.resumption.gap.is_some() || outcome.routine.is_none());
     outcome.resumption
+}
+
+/// Checks that a loss is audited as routine, and that a harmless history leaves the same evidence.
+#[track_caller]
+fn assert_looks_harmless(has_gtids: bool, loss: &[Step], harmless: &[Step]) {
+    let [loss, harmless] =
+        [loss, harmless].map(|steps| play(End, has_gtids, steps).take(RUN).unwrap());
+    assert_eq!((loss.missed.len(), harmless.missed.len()), (1, 0));
+    assert!(loss.losses.is_empty() && loss.routine.is_some());
+
+    assert_eq!(loss.routine, harmless.routine);
+    assert_eq!(loss.resumption.route, harmless.resumption.route);
+    assert_eq!(loss.resumption.remarks, harmless.resumption.remarks);
 }
 
 #[test]
 fn gtid_that_is_reused_before_the_next_start_is_suspected() {
     for last in [Purge(1), fail_over(Role::Promoted, 0)] {
-        let steps = [RUN, EVENT, RUN, Crash, EVENT, Rotate, last];
-        assert!(
-            assert_covers(play(End, WITH_GTIDS, &steps), 2)
-                .gap
-                .is_none()
-        );
+        let loss = [RUN, EVENT, RUN, Crash, EVENT, Rotate, last];
+        assert_looks_harmless(WITH_GTIDS, &loss, &[RUN, EVENT, RUN, Rotate, last]);
     }
 }
 
 #[test]
 fn gtid_that_is_reused_before_its_transaction_is_passed_is_suspected() {
-    let steps = [EVENT, Debezium(Stop::AtEnd), Run(1), Restore, EVENT];
-    assert!(
-        assert_covers(play(End, WITH_GTIDS, &steps), 2)
-            .gap
-            .is_none()
-    );
+    let loss = [EVENT, Debezium(Stop::AtEnd), Run(1), Restore, EVENT];
+    assert_looks_harmless(WITH_GTIDS, &loss, &loss[..3]);
 }
 
 #[test]
 fn purge_of_an_event_without_a_gtid_is_suspected() {
-    let steps = [RUN, SwitchGtids, EVENT, SwitchGtids, Purge(1)];
-    let resumption = assert_covers(play(End, WITH_GTIDS, &steps), 1);
-    assert_eq!(resumption.remarks, [Remark::OnlyGtids]);
+    let loss = [RUN, SwitchGtids, EVENT, SwitchGtids, Purge(1)];
+    assert_looks_harmless(WITH_GTIDS, &loss, &[RUN, Rotate, Purge(1)]);
 }
 
 #[test]
 fn reset_after_an_unverifiable_debezium_offset_is_suspected() {
-    let steps = [EVENT, Debezium(Stop::AtEnd), Reset(2), EVENT];
-    let resumption = assert_covers(play(End, NO_GTIDS, &steps), 2);
-    assert_eq!(resumption.remarks, [Remark::Unverified]);
+    let loss = [EVENT, Debezium(Stop::AtEnd), Reset(2), EVENT];
+    assert_looks_harmless(NO_GTIDS, &loss, &loss[..2]);
 }
 
 #[test]

@@ -79,6 +79,8 @@ pub(super) struct Outcome {
     pub(super) missed: Vec<u32>,
     /// Those that no gap or suspicion covers, or that should have been read.
     pub(super) losses: Vec<Commit>,
+    /// The cause of the first suspicion, if that is routine.
+    pub(super) routine: Option<String>,
 }
 
 pub(super) struct World {
@@ -325,6 +327,8 @@ impl World {
         );
         let missed = self.oracle.judge(&self.server, gap, &snapshot, &events);
         let suspicion = (deliveries.iter()).find_map(|delivery| delivery.suspicion.as_ref());
+        let routine = suspicion.filter(|suspicion| suspicion.is_routine);
+        let routine = routine.map(|suspicion| suspicion.cause.clone());
         let mut losses = missed.clone();
         losses.retain(|commit| {
             // A restore can bring back events from before a suspicion's period. The manual
@@ -353,6 +357,7 @@ impl World {
             events,
             missed: missed.iter().map(|commit| commit.id).collect(),
             losses,
+            routine,
         }
     }
 
