@@ -177,6 +177,20 @@ fn only_the_registrys_verdict_on_a_schema_is_a_rejection() {
 }
 
 #[test]
+fn reset_during_tls_is_an_outage() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("https://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || listener.accept().unwrap().0.read_exact(&mut [0]));
+
+    let result = resolve(
+        (RegistryApi::Confluent, &[&url]),
+        SchemaSelection::Register,
+        Access::ReadWrite,
+    );
+    assert!(matches!(result, Err(RequestFailure::Unavailable(_))));
+}
+
+#[test]
 fn later_clients_start_with_the_url_that_responded() {
     let (first, _) = start_mock(&[(503, ""), (200, r#"{"id":1}"#)]);
     let (second, _) = start_mock(&[(200, r#"{"id":2}"#), (200, r#"{"id":2}"#), (503, "")]);

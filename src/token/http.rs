@@ -140,3 +140,21 @@ fn read(
         body: body.read_to_string().map_err(unreachable)?,
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::net::TcpListener;
+
+    use super::{get, local_agent};
+
+    #[test]
+    fn reset_during_tls_is_retried() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        std::thread::spawn(move || listener.accept().unwrap().0.read_exact(&mut [0]));
+
+        let result = get(&local_agent(), "the endpoint", &url, &[]);
+        assert!(result.is_err_and(|error| error.class().is_transient()));
+    }
+}

@@ -18,5 +18,6 @@ mod service_bus;
 mod service_bus_entities;
 mod slow_broker;
 mod throttling;
+mod tls_resets;
 mod tokens;
 mod topics;
