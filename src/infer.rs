@@ -24,7 +24,7 @@
 //! | Time zone | `utc` in a name or default, the newest sampled time, the server's zone |
 //! | Order | A column that the server numbers, otherwise the creation time and a version |
 //! | Topic | Existing topics that are named after a column's values. Otherwise a guess: a `topic`, `destination` or `queue` column as it is, `DATABASE.{aggregate_type}.events` or `DATABASE.events` |
-//! | Key | A partition key or aggregate id, otherwise the only `<entity>_id` column, otherwise the event id |
+//! | Key | A partition key or aggregate id, otherwise the only `<entity>_id` column. Otherwise the user is asked or warned: a constant if the key is not sent, or else the event id |
 //! | Converters | None, unless a key or payload is neither text nor bytes. A payload in a large object is refused. |
 //! | Headers | The type and correlation columns, the trace context, and the members of a JSON column of headers or metadata |
 //!
@@ -134,9 +134,7 @@ impl CandidateTable<'_> {
     /// unless its values are needed to find it.
     pub(crate) fn columns_to_sample(&self) -> Vec<usize> {
         let payload = self.named_payload().map(|field| field.index);
-        let fields = self.fields.iter();
-        let fields =
-            fields.filter(|field| !matches!(field.kind, ColumnKind::Binary | ColumnKind::Other));
+        let fields = self.fields.iter().filter(|field| field.is_sampled());
         fields
             .map(|field| field.index)
             .filter(|index| Some(*index) != payload)
@@ -230,13 +228,18 @@ impl CandidateTable<'_> {
         let mut settings = message.settings(database, addressing);
         let sent = Vec::from_iter(self.fields.iter().filter(|it| is_sent(it, &settings)));
         let payloads = message.possible_payloads();
-        settings.extend(encoding::settings(message.key().0, &payloads, &sent));
+        settings.extend(encoding::settings(message.key(), &payloads, &sent));
         Some(settings)
     }
 
     /// Returns the key that [`Self::message_settings`] proposes, and its alternatives.
-    pub(crate) fn key_choices(&self) -> Vec<String> {
-        MessageColumns::infer(self).map_or(Vec::new(), |message| message.key_choices())
+    pub(crate) fn key_choices(&self, addressing: Addressing) -> Vec<String> {
+        MessageColumns::infer(self).map_or(Vec::new(), |message| message.key_choices(addressing))
+    }
+
+    /// Returns what that key means for the order, unless a column names the entity.
+    pub(crate) fn key_warning(&self, addressing: Addressing) -> Option<String> {
+        MessageColumns::infer(self)?.key_warning(addressing)
     }
 
     /// Has the UUIDs in ids, keys and headers sent as workers usually format them: as text in lower

@@ -333,9 +333,10 @@ impl InitArgs {
             table.compare_topics(topic, &topics, &url.database);
         }
         self.apply_topic(draft);
+        let addressing = self.destination().addressing();
         // A worker that deletes its rows leaves nothing that `adopt` could check the key against.
         if let Some(key) = (draft.find_mut(MessageOptions::KEY)).filter(|_| self.delete_delivered) {
-            key.choices = table.key_choices();
+            key.choices = table.key_choices(addressing);
         }
         if self.delete_delivered {
             notes.extend(offer_envelope(draft));
@@ -361,6 +362,9 @@ impl InitArgs {
         if let Some(rows) = unmatched {
             let answer = rows.question().map(|it| write::confirm(&it, false));
             notes.push(rows.apply(draft, answer.transpose()? == Some(true)));
+        }
+        if !has_records && draft.guesses().contains(&"key") {
+            notes.extend(table.key_warning(addressing));
         }
         let unsent = table.describe_unsent(&draft.0).filter(|_| !has_records);
         for note in table.id_warning().into_iter().chain(unsent) {

@@ -205,6 +205,18 @@ impl<'d> Events<'d> {
         settings
     }
 
+    /// Returns a warning if each sampled event has its own id as its partition key.
+    fn order_warning(&self, key: &KeyPaths) -> Option<String> {
+        let id = KeyPaths::new(["/id"]);
+        let is_alone = |event: &Value| key.extract_text(event) == id.extract_text(event);
+        self.documents.iter().all(is_alone).then(|| {
+            format!(
+                "The partition key ({key}) is each event's own id. Order is kept only within a partition key, so \
+                 related events can arrive out of order with any record key."
+            )
+        })
+    }
+
     fn payload_setting(&self) -> Setting {
         let is_encoded = |path: &&PropertyPath| {
             let values = self.documents.iter().filter_map(|it| path.find(it));
@@ -306,9 +318,10 @@ impl<'d> Events<'d> {
                     && !field.is_auto_increment
             });
         let unsent: Vec<&str> = unsent.map(|field| field.name.as_str()).collect();
-        let notes = Vec::from_iter((!unsent.is_empty()).then(|| {
+        let mut notes = Vec::from_iter((!unsent.is_empty()).then(|| {
             format!("Not sent: {}. To send a property as a header, set outboxd.message.header.NAME=PROPERTY, and to send the whole document, outboxd.message.value=*.", unsent.join(", "))
         }));
+        notes.extend(self.order_warning(key));
         settings.extend(notes.iter().map(Setting::note));
         settings.iter_mut().for_each(reword);
         MessageMapping { settings, notes }

@@ -324,6 +324,27 @@ mod tests {
     }
 
     #[test]
+    fn key_is_constant_unless_a_column_orders_every_event() {
+        for (columns, rows, expected) in [
+            ("type text", "", "'all' or 'all' none"),
+            (
+                "order_id int, buyer_id int",
+                "",
+                "'all' or 'all' order_id buyer_id none",
+            ),
+            (
+                "partition_key text?",
+                "a; -",
+                "'all' or 'all' partition_key none",
+            ),
+            ("partition_key text?", "a; b", "partition_key"),
+            ("aggregate_id bytea", "-", "aggregate_id"),
+        ] {
+            assert_eq!(describe(&infer("outbox", columns, rows)[2]), expected);
+        }
+    }
+
+    #[test]
     fn address_is_not_an_exchange() {
         assert_routes("outbox", "
             destination text | rabbitmq://mq/vhost/Shop:Paid?bind=true | ? or substring(split_part(destination, '?', 1) from '[^/]*$') Shop:Paid | - or -

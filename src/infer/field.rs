@@ -67,6 +67,11 @@ impl<'s> SurveyedField<'s> {
         self.survey.rows.iter().filter_map(|row| self.value(row))
     }
 
+    /// Returns whether a survey reads the values of a column of this type.
+    pub(super) fn is_sampled(&self) -> bool {
+        !matches!(self.kind, ColumnKind::Binary | ColumnKind::Other)
+    }
+
     pub(super) fn has_nulls(&self) -> bool {
         self.values().count() < self.survey.rows.len()
     }

@@ -331,47 +331,76 @@ impl<'t> MessageColumns<'t> {
         self.rest().filter(names_entity).collect()
     }
 
-    /// Returns the proposed key, and the reason for it.
-    pub(super) fn key(&self) -> (&'t SurveyedField<'t>, String) {
-        match (self.named_key(), self.entities().as_slice()) {
-            (Some(field), _) | (None, &[field]) => (
-                field,
-                format!("{} names what the event is about.", field.name),
-            ),
-            (None, []) => (
-                self.id,
-                "No column names an entity, so the event id is proposed.".to_owned(),
-            ),
-            (None, several) => {
-                let names: Vec<_> = several.iter().map(|field| field.name.as_str()).collect();
-                (
-                    self.id,
-                    format!(
-                        "It could be {}, so the event id is proposed.",
-                        names.join(" or ")
-                    ),
-                )
-            }
+    /// Returns the column that is the likeliest key, which is the event id unless one entity stands out.
+    pub(super) fn key(&self) -> &'t SurveyedField<'t> {
+        let entity = || only(self.entities().into_iter());
+        self.named_key().or_else(entity).unwrap_or(self.id)
+    }
+
+    /// Returns why that column cannot keep related events in order, as a clause.
+    fn key_problem(&self) -> Option<String> {
+        let key = self.key();
+        if key.index == self.id.index || key.is_unique() {
+            return Some("No single column shows which events belong together".to_owned());
         }
+        (key.is_sampled() && key.has_nulls()).then(|| format!("{} is not always set", key.name))
+    }
+
+    /// Returns the proposed key. A constant keeps the table's order, but is proposed only if the key is
+    /// not sent. Elsewhere, consumers would see it, and compaction would keep just one event.
+    fn proposed_key(&self, addressing: Addressing) -> &'t str {
+        if addressing == Addressing::Exchange && self.key_problem().is_some() {
+            return MessageOptions::CONSTANT_KEY;
+        }
+        &self.key().name
+    }
+
+    /// Returns what the proposed key means for the order, unless a column names the entity.
+    pub(super) fn key_warning(&self, addressing: Addressing) -> Option<String> {
+        let problem = self.key_problem()?;
+        let option = MessageOptions::KEY;
+        let effect = match addressing {
+            Addressing::Topic => format!(
+                "with the key {}, related events can reach different partitions or sessions, and arrive out of \
+                 order. Set {option} to the key that your worker sends, or to an entity's id such as COLUMN->orderId",
+                self.key().name
+            ),
+            Addressing::Exchange => format!(
+                "a constant key keeps the order of the whole table. Events are then sent one at a time, and one \
+                 that is rejected or reaches no queue holds back the later ones. To avoid that, set {option} to an \
+                 entity's id such as COLUMN->orderId, or to none if the order does not matter"
+            ),
+        };
+        Some(format!("{problem}, so {effect}."))
     }
 
     fn key_setting(&self, addressing: Addressing) -> Setting {
-        let (field, evidence) = self.key();
-        let setting = Setting::new(MessageOptions::KEY, &field.name).explain(match addressing {
+        let key = self.proposed_key(addressing);
+        let mut setting = Setting::new(MessageOptions::KEY, key).explain(match addressing {
             Addressing::Topic => "Which key do the records have: COLUMN, COLUMN->field of a JSON column, or none? Order is kept per key.",
             Addressing::Exchange => "By which key must events stay in order: COLUMN, COLUMN->field of a JSON column, or none? It is not sent, and is not the routing key.",
         });
-        setting.explain(evidence)
+
+        let Some(warning) = self.key_warning(addressing) else {
+            return setting.explain(format!("{key} names what the event is about."));
+        };
+        setting.choices = self.key_choices(addressing);
+        setting.explain(warning)
     }
 
     /// Returns the proposed key and its alternatives.
-    pub(super) fn key_choices(&self) -> Vec<String> {
+    pub(super) fn key_choices(&self, addressing: Addressing) -> Vec<String> {
         let named = self.rest().filter(|it| it.words.rank(KEY_NAMES).is_some());
-        let others = named.chain(self.entities()).chain([self.id]);
-        let (fields, mut seen) = ([self.key().0].into_iter().chain(others), BTreeSet::new());
-        let names = fields.filter(|field| seen.insert(field.index));
-        let names = names.map(|field| field.name.clone());
-        names.chain(["none".to_owned()]).collect()
+        let id = (addressing == Addressing::Topic).then_some(self.id);
+        let others = named.chain(self.entities()).chain(id);
+
+        let mut names = vec![self.proposed_key(addressing)];
+        names.extend(others.map(|field| field.name.as_str()));
+        names.push("none");
+
+        let mut seen = BTreeSet::new();
+        names.retain(|name| seen.insert(*name));
+        names.into_iter().map(str::to_owned).collect()
     }
 
     pub(super) fn header_column(&self) -> Option<&'t SurveyedField<'t>> {

@@ -72,7 +72,7 @@ impl CandidateTable<'_> {
     }
 
     fn key_field(&self) -> Option<&SurveyedField<'_>> {
-        Some(MessageColumns::infer(self)?.key().0)
+        Some(MessageColumns::infer(self)?.key())
     }
 
     /// Counts the sampled rows that have the key and these values of another row.

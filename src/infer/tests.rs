@@ -425,7 +425,7 @@ fn guids_are_lowered_in_ids_keys_and_headers() {
     let survey = survey(columns, "");
     let table = CandidateTable::new(&survey, SqlFlavour::SqlServer);
     let mut settings = table.message_settings("db", Addressing::Topic).unwrap();
-    settings[1].choices = table.key_choices();
+    settings[1].choices = table.key_choices(Addressing::Topic);
     table.spell_uuids(&mut settings);
     let values = Vec::from_iter(settings.iter().filter_map(|it| it.value.as_deref()));
     assert_eq!(

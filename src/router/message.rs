@@ -100,6 +100,9 @@ impl MessageOptions {
         ),
     ];
 
+    /// The suggested key for keeping all events in order.
+    pub(crate) const CONSTANT_KEY: &str = "'all'";
+
     /// Returns the property that an option fills.
     pub(crate) fn property(key: &str) -> Option<MessageProperty> {
         let mut properties = Self::PROPERTIES.into_iter();

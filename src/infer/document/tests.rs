@@ -375,4 +375,7 @@ fn exchange_and_routing_key_come_from_properties() {
     let expected = [Some("{exchange}"), Some("{routingKey}")];
     assert_eq!(Vec::from_iter(route), expected);
     assert!(mapping.notes.is_empty(), "{:?}", mapping.notes);
+
+    let by_id = events.message_mapping("shop", Addressing::Exchange, &KeyPaths::new(["/id"]));
+    assert!(by_id.notes.concat().contains("out of order"));
 }

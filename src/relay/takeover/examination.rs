@@ -15,6 +15,7 @@ use crate::relay::audit::unix_millis;
 use crate::relay::error::Failure;
 use crate::relay::poll::{BacklogReport, PolledOutboxes};
 use crate::relay::replay::{Replay, Selection, StoredEvents};
+use crate::router::{Expression, MessageOptions};
 use crate::source::poll::{DeadRow, DeadSelection, Rehearsal, TableMapping, is_claimed_status};
 
 /// The number of dead rows whose keys are compared with those of pending rows.
@@ -167,13 +168,27 @@ async fn examine_tables(
         selection::judge(&evidence, verdict);
         selection::judge_kinds(&evidence, relation, &kind_columns, verdict);
         mark::judge(&evidence, verdict);
-        let key = table
-            .has_shared_keys()
-            .then_some(table.event_columns().key.as_str());
+        let key = find_shared_key(config, table);
         order::judge(&evidence, key, verdict);
+        // The key is not sent beside a routing key. Documents have no order across partitions.
+        let can_be_constant =
+            config.common.sink.capabilities().has_routing_key && !rehearsal.order.is_empty();
+        order::judge_key(&evidence, key, can_be_constant, verdict);
         zones::judge(&evidence, verdict);
     }
     Ok(())
+}
+
+/// Returns the name of the key's column, unless there is no key or it is the event id in any spelling.
+fn find_shared_key<'t>(config: PollConfig<'_>, table: &'t TableMapping) -> Option<&'t str> {
+    let columns = table.event_columns();
+    let expression = config
+        .common
+        .router
+        .message()
+        .expression(MessageOptions::KEY);
+    let is_id = expression.and_then(Expression::as_column) == Some(columns.id.as_str());
+    (table.has_shared_keys() && !is_id).then_some(columns.key.as_str())
 }
 
 /// Reports the rows that outboxd would never send, unless the worker is busy with all of them.

@@ -11,6 +11,7 @@ use super::evidence::{WorkerEvidence, WrittenAt};
 use super::rows::SampledRow;
 use super::verdict::{Reason, WorkerVerdict};
 use crate::model::{MappingOptions, quantity};
+use crate::router::MessageOptions;
 use crate::source::poll::{ColumnRole, ColumnUse};
 use crate::source::table::survey::ColumnKind;
 
@@ -251,6 +252,52 @@ pub(super) fn judge(evidence: &WorkerEvidence<'_>, key: Option<&str>, verdict: &
         quantity(orders.same_key_pairs.len(), "pair", "pairs")
     ));
     judge_offsets(&orders, verdict);
+}
+
+/// Reports a key that keeps no two events in order. `key` is as for [`judge`].
+pub(super) fn judge_key(
+    evidence: &WorkerEvidence<'_>,
+    key: Option<&str>,
+    can_be_constant: bool,
+    verdict: &mut WorkerVerdict,
+) {
+    let rows = evidence
+        .recent()
+        .map(|sent| &sent.row)
+        .chain(evidence.pending());
+    let records = Vec::from_iter(rows.filter_map(SampledRow::record));
+    let mut keys = records.iter().filter_map(|record| record.key.as_ref());
+    let mut seen = HashSet::new();
+    if key.is_some() && (records.len() < 2 || keys.any(|key| !seen.insert(key))) {
+        return;
+    }
+
+    let option = MessageOptions::KEY;
+    let fact = format!(
+        "No two {}rows of {} share a key, and outboxd guarantees order only within a key.",
+        if key.is_some() { "sampled " } else { "" },
+        evidence.name
+    );
+    if evidence.placed().next().is_some() {
+        // The keys and partitions have been compared with the worker's.
+        verdict.notes.push(format!(
+            "{fact} Make sure that no consumer relies on the order of the table: later rows overtake a rejected one."
+        ));
+    } else if can_be_constant {
+        verdict.doubts.push(Reason {
+            text: format!(
+                "{fact} If consumers rely on the worker's order, set {option} to an entity's id, or use this \
+                 constant. It changes no message, but events are then sent one at a time, and a rejected one holds \
+                 back all later ones."
+            ),
+            lines: vec![(option, MessageOptions::CONSTANT_KEY.to_owned())],
+        });
+    } else {
+        verdict.doubt(format!(
+            "{fact} Compare {option} with the key or session id that the worker sends, and make sure that no \
+             consumer relies on the order of the table."
+        ));
+    }
 }
 
 fn judge_offsets(orders: &Orders<'_>, verdict: &mut WorkerVerdict) {

@@ -136,6 +136,7 @@ fn judge(change: fn(&mut Case)) -> Vec<String> {
     selection::judge_kinds(&evidence, &table, &[], &mut verdict);
     mark::judge(&evidence, &mut verdict);
     order::judge(&evidence, Some("key"), &mut verdict);
+    order::judge_key(&evidence, Some("key"), false, &mut verdict);
     zones::judge(&evidence, &mut verdict);
 
     let reasons = verdict.blockers.iter().chain(&verdict.doubts);
@@ -284,5 +285,20 @@ fn clock_in_another_zone_is_reported() {
     });
     assert_refused("is at UTC-05:00", |case| {
         case.rehearsal.columns[DUE].clock_offset = Some(-18_000)
+    });
+}
+
+#[test]
+fn key_that_orders_nothing_is_a_doubt_unless_records_confirm_it() {
+    fn remove_keys(case: &mut Case) {
+        for sent in &mut case.delivered {
+            sent.row.message = Some(Ok(record("orders||{}")));
+        }
+    }
+
+    assert_accepted(remove_keys);
+    assert_refused("share a key", |case| {
+        remove_keys(case);
+        case.delivered.iter_mut().for_each(|sent| sent.place = None);
     });
 }

@@ -39,6 +39,7 @@ async fn topics_and_records_of_the_worker_replace_the_guesses() {
     let by_names = [
         "topic  evidence  {type|lower}.v1",
         "key    guess     id",
+        "arrive out of order",
         "value  guess     payload",
         "Message of the newest delivered row:",
         r#"value    {"n":4}"#,

@@ -64,8 +64,8 @@ async fn question_is_asked_on_a_terminal() {
     let user = NewUser::new(&database);
     // With a topic on the broker, init also asks whether it may read records.
     topic::create(&database.services.kafka, &database.name, 1).await;
-    let init = user.init_on_terminal("", &["status = 'OUT'", "no", ""]);
-    init.assert_exit(0, &["No value of status", "First message:"]);
+    let init = user.init_on_terminal("", &["status = 'OUT'", "no", "", ""]);
+    init.assert_exit(0, &["No value of status", "Which key", "First message:"]);
     assert_lines(&user, &["outboxd.poll.on.delivered=status = 'OUT'"]);
 }
 
