@@ -52,9 +52,7 @@ impl SqlFlavour {
             Self::SqlServer if text.is_ascii() => "'",
             Self::SqlServer => "N'",
             // The meaning of a backslash depends on the session's SQL mode.
-            Self::MySql if text.contains(needs_escape) => {
-                return format!("_utf8mb4 X'{}'", hex::encode(text));
-            }
+            Self::MySql if text.contains(needs_escape) => "CONCAT('",
             Self::MySql => "'",
         });
         for character in text.chars() {
@@ -63,10 +61,17 @@ impl SqlFlavour {
                 _ if character == '\'' => write!(quoted, "''"),
                 _ if !needs_escape(character) => write!(quoted, "{character}"),
                 Self::SqlServer => write!(quoted, "' + NCHAR({code}) + N'"),
-                _ => write!(quoted, "\\u{code:04x}"),
+                Self::MySql if character.is_ascii() => write!(quoted, "', _ascii X'{code:02x}', '"),
+                Self::MySql => write!(quoted, "{character}"),
+                Self::Postgres => write!(quoted, "\\u{code:04x}"),
             };
         }
-        quoted + "'"
+        let end = if quoted.starts_with("CONCAT") {
+            "')"
+        } else {
+            "'"
+        };
+        quoted + end
     }
 
     pub(crate) fn boolean(self, value: bool) -> &'static str {

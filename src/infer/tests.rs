@@ -480,7 +480,10 @@ fn mysql_gets_its_own_dialect() {
             "(`locked_at` IS NULL OR `locked_at` <= NOW(6) - INTERVAL 5 MINUTE)",
         ]
     );
-    assert_eq!(SqlFlavour::MySql.literal("a'$"), "_utf8mb4 X'612724'");
+    assert_eq!(
+        SqlFlavour::MySql.literal("'a$b"),
+        "CONCAT('''a', _ascii X'24', 'b')"
+    );
 }
 
 #[test]

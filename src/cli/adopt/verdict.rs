@@ -6,6 +6,7 @@ use crate::cli::{Exit, print_line};
 use crate::config::Connector;
 use crate::model::{Partitioner, list_names, quantity};
 use crate::relay::{Difference, Reason, TableHistory, WorkerHistory, WorkerVerdict};
+use crate::router::MessageOptions;
 
 const STEPS: &str = "\
 To switch:
@@ -40,6 +41,8 @@ pub(super) fn add_messages(
         add_coverage(table, verdict);
     }
 
+    add_closed_cases(config.router.message(), verdict);
+
     let has_pairs = history.tables.iter().any(|table| !table.records.is_empty());
     if !has_pairs {
         verdict
@@ -73,6 +76,28 @@ pub(super) fn add_messages(
         "the worker's code: its query, its retries, and whatever else it does with a row"
             .to_owned(),
     );
+}
+
+/// Notes each `CASE` without an `ELSE`, which can fit all existing rows but not the next new type.
+fn add_closed_cases(message: &MessageOptions, verdict: &mut WorkerVerdict) {
+    for column in &message.computed {
+        let sql = column.expression.sql().unwrap_or_default().to_uppercase();
+        let words = Vec::from_iter(sql.split([' ', '\t', '\n', '(', ')']));
+        if !words.contains(&"CASE") || words.contains(&"ELSE") {
+            continue;
+        }
+
+        let effect = if column.name == MessageOptions::TOPIC {
+            "is rejected and holds back its key"
+        } else {
+            "gets no value from it"
+        };
+        verdict.notes.push(format!(
+            "{} lists only some values. A row with another, such as a new event type, {effect}. Add the \
+             worker's remaining cases, or an ELSE.",
+            column.name
+        ));
+    }
 }
 
 fn add_differences(table: &TableHistory, verdict: &mut WorkerVerdict) {
@@ -182,24 +207,23 @@ fn describe_doubt(table: &TableHistory, history: &WorkerHistory) -> Option<Strin
 pub(super) fn print(config: &Connector, verdict: &WorkerVerdict) -> Exit {
     print_list("Compared:", &verdict.compared);
     print_list("Not compared:", &verdict.not_compared);
-    print_list("No obstacle, but worth knowing:", &verdict.notes);
 
-    if verdict.blockers.is_empty() && verdict.doubts.is_empty() {
+    let is_safe = verdict.blockers.is_empty() && verdict.doubts.is_empty();
+    if is_safe {
         print_line(&"Taking over is safe. Never run the worker and outboxd at the same time.\n");
-        print_line(&STEPS);
-        return Exit::Clean;
     }
-
     print_reasons(config, "Taking over is NOT safe:", &verdict.blockers);
     print_reasons(
         config,
         "Cannot tell whether consumers would see a difference:",
         &verdict.doubts,
     );
+
+    print_list("Before you switch:", &verdict.notes);
     if verdict.blockers.is_empty() {
         print_line(&STEPS);
     }
-    Exit::Failed
+    if is_safe { Exit::Clean } else { Exit::Failed }
 }
 
 fn print_list(heading: &str, items: &[String]) {

@@ -224,11 +224,12 @@ impl Queries<'_> {
         if let Some((ready, ignored)) = rehearsal.ready.as_ref().zip(rehearsal.ignored.as_ref())
             && let Some(id) = self.find_id("ignored", &[ready, ignored]).await?
         {
-            self.verdict.block(format!(
-                "outboxd would send row {id:?} of {name}, although {} says that it is left out. No line can be \
-                 derived: make either that option or {} exclude the row.",
-                MappingOptions::IGNORED,
-                MappingOptions::PENDING
+            // `init` lists the states that it asks about, so each answer overlaps with them.
+            self.verdict.notes.push(format!(
+                "Row {id:?} of {name} matches both {} and {}, so it will be sent. If that is right, remove the \
+                 states that are sent from the second option, because it hides stranded rows in them.",
+                MappingOptions::PENDING,
+                MappingOptions::IGNORED
             ));
         }
 

@@ -11,7 +11,7 @@ pub(crate) struct WorkerVerdict {
     pub(crate) doubts: Vec<Reason>,
     pub(crate) compared: Vec<String>,
     pub(crate) not_compared: Vec<String>,
-    /// What is worth knowing, but does not stand in the way.
+    /// What needs attention before the switch, such as an index, but does not change the verdict.
     pub(crate) notes: Vec<String>,
 }
 

@@ -50,7 +50,7 @@ pub(in crate::source) async fn rehearse<D: Inspector>(
     Ok(Rehearsal {
         ready: Some(rows(sql.ready_condition())),
         scheduled: scheduled.map(rows),
-        ignored: never_pending(table),
+        ignored: table.ignored.as_ref().map(Into::into),
         stranded: sql.stranded_condition().map(rows),
         never_due: never_due(&sql, &columns)
             .filter(|_| !is_due_marked(table))
@@ -66,19 +66,6 @@ pub(in crate::source) async fn rehearse<D: Inspector>(
 
 fn rows(condition: String) -> RowCondition {
     RowCondition::any_of(std::iter::once(condition))
-}
-
-/// Returns the ignored rows, unless the file lists a part of the pending ones on purpose. `init` does
-/// that for failed rows, so that the option suits either answer about them.
-fn never_pending(table: &TableMapping) -> Option<RowCondition> {
-    let ignored = table.ignored.as_ref()?;
-    let pending = table.states.predicate(MappingOptions::PENDING);
-    let is_subset = pending.is_some_and(|pending| {
-        ignored
-            .text()
-            .contains(&format!("{} AND NOT (", pending.text()))
-    });
-    (!is_subset).then(|| ignored.into())
 }
 
 fn never_due(sql: &QueueSql<'_>, columns: &[ColumnUse]) -> Option<String> {

@@ -58,6 +58,9 @@ async fn type_that_the_newest_rows_lack_is_compared() {
     topic::create(&database.services.kafka, &billing, 1).await;
     run_worker(&database, &billing, &format!("{WORKER} LIMIT 9")).await;
     assert_fixed_by_lines(&mut setup, "The topic differs for 5 of");
+    setup
+        .run_command("adopt", &[])
+        .assert_exit(0, &["a new event type, is rejected"]);
 
     setup.set("outboxd.poll.due", "left(type, 3) <> 'Inv'");
     assert_refused(&setup, &["does not fit this part"]);
