@@ -18,6 +18,8 @@ pub(super) struct TraceHeaders {
     options: TraceOptions,
     /// The headers to send, in order.
     names: Vec<&'static str>,
+    /// The trace headers whose own option is `none`.
+    removed: Vec<&'static str>,
     /// Whether the context is one part of the event's headers or payload, and may be absent there.
     is_embedded: bool,
     are_messages_traced: bool,
@@ -37,9 +39,16 @@ impl TraceHeaders {
         let names = names.chain(diagnostic_id);
         let names = names.chain(options.propagation.foreign_headers.iter().copied());
         let is_sent = |name: &&str| !options.propagation.is_disabled && !chain.always_drops(name);
+        let is_removed = |name: &&str| {
+            let mut named = router.message().named_headers.iter();
+            named.any(|(header, column)| header.as_str() == *name && column.is_none())
+        };
+        let (removed, names) = names.filter(is_sent).partition(is_removed);
+
         let mut columns = router.part_columns().iter();
         Some(Self {
-            names: names.filter(is_sent).collect(),
+            names,
+            removed,
             is_embedded: columns.any(|(column, _)| column == options.context.column),
             are_messages_traced: chain.is_traced(Chain::message_topic(topic_prefix)),
             options,
@@ -71,6 +80,7 @@ impl TraceHeaders {
             // The same column can also be configured as an ordinary header.
             Some(_) => headers.retain(|it| !PARENT_HEADERS.contains(&it.name) || has_parent(it)),
         }
+        headers.retain(|header| self.removed.iter().all(|name| *name != header.name));
         for header in self.headers() {
             headers.retain(|other| other.name != header.name);
             let id = headers.iter().position(|other| other.name == ID_HEADER);

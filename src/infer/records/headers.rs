@@ -37,12 +37,9 @@ pub(super) fn settings(sample: &RecordSample<'_>, records: &[WorkerRecord]) -> V
         settings.push(setting.based_on(Basis::Evidence).explain(evidence));
     }
     for (index, name) in names.into_iter().enumerate() {
-        let values = records.iter().map(|record| header(record, name));
-        let target = Target::new(ExpressionUse::Text, name, values);
-        match (index < MAX_HEADERS)
-            .then(|| setting(sample, &target))
-            .flatten()
-        {
+        let derive =
+            || setting(sample, records, name).or_else(|| recent_setting(sample, records, name));
+        match (index < MAX_HEADERS).then(derive).flatten() {
             Some(setting) => settings.push(setting),
             None => missing.push(name),
         }
@@ -72,8 +69,27 @@ fn header<'r>(record: &'r WorkerRecord, name: &str) -> Option<&'r [u8]> {
     value.as_deref()
 }
 
-fn setting(sample: &RecordSample<'_>, target: &Target<'_>) -> Option<Setting> {
-    let (name, words) = (&target.name, &target.words);
+/// Derives a header that the worker has gained from the newest records, which all have it.
+fn recent_setting(
+    sample: &RecordSample<'_>,
+    records: &[WorkerRecord],
+    name: &str,
+) -> Option<Setting> {
+    let count = records
+        .iter()
+        .position(|record| header(record, name).is_none())?;
+    let newest = records.get(..count).filter(|newest| !newest.is_empty())?;
+
+    let sample = RecordSample::new(sample.relation, newest, sample.dialect);
+    let setting = setting(&sample, newest, name)?.based_on(Basis::Guess);
+    Some(setting.explain("Those are the newest; the one before them lacks this header."))
+}
+
+fn setting(sample: &RecordSample<'_>, records: &[WorkerRecord], name: &str) -> Option<Setting> {
+    let values = records.iter().map(|record| header(record, name));
+    let target = &Target::new(ExpressionUse::Text, name, values);
+    let words = &target.words;
+
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-.".contains(c);
     if name.is_empty() || !name.chars().all(is_plain) {
         return None;

@@ -15,7 +15,7 @@ use crate::router::{Expression, NOW, RANDOM_ID};
 const PROBED_RECORDS: usize = 5;
 
 pub(super) struct RecordSample<'s> {
-    relation: &'s Relation,
+    pub(super) relation: &'s Relation,
     records: &'s [WorkerRecord],
     pub(super) references: Vec<Reference>,
     pub(super) now: Reference,

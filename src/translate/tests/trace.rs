@@ -222,3 +222,15 @@ fn default_column_is_reported_only_if_it_exists_and_is_not_read() {
     });
     assert!(implied.check_trace_columns(&relation()).is_none());
 }
+
+#[test]
+fn header_option_removes_a_trace_header() {
+    let mut config = traced("content", "content");
+    let mut message = config.router.message().clone();
+    message.named_headers.push(("traceparent".to_owned(), None));
+    config.router.set_message(message);
+    assert_eq!(
+        headers(&mut translator(config), r#"{"traceparent":"$"}"#),
+        "id=7"
+    );
+}

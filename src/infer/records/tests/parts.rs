@@ -239,3 +239,13 @@ fn binary_uuid_is_recognised_in_each_order() {
     ",
     );
 }
+
+#[test]
+fn header_that_the_worker_has_gained_follows_the_newest_records() {
+    let derived = Derived::of(3, |event| {
+        if event.index < 8 {
+            event.header("eventType", "<event_type>");
+        }
+    });
+    assert_eq!(derived.get("header.eventType"), "event_type ?");
+}
