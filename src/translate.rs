@@ -88,6 +88,8 @@ pub(crate) struct EventTranslator {
     arena: Vec<u8>,
     /// The text of the current row's computed columns.
     computed_text: Vec<u8>,
+    /// The JSON in the current row's binary payload, if a field of it is the value.
+    document: Vec<u8>,
     /// The transform result for the most recent record.
     last_transform: Option<Arc<TransformResult>>,
 }
@@ -180,6 +182,7 @@ impl EventTranslator {
             },
             arena: Vec::new(),
             computed_text: Vec::new(),
+            document: Vec::new(),
             last_transform: None,
         })
     }
@@ -239,7 +242,7 @@ impl EventTranslator {
                     state: &mut self.state,
                     arena: &mut self.arena,
                 };
-                encoder.encode(table, row, &mut self.computed_text)?
+                encoder.encode(table, row, &mut self.computed_text, &mut self.document)?
             }
             Event::Message(message) => {
                 let Some(outbox) = &self.messages else {
@@ -302,7 +305,7 @@ impl EventTranslator {
         if self.state.avro.is_enabled() {
             self.state.avro.clear();
         }
-        for buffer in [&mut self.arena, &mut self.computed_text] {
+        for buffer in [&mut self.arena, &mut self.computed_text, &mut self.document] {
             buffer.clear();
             if buffer.capacity() > MAX_RETAINED_ARENA_BYTES {
                 *buffer = Vec::new();

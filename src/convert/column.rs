@@ -281,9 +281,10 @@ impl Column {
     /// Checks that `option` can read JSON from the column's text format.
     pub(crate) fn require_json(&self, option: &'static str) -> Result<(), UnsupportedType> {
         let is_json = self.schema.name.is_none() || self.schema.is_named(JSON_SCHEMA_NAME);
-        let types = "json, jsonb or text";
+        let types = "json, jsonb, text or binary";
         match self.parser {
             ValueParser::Text if is_json => Ok(()),
+            ValueParser::Bytes | ValueParser::Encoded(_) => Ok(()),
             _ => Err(UnsupportedType(TypeProblem::Unsuitable { option, types })),
         }
     }

@@ -8,6 +8,8 @@ use std::fmt;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
+use super::bytea;
+
 /// A sequence of field names, each one level deeper. The empty path selects the document.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct JsonPath(Vec<String>);
@@ -70,7 +72,8 @@ impl JsonPath {
     }
 
     /// Returns the scalar at this path as PostgreSQL's `json #>> path` does: a string unescaped, a
-    /// number or boolean as written, and `None` for JSON null or a missing field.
+    /// number or boolean as written, and `None` for JSON null or a missing field. The document may be
+    /// in the hex format of a binary column, with which no JSON starts.
     ///
     /// # Errors
     /// Fails if the document is not valid JSON, or the value is an object or an array.
@@ -78,6 +81,15 @@ impl JsonPath {
         &self,
         json: &'j [u8],
     ) -> Result<Option<Cow<'j, str>>, JsonError> {
+        match bytea::decode(json) {
+            Some(bytes) => Ok(self
+                .find_scalar(&bytes)?
+                .map(|key| Cow::Owned(key.into_owned()))),
+            None => self.find_scalar(json),
+        }
+    }
+
+    fn find_scalar<'j>(&self, json: &'j [u8]) -> Result<Option<Cow<'j, str>>, JsonError> {
         match self.find(json)? {
             None => Ok(None),
             Some(value) if value.is_object() || value.is_array() => {

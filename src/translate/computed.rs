@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
-use crate::model::{Column, ColumnType, MessageProperty, Relation, Row, TableFacts, Value};
+use crate::model::{Column, MessageProperty, Relation, Row, TableFacts, Value};
 use crate::router::{Expression, MessageOptions, Plan, SelectorError};
 
 /// The computed columns of one table.
@@ -30,10 +30,7 @@ impl ComputedColumns {
     ) -> Option<Self> {
         let mut inputs = relation.columns.clone();
         for column in &mut inputs {
-            let base_type = facts.types.get(&column.type_oid).map(|it| &it.column_type);
-            if let Some(ColumnType::BuiltIn { oid, .. }) = base_type {
-                column.type_oid = *oid;
-            }
+            column.type_oid = facts.base_type(column.type_oid);
         }
         inputs.extend(facts.computed.iter().map(|it| it.column.clone()));
         let width = relation.columns.len();

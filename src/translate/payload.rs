@@ -56,14 +56,14 @@ pub(crate) struct PayloadOptions {
 }
 
 /// A row's payload, with the rest of what its record's value can be built from.
-pub(super) struct PayloadInput<'i, 'r> {
+pub(super) struct PayloadInput<'i, 'r, 'p> {
     /// The table, which a warning names.
     pub(super) table: &'i TableName,
     /// The row, from which an envelope takes its other fields.
     pub(super) row: &'i Row<'r>,
     /// The value that determined the topic. It becomes part of an envelope's schema name.
     pub(super) route: Value<'i>,
-    pub(super) payload: Value<'r>,
+    pub(super) payload: Value<'p>,
 }
 
 /// The caches and buffers that the encoders of all tables share, and keep between events.
@@ -113,7 +113,7 @@ impl PayloadEncoder {
     /// encoded bytes.
     pub(super) fn write<'a>(
         &self,
-        input: &PayloadInput<'_, 'a>,
+        input: &PayloadInput<'_, '_, 'a>,
         metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
         arena: &mut Vec<u8>,
@@ -167,7 +167,7 @@ impl AvroPayload {
     /// Passes the record's value to the serialiser. Returns whether it is a tombstone.
     pub(super) fn write(
         &mut self,
-        input: &PayloadInput<'_, '_>,
+        input: &PayloadInput<'_, '_, '_>,
         metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
     ) -> Result<bool, TranslationFailure> {
@@ -204,7 +204,7 @@ impl AvroPayload {
     /// Encodes the value directly from the row. Returns whether it is a tombstone.
     fn write_body(
         &mut self,
-        input: &PayloadInput<'_, '_>,
+        input: &PayloadInput<'_, '_, '_>,
         state: &mut TranslationState,
     ) -> Result<bool, TranslationFailure> {
         let envelope = self.processing.envelope.as_ref();
@@ -240,7 +240,7 @@ impl PayloadProcessing {
     /// Returns the record's value, or `None` if it is the column as it is.
     fn build(
         &self,
-        input: &PayloadInput<'_, '_>,
+        input: &PayloadInput<'_, '_, '_>,
         metadata: Option<&SchemaMetadata>,
         state: &mut TranslationState,
     ) -> Result<Option<(Schema, Data)>, EventProblem> {
@@ -264,7 +264,7 @@ impl PayloadProcessing {
     /// Like [`Self::build`], for a serialiser that selects its schema from the registry.
     fn build_avro_input(
         &self,
-        input: &PayloadInput<'_, '_>,
+        input: &PayloadInput<'_, '_, '_>,
         is_exact: bool,
         names: &mut EnvelopeNames,
     ) -> Result<Input, TranslationFailure> {

@@ -13,7 +13,7 @@ use super::selected::column_text;
 use super::transform::{OLD_KEY_HEADER, TransformResult};
 use crate::convert::{Converter, Piece};
 use crate::model::{
-    Properties, Record, RelationId, Row, RowDefect, SchemaMetadata, TopicName, Value,
+    Properties, Record, RelationId, Row, RowDefect, SchemaMetadata, TopicName, Value, bytea,
 };
 use crate::router::{EventTrace, Plan, Routed, Router, SelectorError};
 
@@ -81,7 +81,7 @@ pub(super) struct RowEncoder<'t> {
 
 impl RowEncoder<'_> {
     /// Encodes the parts of an event's record. The text of any computed columns is appended to
-    /// `computed_text`, and any converted bytes to the arena.
+    /// `computed_text`, the JSON of a binary payload to `document`, and any converted bytes to the arena.
     ///
     /// # Errors
     /// Fails if the event is invalid and cannot be sent.
@@ -90,6 +90,7 @@ impl RowEncoder<'_> {
         table: &'a mut OutboxTable,
         event: &'a EventRow<'_>,
         computed_text: &'a mut Vec<u8>,
+        document: &'a mut Vec<u8>,
     ) -> Result<EncodedRecord<'a>, TranslationFailure> {
         if let Some(column) = table.watch_payload(&event.row) {
             warn_about_number(&column);
@@ -97,10 +98,10 @@ impl RowEncoder<'_> {
 
         let old_key_row = event.old_key_row.as_deref();
         match &table.computed {
-            None => self.encode_row(table, &event.row, old_key_row),
+            None => self.encode_row(table, &event.row, old_key_row, document),
             Some(computed) => {
                 let row = computed.extend(&event.row, computed_text)?;
-                self.encode_row(table, &row, old_key_row)
+                self.encode_row(table, &row, old_key_row, document)
             }
         }
     }
@@ -111,6 +112,7 @@ impl RowEncoder<'_> {
         table: &'a mut OutboxTable,
         row: &Row<'r>,
         old_key_row: Option<&Row<'_>>,
+        document: &'a mut Vec<u8>,
     ) -> Result<EncodedRecord<'a>, TranslationFailure> {
         check_defects(&table.plan, row)?;
         let Routed {
@@ -137,7 +139,7 @@ impl RowEncoder<'_> {
             } else {
                 route
             },
-            payload: select_payload(table, value)?,
+            payload: select_payload(table, value, document)?,
         };
         let (value, is_tombstone) = match &mut table.payload {
             Payload::Converted(encoder) => {
@@ -226,6 +228,8 @@ impl RowEncoder<'_> {
 
         if let Some((index, selector)) = &table.selected_headers {
             let json = column_text(value_at(row, *index))?;
+            let decoded = json.and_then(bytea::decode);
+            let json = decoded.as_deref().or(json);
             selected.select((selector, json), own, self.header_converter, self.arena)?;
         }
         Ok(())
@@ -293,11 +297,17 @@ fn transform_for_metadata(
 fn select_payload<'r>(
     table: &OutboxTable,
     column: Value<'r>,
+    document: &'r mut Vec<u8>,
 ) -> Result<Value<'r>, TranslationFailure> {
     let Some(selector) = &table.value_field else {
         return Ok(column);
     };
-    let json = selector.value(column_text(column)?)?;
+
+    let mut text = column_text(column)?;
+    if bytea::decode_into(document, text.unwrap_or_default()).is_some() {
+        text = Some(document.as_slice());
+    }
+    let json = selector.value(text)?;
     Ok(json.map_or(Value::Null, |json| Value::Text(json.as_bytes())))
 }
 

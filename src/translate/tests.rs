@@ -266,12 +266,12 @@ fn unsuitable_column_is_a_table_problem() {
             "column id: outboxd.message.key requires",
         ),
         (
-            ["t", "id", "raw->a", ""],
-            "column raw: outboxd.message.value requires",
+            ["t", "id", "id->a", ""],
+            "column id: outboxd.message.value requires",
         ),
         (
-            ["t", "id", "content", "raw"],
-            "column raw: outboxd.message.headers requires",
+            ["t", "id", "content", "id"],
+            "column id: outboxd.message.headers requires",
         ),
         (
             ["{x}", "id", "content", ""],

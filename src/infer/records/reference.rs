@@ -10,7 +10,7 @@ use crate::infer::role::InferredRole;
 use crate::infer::search::outline;
 use crate::infer::table::CandidateTable;
 use crate::infer::words::{UPDATED, Words};
-use crate::model::{JsonPath, JsonValue, Relation, WorkerRecord};
+use crate::model::{JsonPath, JsonValue, Relation, WorkerRecord, bytea};
 use crate::router::{NOW, RANDOM_ID, TIME_FORMATS};
 use crate::source::table::survey::{ColumnKind, SAMPLE_VALUE_LENGTH, TableSurvey};
 
@@ -88,7 +88,11 @@ impl Reference {
             });
             let mut seen = BTreeSet::new();
             for value in values {
-                if let Ok(Some(document)) = JsonPath::default().find(value.as_bytes()) {
+                // SQL Server cannot search bytes for a key.
+                let decoded =
+                    bytea::decode(value.as_bytes()).filter(|_| dialect != SqlFlavour::SqlServer);
+                let json = decoded.as_deref().unwrap_or(value.as_bytes());
+                if let Ok(Some(document)) = JsonPath::default().find(json) {
                     add_fields(field, &[], document, &mut seen, &mut fields);
                 }
             }

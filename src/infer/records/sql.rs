@@ -29,7 +29,7 @@ pub(super) fn text(dialect: SqlFlavour, term: FilteredReference<'_>) -> String {
         (SqlFlavour::SqlServer, None) => format!("CAST({column} AS nvarchar(4000))"),
         (SqlFlavour::MySql, Some(_)) => {
             let path = dialect.literal(&format!("$.\"{}\"", reference.path.join("\".\"")));
-            format!("JSON_UNQUOTE(JSON_EXTRACT({column}, {path}))")
+            format!("JSON_UNQUOTE(JSON_EXTRACT(CONVERT({column} USING utf8mb4), {path}))")
         }
         (SqlFlavour::MySql, None) => format!("CAST({column} AS CHAR)"),
     };

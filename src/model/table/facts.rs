@@ -97,6 +97,18 @@ impl FromIterator<(String, ColumnFacts)> for TableFacts {
 }
 
 impl TableFacts {
+    /// Returns the built-in type behind a domain, or else the type itself.
+    pub(crate) fn base_type(&self, type_oid: TypeOid) -> TypeOid {
+        match self
+            .types
+            .get(&type_oid)
+            .map(|user_type| &user_type.column_type)
+        {
+            Some(ColumnType::BuiltIn { oid, .. }) => *oid,
+            _ => type_oid,
+        }
+    }
+
     /// Returns the metadata of a column, or `None` if the column is not in the catalog.
     pub fn column(&self, name: &str) -> Option<&ColumnFacts> {
         self.columns.get(name)

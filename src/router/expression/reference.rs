@@ -51,7 +51,7 @@ pub(super) enum Datum<'r> {
     /// Valid JSON, which includes numbers and booleans.
     Json(Cow<'r, [u8]>),
     /// A JSON string within a document, as it is written.
-    JsonString(&'r str),
+    JsonString(Cow<'r, str>),
     Bytes(Vec<u8>),
     /// A timestamp in PostgreSQL's text format.
     Time(Cow<'r, [u8]>),
@@ -166,12 +166,40 @@ impl Reference {
         if !self.selector.is_field() {
             return Datum::of_column(column.type_oid, text).map(Some);
         }
-        Ok(match self.selector.path.find(text)? {
-            None if is_required => return Err(JsonError::MissingField.into()),
-            Some(field) if field.is_string() => Some(Datum::JsonString(field.as_json())),
-            Some(field) if !field.is_null() => Some(Datum::Json(field.as_json().as_bytes().into())),
-            _ => None,
-        })
+
+        let field = match bytea::decode(text) {
+            Some(bytes) => self
+                .find_field(&bytes, is_required)?
+                .map(|json| Cow::Owned(json.to_owned())),
+            None => self.find_field(text, is_required)?.map(Cow::Borrowed),
+        };
+        Ok(field.map(|json: Cow<'r, str>| {
+            if json.starts_with('"') {
+                Datum::JsonString(json)
+            } else {
+                Datum::Json(into_bytes(json))
+            }
+        }))
+    }
+
+    /// Returns the field as it is written, unless it is null.
+    fn find_field<'j>(
+        &self,
+        json: &'j [u8],
+        is_required: bool,
+    ) -> Result<Option<&'j str>, JsonError> {
+        match self.selector.path.find(json)? {
+            None if is_required => Err(JsonError::MissingField),
+            Some(field) if !field.is_null() => Ok(Some(field.as_json())),
+            _ => Ok(None),
+        }
+    }
+}
+
+fn into_bytes(text: Cow<'_, str>) -> Cow<'_, [u8]> {
+    match text {
+        Cow::Borrowed(text) => text.as_bytes().into(),
+        Cow::Owned(text) => text.into_bytes().into(),
     }
 }
 
@@ -249,10 +277,15 @@ impl<'r> Datum<'r> {
         Ok(match self {
             Self::Text(text) | Self::Json(text) => text,
             Self::Bytes(bytes) => bytes.into(),
-            Self::JsonString(json) => match JsonPath::default().extract_key(json.as_bytes())? {
-                Some(Cow::Borrowed(text)) => text.as_bytes().into(),
-                text => text.unwrap_or_default().into_owned().into_bytes().into(),
-            },
+            Self::JsonString(Cow::Borrowed(json)) => into_bytes(
+                JsonPath::default()
+                    .extract_key(json.as_bytes())?
+                    .unwrap_or_default(),
+            ),
+            Self::JsonString(Cow::Owned(json)) => {
+                let text = Datum::JsonString(json.as_str().into()).into_text()?;
+                text.into_owned().into()
+            }
             time @ Self::Time(_) => Filter::Time(TimeFormat::default())
                 .apply(time)?
                 .into_text()?,

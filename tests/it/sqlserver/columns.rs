@@ -197,5 +197,12 @@ async fn binary_key_that_is_sent_as_a_placeholder_is_reported() {
             .run_command("check", &[])
             .assert_exit(0, &["ByteArrayConverter"]);
         setup.spawn().wait_for_log("ByteArrayConverter").await;
+
+        if mode == "poll" {
+            setup.set("outboxd.message.key", "PartitionKey->id");
+            setup
+                .run_command("check", &[])
+                .assert_exit(1, &["SQL Server cannot search"]);
+        }
     }
 }

@@ -101,6 +101,12 @@ fn key_is_a_column_a_field_or_a_template() {
         Derived::of(3, by_field).get("key"),
         "COALESCE(payload::jsonb->>'orderId', payload::jsonb->>'parcelId')"
     );
+    let in_bytes = Derived::of(3, |event| {
+        event.key("<random>");
+        let json = event.fill(r#"{"ref":"<random>"}"#);
+        *event.cell("owner") = Some(format!(r"\x{}", hex::encode(json)));
+    });
+    assert_eq!(in_bytes.get("key"), "owner->ref");
     let guid = Derived::of(3, |event| {
         event.key("<id>");
         event.cell("id").as_mut().unwrap().make_ascii_uppercase();

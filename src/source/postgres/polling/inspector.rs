@@ -3,7 +3,7 @@
 use postgres_protocol::escape::escape_identifier;
 
 use crate::model::finding::Finding;
-use crate::model::{KeySource, TypeOid, advice, sql};
+use crate::model::sql;
 use crate::source::poll::{
     EventColumns, Instances, Keep, NumberSource, QueueFacts, QueueProblem, TableMapping, findings,
 };
@@ -58,7 +58,6 @@ impl Inspector for Database {
 
         let mut access = check_privileges(outbox, table, facts);
         access.extend(check_row_security(self, outbox, table, &facts.role).await?);
-        let others = [check_json_key(table), check_sequence(table, &facts.numbers)];
 
         Ok(TableReport {
             invalid_sql,
@@ -67,7 +66,7 @@ impl Inspector for Database {
             access,
             is_ordered_by_application: facts.numbers == NumberSource::Application,
             wakeup: find_wakeup(self, facts, mapping.lease_table.is_some()),
-            others: others.into_iter().flatten().collect(),
+            others: Vec::from_iter(check_sequence(table, &facts.numbers)),
         })
     }
 }
@@ -132,23 +131,6 @@ async fn check_indexes(
         results.push(Finding::warning(message, sql(index.sql)));
     }
     Ok(results)
-}
-
-fn check_json_key(table: &TableMapping) -> Option<Finding> {
-    let column = table.relation().columns.get(table.events.key_index)?;
-    let is_field = matches!(table.events.key_source, KeySource::Field(_));
-    (is_field && column.type_oid == TypeOid::BYTEA).then(|| {
-        Finding::error(
-            format!(
-                "The key is a field of column {} of table {}, but the server cannot search bytea for it.",
-                column.name,
-                table.name()
-            ),
-            advice(
-                "set outboxd.message.key to a column, to a field of a text or JSON column, or to none",
-            ),
-        )
-    })
 }
 
 fn check_privileges(

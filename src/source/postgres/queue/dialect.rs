@@ -89,9 +89,15 @@ impl Dialect for Postgres {
     fn json_field(&self, table: &TableMapping, column: &str, path: &JsonPath) -> String {
         let path = array_literal(path.fields());
         let mut columns = table.relation().columns.iter();
-        if columns.any(|it| it.type_oid == TypeOid::JSONB && self.quote(&it.name) == column) {
-            return format!("({column} #>> {path})");
-        }
+        let found = columns.find(|other| self.quote(&other.name) == column);
+        let column = match found.map(|found| found.type_oid) {
+            Some(TypeOid::JSONB) => return format!("({column} #>> {path})"),
+            Some(oid) if table.table.facts.base_type(oid) == TypeOid::BYTEA => {
+                format!("pg_catalog.convert_from({column}, 'UTF8')")
+            }
+            _ => column.to_owned(),
+        };
+
         // The server cannot extract any field from a document that contains an escaped NUL.
         let text = format!(r"pg_catalog.replace({column}::text, '\u0000', '\u0020')");
         let is_valid = match table.can_validate_json {

@@ -3,10 +3,10 @@
 use std::error::Error;
 
 use crate::model::finding::Finding;
-use crate::model::{ErrorChain, ErrorClass, TableName, advice, sql};
+use crate::model::{ErrorChain, ErrorClass, TableName, TypeOid, advice, sql};
 use crate::source::poll::findings::NEW_COLUMN_CONDITION;
 use crate::source::poll::{Keep, NumberSource, QueueProblem, TableMapping, findings};
-use crate::source::sql::{NewColumn, TableReport};
+use crate::source::sql::{NewColumn, SqlDatabase, TableReport};
 use crate::source::sqlserver::queue::{TableDetails, grant_definitions};
 use crate::source::sqlserver::{Database, Locking, ServerState, bracketed, quoted};
 
@@ -176,10 +176,30 @@ fn check_privileges(table: &TableMapping, report: &TableDetails) -> Option<Findi
     ))
 }
 
+/// Refuses a key or topic that the server would have to find in a binary column, which it reads as UTF-16.
+fn check_binary_json(table: &TableMapping) -> Option<Finding> {
+    let queue = Database::sql(table);
+    let values = String::from_iter(queue.computed_values().chain(queue.key_expression()));
+    let column = table.relation().columns.iter().find(|column| {
+        column.type_oid == TypeOid::BYTEA
+            && values.contains(&format!("ISJSON({})", bracketed(&column.name)))
+    })?;
+
+    let message = format!(
+        "The key or topic is a field of binary column {} of table {}, which SQL Server cannot search.",
+        column.name,
+        table.name()
+    );
+    Some(Finding::error(
+        message,
+        advice("take it from another column, or compute it with SQL"),
+    ))
+}
+
 /// Checks the columns that identify and order the rows.
 fn check_keys(table: &TableMapping, report: &TableDetails) -> Vec<Finding> {
     let name = table.name();
-    let mut results = Vec::new();
+    let mut results = Vec::from_iter(check_binary_json(table));
     if report.has_filtered_key {
         let column = table.identity_columns().concat();
         let message = format!(

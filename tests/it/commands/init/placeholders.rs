@@ -112,3 +112,30 @@ async fn numbers_that_name_no_large_object_are_payloads() {
         "{init}"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fields_of_binary_json_build_the_message_and_hold_a_dead_key() {
+    let database = database_with(
+        r#"CREATE DOMAIN raw AS bytea;
+           CREATE TABLE outbox (id int PRIMARY KEY, payload raw, sent_at timestamptz, last_error text);
+           INSERT INTO outbox SELECT n, convert_to(format('{"order":"é%s","data":{"n":%s}}', n / 3, n), 'UTF8')
+           FROM generate_series(1, 3) AS n;
+           UPDATE outbox SET last_error = 'outboxd gave up: test' WHERE id = 1"#,
+    )
+    .await;
+    let user = NewUser::new(&database);
+    let options = [
+        "message.key=payload->order",
+        "message.value=payload->data",
+        "message.headers=payload->data",
+        "message.header.order=payload->order|upper",
+        "poll.pending=sent_at IS NULL",
+    ];
+    let flags = options.map(|option| format!("--set 'outboxd.{option}'"));
+    user.init_with(&flags.join(" ")).assert_exit(0, &[]);
+
+    let record = run_until(&user, "SELECT sent_at IS NOT NULL FROM outbox WHERE id = 3").await;
+    let parts = ["key=é1 ", "order:É1", "n:3", r#"value={"n":3}"#];
+    assert!(parts.iter().all(|part| record.contains(part)), "{record}");
+    assert_eq!(record.lines().count(), 1, "{record}");
+}
